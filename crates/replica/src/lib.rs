@@ -77,7 +77,6 @@ mod execute;
 mod features;
 #[cfg(test)]
 mod format_tests;
-mod gateway;
 mod head;
 mod kinds;
 mod log_clock;
@@ -88,6 +87,7 @@ mod message;
 mod metrics;
 mod node;
 mod notifications;
+mod outbox;
 mod output;
 mod plan;
 mod pubsub;

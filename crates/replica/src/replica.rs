@@ -29,12 +29,12 @@ use crate::consistency::Consistency;
 use crate::copies::CopyCounts;
 use crate::execute;
 use crate::features::FeatureLevelError;
-use crate::gateway::Gateway;
 use crate::log_clock::LogClock;
 use crate::machine::Machine;
 use crate::message::{Forward, ForwardRefused, PeerMessage, Refusal};
 use crate::metrics::Metrics;
 use crate::node::{Consensus, Node};
+use crate::outbox::Outbox;
 use crate::output::{Output, Write};
 use crate::plan::Plan;
 use crate::pubsub::PubSub;
@@ -69,7 +69,7 @@ const AUTHENTICATION_DEADLINE_US: u64 = 10_000_000;
 pub struct Replica {
     pub(crate) raft: Raft,
     pub(crate) node: Node,
-    pub(crate) gateway: Gateway,
+    pub(crate) gateway: Outbox,
     pub(crate) reads: Reads,
     /// Changes of the members.
     pub(crate) changes: Changes,
@@ -160,7 +160,7 @@ impl Replica {
             None => (Machine::new(), None),
         };
         let patience_us = (config.election_timeout_ms * 4).max(1000) * 1000;
-        let gateway = Gateway::new(config.node, config.incarnation, patience_us);
+        let gateway = Outbox::new(config.node, config.incarnation, patience_us);
         let reads = Reads::default();
         let mut node = Node {
             settings: Settings::new(&config),

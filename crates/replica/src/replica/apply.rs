@@ -7,8 +7,8 @@ use crate::batch::BatchReader;
 use crate::bootstrap::Bootstrap;
 use crate::effects;
 use crate::execute::{self, PausedBatch, PausedPlan};
-use crate::gateway::OwnBatch;
 use crate::machine::Admission;
+use crate::outbox::OwnBatch;
 use crate::plan::Plan;
 
 use super::Replica;

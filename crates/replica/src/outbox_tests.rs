@@ -11,7 +11,7 @@ const PATIENCE_US: u64 = 1_000_000;
 const TIMEOUT_US: u64 = 5_000_000;
 
 struct World {
-    gateway: Gateway,
+    outbox: Outbox,
     raft: Raft,
     now: Now,
     messages: Vec<(NodeId, PeerMessage)>,
@@ -21,10 +21,10 @@ impl World {
     /// A gateway that knows node 2 to lead term 7.
     fn new() -> World {
         let config = raft::Config::new(GATEWAY, [GATEWAY, NodeId(2), NodeId(3)]);
-        let mut gateway = Gateway::new(GATEWAY, INCARNATION, PATIENCE_US);
-        gateway.set_leader(Some(NodeId(2)), Term(7));
+        let mut outbox = Outbox::new(GATEWAY, INCARNATION, PATIENCE_US);
+        outbox.set_leader(Some(NodeId(2)), Term(7));
         World {
-            gateway,
+            outbox,
             raft: Raft::new(config, Recovered::default()).expect("valid"),
             now: Now::default(),
             messages: Vec::new(),
@@ -37,16 +37,16 @@ impl World {
             slot: 0,
             generation: 1,
         };
-        let gathering = self.gateway.gathering();
+        let gathering = self.outbox.gathering();
         gathering.records().extend_from_slice(name.as_bytes());
         gathering.plan.literal(client, name.as_bytes());
-        self.gateway.close_batch(self.now.mono_us, TIMEOUT_US);
+        self.outbox.close_batch(self.now.mono_us, TIMEOUT_US);
     }
 
     /// Hands over; what was handed over, by number and content.
     fn hand_over(&mut self) -> Vec<String> {
         let time_ms = Some(self.now.wall_ms);
-        self.gateway.hand_over(
+        self.outbox.hand_over(
             &mut self.raft,
             self.now.mono_us,
             time_ms,
@@ -72,25 +72,25 @@ impl World {
             reason,
             leader: None,
         };
-        self.gateway.refused(NodeId(2), &refusal);
+        self.outbox.refused(NodeId(2), &refusal);
     }
 
     fn tick_after(&mut self, us: u64) -> Vec<(String, Failure)> {
         self.now.mono_us += us;
         let mut failed = Vec::new();
-        self.gateway.tick(self.now.mono_us, &mut failed);
+        self.outbox.tick(self.now.mono_us, &mut failed);
         failed.into_iter().map(named).collect()
     }
 
     fn apply(&mut self, sequence: u64) -> Option<String> {
-        match self.gateway.applied(sequence, self.now.mono_us) {
+        match self.outbox.applied(sequence, self.now.mono_us) {
             OwnBatch::Next(plan) => plan.map(|plan| named((plan, Failure::DiskFull)).0),
             OwnBatch::Unknown => Some("unknown".into()),
         }
     }
 
     fn take_refused(&mut self) -> Option<(String, Failure)> {
-        self.gateway.take_refused().map(named)
+        self.outbox.take_refused().map(named)
     }
 }
 
@@ -101,26 +101,26 @@ fn named((plan, failure): (Plan, Failure)) -> (String, Failure) {
 #[test]
 fn batches_are_numbered_when_they_are_handed_over_and_kept_until_applied() {
     let mut world = World::new();
-    world.gateway.set_leader(None, Term(7));
+    world.outbox.set_leader(None, Term(7));
     world.write("a");
     world.write("b");
     assert!(world.hand_over().is_empty(), "nobody leads");
-    world.gateway.set_leader(Some(NodeId(2)), Term(7));
+    world.outbox.set_leader(Some(NodeId(2)), Term(7));
     assert_eq!(world.hand_over(), ["n2<-1a", "n2<-2b"]);
     assert!(world.hand_over().is_empty(), "once is enough");
     assert_eq!(world.apply(1).as_deref(), Some("a"));
-    world.gateway.set_leader(Some(NodeId(3)), Term(8));
+    world.outbox.set_leader(Some(NodeId(3)), Term(8));
     world.write("c");
     assert_eq!(world.hand_over(), ["n3<-2b", "n3<-3c"]);
-    world.gateway.connection_restored(NodeId(2));
+    world.outbox.connection_restored(NodeId(2));
     assert!(world.hand_over().is_empty(), "it does not lead");
-    world.gateway.connection_restored(NodeId(3));
+    world.outbox.connection_restored(NodeId(3));
     assert_eq!(world.hand_over(), ["n3<-2b", "n3<-3c"]);
     assert_eq!(world.apply(1).as_deref(), Some("unknown"));
     assert_eq!(world.apply(2).as_deref(), Some("b"));
     assert_eq!(world.apply(3).as_deref(), Some("c"));
-    assert_eq!(world.gateway.unapplied_bytes(), 0);
-    assert!(!world.gateway.has_waiting_clients());
+    assert_eq!(world.outbox.unapplied_bytes(), 0);
+    assert!(!world.outbox.has_waiting_clients());
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn what_was_never_handed_over_goes_at_its_deadline_and_leaves_no_hole() {
     let mut world = World::new();
     world.write("a");
     assert_eq!(world.hand_over(), ["n2<-1a"]);
-    world.gateway.set_leader(None, Term(8));
+    world.outbox.set_leader(None, Term(8));
     world.write("b");
     let failed = world.tick_after(TIMEOUT_US);
     let waited_ms = TIMEOUT_US / 1000;
@@ -140,12 +140,12 @@ fn what_was_never_handed_over_goes_at_its_deadline_and_leaves_no_hole() {
         ]
     );
     assert_eq!(
-        world.gateway.unapplied_count(),
+        world.outbox.unapplied_count(),
         1,
         "the first may be in a log"
     );
     world.write("c");
-    world.gateway.set_leader(Some(NodeId(3)), Term(8));
+    world.outbox.set_leader(Some(NodeId(3)), Term(8));
     assert_eq!(world.hand_over(), ["n3<-1a", "n3<-2c"]);
     assert_eq!(world.apply(1), None, "its client was answered");
     assert_eq!(world.apply(2).as_deref(), Some("c"));
@@ -165,7 +165,7 @@ fn a_busy_leader_is_handed_what_it_refused_and_all_behind_it() {
     assert_eq!(world.hand_over(), ["n2<-2b", "n2<-3c", "n2<-4d"]);
     world.tick_after(10_000);
     assert!(world.hand_over().is_empty());
-    world.gateway.gap();
+    world.outbox.gap();
     world.tick_after(10_000);
     assert_eq!(world.hand_over().len(), 4, "who knows what is missing");
 }
@@ -179,7 +179,7 @@ fn nothing_is_handed_to_a_node_that_does_not_lead_until_another_term() {
     world.write("b");
     world.tick_after(2 * PATIENCE_US);
     assert!(world.hand_over().is_empty());
-    world.gateway.set_leader(Some(NodeId(2)), Term(9));
+    world.outbox.set_leader(Some(NodeId(2)), Term(9));
     assert_eq!(world.hand_over(), ["n2<-1a", "n2<-2b"]);
 }
 
@@ -189,7 +189,7 @@ fn a_refusal_is_certain_only_of_what_was_handed_over_once() {
         let mut world = World::new();
         world.write("a");
         world.hand_over();
-        world.gateway.connection_restored(NodeId(2));
+        world.outbox.connection_restored(NodeId(2));
         world.hand_over();
         world.refuse(1, reason);
         assert_eq!(
@@ -211,17 +211,17 @@ fn a_refused_batch_becomes_empty_and_is_answered_in_its_turn() {
     world.hand_over();
     world.refuse(2, Refusal::DiskFull);
     world.refuse(2, Refusal::DiskFull);
-    assert!(world.gateway.target_disk_full());
+    assert!(world.outbox.target_disk_full());
     assert_eq!(world.take_refused(), None, "the first is not answered");
     assert_eq!(world.apply(1).as_deref(), Some("a"));
-    assert!(!world.gateway.target_disk_full(), "it has room again");
+    assert!(!world.outbox.target_disk_full(), "it has room again");
     assert_eq!(world.take_refused(), Some(("b".into(), Failure::DiskFull)));
     assert_eq!(world.take_refused(), None);
     world.tick_after(10_000);
     assert_eq!(world.hand_over(), ["n2<-2", "n2<-3c"]);
     assert_eq!(world.apply(2), None);
     assert_eq!(world.apply(3).as_deref(), Some("c"));
-    assert_eq!(world.gateway.unapplied_bytes(), 0);
+    assert_eq!(world.outbox.unapplied_bytes(), 0);
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn refusals_of_others_terms_and_incarnations_are_ignored() {
         reason: Refusal::DiskFull,
         leader: None,
     };
-    world.gateway.refused(NodeId(3), &refusal);
+    world.outbox.refused(NodeId(3), &refusal);
     for wrong in [
         ForwardRefused {
             term: Term(6),
@@ -269,10 +269,10 @@ fn refusals_of_others_terms_and_incarnations_are_ignored() {
             ..refusal
         },
     ] {
-        world.gateway.refused(NodeId(2), &wrong);
+        world.outbox.refused(NodeId(2), &wrong);
     }
     assert_eq!(world.take_refused(), None);
-    assert!(!world.gateway.target_disk_full());
+    assert!(!world.outbox.target_disk_full());
 }
 
 #[test]
@@ -311,6 +311,6 @@ fn a_backlog_is_handed_over_a_window_at_a_time() {
     assert!(world.hand_over().is_empty(), "nothing was applied");
     world.apply(1);
     assert_eq!(world.hand_over().len(), 1);
-    world.gateway.set_leader(Some(NodeId(3)), Term(8));
+    world.outbox.set_leader(Some(NodeId(3)), Term(8));
     assert_eq!(world.hand_over().len() as u64, handed);
 }

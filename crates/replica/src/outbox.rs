@@ -22,7 +22,7 @@ use crate::plan::Plan;
 
 /// Writes being gathered and batches not yet applied.
 #[derive(Debug)]
-pub(crate) struct Gateway {
+pub(crate) struct Outbox {
     node: NodeId,
     incarnation: u64,
     /// The number of the next batch that is handed over for the first time.
@@ -58,7 +58,7 @@ pub(crate) struct Gateway {
     refused_count: usize,
 }
 
-/// See [`Gateway::patience_us`].
+/// See [`Outbox::patience_us`].
 const PATIENCE_GROWTH_MAX: u64 = 8;
 
 /// Bytes of batches that are handed over and not applied beyond which no more are. It bounds what is
@@ -133,9 +133,9 @@ impl Gathering {
     }
 }
 
-impl Gateway {
+impl Outbox {
     pub(crate) fn new(node: NodeId, incarnation: u64, patience_us: u64) -> Self {
-        Gateway {
+        Outbox {
             node,
             incarnation,
             next_sequence: 1,
@@ -503,5 +503,5 @@ impl Payload {
 }
 
 #[cfg(test)]
-#[path = "gateway_tests.rs"]
+#[path = "outbox_tests.rs"]
 mod tests;
