@@ -1,5 +1,6 @@
 //! One numbered database: its keys and the order in which they expire.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 
@@ -54,7 +55,7 @@ pub(crate) struct Database {
     /// keys of `keys` whose entry has an [`Entry::next_expiry`].
     expiries: BTreeSet<(u64, Key)>,
     /// The number of keys that were removed because they expired. A statistic, not state.
-    expired_count: u64,
+    expired_count: Cell<u64>,
     /// The keys that commands met as expired and removed, since [`Database::take_expired`]. Not state.
     expired: Vec<Key>,
     /// Removed data that is not freed yet. Not state, either.
@@ -66,7 +67,7 @@ impl Database {
         Database {
             keys: Keyspace::new(placement),
             expiries: BTreeSet::new(),
-            expired_count: 0,
+            expired_count: Cell::new(0),
             expired: Vec::new(),
             garbage: GarbageQueue::default(),
         }
@@ -78,7 +79,7 @@ impl Database {
             keys,
             // Sorts, then builds the tree from its leaves: no search per key.
             expiries: BTreeSet::from_iter(expiries),
-            expired_count: 0,
+            expired_count: Cell::new(0),
             expired: Vec::new(),
             garbage: GarbageQueue::default(),
         }
@@ -246,7 +247,7 @@ impl Database {
         let entry = self.keys.entry(place);
         if entry.is_expired(time_ms) {
             let is_due = entry.expire_at().is_some_and(|at| at <= time_ms);
-            self.expired_count += 1;
+            *self.expired_count.get_mut() += 1;
             return Some(ExpiredFirst {
                 key: self.remove_at(place),
                 count: 1,
@@ -325,11 +326,11 @@ impl Database {
     }
 
     pub(crate) fn add_expired_count(&mut self, count: u64) {
-        self.expired_count += count;
+        *self.expired_count.get_mut() += count;
     }
 
-    pub(crate) fn reset_expired_count(&mut self) {
-        self.expired_count = 0;
+    pub(crate) fn reset_expired_count(&self) {
+        self.expired_count.set(0);
     }
 
     /// The entry of a key that is not expired.
@@ -359,7 +360,7 @@ impl Database {
 
     /// The number of keys that were removed because they expired, since the last reset.
     pub(crate) fn expired_count(&self) -> u64 {
-        self.expired_count
+        self.expired_count.get()
     }
 
     /// The place of a key, which is removed first if it is expired.
@@ -374,7 +375,7 @@ impl Database {
     }
 
     fn note_expired(&mut self, key: Key) {
-        self.expired_count += 1;
+        *self.expired_count.get_mut() += 1;
         self.expired.push(key);
     }
 

@@ -420,10 +420,11 @@ impl Store {
     }
 
     /// Sets the counters of [`Store::stats`] to zero: CONFIG RESETSTAT.
-    pub fn reset_stats(&mut self) {
-        self.counters = Counters::default();
+    pub fn reset_stats(&self) {
+        self.counters.hits.set(0);
+        self.counters.misses.set(0);
         self.databases
-            .iter_mut()
+            .iter()
             .for_each(Database::reset_expired_count);
     }
 

@@ -11,7 +11,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kv::CommandSpec;
 use raft::{ConfState, NodeId};
 use resp::Encoder;
 
@@ -20,6 +19,7 @@ use crate::deferred::Deferred;
 use crate::features::FeatureLevels;
 use crate::head::Head;
 use crate::membership::Roster;
+use crate::node::Node;
 use crate::replica::Replica;
 use crate::snapshot::SnapshotError;
 
@@ -143,21 +143,19 @@ impl Backups {
     }
 }
 
-impl Replica {
-    /// Takes a request for which nothing of the connection is in flight.
-    pub(crate) fn ask_backup(
-        &mut self,
-        client: ClientId,
-        spec: &'static CommandSpec,
-        args: &[&[u8]],
-    ) -> Result<(), String> {
-        let wish = parse(args)?;
-        self.backups.requests.push(BackupRequest { client, wish });
-        let waiting = self.defer(client, spec, args);
-        self.backups.waiting.insert(client, waiting);
-        Ok(())
+/// Begins QUORATE BACKUP, which the shell carries out.
+pub(crate) fn begin(node: &mut Node, deferred: Deferred) {
+    let (backups, client) = (&mut node.gateway.backups, deferred.client);
+    match parse(&deferred.args()) {
+        Ok(wish) => {
+            backups.requests.push(BackupRequest { client, wish });
+            backups.waiting.insert(client, deferred);
+        }
+        Err(text) => node.gateway.answer(deferred, |out| out.error(text)),
     }
+}
 
+impl Replica {
     /// What came of a [`BackupRequest`]: the answer, or why there is none, in words for the client.
     pub fn answer_backup(
         &mut self,
@@ -166,8 +164,8 @@ impl Replica {
         answer: Result<BackupAnswer, String>,
     ) {
         self.set_now(now);
-        if let Some(waiting) = self.backups.waiting.remove(&client) {
-            self.answer_deferred(&waiting, |_, out| write(&answer, out));
+        if let Some(waiting) = self.gateway.backups.waiting.remove(&client) {
+            self.gateway.answer(waiting, |out| write(&answer, out));
         }
     }
 }

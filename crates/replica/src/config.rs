@@ -103,11 +103,6 @@ impl Config {
 
     /// A usual [`state_check_entries`](Self::state_check_entries).
     pub const STATE_CHECK_ENTRIES: u64 = 1024;
-
-    /// The most bytes of replies that may wait for a client.
-    pub(crate) fn reply_bytes_max(&self) -> usize {
-        self.output_bytes_max.saturating_mul(8)
-    }
 }
 
 /// Facts about this process that INFO, CONFIG GET and HELLO report.

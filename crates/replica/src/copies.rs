@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raft::{LogIndex, NodeId, Term};
 
 use crate::config::ClientId;
+use crate::gateway::Gateway;
 use crate::message::{AskCopies, Copies, PeerMessage};
 use crate::node::Node;
 use crate::replica::Replica;
@@ -66,7 +67,7 @@ struct Watcher {
     told: Option<Vec<(NodeId, LogIndex)>>,
 }
 
-impl Node {
+impl Gateway {
     /// A client begins to wait, or goes on.
     pub(crate) fn note_wait(&mut self, client: ClientId) {
         if self.copies.waiting.insert(client) {
@@ -106,45 +107,6 @@ impl Node {
         self.copies.asked = None;
     }
 
-    /// On how many disks the last write of a client is: on this node's (0 or 1), and on others'. Where the
-    /// leader has not said it, the others are those without which the write was not acknowledged.
-    pub(crate) fn copies_of(&self, session: &Session) -> (i64, i64) {
-        let last = session.last_logged;
-        let own = self.config.node;
-        let local = i64::from(self.consensus.durable >= last);
-        if self.copies.held.is_empty() {
-            let least = match self.consensus.is_changing {
-                true => 0,
-                false => self.ids(true).count() / 2,
-            };
-            return (local, least as i64);
-        }
-        let others = self.copies.held.iter();
-        let others = others.filter(|(node, held)| *node != own && *held >= last);
-        (local, others.count() as i64)
-    }
-
-    /// Returns true if a client's wait is over.
-    pub(crate) fn wait_is_over(&self, session: &Session) -> bool {
-        let Some(wait) = &session.wait else {
-            return true;
-        };
-        let now_us = self.now.mono_us;
-        let leader = self.consensus.leader.and_then(|id| self.members.get(&id));
-        // A leader of the release before cannot be asked.
-        let is_unanswerable = leader.is_some_and(|leader| leader.feature_level == 1);
-        if wait.end.is_some()
-            || wait.until_us.is_some_and(|until_us| until_us <= now_us)
-            || is_unanswerable
-        {
-            return true;
-        }
-        let waited_ms = now_us.saturating_sub(wait.since_us) / 1000;
-        let is_known = wait.is_told || waited_ms >= self.config.request_timeout_ms;
-        let (local, others) = self.copies_of(session);
-        is_known && local >= wait.local && others >= wait.replicas
-    }
-
     /// The leader has said who holds what.
     fn told_copies(&mut self, held: Vec<(NodeId, LogIndex)>) {
         if self.copies.waiting.is_empty() {
@@ -160,54 +122,102 @@ impl Node {
     }
 }
 
+impl Node<'_> {
+    /// On how many disks the last write of a client is: on this node's (0 or 1), and on others'. Where the
+    /// leader has not said it, the others are those without which the write was not acknowledged.
+    pub(crate) fn copies_of(&self, session: &Session) -> (i64, i64) {
+        let last = session.last_logged;
+        let own = self.gateway.config.node;
+        let local = i64::from(self.group.consensus.durable >= last);
+        if self.gateway.copies.held.is_empty() {
+            let least = match self.group.consensus.is_changing {
+                true => 0,
+                false => self.group.ids(true).count() / 2,
+            };
+            return (local, least as i64);
+        }
+        let others = self.gateway.copies.held.iter();
+        let others = others.filter(|(node, held)| *node != own && *held >= last);
+        (local, others.count() as i64)
+    }
+
+    /// Returns true if a client's wait is over.
+    pub(crate) fn wait_is_over(&self, session: &Session) -> bool {
+        let Some(wait) = &session.wait else {
+            return true;
+        };
+        let now_us = self.gateway.now.mono_us;
+        let leader = self
+            .group
+            .consensus
+            .leader
+            .and_then(|id| self.group.members.get(&id));
+        // A leader of the release before cannot be asked.
+        let is_unanswerable = leader.is_some_and(|leader| leader.feature_level == 1);
+        if wait.end.is_some()
+            || wait.until_us.is_some_and(|until_us| until_us <= now_us)
+            || is_unanswerable
+        {
+            return true;
+        }
+        let waited_ms = now_us.saturating_sub(wait.since_us) / 1000;
+        let is_known = wait.is_told || waited_ms >= self.gateway.config.request_timeout_ms;
+        let (local, others) = self.copies_of(session);
+        is_known && local >= wait.local && others >= wait.replicas
+    }
+}
+
 impl Replica {
     /// Finds out who holds what, if anybody wants to know, and lets clients go on whose wait is over.
     /// Called every turn.
     pub(crate) fn refresh_copies(&mut self) {
-        if !self.raft.is_leader() {
-            self.node.copies.watchers.clear();
+        if !self.group.raft.is_leader() {
+            self.gateway.copies.watchers.clear();
             self.ask_for_copies();
-        } else if !self.node.copies.waiting.is_empty() || !self.node.copies.watchers.is_empty() {
+        } else if !self.gateway.copies.waiting.is_empty()
+            || !self.gateway.copies.watchers.is_empty()
+        {
             let held = self.copies_held();
             self.tell_watchers(&held);
-            self.node.told_copies(held);
+            self.gateway.told_copies(held);
         }
-        let waiting = &self.node.copies.waiting;
+        let node = self.node();
+        let waiting = &node.gateway.copies.waiting;
         let is_over = |client: &&ClientId| {
-            let session = self.node.sessions.find(**client);
-            session.is_none_or(|session| self.node.wait_is_over(session))
+            let session = node.gateway.sessions.find(**client);
+            session.is_none_or(|session| node.wait_is_over(session))
         };
         let over: Vec<ClientId> = waiting.iter().filter(is_over).copied().collect();
         for client in over {
             // It stays noted in the session, and its command is found again in the input.
-            self.node.copies.waiting.remove(&client);
-            self.node.wake(client);
+            self.gateway.copies.waiting.remove(&client);
+            self.gateway.wake(client);
         }
     }
 
     /// A follower's clients wait.
     pub(crate) fn asked_for_copies(&mut self, from: NodeId, asked: AskCopies) {
-        if self.raft.is_leader() {
+        if self.group.raft.is_leader() {
             let watcher = Watcher {
                 until: asked.until,
                 told: None,
             };
-            self.node.copies.watchers.insert(from, watcher);
+            self.gateway.copies.watchers.insert(from, watcher);
         }
     }
 
     /// The leader's answer.
     pub(crate) fn copies_told(&mut self, from: NodeId, copies: Copies) {
-        if self.raft.leader() == Some(from) {
-            self.node.told_copies(copies.held);
+        if self.group.raft.leader() == Some(from) {
+            self.gateway.told_copies(copies.held);
         }
     }
 
     /// How far the disks of the members are that answer, this node's included.
     fn copies_held(&self) -> Vec<(NodeId, LogIndex)> {
-        let status = self.raft.status();
-        let quiet_max = self.raft.config().election_timeout_ticks_min;
-        let members = &self.node.members;
+        let status = self.group.raft.status();
+        let quiet_max = self.group.raft.config().election_timeout_ticks_min;
+        let members = &self.group.members;
         let answers = |peer: &&raft::PeerStatus| {
             let is_connected = members.get(&peer.id).is_some_and(|peer| peer.connected);
             is_connected && !peer.leaving && peer.quiet_ticks < quiet_max
@@ -220,8 +230,8 @@ impl Replica {
     }
 
     fn tell_watchers(&mut self, held: &[(NodeId, LogIndex)]) {
-        let messages = &mut self.messages;
-        self.node.copies.watchers.retain(|&follower, watcher| {
+        let messages = &mut self.group.messages;
+        self.gateway.copies.watchers.retain(|&follower, watcher| {
             let until = watcher.until;
             // What lies behind is news to nobody.
             let held = held.iter().map(|&(node, held)| (node, held.min(until)));
@@ -238,22 +248,26 @@ impl Replica {
 
     /// Asks the leader, if clients wait and it was not asked.
     fn ask_for_copies(&mut self) {
-        let now_us = self.node.now.mono_us;
-        let Some(leader) = self.raft.leader() else {
+        let now_us = self.gateway.now.mono_us;
+        let Some(leader) = self.group.raft.leader() else {
             return;
         };
-        let is_asked = self.node.copies.asked.is_some_and(|(node, term, at_us)| {
-            (node, term) == (leader, self.raft.term()) && now_us < at_us + ASK_AGAIN_US
-        });
-        let sessions = &self.node.sessions;
-        let waiting = self.node.copies.waiting.iter();
+        let is_asked = self
+            .gateway
+            .copies
+            .asked
+            .is_some_and(|(node, term, at_us)| {
+                (node, term) == (leader, self.group.raft.term()) && now_us < at_us + ASK_AGAIN_US
+            });
+        let sessions = &self.gateway.sessions;
+        let waiting = self.gateway.copies.waiting.iter();
         let last = waiting.filter_map(|client| Some(sessions.find(*client)?.last_logged));
         if let Some(until) = last.max()
             && !is_asked
         {
-            self.node.copies.asked = Some((leader, self.raft.term(), now_us));
+            self.gateway.copies.asked = Some((leader, self.group.raft.term(), now_us));
             let ask = PeerMessage::AskCopies(AskCopies { until });
-            self.messages.push((leader, ask));
+            self.group.messages.push((leader, ask));
         }
     }
 }

@@ -10,7 +10,6 @@
 //! A request that has to wait is not taken from the input: the raw bytes are the queue, and a
 //! client whose queue is full is not read.
 
-mod deferred;
 mod levels;
 mod multi;
 mod settings;
@@ -22,22 +21,17 @@ use resp::{Encoder, Limits, RequestParser};
 use smallvec::SmallVec;
 
 use crate::batch::HEADER_LENGTH;
-use crate::commands::{self, Schedule};
+use crate::commands::{self, Begin, Schedule, SessionCommand, run_session_command};
 use crate::config::ClientId;
 use crate::encoding::{Command, encoded_length, push_command};
 use crate::errors::{self, Failure};
-use crate::execute::run_session_command;
 use crate::kinds::{Kind, is_push, kind};
+use crate::node::Node;
 use crate::plan::{Mark, Plan};
-use crate::replica::Replica;
-use crate::session::BUFFER_RETAINED_MAX;
 
 use levels::Level;
 use multi::leaves_queue;
 
-/// Replies that a client which has not authenticated may leave unread before no more of its commands
-/// are started. For others see [`crate::Config::output_bytes_max`].
-const UNSENT_OUTPUT_UNAUTHENTICATED_MAX: usize = 1 << 10;
 /// The most bytes of one request that is still incomplete.
 const REQUEST_BYTES_MAX: usize = 1 << 30;
 
@@ -80,18 +74,15 @@ struct Started {
     stalled: bool,
 }
 
-impl Replica {
+impl Node<'_> {
     /// Starts as many of a client's requests as may be started: those in its stored input, then
     /// those in `fresh`. What is left is stored.
     pub(crate) fn advance(&mut self, client: ClientId, fresh: &[u8]) {
-        let Some(session) = self.node.sessions.find_mut(client) else {
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
         };
         session.is_paused = false;
-        session.input_taken_bytes = session.pending_input().len() + fresh.len();
-        let mut parser = std::mem::take(&mut session.parser);
-        let mut stored = std::mem::take(&mut session.input);
-        let start = std::mem::take(&mut session.input_start);
+        let (mut parser, mut stored, start) = session.input.take(fresh.len());
         if start == stored.len() {
             stored.clear();
             let started = self.start_requests(client, &mut parser, fresh);
@@ -110,46 +101,29 @@ impl Replica {
         &mut self,
         client: ClientId,
         parser: RequestParser,
-        mut input: Vec<u8>,
-        mut start: usize,
+        input: Vec<u8>,
+        start: usize,
         stalled: bool,
     ) {
-        let Some(session) = self.node.sessions.find_mut(client) else {
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
         };
-        if start == input.len() {
-            input.clear();
-            start = 0;
-            if input.capacity() > BUFFER_RETAINED_MAX {
-                input = Vec::new();
-            }
-            session.waiting_since_us = None;
-        } else if start > input.len() / 2 {
-            input.drain(..start);
-            start = 0;
+        session.input.put_back(parser, input, start, stalled);
+        if session.input.resume() {
+            self.gateway.resumed.push(client);
         }
-        session.input_taken_bytes = 0;
-        session.parser = parser;
-        session.input = input;
-        session.input_start = start;
-        session.stalled = stalled;
-        if session.input_stopped && !session.has_enough_input() {
-            session.input_stopped = false;
-            self.resumed.push(client);
-        }
-        if session.pending_input().len() > REQUEST_BYTES_MAX {
+        if session.input.pending().len() > REQUEST_BYTES_MAX {
             self.refuse_connection(client, "ERR Protocol error: request too large");
         }
     }
 
     fn refuse_connection(&mut self, client: ClientId, text: &str) {
-        if let Some(session) = self.node.sessions.find_mut(client) {
-            Encoder::new(&mut session.output, session.protocol).error(text);
-            session.input = Vec::new();
-            session.input_start = 0;
+        if let Some(session) = self.gateway.sessions.find_mut(client) {
+            Encoder::new(&mut session.output.buffer, session.protocol).error(text);
+            session.input.discard();
         }
-        self.node.flush(client);
-        self.node.close(client);
+        self.gateway.flush(client);
+        self.gateway.close(client);
     }
 
     fn start_requests(
@@ -164,7 +138,7 @@ impl Replica {
             if !self.may_start(client) {
                 break true;
             }
-            let limits = match self.node.session(client).authenticated {
+            let limits = match self.session(client).authenticated {
                 true => Limits::AUTHENTICATED,
                 false => Limits::UNAUTHENTICATED,
             };
@@ -210,7 +184,7 @@ impl Replica {
 
     /// An empty request right behind CLIENT REPLY SKIP is what that leaves without an answer, as in Redis.
     fn skip_nothing(&mut self, client: ClientId, run: &Run) {
-        let session = self.node.session(client);
+        let session = self.session(client);
         if run.target == Target::Undecided && session.runs_in_flight == 0 {
             session.reply_mode.begin();
             session.reply_mode.end();
@@ -219,19 +193,15 @@ impl Replica {
 
     /// Whether any request of this client may be started now.
     fn may_start(&mut self, client: ClientId) -> bool {
-        let now_us = self.node.now.mono_us;
-        let reply_bytes_max = self.node.config.reply_bytes_max();
-        let Some(session) = self.node.sessions.find_mut(client) else {
+        let now_us = self.gateway.now.mono_us;
+        let limits = self.gateway.output_limits;
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
             return false;
         };
         if session.closing || session.solo {
             return false;
         }
-        let unsent_max = match session.authenticated {
-            true => reply_bytes_max,
-            false => UNSENT_OUTPUT_UNAUTHENTICATED_MAX,
-        };
-        if session.pending_output().len() > unsent_max {
+        if limits.stops_requests(session.output.pending().len(), session.authenticated) {
             return false;
         }
         if session.asleep_until_us > now_us {
@@ -243,7 +213,7 @@ impl Replica {
 
     /// A request of this client waits for something other than its own runs: look again at ticks.
     fn note_waiting(&mut self, client: ClientId) {
-        self.waiting.insert(client);
+        self.gateway.waiting.insert(client);
     }
 
     /// Answers a request that cannot be parsed, and disconnects. Returns false if it has to wait
@@ -254,7 +224,7 @@ impl Replica {
         run: &mut Run,
         error: &resp::ProtocolError,
     ) -> bool {
-        let session = self.node.session(client);
+        let session = self.session(client);
         if run.target == Target::Undecided && session.runs_in_flight > 0 {
             return false;
         }
@@ -264,16 +234,16 @@ impl Replica {
         }
         match run.target {
             Target::Undecided => {
-                session.output.extend_from_slice(&reply);
-                self.node.flush(client);
-                self.node.close(client);
+                session.output.push(&reply);
+                self.gateway.flush(client);
+                self.gateway.close(client);
             }
             Target::Reads | Target::Log => {
                 let plan = self.plan(run);
                 plan.literal(client, &reply);
                 plan.close(client);
                 // Nothing behind it means anything.
-                self.node.session(client).solo = true;
+                self.session(client).solo = true;
             }
         }
         true
@@ -281,8 +251,8 @@ impl Replica {
 
     /// Checks one request and puts it where it belongs.
     fn start(&mut self, client: ClientId, run: &mut Run, args: &[&[u8]]) -> Taken {
-        let now_us = self.node.now.mono_us;
-        let session = self.node.session(client);
+        let now_us = self.gateway.now.mono_us;
+        let session = self.session(client);
         session.active_us = now_us;
         let spec = match find_command(args) {
             Ok(spec) => spec,
@@ -290,7 +260,7 @@ impl Replica {
                 let reply = self.spoil_transaction(client, args[0], reply);
                 let taken = self.reply_error(client, run, &reply);
                 if taken == Taken::Yes {
-                    self.node.stats.count_error(&reply);
+                    self.gateway.stats.count_error(&reply);
                 }
                 return taken;
             }
@@ -312,20 +282,20 @@ impl Replica {
             let refusal = self.spoil_transaction(client, args[0], refusal.into_bytes());
             let taken = self.reply_error(client, run, &refusal);
             if taken == Taken::Yes {
-                self.node.stats.count_rejection(spec.id, &refusal);
+                self.gateway.stats.count_rejection(spec.id, &refusal);
             }
             return taken;
         }
         if self.is_paused(client, spec) {
             return Taken::No;
         }
-        let session = self.node.session(client);
+        let session = self.session(client);
         session.last_command = Some(spec);
         let kind = kind(spec.id);
         if session.multi.is_some() && !leaves_queue(spec, kind) {
             return self.queue(client, run, spec, kind, args);
         }
-        if matches!(kind, Kind::Read | Kind::Write | Kind::Exec) && self.node.holds_requests() {
+        if matches!(kind, Kind::Read | Kind::Write | Kind::Exec) && self.gateway.holds_requests() {
             self.note_waiting(client);
             return Taken::No;
         }
@@ -338,15 +308,16 @@ impl Replica {
                 // It may wait, and what follows it with it.
                 let may_wait = spec.flags.contains(CommandFlags::BLOCKING);
                 let is_started = taken == Taken::Yes && run.target != Target::Undecided;
-                self.node.session(client).solo |= may_wait && is_started;
+                self.session(client).solo |= may_wait && is_started;
                 taken
             }
+            Kind::Session(SessionCommand {
+                begin: Some(begin), ..
+            }) => self.start_deferred(client, run, spec, begin, args),
             Kind::Session(command) => match self.start_unblock(client, run, spec, args) {
                 Some(taken) => taken,
                 None => self.start_session(client, run, spec, command.schedule, args),
             },
-            Kind::Membership => self.start_membership(client, run, spec, args),
-            Kind::Backup => self.start_backup(client, run, spec, args),
             Kind::Unwatch => self.start_session(client, run, spec, Schedule::Alone, args),
             // EXEC carries what WATCH saw: it may not be cut before WATCH has run.
             Kind::Watch => self.start_session(client, run, spec, Schedule::ReadAlone, args),
@@ -364,10 +335,10 @@ impl Replica {
     /// Returns true if CLIENT PAUSE holds this command back. The end of the pause wakes its client. As in
     /// Redis, what is refused anyway is refused at once, and a write is not even queued in a transaction.
     fn is_paused(&mut self, client: ClientId, spec: &CommandSpec) -> bool {
-        let Some(pause) = self.node.pause_in_force() else {
+        let Some(pause) = self.gateway.pause_in_force() else {
             return false;
         };
-        let session = self.node.session(client);
+        let session = self.session(client);
         let writes = match &session.multi {
             Some(multi) if spec.name == "exec" => multi.has_write,
             _ => spec.is_write(),
@@ -378,15 +349,15 @@ impl Replica {
 
     /// Why the client may not run this command now, if it may not.
     fn refusal(&mut self, client: ClientId, spec: &CommandSpec) -> Option<String> {
-        let session = self.node.session(client);
+        let session = self.session(client);
         if !session.authenticated && !commands::allowed_without_authentication(spec) {
             return Some(commands::NOAUTH.to_owned());
         }
         if session.in_subscriber_mode() && !commands::allowed_in_subscriber_mode(spec) {
             return Some(commands::subscriber_mode_error(spec));
         }
-        if self.node.busy.is_some() && !spec.flags.contains(CommandFlags::ALLOW_BUSY) {
-            return self.node.busy_error().map(str::to_owned);
+        if self.gateway.busy.is_some() && !spec.flags.contains(CommandFlags::ALLOW_BUSY) {
+            return self.gateway.busy_error().map(str::to_owned);
         }
         None
     }
@@ -394,16 +365,16 @@ impl Replica {
     /// The plan of the run being cut.
     fn plan(&mut self, run: &Run) -> &mut Plan {
         match run.target {
-            Target::Log => &mut self.gateway.gathering().plan,
-            Target::Reads | Target::Undecided => self.reads.gathering(),
+            Target::Log => &mut self.gateway.outbox.gathering().plan,
+            Target::Reads | Target::Undecided => self.gateway.reads.gathering(),
         }
     }
 
     /// Makes the run one that goes into the log, moving what it has so far.
     fn target_log(&mut self, run: &mut Run) {
         if run.target == Target::Reads {
-            let plan = &mut self.gateway.gathering().plan;
-            self.reads.gathering().move_tail(run.mark, plan);
+            let plan = &mut self.gateway.outbox.gathering().plan;
+            self.gateway.reads.gathering().move_tail(run.mark, plan);
         }
         run.target = Target::Log;
     }
@@ -412,20 +383,20 @@ impl Replica {
     fn target_reads(&mut self, run: &mut Run) {
         if run.target == Target::Undecided {
             run.target = Target::Reads;
-            run.mark = self.reads.gathering().mark();
+            run.mark = self.gateway.reads.gathering().mark();
         }
     }
 
     /// Whether something that is not a write may be put into the run.
     fn may_join(&mut self, client: ClientId, run: &Run) -> bool {
         run.target != Target::Undecided
-            || self.node.session(client).runs_in_flight == 0
+            || self.session(client).runs_in_flight == 0
             || buggify::canary(Canary::ReadOvertakesWrites)
     }
 
     /// Whether a write may be put into the run: behind writes in flight, not behind reads.
     fn may_write(&mut self, client: ClientId, run: &Run) -> bool {
-        let session = self.node.session(client);
+        let session = self.session(client);
         session.runs_in_flight == 0 || session.writes_in_flight || run.target == Target::Log
     }
 
@@ -454,30 +425,29 @@ impl Replica {
         &mut self,
         client: ClientId,
         command: Option<(&CommandSpec, &[&[u8]])>,
-        run: impl FnOnce(&mut crate::node::Node, &mut Encoder<'_>),
+        run: impl FnOnce(&mut Node, &mut Encoder<'_>),
     ) {
-        let session = self.node.session(client);
+        let session = self.session(client);
         session.reply_mode.begin();
-        let mut output = std::mem::take(&mut session.output);
+        let mut output = std::mem::take(&mut session.output.buffer);
         let length = output.len();
         let protocol = session.protocol;
-        run(&mut self.node, &mut Encoder::new(&mut output, protocol));
+        run(self, &mut Encoder::new(&mut output, protocol));
         if let Some((spec, args)) = command {
-            let duration_us = self.node.slept_us(client);
-            self.node
-                .note_call(client, spec.id, args, &output[length..], duration_us);
+            self.gateway
+                .note_call(client, spec.id, args, &output[length..], 0);
         }
         let is_push = command.is_some_and(|(spec, _)| is_push(spec.id));
-        let Some(session) = self.node.sessions.find_mut(client) else {
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
         };
         if session.reply_mode.is_silent() && !is_push {
             output.truncate(length);
         }
         session.reply_mode.end();
-        output.append(&mut session.output);
-        session.output = output;
-        self.node.flush(client);
+        output.append(&mut session.output.buffer);
+        session.output.buffer = output;
+        self.gateway.flush(client);
     }
 
     fn start_read(
@@ -490,7 +460,7 @@ impl Replica {
         if !self.may_join(client, run) {
             return Taken::No;
         }
-        let db = self.node.session(client).db;
+        let db = self.session(client).db;
         self.target_reads(run);
         self.plan(run).read(client, spec.id, db, args);
         Taken::Yes
@@ -507,26 +477,17 @@ impl Replica {
         if !self.may_join(client, run) {
             return Taken::No;
         }
-        let db = self.node.session(client).db;
+        let db = self.session(client).db;
         match (schedule, run.target) {
-            (Schedule::AfterSleep, Target::Undecided) if self.falls_asleep(client, args) => {
-                Taken::No
-            }
-            (Schedule::AfterSave, Target::Undecided)
-                if commands::waits_for_save(&mut self.node, client) =>
-            {
-                self.note_waiting(client);
-                Taken::No
-            }
             (Schedule::AfterCopies, Target::Undecided)
-                if commands::waits_for_copies(&mut self.node, client, args) =>
+                if commands::waits_for_copies(self, client, args) =>
             {
                 Taken::No
             }
             (Schedule::InPlace, Target::Reads | Target::Log) | (Schedule::ReadAlone, _) => {
                 self.target_reads(run);
                 self.plan(run).session(client, spec.id, db, args);
-                self.node.session(client).solo |= schedule == Schedule::ReadAlone;
+                self.session(client).solo |= schedule == Schedule::ReadAlone;
                 Taken::Yes
             }
             (_, Target::Undecided) => {
@@ -545,19 +506,21 @@ impl Replica {
         }
     }
 
-    /// Whether a command that is answered after a sleep has yet to sleep. It stays in the input
-    /// meanwhile, and is found there again when the connection may go on.
-    fn falls_asleep(&mut self, client: ClientId, args: &[&[u8]]) -> bool {
-        let now_us = self.node.now.mono_us;
-        let sleep_us = commands::sleep_us(args).unwrap_or(0);
-        let session = self.node.session(client);
-        if sleep_us == 0 || session.asleep_since_us.is_some() {
-            return false;
+    /// Begins a command that is answered later, once nothing before it is in flight.
+    fn start_deferred(
+        &mut self,
+        client: ClientId,
+        run: &Run,
+        spec: &'static CommandSpec,
+        begin: Begin,
+        args: &[&[u8]],
+    ) -> Taken {
+        if run.target != Target::Undecided || self.session(client).runs_in_flight > 0 {
+            return Taken::No;
         }
-        session.asleep_since_us = Some(now_us);
-        session.asleep_until_us = now_us + sleep_us;
-        self.note_waiting(client);
-        true
+        let deferred = self.gateway.defer(client, spec, args);
+        begin(self, deferred);
+        Taken::Yes
     }
 
     fn start_write(
@@ -571,9 +534,9 @@ impl Replica {
         if let Some(taken) = self.refuse_write(client, run, bytes) {
             return taken;
         }
-        let db = self.node.session(client).db;
+        let db = self.session(client).db;
         self.target_log(run);
-        let gathering = self.gateway.gathering();
+        let gathering = self.gateway.outbox.gathering();
         gathering.plan.write(client);
         push_command(gathering.records(), spec.id, db, args.iter().copied());
         Taken::Yes
@@ -584,37 +547,38 @@ impl Replica {
         if !self.may_write(client, run) {
             return Some(Taken::No);
         }
-        let limit = self.node.config.entry_bytes_max;
+        let limit = self.gateway.config.entry_bytes_max;
         if bytes + HEADER_LENGTH > limit {
             let text = errors::too_large(bytes + HEADER_LENGTH, limit);
             return Some(self.reply_error(client, run, text.as_bytes()));
         }
-        if self.node.consensus.disk_full || self.gateway.target_disk_full() {
+        if self.group.consensus.disk_full || self.gateway.outbox.target_disk_full() {
             return Some(self.reply_error(client, run, errors::disk_full().as_bytes()));
         }
-        let now_us = self.node.now.mono_us;
-        let timeout_us = self.node.config.request_timeout_ms * 1000;
-        let full = self.gateway.unapplied_bytes() + bytes > self.node.config.unapplied_bytes_max
-            && self.gateway.unapplied_count() > 0;
+        let now_us = self.gateway.now.mono_us;
+        let timeout_us = self.gateway.config.request_timeout_ms * 1000;
+        let full = self.gateway.outbox.unapplied_bytes() + bytes
+            > self.gateway.config.unapplied_bytes_max
+            && self.gateway.outbox.unapplied_count() > 0;
         if full {
             return Some(self.wait_for_room(client, run));
         }
-        let gathered = self.gateway.gathering().bytes();
-        let is_full = gathered + bytes > self.node.config.batch_bytes_max
+        let gathered = self.gateway.outbox.gathering().bytes();
+        let is_full = gathered + bytes > self.gateway.config.batch_bytes_max
             || buggify::point(Point::BatchClosedEarly);
         if gathered > 0 && is_full {
-            self.gateway.close_batch(now_us, timeout_us);
+            self.gateway.outbox.close_batch(now_us, timeout_us);
         }
-        self.node.session(client).waiting_since_us = None;
+        self.session(client).input.waiting_since_us = None;
         None
     }
 
     /// A write finds the gateway's queue full: it waits until its deadline.
     fn wait_for_room(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        let now_us = self.node.now.mono_us;
-        let session = self.node.session(client);
-        let waited_us = now_us - *session.waiting_since_us.get_or_insert(now_us);
-        if waited_us < self.node.config.request_timeout_ms * 1000 {
+        let now_us = self.gateway.now.mono_us;
+        let session = self.session(client);
+        let waited_us = now_us - *session.input.waiting_since_us.get_or_insert(now_us);
+        if waited_us < self.gateway.config.request_timeout_ms * 1000 {
             self.note_waiting(client);
             return Taken::No;
         }
@@ -623,7 +587,7 @@ impl Replica {
         };
         let taken = self.reply_error(client, run, failure.of_write().as_bytes());
         if taken == Taken::Yes {
-            self.node.stats.count_failure(failure);
+            self.gateway.stats.count_failure(failure);
         }
         taken
     }
@@ -634,9 +598,9 @@ impl Replica {
             return;
         }
         self.plan(run).end_run(client);
-        let now_us = self.node.now.mono_us;
+        let now_us = self.gateway.now.mono_us;
         self.plan(run).arrived_us.get_or_insert(now_us);
-        let session = self.node.session(client);
+        let session = self.session(client);
         session.runs_in_flight += 1;
         session.writes_in_flight = run.target == Target::Log;
     }

@@ -7,7 +7,8 @@ use resp::Encoder;
 use crate::batch::BatchHeader;
 use crate::config::ClientId;
 use crate::encoding::Command;
-use crate::node::Node;
+use crate::gateway::Gateway;
+use crate::group::Group;
 use crate::notifications::Notifications;
 use crate::pubsub::PubSub;
 use crate::read_waits::ReadWaits;
@@ -27,17 +28,20 @@ pub(crate) struct Delivery<'a> {
 }
 
 /// The data set, and the rest of the node to hear of the effects on it.
-pub(crate) fn delivery(node: &mut Node) -> (&mut Store, Delivery<'_>) {
+pub(crate) fn delivery<'a>(
+    gateway: &'a mut Gateway,
+    group: &'a mut Group,
+) -> (&'a mut Store, Delivery<'a>) {
     let delivery = Delivery {
-        changes: &mut node.compaction.changes,
-        notifications: node.settings.notifications,
-        pubsub: &node.pubsub,
-        sessions: &mut node.sessions,
-        flush: &mut node.flush,
-        waits: &mut node.waits,
-        read_waits: &mut node.read_waits,
+        changes: &mut group.compaction.changes,
+        notifications: gateway.settings.notifications,
+        pubsub: &gateway.pubsub,
+        sessions: &mut gateway.sessions,
+        flush: &mut gateway.flush,
+        waits: &mut gateway.waits,
+        read_waits: &mut gateway.read_waits,
     };
-    (&mut node.machine.store, delivery)
+    (&mut group.machine.store, delivery)
 }
 
 impl Effects for Delivery<'_> {
@@ -70,8 +74,8 @@ impl Effects for Delivery<'_> {
 }
 
 /// Tells subscribers what the beginning of an entry has removed.
-pub(crate) fn notify_expired(node: &mut Node) {
-    let (store, mut delivery) = delivery(node);
+pub(crate) fn notify_expired(gateway: &mut Gateway, group: &mut Group) {
+    let (store, mut delivery) = delivery(gateway, group);
     for (event, database, key) in store.take_expired() {
         delivery.key_event(event, database, &key);
     }
@@ -79,41 +83,46 @@ pub(crate) fn notify_expired(node: &mut Node) {
 
 /// Begins a batch: the clients of its gateway are those that may wait. With the first batch of an incarnation, those of
 /// the incarnation before are gone.
-pub(crate) fn begin_batch(node: &mut Node, header: &BatchHeader) {
-    let (store, mut delivery) = delivery(node);
+pub(crate) fn begin_batch(gateway: &mut Gateway, group: &mut Group, header: &BatchHeader) {
+    let (store, mut delivery) = delivery(gateway, group);
     store.set_gateway(header.gateway.0);
     if header.sequence == 1 {
         store.forget_gateway(header.gateway.0, &mut delivery);
     }
-    if header.gateway == node.config.node {
-        let is_current = header.incarnation == node.config.incarnation;
-        node.waits.set_current(is_current);
+    if header.gateway == gateway.config.node {
+        let is_current = header.incarnation == gateway.config.incarnation;
+        gateway.waits.set_current(is_current);
     }
 }
 
 /// Answers clients that have waited long enough.
-pub(crate) fn end_due_waits(node: &mut Node) {
-    let (store, mut delivery) = delivery(node);
+pub(crate) fn end_due_waits(gateway: &mut Gateway, group: &mut Group) {
+    let (store, mut delivery) = delivery(gateway, group);
     store.end_due_waits(&mut delivery);
 }
 
 /// Ends a transaction: clients that wait for what it has changed are served.
-pub(crate) fn end_transaction(node: &mut Node) {
-    let (store, mut delivery) = delivery(node);
+pub(crate) fn end_transaction(gateway: &mut Gateway, group: &mut Group) {
+    let (store, mut delivery) = delivery(gateway, group);
     store.end_transaction(&mut delivery);
 }
 
 /// Applies what a node has written about its clients that wait.
-pub(crate) fn apply_wait_note(node: &mut Node, command: &Command<'_>, out: &mut Encoder<'_>) {
+pub(crate) fn apply_wait_note(
+    gateway: &mut Gateway,
+    group: &mut Group,
+    command: &Command<'_>,
+    out: &mut Encoder<'_>,
+) {
     let Some(note) = WaitNote::of_args(&command.args) else {
         return out.error("ERR the log holds a note that this version does not know");
     };
     if let WaitNote::Gone(gateway, incarnation) = note {
-        let last = node.machine.last_batch(NodeId(gateway));
+        let last = group.machine.last_batch(NodeId(gateway));
         if last.map_or(0, |last| last.incarnation) != incarnation {
             return;
         }
     }
-    let (store, mut delivery) = delivery(node);
+    let (store, mut delivery) = delivery(gateway, group);
     store.apply_note(note, &mut delivery, out);
 }

@@ -6,20 +6,17 @@ use raft::LogIndex;
 use resp::{Encoder, Protocol};
 
 use crate::batch::{BatchReader, Record};
-use crate::commands::Schedule;
+use crate::commands::{Schedule, run_session_command};
 use crate::config::ClientId;
 use crate::effects::{apply_wait_note, delivery, end_transaction};
 use crate::encoding::{Command, MalformedCommand, Reader};
 use crate::errors::Failure;
+use crate::gateway::Gateway;
+use crate::group::Group;
 use crate::kinds::{Kind, is_push, kind};
 use crate::node::Node;
 use crate::plan::{Plan, Step};
 use crate::witness::{AFTER_ENTRY, Witness};
-
-/// The bytes of replies to reads that a client is made at once. The rest of its run goes on when they
-/// are written, so that one who asks for much, and reads it slowly or not at all, holds up nobody and
-/// takes no more memory than this and one reply.
-const READ_REPLY_BYTES_AT_ONCE: usize = 1 << 20;
 
 /// The command of a batch at which its application is paused.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,7 +33,8 @@ pub(crate) struct PausedBatch {
 /// # Errors
 /// If the bytes are malformed. All replicas have the same bytes and stop at the same record.
 pub(crate) fn apply(
-    node: &mut Node,
+    gateway: &mut Gateway,
+    group: &mut Group,
     batch: BatchReader<'_>,
     paused: Option<PausedBatch>,
 ) -> Result<Option<PausedBatch>, MalformedCommand> {
@@ -54,10 +52,10 @@ pub(crate) fn apply(
                 None => return Ok(None),
                 Some(Record::Command(command)) => command,
                 Some(Record::Transaction { watches, writes }) => {
-                    if watches_hold(node, &watches) {
+                    if watches_hold(group, &watches) {
                         writes_left = writes;
                         if writes > 0 {
-                            node.machine.store.begin_transaction();
+                            group.machine.store.begin_transaction();
                         }
                     } else {
                         for _ in 0..writes {
@@ -69,12 +67,12 @@ pub(crate) fn apply(
             },
             _ => batch.next_command()?,
         };
-        if write(node, &command, &mut out) == WriteOutcome::Paused {
+        if write(gateway, group, &command, &mut out) == WriteOutcome::Paused {
             return Ok(Some(PausedBatch { at, writes_left }));
         }
-        node.note_began(None, false);
+        gateway.note_began(None, false);
         if writes_left == 1 {
-            end_transaction(node);
+            end_transaction(gateway, group);
         }
         writes_left = writes_left.saturating_sub(1);
     }
@@ -83,40 +81,43 @@ pub(crate) fn apply(
 /// Applies a batch of this gateway: its plan makes the replies, in order. Returns the place where to go on in the next
 /// turn, if a command takes longer than this one.
 pub(crate) fn apply_with_plan(
-    node: &mut Node,
+    gateway: &mut Gateway,
+    group: &mut Group,
     batch: BatchReader<'_>,
     plan: &Plan,
     paused: Option<PausedPlan>,
 ) -> Option<PausedPlan> {
-    Runner::new(node, plan, Point::Log, Some(batch)).run(paused, None)
+    Runner::new(gateway, group, plan, Point::Log, Some(batch)).run(paused, None)
 }
 
 /// Runs reads at a point of the log that was confirmed after they arrived. Runs that meet a key due
 /// by this node's clock but not by the log's are moved into `deferred`, to go through the log. Returns the place where
 /// to go on in the next turn, if a command takes longer than this one.
 pub(crate) fn run_reads(
-    node: &mut Node,
+    gateway: &mut Gateway,
+    group: &mut Group,
     plan: &Plan,
     paused: Option<PausedPlan>,
     deferred: &mut Plan,
 ) -> Option<PausedPlan> {
-    Runner::new(node, plan, Point::Confirmed, None).run(paused, Some(deferred))
+    Runner::new(gateway, group, plan, Point::Confirmed, None).run(paused, Some(deferred))
 }
 
 /// Answers a plan whose batch or reads failed.
-pub(crate) fn fail(node: &mut Node, plan: &Plan, failure: Failure) {
-    fail_rest(node, plan, None, failure);
+pub(crate) fn fail(gateway: &mut Gateway, group: &mut Group, plan: &Plan, failure: Failure) {
+    fail_rest(gateway, group, plan, None, failure);
 }
 
 /// Answers what is left of a plan that is paused and will not go on.
 pub(crate) fn fail_rest(
-    node: &mut Node,
+    gateway: &mut Gateway,
+    group: &mut Group,
     plan: &Plan,
     paused: Option<PausedPlan>,
     failure: Failure,
 ) {
-    node.waits.note_loss();
-    Runner::new(node, plan, Point::Failed(failure), None).run(paused, None);
+    gateway.waits.note_loss();
+    Runner::new(gateway, group, plan, Point::Failed(failure), None).run(paused, None);
 }
 
 /// A plan that is paused within a command.
@@ -168,7 +169,8 @@ enum Point {
 
 /// Runs a plan from its first step to its last.
 struct Runner<'a> {
-    node: &'a mut Node,
+    gateway: &'a mut Gateway,
+    group: &'a mut Group,
     plan: &'a Plan,
     point: Point,
     /// The writes of the plan. Gone if they turn out to be malformed.
@@ -199,14 +201,16 @@ struct Runner<'a> {
 
 impl<'a> Runner<'a> {
     fn new(
-        node: &'a mut Node,
+        gateway: &'a mut Gateway,
+        group: &'a mut Group,
         plan: &'a Plan,
         point: Point,
         batch: Option<BatchReader<'a>>,
     ) -> Self {
-        let arrived_us = plan.arrived_us.unwrap_or(node.now.mono_us);
+        let arrived_us = plan.arrived_us.unwrap_or(gateway.now.mono_us);
         Runner {
-            node,
+            gateway,
+            group,
             plan,
             point,
             batch,
@@ -251,7 +255,7 @@ impl<'a> Runner<'a> {
                 }
                 Step::Close => {
                     if let Some(client) = self.client {
-                        self.node.close(client);
+                        self.gateway.close(client);
                     }
                     continue;
                 }
@@ -294,11 +298,11 @@ impl<'a> Runner<'a> {
 
     /// Lets a read wait that has found nothing and wants to. In a transaction none does.
     fn begin_read_wait(&mut self, begun: Begun) {
-        let wait = self.node.machine.store.take_read_wait();
+        let wait = self.group.machine.store.take_read_wait();
         let is_read = matches!(self.plan.steps[begun.step], Step::Read { .. });
         if is_read && let (Some(client), Some(wait)) = (self.client, wait) {
             self.out.truncate(begun.length);
-            self.node.begin_read_wait(client, wait, self.is_silent);
+            self.gateway.begin_read_wait(client, wait, self.is_silent);
         }
     }
 
@@ -352,8 +356,7 @@ impl<'a> Runner<'a> {
     /// cannot wait: it is read at its place there.
     fn has_made_enough(&self) -> bool {
         let made_bytes = self.out.len() - self.out_start;
-        let enough_bytes = READ_REPLY_BYTES_AT_ONCE.min(self.node.config.reply_bytes_max());
-        let is_enough = made_bytes >= enough_bytes
+        let is_enough = self.gateway.output_limits.stops_reads(made_bytes)
             || (made_bytes > 0 && buggify::point(buggify::Point::ReadsPutAside));
         is_enough && self.point == Point::Confirmed && self.client.is_some()
     }
@@ -364,7 +367,7 @@ impl<'a> Runner<'a> {
         rest.arrived_us = Some(self.arrived_us);
         self.defer(first, byte, &mut rest);
         let client = self.client;
-        if let Some(session) = client.and_then(|client| self.node.sessions.find_mut(client)) {
+        if let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) {
             session.put_aside = Some(rest);
         }
     }
@@ -373,13 +376,13 @@ impl<'a> Runner<'a> {
     /// is made behind it counts, so that a long pipeline of large reads has a bound.
     fn limit_output(&mut self) {
         let Some(client) = self.client else { return };
-        let unsent_max = self.out_start + self.node.config.reply_bytes_max();
-        if self.out.len() > unsent_max {
+        let made_bytes = self.out.len() - self.out_start;
+        if self.gateway.output_limits.ends_pipeline(made_bytes) {
             tracing::warn!(
-                bytes = self.out.len() - self.out_start,
+                bytes = made_bytes,
                 "a pipeline asks for more than client-output-limit at once, its client is disconnected"
             );
-            self.node.close(client);
+            self.gateway.close(client);
             self.leave();
         }
     }
@@ -415,12 +418,12 @@ impl<'a> Runner<'a> {
                 let order = self.transaction.map_or(self.records, |begun| begun.order);
                 let is_applied = self.point == Point::Log;
                 if is_applied {
-                    self.node.machine.store.begin_transaction();
+                    self.group.machine.store.begin_transaction();
                 }
                 let outcome = self.exec(steps, None);
                 if outcome != ReadOutcome::Paused {
                     if is_applied {
-                        end_transaction(self.node);
+                        end_transaction(self.gateway, self.group);
                     }
                     // Its writes were counted one by one, and are one record.
                     self.records = order + 1;
@@ -450,10 +453,10 @@ impl<'a> Runner<'a> {
 
     fn enter(&mut self, client: ClientId) {
         self.client = None;
-        if let Some(session) = self.node.sessions.find_mut(client) {
+        if let Some(session) = self.gateway.sessions.find_mut(client) {
             self.client = Some(client);
             self.protocol = session.protocol;
-            self.out = std::mem::take(&mut session.output);
+            self.out = std::mem::take(&mut session.output.buffer);
             self.out_start = self.out.len();
         }
     }
@@ -466,18 +469,18 @@ impl<'a> Runner<'a> {
             return;
         };
         let mut out = std::mem::take(&mut self.out);
-        if let Some(session) = self.node.sessions.find_mut(client) {
-            out.append(&mut session.output);
-            session.output = out;
-            if session.output.len() > self.out_start {
-                self.node.flush(client);
+        if let Some(session) = self.gateway.sessions.find_mut(client) {
+            out.append(&mut session.output.buffer);
+            session.output.buffer = out;
+            if session.output.buffer.len() > self.out_start {
+                self.gateway.flush(client);
             }
         }
     }
 
     fn end_run(&mut self) {
         let Some(client) = self.client else { return };
-        let Some(session) = self.node.sessions.find_mut(client) else {
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
         };
         if session.waits.is_some() {
@@ -486,13 +489,13 @@ impl<'a> Runner<'a> {
         }
         session.runs_in_flight -= 1;
         if self.point == Point::Log {
-            session.last_logged = LogIndex(self.node.machine.store.applied());
+            session.last_logged = LogIndex(self.group.machine.store.applied());
         }
         if session.runs_in_flight == 0 {
             session.solo = false;
         }
-        if !session.pending_input().is_empty() {
-            self.node.wake(client);
+        if !session.input.pending().is_empty() {
+            self.gateway.wake(client);
         }
     }
 
@@ -500,7 +503,7 @@ impl<'a> Runner<'a> {
     fn begin_reply(&mut self) {
         self.executed = None;
         let client = self.client;
-        if let Some(session) = client.and_then(|client| self.node.sessions.find_mut(client)) {
+        if let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) {
             session.reply_mode.begin();
             self.is_silent = session.reply_mode.is_silent();
         }
@@ -510,7 +513,7 @@ impl<'a> Runner<'a> {
     /// before the reply, as in Redis.
     fn end_reply(&mut self, start: usize) {
         let client = self.client;
-        let Some(session) = client.and_then(|client| self.node.sessions.find_mut(client)) else {
+        let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) else {
             // The client is gone, and with it the output that was there before.
             self.out.clear();
             self.out_start = 0;
@@ -519,9 +522,9 @@ impl<'a> Runner<'a> {
         session.reply_mode.end();
         let is_sent = self.out.len() > start;
         let mut start = start;
-        if !session.output.is_empty() {
+        if !session.output.buffer.is_empty() {
             let reply = self.out.split_off(start);
-            self.out.append(&mut session.output);
+            self.out.append(&mut session.output.buffer);
             start = self.out.len();
             self.out.extend(reply);
         }
@@ -535,11 +538,11 @@ impl<'a> Runner<'a> {
         let (Some(client), Some(order)) = (self.client, self.executed) else {
             return;
         };
-        if let Some(session) = self.node.sessions.find(client) {
-            self.node.witnesses.push(Witness {
+        if let Some(session) = self.gateway.sessions.find(client) {
+            self.gateway.witnesses.push(Witness {
                 client,
-                offset: session.written_bytes + (start - session.output_start) as u64,
-                index: LogIndex(self.node.machine.store.applied()),
+                offset: session.output.written_bytes + (start - session.output.start) as u64,
+                index: LogIndex(self.group.machine.store.applied()),
                 order,
             });
         }
@@ -598,7 +601,7 @@ impl<'a> Runner<'a> {
 
     fn write(&mut self) -> WriteOutcome {
         if let Point::Failed(failure) = self.point {
-            self.node.stats.count_failure(failure);
+            self.gateway.stats.count_failure(failure);
             self.encoder().error(failure.of_write());
             return WriteOutcome::Done;
         }
@@ -629,9 +632,9 @@ impl<'a> Runner<'a> {
             Some(_) => Encoder::new(&mut self.out, self.protocol),
             None => Encoder::discard(self.protocol),
         };
-        let outcome = write(self.node, command, &mut out);
+        let outcome = write(self.gateway, self.group, command, &mut out);
         if outcome == WriteOutcome::Done {
-            self.node.note_began(self.client, self.is_silent);
+            self.gateway.note_began(self.client, self.is_silent);
             self.count(command, length);
         }
         outcome
@@ -640,16 +643,16 @@ impl<'a> Runner<'a> {
     /// Counts a command of a client that is there; nobody's own figures change for others' clients.
     fn count(&mut self, command: &Command<'_>, length: usize) {
         let Some(client) = self.client else { return };
-        let duration_us = self.node.now.mono_us.saturating_sub(self.arrived_us);
+        let duration_us = self.gateway.now.mono_us.saturating_sub(self.arrived_us);
         let reply = &self.out[length..];
         if command.id == WAIT_NOTE {
             // Of the notes only CLIENT UNBLOCK has a client.
             if let Some(spec) = kv::lookup_full_name(b"client|unblock") {
-                self.node.stats.count_call(spec.id, reply, false);
+                self.gateway.stats.count_call(spec.id, reply, false);
             }
             return;
         }
-        self.node
+        self.gateway
             .note_call(client, command.id, &command.args, reply, duration_us);
     }
 
@@ -657,11 +660,11 @@ impl<'a> Runner<'a> {
         let command = self.command(encoded_length);
         if self.client.is_none() {
             // It may be paused.
-            self.node.machine.store.give_up_read();
+            self.group.machine.store.give_up_read();
             return ReadOutcome::Done;
         }
         if let Point::Failed(failure) = self.point {
-            self.node.stats.count_failure(failure);
+            self.gateway.stats.count_failure(failure);
             self.encoder().error(failure.of_read());
             return ReadOutcome::Done;
         }
@@ -670,15 +673,15 @@ impl<'a> Runner<'a> {
         };
         let length = self.out.len();
         let wall_ms = match self.point {
-            Point::Confirmed => self.node.due_ms(),
-            _ => self.node.machine.store.time_ms(),
+            Point::Confirmed => self.group.due_ms(),
+            _ => self.group.machine.store.time_ms(),
         };
         let env = ReadEnv {
             wall_ms,
-            seed: self.node.random.next_u64(),
+            seed: self.gateway.random.next_u64(),
         };
         let mut out = Encoder::new(&mut self.out, self.protocol);
-        let store = &self.node.machine.store;
+        let store = &self.group.machine.store;
         let outcome = store.read(spec, command.db, &command.args, &env, &mut out);
         match outcome {
             ReadOutcome::Done => {
@@ -713,9 +716,14 @@ impl<'a> Runner<'a> {
         }
         let length = self.out.len();
         let mut out = Encoder::new(&mut self.out, self.protocol);
-        run_session_command(self.node, client, &command, &mut out);
+        run_session_command(
+            &mut Node::new(self.gateway, self.group),
+            client,
+            &command,
+            &mut out,
+        );
         self.count(&command, length);
-        if let Some(session) = self.node.sessions.find(client) {
+        if let Some(session) = self.gateway.sessions.find(client) {
             self.protocol = session.protocol;
             self.is_silent = session.reply_mode.is_silent();
         }
@@ -761,7 +769,7 @@ impl<'a> Runner<'a> {
     /// if they are to be run.
     fn begin_exec(&mut self, steps: u32, watches: Option<&'a [u8]>) -> bool {
         if let Point::Failed(failure) = self.point {
-            self.node.stats.count_failure(failure);
+            self.gateway.stats.count_failure(failure);
             let reply = match watches {
                 None => failure.of_write(),
                 Some(_) => failure.of_read(),
@@ -775,7 +783,7 @@ impl<'a> Runner<'a> {
         };
         let (holds, writes) = match record {
             Some(Ok(Some(Record::Transaction { watches, writes }))) => {
-                (watches_hold(self.node, &watches), writes)
+                (watches_hold(self.group, &watches), writes)
             }
             _ => (false, 0),
         };
@@ -800,42 +808,27 @@ impl<'a> Runner<'a> {
     }
 }
 
-/// Runs a session command in its place.
-pub(crate) fn run_session_command(
-    node: &mut Node,
-    client: ClientId,
-    command: &Command<'_>,
-    out: &mut Encoder<'_>,
-) {
-    match kind(command.id) {
-        Kind::Session(session_command) => {
-            (session_command.handler)(node, client, &command.args, out);
-        }
-        Kind::Watch => crate::transaction::watch(node, client, command, out),
-        Kind::Unwatch => {
-            node.session(client).watches.clear();
-            out.ok();
-        }
-        _ => out.error("ERR this command is not supported here"),
-    }
-}
-
 /// Executes one write. The table decides what it may be: bytes of the log may come from a node
 /// whose table is newer.
-fn write(node: &mut Node, command: &Command<'_>, out: &mut Encoder<'_>) -> WriteOutcome {
+fn write(
+    gateway: &mut Gateway,
+    group: &mut Group,
+    command: &Command<'_>,
+    out: &mut Encoder<'_>,
+) -> WriteOutcome {
     if command.id == WAIT_NOTE {
-        apply_wait_note(node, command, out);
+        apply_wait_note(gateway, group, command, out);
         return WriteOutcome::Done;
     }
     let Some(spec) = checked(command) else {
         out.error("ERR the log holds a command that this version does not know");
         return WriteOutcome::Done;
     };
-    let (store, mut delivery) = delivery(node);
+    let (store, mut delivery) = delivery(gateway, group);
     let outcome = store.write(spec, command.db, &command.args, &mut delivery, out);
     // These change keys without naming them.
     let is_of_databases = matches!(spec.name, "flushall" | "flushdb" | "swapdb");
-    node.compaction.changes += u64::from(is_of_databases);
+    group.compaction.changes += u64::from(is_of_databases);
     outcome
 }
 
@@ -843,11 +836,11 @@ fn checked(command: &Command<'_>) -> Option<&'static CommandSpec> {
     kv::by_id(command.id).filter(|spec| spec.accepts_argument_count(command.args.len()))
 }
 
-fn watches_hold(node: &Node, watches: &[(u8, &[u8], u64)]) -> bool {
+fn watches_hold(group: &Group, watches: &[(u8, &[u8], u64)]) -> bool {
     if buggify::canary(Canary::WatchIgnored) {
         return true;
     }
-    let store = &node.machine.store;
+    let store = &group.machine.store;
     watches
         .iter()
         .all(|(db, key, version)| store.version(*db, key) == *version)

@@ -23,7 +23,7 @@
 //! | `session` | a connection: its state, its raw input, its output |
 //! | `dispatch` | requests are parsed, checked, and cut into runs |
 //! | `encoding`, `batch`, `plan` | a write becomes bytes of a batch; what is to be replied becomes a plan |
-//! | `gateway` | batches are numbered and handed to the leader until they are applied |
+//! | `outbox` | batches are numbered and handed to the leader until they are applied |
 //! | `reads` | runs of reads wait for a confirmed index |
 //! | `machine` | a batch takes effect once, however often it stands in the log |
 //! | `execute` | plans and batches are run: replies are made |
@@ -77,6 +77,8 @@ mod execute;
 mod features;
 #[cfg(test)]
 mod format_tests;
+mod gateway;
+mod group;
 mod head;
 mod kinds;
 mod log_clock;
@@ -89,6 +91,7 @@ mod node;
 mod notifications;
 mod outbox;
 mod output;
+mod output_limits;
 mod plan;
 mod pubsub;
 mod random;
@@ -112,12 +115,13 @@ pub use config::{
 };
 pub use consistency::StateHash;
 pub use features::{FeatureLevelError, FeatureLevels};
+pub use group::StartError;
 pub use kv::is_panic_caught;
 pub use log_clock::{ClockRequest, ClockResponse};
 pub use message::{AskCopies, Copies, Forward, ForwardRefused, PeerMessage, Refusal, Stopping};
 pub use metrics::Metrics;
 pub use output::{Output, Shutdown, Write};
-pub use replica::{Replica, StartError};
+pub use replica::Replica;
 pub use snapshot::{LoadedSnapshot, Retired, Snapshot, SnapshotError, SnapshotLoader};
 pub use storage::StorageError;
 pub use witness::{AFTER_ENTRY, Witness};

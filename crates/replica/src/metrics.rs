@@ -108,49 +108,49 @@ pub struct Metrics {
 
 impl Metrics {
     pub(crate) fn of(replica: &Replica) -> Self {
-        let node = &replica.node;
-        let (store, stats) = (&node.machine.store, &node.stats);
+        let Replica { gateway, group, .. } = replica;
+        let (store, stats) = (&group.machine.store, &gateway.stats);
         let keyspace = store.stats();
         let databases = 0..kv::DATABASE_COUNT;
-        let last = node.compaction.last();
+        let last = group.compaction.last();
         Metrics {
-            term: node.consensus.term.0,
-            role: node.consensus.role,
-            leader: node.consensus.leader.map_or(0, |leader| leader.0),
-            commit_index: node.consensus.commit.0,
-            applied_index: node.consensus.applied.0,
-            last_index: node.consensus.last.0,
-            first_index: node.consensus.first.0,
+            term: group.consensus.term.0,
+            role: group.consensus.role,
+            leader: group.consensus.leader.map_or(0, |leader| leader.0),
+            commit_index: group.consensus.commit.0,
+            applied_index: group.consensus.applied.0,
+            last_index: group.consensus.last.0,
+            first_index: group.consensus.first.0,
             snapshot_index: last.map_or(0, |last| last.last.index.0),
             snapshot_bytes: last.map_or(0, |last| last.bytes),
             snapshot_wall_ms: last.map_or(0, |last| last.wall_ms),
-            log_bytes_since_snapshot: node.compaction.log_bytes(),
-            snapshot_running: node.compaction.is_running(),
-            snapshot_failed: matches!(node.compaction.outcome(), Some(Err(_))),
+            log_bytes_since_snapshot: group.compaction.log_bytes(),
+            snapshot_running: group.compaction.is_running(),
+            snapshot_failed: matches!(group.compaction.outcome(), Some(Err(_))),
             snapshots_taken: stats.snapshots_taken,
             snapshots_installed: stats.snapshots_installed,
             entries_by_snapshot: stats.entries_by_snapshot,
             batches_by_snapshot: stats.batches_by_snapshot,
-            feature_level: node.machine.feature_level().into(),
-            feature_level_known: node.config.feature_levels.newest.into(),
-            leader_changes: node.consensus.leader_changes,
-            members_connected: node
+            feature_level: group.machine.feature_level().into(),
+            feature_level_known: gateway.config.feature_levels.newest.into(),
+            leader_changes: group.consensus.leader_changes,
+            members_connected: group
                 .members
                 .values()
                 .filter(|member| member.connected)
                 .count() as u64,
-            members: node.members.len() as u64,
-            clients: node.sessions.count() as u64,
-            clients_total: node.sessions.total(),
+            members: group.members.len() as u64,
+            clients: gateway.sessions.count() as u64,
+            clients_total: gateway.sessions.total(),
             clients_rejected: stats.rejected_connections,
             commands: stats.commands_processed,
             entries_applied: stats.entries_applied,
             batches_applied: stats.batches_applied,
             batches_resent: stats.batches_resent,
-            batches_unapplied: replica.gateway.unapplied_count() as u64,
-            unapplied_bytes: replica.gateway.unapplied_bytes() as u64,
+            batches_unapplied: replica.gateway.outbox.unapplied_count() as u64,
+            unapplied_bytes: replica.gateway.outbox.unapplied_bytes() as u64,
             read_rounds: stats.read_rounds,
-            reads_waiting: replica.reads.waiting_count() as u64,
+            reads_waiting: replica.gateway.reads.waiting_count() as u64,
             no_quorum: stats.no_quorum,
             uncertain: stats.uncertain,
             keys: databases.clone().map(|db| store.key_count(db) as u64).sum(),
@@ -158,12 +158,12 @@ impl Metrics {
             keys_expired: keyspace.expired_keys,
             keyspace_hits: keyspace.keyspace_hits,
             keyspace_misses: keyspace.keyspace_misses,
-            disk_full: node.consensus.disk_full,
-            state_agreed_index: node.consistency.agreed().0,
-            state_mismatches: node.consistency.mismatches(),
-            members_differing: node.consistency.differing().len() as u64,
-            clock_off_ms: replica.clock_off_ms(node.config.node).unwrap_or(0),
-            clocks_off: node.log_clock.off_count() as u64,
+            disk_full: group.consensus.disk_full,
+            state_agreed_index: group.consistency.agreed().0,
+            state_mismatches: group.consistency.mismatches(),
+            members_differing: group.consistency.differing().len() as u64,
+            clock_off_ms: replica.clock_off_ms(gateway.config.node).unwrap_or(0),
+            clocks_off: group.log_clock.off_count() as u64,
             ready: replica.is_ready(),
         }
     }

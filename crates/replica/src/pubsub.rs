@@ -196,9 +196,9 @@ fn deliver(
             Protocol::Resp3 => &mut resp3,
         };
         let bytes = encoded.get_or_insert_with(|| encode(parts, session.protocol));
-        session.output.extend_from_slice(bytes);
-        if !session.flushing {
-            session.flushing = true;
+        session.output.push(bytes);
+        if !session.output.is_flushing {
+            session.output.is_flushing = true;
             flush.push(client);
         }
         delivered += 1;
@@ -268,8 +268,8 @@ mod tests {
 
         fn output(&mut self, client: ClientId) -> String {
             let session = self.sessions.find_mut(client).expect("there");
-            session.flushing = false;
-            String::from_utf8(std::mem::take(&mut session.output)).expect("text")
+            session.output.is_flushing = false;
+            String::from_utf8(std::mem::take(&mut session.output.buffer)).expect("text")
         }
     }
 

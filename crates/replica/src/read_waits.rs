@@ -8,6 +8,7 @@ use kv::ReadWait;
 use resp::{Encoder, Protocol};
 
 use crate::config::ClientId;
+use crate::gateway::Gateway;
 use crate::node::Node;
 use crate::session::SessionWait;
 
@@ -82,7 +83,7 @@ impl ReadWaits {
     }
 }
 
-impl Node {
+impl Gateway {
     /// A read of a client waits from now on.
     pub(crate) fn begin_read_wait(&mut self, client: ClientId, wait: ReadWait, is_silent: bool) {
         let Some(session) = self.sessions.find_mut(client) else {
@@ -104,16 +105,18 @@ impl Node {
         };
         self.read_waits.insert(client, reader);
     }
+}
 
+impl Node<'_> {
     /// Executes the reads again whose keys have changed. Called between entries.
     pub(crate) fn answer_reads(&mut self) {
-        for client in std::mem::take(&mut self.read_waits.changed) {
-            let Some(reader) = self.read_waits.clients.get(&client) else {
+        for client in std::mem::take(&mut self.gateway.read_waits.changed) {
+            let Some(reader) = self.gateway.read_waits.clients.get(&client) else {
                 continue;
             };
             let mut reply = Vec::new();
             let mut out = Encoder::new(&mut reply, reader.protocol);
-            if self.machine.store.read_again(&reader.wait, &mut out) {
+            if self.group.machine.store.read_again(&reader.wait, &mut out) {
                 self.end_read_wait(client, |out| out.raw(&reply));
             }
         }
@@ -121,8 +124,8 @@ impl Node {
 
     /// Answers reads that have waited long enough. Called every tick.
     pub(crate) fn end_due_reads(&mut self) {
-        while let Some(&(until_us, client)) = self.read_waits.deadlines.first()
-            && until_us <= self.now.mono_us
+        while let Some(&(until_us, client)) = self.gateway.read_waits.deadlines.first()
+            && until_us <= self.gateway.now.mono_us
         {
             self.end_read_wait(client, |out| out.null_array());
         }
@@ -134,7 +137,7 @@ impl Node {
         client: ClientId,
         reply_with: impl FnOnce(&mut Encoder<'_>),
     ) {
-        if let Some(reader) = self.read_waits.take(client) {
+        if let Some(reader) = self.gateway.read_waits.take(client) {
             let mut reply = Vec::new();
             reply_with(&mut Encoder::new(&mut reply, reader.protocol));
             self.end_session_wait(client, &reply, reader.is_silent);

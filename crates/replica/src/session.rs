@@ -1,20 +1,19 @@
 //! One client's connection: what is known of it, its input not yet run, its output not yet sent.
 
+mod buffers;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kv::{CommandSpec, WaitId};
 use raft::LogIndex;
-use resp::{Protocol, RequestParser};
+use resp::Protocol;
 
 use crate::config::{ClientId, ClientInfo};
 use crate::copies::Wait;
 use crate::plan::Plan;
 
-/// Input that waits to be started up to which a client is read.
-const WAITING_INPUT_MAX: usize = 256 << 10;
-/// The largest buffer that a session keeps when there is nothing in it.
-pub(crate) const BUFFER_RETAINED_MAX: usize = 64 << 10;
+use self::buffers::{InputBuffer, OutputBuffer};
 
 /// The state of one client's connection on its gateway. None of it is replicated.
 #[derive(Debug)]
@@ -61,8 +60,6 @@ pub(crate) struct Session {
     pub(crate) closing: bool,
     /// No command of it is started before this time (DEBUG SLEEP), in microseconds.
     pub(crate) asleep_until_us: u64,
-    /// Since when the DEBUG SLEEP that comes first in the input sleeps; `None` if none does.
-    pub(crate) asleep_since_us: Option<u64>,
     /// CLIENT PAUSE holds back the command that comes first in the input.
     pub(crate) is_paused: bool,
     /// The WAIT or WAITAOF that comes first in the input.
@@ -71,27 +68,12 @@ pub(crate) struct Session {
     pub(crate) waits: Option<SessionWait>,
     /// The entry of the last write of this client that was applied.
     pub(crate) last_logged: LogIndex,
-    /// The snapshot that the SAVE waits for that comes first in the input.
-    pub(crate) save: Option<u64>,
     /// The leader has been asked how far the log is committed, on behalf of a request that this
     /// node's feature level is too low for. The request comes first in the input.
     pub(crate) level_asked: bool,
 
-    /// Remembers how far the first request in `input` was scanned.
-    pub(crate) parser: RequestParser,
-    /// Bytes received whose commands have not been started: from `input_start` on.
-    pub(crate) input: Vec<u8>,
-    /// See `input`.
-    pub(crate) input_start: usize,
-    /// Bytes of input that are being gone through, and are not in `input` meanwhile: those of the
-    /// command that asks, for CLIENT LIST. 0 while none are.
-    pub(crate) input_taken_bytes: usize,
-    /// Replies not yet written: from `output_start` on.
-    pub(crate) output: Vec<u8>,
-    /// See `output`.
-    pub(crate) output_start: usize,
-    /// Bytes of output ever written. Only counted for a simulator.
-    pub(crate) written_bytes: u64,
+    pub(crate) input: InputBuffer,
+    pub(crate) output: OutputBuffer,
     /// The rest of a run of reads, which goes on when the output is written. Invariant: the run is in
     /// flight, and there is output.
     pub(crate) put_aside: Option<Plan>,
@@ -102,18 +84,8 @@ pub(crate) struct Session {
     /// The run in flight must be answered before another may start. Invariant: a run is in flight
     /// or being cut.
     pub(crate) solo: bool,
-    /// Since when a command has waited for room, for its deadline. Those behind it in the input
-    /// have waited as long.
-    pub(crate) waiting_since_us: Option<u64>,
-    /// Whether the first request in `input` may not be started yet: it is not more bytes that are
-    /// missing. Invariant: whatever it waits for wakes the session.
-    pub(crate) stalled: bool,
     /// Whether it stands in the list of sessions to go on with.
     pub(crate) queued: bool,
-    /// Whether it stands in the list of sessions with output.
-    pub(crate) flushing: bool,
-    /// Whether the shell was told not to read from it.
-    pub(crate) input_stopped: bool,
 }
 
 /// The kind of a wait for keys.
@@ -213,29 +185,18 @@ impl Session {
             shard_channels: BTreeSet::new(),
             closing: false,
             asleep_until_us: 0,
-            asleep_since_us: None,
             is_paused: false,
             wait: None,
             waits: None,
             last_logged: LogIndex(0),
-            save: None,
             level_asked: false,
-            parser: RequestParser::new(),
-            input: Vec::new(),
-            input_start: 0,
-            input_taken_bytes: 0,
-            output: Vec::new(),
-            output_start: 0,
-            written_bytes: 0,
+            input: InputBuffer::default(),
+            output: OutputBuffer::default(),
             put_aside: None,
             runs_in_flight: 0,
             writes_in_flight: false,
             solo: false,
-            waiting_since_us: None,
-            stalled: false,
             queued: false,
-            flushing: false,
-            input_stopped: false,
         }
     }
 
@@ -259,49 +220,9 @@ impl Session {
     /// Whether nothing is in flight, waiting or unsent. Input that is left and not stalled is half
     /// a request. A client that waits for a key is owed nothing: if it ends its half of the connection, it has left.
     pub(crate) fn is_idle(&self) -> bool {
-        let has_ended = self.runs_in_flight == 0
-            && (!self.stalled || self.pending_input().is_empty())
-            && !self.queued;
-        (has_ended || self.waits.is_some()) && self.pending_output().is_empty()
-    }
-
-    /// Bytes of replies that wait to be written. While a command of this session is run, its output
-    /// is not here, and none seem to wait: only figures (CLIENT LIST, INFO) look at it then.
-    pub(crate) fn pending_output(&self) -> &[u8] {
-        self.output.get(self.output_start..).unwrap_or_default()
-    }
-
-    /// The first `count` bytes of the pending output were written: forgets them. Bytes that a slow
-    /// reader has taken do not add up in front of those it has not.
-    pub(crate) fn output_written(&mut self, count: usize) {
-        let written = (self.output_start + count).min(self.output.len());
-        if buggify::ENABLED {
-            self.written_bytes += (written - self.output_start) as u64;
-        }
-        self.output_start = written;
-        if self.output_start == self.output.len() {
-            self.output_start = 0;
-            self.output.clear();
-            if self.output.capacity() > BUFFER_RETAINED_MAX {
-                self.output = Vec::new();
-            }
-        } else if self.output_start > BUFFER_RETAINED_MAX
-            && self.output_start > self.output.len() / 2
-        {
-            self.output.drain(..self.output_start);
-            self.output_start = 0;
-        }
-    }
-
-    /// Whether so much input waits to be started that no more is to be read. A request that is only
-    /// incomplete needs its rest, however large it is.
-    pub(crate) fn has_enough_input(&self) -> bool {
-        self.stalled && self.pending_input().len() >= WAITING_INPUT_MAX
-    }
-
-    /// Bytes received that have not been started.
-    pub(crate) fn pending_input(&self) -> &[u8] {
-        &self.input[self.input_start..]
+        let has_ended =
+            self.runs_in_flight == 0 && !self.input.has_stalled_request() && !self.queued;
+        (has_ended || self.waits.is_some()) && self.output.pending().is_empty()
     }
 }
 

@@ -11,7 +11,6 @@ pub(crate) use rate::Rate;
 use std::collections::BTreeMap;
 
 use kv::{CommandFlags, CommandId};
-use raft::NodeId;
 
 use crate::config::{HostStats, Now};
 use crate::errors::Failure;
@@ -57,10 +56,6 @@ pub(crate) struct Stats {
     pub(crate) latency: LatencyMonitor,
     /// Failed authentications, for ACL LOG.
     pub(crate) acl_log: AclLog,
-    /// The last leader seen, kept while there is none.
-    pub(crate) last_leader: Option<NodeId>,
-    /// When there was one last.
-    pub(crate) last_leader_us: u64,
     /// What CONFIG RESETSTAT found in figures that are counted elsewhere and never fall.
     pub(crate) base: Base,
     /// Error replies by code. At most [`ERROR_CODES_MAX`].

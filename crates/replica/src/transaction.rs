@@ -37,7 +37,7 @@ pub(crate) fn watch(
     out: &mut Encoder<'_>,
 ) {
     for key in &command.args[1..] {
-        let version = node.machine.store.version(command.db, key);
+        let version = node.group.machine.store.version(command.db, key);
         let watches = &mut node.session(client).watches;
         if !watches
             .iter()

@@ -14,6 +14,7 @@ use resp::{Encoder, Protocol};
 use crate::config::ClientId;
 use crate::encoding::{encoded_length, push_command};
 use crate::errors::Failure;
+use crate::gateway::Gateway;
 use crate::node::Node;
 use crate::replica::Replica;
 use crate::session::SessionWait;
@@ -139,7 +140,7 @@ impl LocalWaits {
     }
 }
 
-impl Node {
+impl Gateway {
     /// Looks whether the command that was just executed waits. If its client is not there, the wait is forgotten.
     pub(crate) fn note_began(&mut self, client: Option<ClientId>, is_silent: bool) {
         let Some(wait) = self.waits.began.take() else {
@@ -158,72 +159,74 @@ impl Node {
         };
         self.waits.clients.insert(wait, local);
     }
+}
 
+impl Node<'_> {
     /// Sends the replies to clients whose wait is over, and lets them go on. Called between entries.
     pub(crate) fn answer_waits(&mut self) {
-        for (local, reply) in std::mem::take(&mut self.waits.answers) {
+        for (local, reply) in std::mem::take(&mut self.gateway.waits.answers) {
             self.end_session_wait(local.client, &reply, local.is_silent);
         }
     }
 
     /// Ends the wait of a client, and with it its run.
     pub(crate) fn end_session_wait(&mut self, client: ClientId, reply: &[u8], is_silent: bool) {
-        let Some(session) = self.sessions.find_mut(client) else {
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
         };
         session.waits = None;
         if !is_silent {
-            session.output.extend_from_slice(reply);
+            session.output.push(reply);
         }
-        session.last_logged = LogIndex(self.machine.store.applied());
+        session.last_logged = LogIndex(self.group.machine.store.applied());
         session.runs_in_flight -= 1;
         session.solo &= session.runs_in_flight > 0;
-        let has_input = !session.pending_input().is_empty();
-        self.flush(client);
+        let has_input = !session.input.pending().is_empty();
+        self.gateway.flush(client);
         if has_input {
-            self.wake(client);
+            self.gateway.wake(client);
         }
     }
 
     /// Answers clients whose time has been over for long: no majority confirms it.
     fn end_uncertain_waits(&mut self) {
-        let waited_ms = self.config.request_timeout_ms;
-        let until_ms = self.due_ms().saturating_sub(waited_ms);
-        let overdue: Vec<WaitId> = self.machine.store.waits_until(until_ms).collect();
+        let waited_ms = self.gateway.config.request_timeout_ms;
+        let until_ms = self.group.due_ms().saturating_sub(waited_ms);
+        let overdue: Vec<WaitId> = self.group.machine.store.waits_until(until_ms).collect();
         for wait in overdue {
-            if let Some(local) = self.waits.clients.remove(&wait) {
+            if let Some(local) = self.gateway.waits.clients.remove(&wait) {
                 let mut reply = Vec::new();
                 let text = Failure::Uncertain { waited_ms }.of_write();
                 Encoder::new(&mut reply, local.protocol).error(text);
                 self.end_session_wait(local.client, &reply, local.is_silent);
-                self.waits.notes.push(WaitNote::Forget(wait));
+                self.gateway.waits.notes.push(WaitNote::Forget(wait));
             }
         }
     }
 
     /// Compares the waits of this node's clients with the state, and says again what may not be known there.
     fn recheck_waits(&mut self) {
-        let gateway = self.waits.gateway;
-        let in_state: BTreeMap<WaitId, bool> = self.machine.store.waits_of(gateway).collect();
+        let gateway = self.gateway.waits.gateway;
+        let in_state: BTreeMap<WaitId, bool> = self.group.machine.store.waits_of(gateway).collect();
         for (&wait, &is_set_aside) in &in_state {
-            match self.waits.clients.contains_key(&wait) {
-                true if is_set_aside => self.waits.notes.push(WaitNote::Take(wait)),
+            match self.gateway.waits.clients.contains_key(&wait) {
+                true if is_set_aside => self.gateway.waits.notes.push(WaitNote::Take(wait)),
                 true => {}
-                false => self.waits.notes.push(WaitNote::Forget(wait)),
+                false => self.gateway.waits.notes.push(WaitNote::Forget(wait)),
             }
         }
-        let clients = self.waits.clients.iter();
+        let clients = self.gateway.waits.clients.iter();
         let missing = clients.filter(|(wait, _)| !in_state.contains_key(wait));
         let missing = missing.map(|(&wait, local)| (wait, local.dropped.clone()));
         for (wait, dropped) in missing.collect::<Vec<_>>() {
             if let Some(record) = dropped {
-                self.waits.notes.push(WaitNote::Renew(wait, record));
-            } else if let Some(local) = self.waits.clients.remove(&wait) {
+                self.gateway.waits.notes.push(WaitNote::Renew(wait, record));
+            } else if let Some(local) = self.gateway.waits.clients.remove(&wait) {
                 // Only a snapshot hides how a wait ended.
                 let mut reply = Vec::new();
                 let text = Failure::ContainedInSnapshot.of_write();
                 Encoder::new(&mut reply, local.protocol).error(text);
-                self.waits.answers.push((local, reply));
+                self.gateway.waits.answers.push((local, reply));
             }
         }
         self.answer_waits();
@@ -233,16 +236,16 @@ impl Node {
 impl Replica {
     /// Looks after waits whose notes may be lost, and, as the leader, after those of dead nodes. Called every tick.
     pub(crate) fn tick_waits(&mut self) {
-        self.node.end_uncertain_waits();
-        if self.raft.leader().is_none() || self.is_stopping() || self.is_busy() {
+        self.node().end_uncertain_waits();
+        if self.group.raft.leader().is_none() || self.is_stopping() || self.is_busy() {
             return;
         }
-        if !self.node.waits.is_current {
+        if !self.gateway.waits.is_current {
             self.end_waits_of_the_run_before();
-        } else if std::mem::take(&mut self.node.waits.is_unsure) {
-            self.node.recheck_waits();
+        } else if std::mem::take(&mut self.gateway.waits.is_unsure) {
+            self.node().recheck_waits();
         }
-        if self.raft.is_leader() {
+        if self.group.raft.is_leader() {
             self.end_waits_of_the_dead();
         }
     }
@@ -250,53 +253,53 @@ impl Replica {
     /// The first batch of a run ends the waits of the run before, whatever is in it.
     fn end_waits_of_the_run_before(&mut self) {
         let first = self
-            .node
+            .group
             .machine
             .store
-            .waits_of(self.node.waits.gateway)
+            .waits_of(self.gateway.waits.gateway)
             .next();
         if let Some((wait, _)) = first
-            && self.gateway.unapplied_count() == 0
+            && self.gateway.outbox.unapplied_count() == 0
         {
-            self.node.waits.notes.push(WaitNote::Forget(wait));
+            self.gateway.waits.notes.push(WaitNote::Forget(wait));
         }
     }
 
     fn end_waits_of_the_dead(&mut self) {
-        let now_us = self.node.now.mono_us;
-        let said_us = self.node.waits.gone_us;
+        let now_us = self.gateway.now.mono_us;
+        let said_us = self.gateway.waits.gone_us;
         if said_us.is_some_and(|said_us| now_us < said_us + GONE_AGAIN_US) {
             return;
         }
-        let quiet_ms_max = self.node.config.election_timeout_ms * 2;
-        let (own, members) = (self.node.config.node, &self.node.members);
+        let quiet_ms_max = self.gateway.config.election_timeout_ms * 2;
+        let (own, members) = (self.gateway.config.node, &self.group.members);
         let is_dead = |gateway: &NodeId| {
             let member = members.get(gateway);
             *gateway != own && member.is_none_or(|member| member.quiet_ms >= quiet_ms_max)
         };
-        let gateways = self.node.machine.store.waiting_gateways().map(NodeId);
+        let gateways = self.group.machine.store.waiting_gateways().map(NodeId);
         for gateway in gateways.filter(is_dead).collect::<Vec<_>>() {
-            let last = self.node.machine.last_batch(gateway);
+            let last = self.group.machine.last_batch(gateway);
             let incarnation = last.map_or(0, |last| last.incarnation);
             let note = WaitNote::Gone(gateway.0, incarnation);
-            self.node.waits.notes.push(note);
-            self.node.waits.gone_us = Some(now_us);
+            self.gateway.waits.notes.push(note);
+            self.gateway.waits.gone_us = Some(now_us);
         }
     }
 
     /// Puts notes into the batch that is being gathered.
     pub(crate) fn write_wait_notes(&mut self) {
-        let now_us = self.node.now.mono_us;
-        let timeout_us = self.node.config.request_timeout_ms * 1000;
-        for note in std::mem::take(&mut self.node.waits.notes) {
+        let now_us = self.gateway.now.mono_us;
+        let timeout_us = self.gateway.config.request_timeout_ms * 1000;
+        for note in std::mem::take(&mut self.gateway.waits.notes) {
             let args = note.to_args();
             let args = args.iter().map(Vec::as_slice);
-            let gathered = self.gateway.gathering().bytes();
+            let gathered = self.gateway.outbox.gathering().bytes();
             let bytes = gathered + encoded_length(args.clone());
-            if gathered > 0 && bytes > self.node.config.batch_bytes_max {
-                self.gateway.close_batch(now_us, timeout_us);
+            if gathered > 0 && bytes > self.gateway.config.batch_bytes_max {
+                self.gateway.outbox.close_batch(now_us, timeout_us);
             }
-            let gathering = self.gateway.gathering();
+            let gathering = self.gateway.outbox.gathering();
             gathering.plan.write(NOBODY);
             push_command(gathering.records(), WAIT_NOTE, 0, args);
         }

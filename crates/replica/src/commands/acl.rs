@@ -49,7 +49,7 @@ fn users(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder
 
 /// `ACL LIST`
 fn list(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let password = match &node.settings.requirepass {
+    let password = match &node.gateway.settings.requirepass {
         Some(password) => format!("#{}", hex_digest(&[password])),
         None => "nopass".to_owned(),
     };
@@ -63,6 +63,7 @@ fn getuser(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder
         return out.null();
     }
     let password = node
+        .gateway
         .settings
         .requirepass
         .as_ref()
@@ -155,10 +156,10 @@ fn genpass(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder
     let digit_count = (bits as usize).div_ceil(4);
     let mut digits = String::with_capacity(digit_count + 64);
     while digits.len() < digit_count {
-        let draw = node.random.next_u64().to_le_bytes();
-        let start = node.config.incarnation.to_le_bytes();
+        let draw = node.gateway.random.next_u64().to_le_bytes();
+        let start = node.gateway.config.incarnation.to_le_bytes();
         digits.push_str(&hex_digest(&[
-            &node.config.cluster_secret,
+            &node.gateway.config.cluster_secret,
             b"genpass",
             &start,
             &draw,
@@ -190,7 +191,7 @@ fn log(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     let count = match args.get(2) {
         None => usize::MAX,
         Some(reset) if is(reset, "reset") => {
-            node.stats.acl_log.clear();
+            node.gateway.stats.acl_log.clear();
             return out.ok();
         }
         Some(count) => match integer(count) {
@@ -198,7 +199,7 @@ fn log(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
             None => return out.error(NOT_AN_INTEGER),
         },
     };
-    let entries = node.stats.acl_log.entries();
+    let entries = node.gateway.stats.acl_log.entries();
     out.array(entries.len().min(count));
     for entry in entries.take(count) {
         out.map(7);
@@ -213,7 +214,7 @@ fn log(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
         key(out, "username");
         out.bulk(&entry.username);
         key(out, "age-seconds");
-        out.double(node.now.wall_ms.saturating_sub(entry.wall_ms) as f64 / 1_000.0);
+        out.double(node.gateway.now.wall_ms.saturating_sub(entry.wall_ms) as f64 / 1_000.0);
         key(out, "client-info");
         out.bulk(entry.client.as_bytes());
     }

@@ -6,7 +6,8 @@ use resp::Encoder;
 
 use crate::config::ClientId;
 use crate::copies::WaitEnd;
-use crate::node::{Node, Pause};
+use crate::gateway::Pause;
+use crate::node::Node;
 use crate::session::{ReplyMode, SessionWait};
 
 use super::reply::{
@@ -146,6 +147,7 @@ fn pause(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'
         return out.error("ERR timeout is negative");
     };
     let until_us = node
+        .gateway
         .now
         .mono_us
         .saturating_add(timeout_ms.saturating_mul(1_000));
@@ -153,20 +155,22 @@ fn pause(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'
         until_us,
         writes_only,
     };
-    let now_us = node.now.mono_us;
-    node.pause = Some(match node.pause.filter(|pause| pause.until_us > now_us) {
-        Some(pause) => Pause {
-            until_us: pause.until_us.max(until_us),
-            writes_only: pause.writes_only && writes_only,
+    let now_us = node.gateway.now.mono_us;
+    node.gateway.pause = Some(
+        match node.gateway.pause.filter(|pause| pause.until_us > now_us) {
+            Some(pause) => Pause {
+                until_us: pause.until_us.max(until_us),
+                writes_only: pause.writes_only && writes_only,
+            },
+            None => wanted,
         },
-        None => wanted,
-    });
+    );
     out.ok();
 }
 
 /// `CLIENT UNPAUSE`
 fn unpause(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    if node.pause.take().is_some() {
+    if node.gateway.pause.take().is_some() {
         wake_all(node);
     }
     out.ok();
@@ -175,30 +179,41 @@ fn unpause(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encode
 /// Ends CLIENT PAUSE when its time is over: the held connections go on. Called every tick.
 pub(crate) fn resume_paused(node: &mut Node) {
     if node
+        .gateway
         .pause
-        .is_some_and(|pause| pause.until_us <= node.now.mono_us)
+        .is_some_and(|pause| pause.until_us <= node.gateway.now.mono_us)
     {
-        node.pause = None;
+        node.gateway.pause = None;
         wake_all(node);
     }
 }
 
 fn wake_all(node: &mut Node) {
-    let clients: Vec<ClientId> = node.sessions.iter().map(|(client, _)| client).collect();
+    let clients: Vec<ClientId> = node
+        .gateway
+        .sessions
+        .iter()
+        .map(|(client, _)| client)
+        .collect();
     for client in clients {
-        node.wake(client);
+        node.gateway.wake(client);
     }
 }
 
 /// Disconnects clients that have sent nothing for longer than CONFIG's `timeout`. Subscribers are
 /// spared, as in Redis: they have nothing to send.
 pub(crate) fn close_idle(node: &mut Node) {
-    let idle_us_max = node.settings.idle_seconds_max.saturating_mul(1_000_000);
+    let idle_us_max = node
+        .gateway
+        .settings
+        .idle_seconds_max
+        .saturating_mul(1_000_000);
     if idle_us_max == 0 {
         return;
     }
-    let now_us = node.now.mono_us;
+    let now_us = node.gateway.now.mono_us;
     let idle: Vec<ClientId> = node
+        .gateway
         .sessions
         .iter()
         .filter(|(_, session)| {
@@ -209,7 +224,7 @@ pub(crate) fn close_idle(node: &mut Node) {
         .map(|(client, _)| client)
         .collect();
     for client in idle {
-        node.close(client);
+        node.gateway.close(client);
     }
 }
 
@@ -227,9 +242,9 @@ fn unblock(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder
     };
     let is_freed = match find_by_id(node, id) {
         None => false,
-        Some((client, None)) => node.end_wait(client, end),
+        Some((client, None)) => node.gateway.end_wait(client, end),
         Some((_, Some(SessionWait::Logged(wait)))) => {
-            node.waits.unblock(wait, unblock_reply(end));
+            node.gateway.waits.unblock(wait, unblock_reply(end));
             true
         }
         Some((client, Some(SessionWait::Read))) => {
@@ -273,7 +288,7 @@ fn unblock_reply(end: WaitEnd) -> UnblockReply {
 
 /// The client that CLIENT ID calls so, and its wait for keys.
 fn find_by_id(node: &Node, id: i64) -> Option<(ClientId, Option<SessionWait>)> {
-    let mut sessions = node.sessions.iter();
+    let mut sessions = node.gateway.sessions.iter();
     let found = sessions.find(|(_, session)| i64::try_from(session.id) == Ok(id))?;
     Some((found.0, found.1.waits))
 }

@@ -56,6 +56,7 @@ pub(super) fn kill(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut 
 
 fn kill_fitting(node: &mut Node, caller: ClientId, filter: &Filter<'_>) -> i64 {
     let fitting: Vec<ClientId> = node
+        .gateway
         .sessions
         .iter()
         .filter(|(client, session)| {
@@ -64,7 +65,7 @@ fn kill_fitting(node: &mut Node, caller: ClientId, filter: &Filter<'_>) -> i64 {
         .map(|(client, _)| client)
         .collect();
     for &client in &fitting {
-        node.close(client);
+        node.gateway.close(client);
     }
     fitting.len() as i64
 }

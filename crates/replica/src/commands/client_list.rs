@@ -45,7 +45,7 @@ impl ClientType {
 
 /// `CLIENT INFO`
 pub(super) fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let now = node.now;
+    let now = node.gateway.now;
     let line = line(node.session(client), now);
     text(out, format!("{line}\n").as_bytes());
 }
@@ -53,6 +53,7 @@ pub(super) fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut
 /// `CLIENT LIST [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]`
 pub(super) fn list(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let by_id: BTreeMap<u64, &Session> = node
+        .gateway
         .sessions
         .iter()
         .map(|(_, session)| (session.id, session))
@@ -87,7 +88,7 @@ pub(super) fn list(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut
     };
     let mut lines = String::new();
     for session in sessions {
-        lines.push_str(&line(session, node.now));
+        lines.push_str(&line(session, node.gateway.now));
         lines.push('\n');
     }
     text(out, lines.as_bytes());
@@ -104,10 +105,12 @@ pub(super) fn line(session: &Session, now: Now) -> String {
         .multi
         .as_ref()
         .map_or(-1, |multi| i64::from(multi.count));
-    let input = session.input_taken_bytes + session.pending_input().len();
-    let output = session.pending_output().len();
-    let total_bytes =
-        size_of::<Session>() + session.input.capacity() + session.output.capacity() + multi_bytes;
+    let input = session.input.taken_bytes + session.input.pending().len();
+    let output = session.output.pending().len();
+    let total_bytes = size_of::<Session>()
+        + session.input.buffer.capacity()
+        + session.output.buffer.capacity()
+        + multi_bytes;
     let last_command = session
         .last_command
         .map_or("NULL".into(), CommandSpec::full_name);
@@ -127,8 +130,8 @@ pub(super) fn line(session: &Session, now: Now) -> String {
         session.channels.len(),
         session.patterns.len(),
         session.shard_channels.len(),
-        session.input.capacity() - session.input.len(),
-        session.output.capacity(),
+        session.input.buffer.capacity() - session.input.buffer.len(),
+        session.output.buffer.capacity(),
         last_command,
         match session.protocol {
             Protocol::Resp2 => 2,

@@ -8,7 +8,8 @@ use raft::NodeId;
 use resp::Encoder;
 
 use crate::config::ClientId;
-use crate::node::{Member, Node};
+use crate::group::Member;
+use crate::node::Node;
 
 use super::password::hex_digest;
 use super::reply::{error_about, host_and_port, key, text};
@@ -35,12 +36,16 @@ pub(super) fn find(name: &str) -> Option<SessionCommand> {
 
 /// The name of a node: the same on all nodes, and for as long as the cluster lives.
 pub(super) fn node_name(node: &Node, id: NodeId) -> String {
-    name(b"node", node.config.cluster.0, id.0)
+    name(b"node", node.gateway.config.cluster.0, id.0)
 }
 
 /// The name of the one shard.
 pub(super) fn shard_name(node: &Node) -> String {
-    name(b"shard", node.config.cluster.0, node.config.group.0)
+    name(
+        b"shard",
+        node.gateway.config.cluster.0,
+        node.gateway.config.group.0,
+    )
 }
 
 fn name(kind: &[u8], cluster: u64, id: u64) -> String {
@@ -53,31 +58,34 @@ fn name(kind: &[u8], cluster: u64, id: u64) -> String {
 /// or its address known, this node, which serves every key as well.
 pub(super) fn slot_owner(node: &Node) -> NodeId {
     let has_address = |id: &NodeId| !client_addr(node, *id).is_empty();
-    node.consensus
+    node.group
+        .consensus
         .leader
         .filter(has_address)
-        .or(node.stats.last_leader.filter(has_address))
-        .unwrap_or(node.config.node)
+        .or(node.group.last_leader.filter(has_address))
+        .unwrap_or(node.gateway.config.node)
 }
 
-fn client_addr(node: &Node, id: NodeId) -> &str {
-    if id == node.config.node {
-        return &node.config.client_addr;
+fn client_addr<'a>(node: &'a Node, id: NodeId) -> &'a str {
+    if id == node.gateway.config.node {
+        return &node.gateway.config.client_addr;
     }
-    node.members
+    node.group
+        .members
         .get(&id)
         .map_or("", |member| member.client_addr.as_str())
 }
 
 /// Whether a member can be reached, as far as this node sees.
 fn is_there(node: &Node, id: NodeId, member: &Member) -> bool {
-    id == node.config.node || member.connected
+    id == node.gateway.config.node || member.connected
 }
 
 /// Members by id, the owner of the slots first.
-fn owner_first(node: &Node) -> Vec<(NodeId, &Member)> {
+fn owner_first<'a>(node: &'a Node) -> Vec<(NodeId, &'a Member)> {
     let owner = slot_owner(node);
     let mut members: Vec<_> = node
+        .group
         .members
         .iter()
         .map(|(id, member)| (*id, member))
@@ -98,19 +106,19 @@ pub(super) fn acknowledge(
 
 /// `CLUSTER INFO`
 fn info(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (state, slots_ok) = match node.consensus.leader {
+    let (state, slots_ok) = match node.group.consensus.leader {
         Some(_) => ("ok", u32::from(kv::SLOT_COUNT)),
         None => ("fail", 0),
     };
     let slots = u32::from(kv::SLOT_COUNT);
-    let term = node.consensus.term.0;
+    let term = node.group.consensus.term.0;
     let lines = format!(
         "cluster_state:{state}\r\ncluster_slots_assigned:{slots}\r\ncluster_slots_ok:{slots_ok}\r\n\
          cluster_slots_pfail:0\r\ncluster_slots_fail:{}\r\ncluster_known_nodes:{}\r\n\
          cluster_size:1\r\ncluster_current_epoch:{term}\r\ncluster_my_epoch:{term}\r\n\
          total_cluster_links_buffer_limit_exceeded:0\r\n",
         slots - slots_ok,
-        node.members.len(),
+        node.group.members.len(),
     );
     text(out, lines.as_bytes());
 }
@@ -118,7 +126,7 @@ fn info(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'
 /// `CLUSTER NODES`
 fn nodes(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let mut lines = String::new();
-    for (id, member) in &node.members {
+    for (id, member) in &node.group.members {
         lines.push_str(&node_line(node, *id, member));
         lines.push('\n');
     }
@@ -131,7 +139,7 @@ fn node_line(node: &Node, id: NodeId, member: &Member) -> String {
     let (host, port) = host_and_port(client_addr(node, id));
     let (_, peer_port) = host_and_port(&member.peer_addr);
     let mut flags = Vec::new();
-    if id == node.config.node {
+    if id == node.gateway.config.node {
         flags.push("myself");
     }
     flags.push(if id == owner { "master" } else { "slave" });
@@ -149,7 +157,7 @@ fn node_line(node: &Node, id: NodeId, member: &Member) -> String {
         "{} {host}:{port}@{peer_port} {} {master} 0 0 {} {}{}",
         node_name(node, id),
         flags.join(","),
-        node.consensus.term.0,
+        node.group.consensus.term.0,
         if is_there(node, id, member) {
             "connected"
         } else {
@@ -197,8 +205,8 @@ fn shards(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder
     out.array(members.len());
     for (id, member) in members {
         let (host, port) = host_and_port(client_addr(node, id));
-        let offset = match id == node.config.node {
-            true => node.consensus.applied.0,
+        let offset = match id == node.gateway.config.node {
+            true => node.group.consensus.applied.0,
             false => member.matched,
         };
         out.map(7);
@@ -225,7 +233,7 @@ fn shards(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder
 
 /// `CLUSTER MYID`
 fn myid(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.bulk(node_name(node, node.config.node).as_bytes());
+    out.bulk(node_name(node, node.gateway.config.node).as_bytes());
 }
 
 /// `CLUSTER MYSHARDID`
@@ -237,6 +245,7 @@ fn myshardid(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Enco
 fn replicas(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let owner = slot_owner(node);
     let asked = node
+        .group
         .members
         .keys()
         .find(|id| node_name(node, **id).as_bytes() == args[2]);
@@ -245,6 +254,7 @@ fn replicas(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encode
         Some(id) if *id != owner => out.error("ERR The specified node is not a master"),
         Some(_) => {
             let replicas: Vec<_> = node
+                .group
                 .members
                 .iter()
                 .filter(|(id, _)| **id != owner)

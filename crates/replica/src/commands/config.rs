@@ -7,9 +7,8 @@ use crate::config::ClientId;
 use crate::node::Node;
 use crate::stats::Base;
 
-use super::parameters;
 use super::reply::{SYNTAX, error_about};
-use super::{SessionCommand, command, in_place};
+use super::{SessionCommand, command, in_place, parameters};
 
 pub(super) fn find(name: &str) -> Option<SessionCommand> {
     Some(match name {
@@ -53,7 +52,7 @@ fn set(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     if !pairs.len().is_multiple_of(2) {
         return out.error(SYNTAX);
     }
-    let mut settings = node.settings.clone();
+    let mut settings = node.gateway.settings.clone();
     let mut seen: Vec<&str> = Vec::new();
     // Names come before values: Redis looks at all of them first.
     let mut changes = Vec::new();
@@ -78,9 +77,12 @@ fn set(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
             return refuse(out, name, &reason);
         }
     }
-    node.slowlog.truncate(settings.slowlog_entries_max);
-    node.stats.acl_log.truncate(settings.acl_log_entries_max);
-    node.settings = settings;
+    node.gateway.slowlog.truncate(settings.slowlog_entries_max);
+    node.gateway
+        .stats
+        .acl_log
+        .truncate(settings.acl_log_entries_max);
+    node.gateway.settings = settings;
     out.ok();
 }
 
@@ -92,18 +94,18 @@ fn refuse(out: &mut Encoder<'_>, name: &str, reason: &str) {
 
 /// `CONFIG RESETSTAT`
 fn resetstat(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    node.stats.reset(Base {
-        connections: node.sessions.total(),
-        input_bytes: node.host.net_input_bytes,
-        output_bytes: node.host.net_output_bytes,
+    node.gateway.stats.reset(Base {
+        connections: node.gateway.sessions.total(),
+        input_bytes: node.gateway.host.net_input_bytes,
+        output_bytes: node.gateway.host.net_output_bytes,
     });
-    node.machine.store.reset_stats();
+    node.group.machine.store.reset_stats();
     out.ok();
 }
 
 /// `CONFIG REWRITE`: the configuration file is its owner's.
 fn rewrite(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    match node.config.info.config_file.as_str() {
+    match node.gateway.config.info.config_file.as_str() {
         "" => out.error("ERR The server is running without a config file"),
         path => out.error(format!(
             "ERR CONFIG REWRITE is not supported: change {path} by hand"

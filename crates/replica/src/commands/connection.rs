@@ -5,6 +5,7 @@ use kv::DATABASE_COUNT;
 use resp::{Encoder, Protocol};
 
 use crate::config::ClientId;
+use crate::gateway::Gateway;
 use crate::node::Node;
 use crate::session::ReplyMode;
 
@@ -42,16 +43,16 @@ pub(super) fn echo(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mu
 /// `QUIT`
 pub(super) fn quit(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     out.ok();
-    node.close(client);
+    node.gateway.close(client);
 }
 
 /// `RESET`: the connection as it was when it began, except for its id and for what CLIENT SETINFO
 /// told of it.
 pub(super) fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let authenticated = !node.settings.requires_authentication();
-    let Node {
+    let authenticated = !node.gateway.settings.requires_authentication();
+    let Gateway {
         sessions, pubsub, ..
-    } = node;
+    } = &mut *node.gateway;
     let Some(session) = sessions.find_mut(client) else {
         return;
     };
@@ -73,7 +74,7 @@ pub(super) fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mu
 /// `AUTH [username] password`
 pub(super) fn auth(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (username, password) = match *args {
-        [_, password] if !node.settings.requires_authentication() => {
+        [_, password] if !node.gateway.settings.requires_authentication() => {
             let _ = password;
             return out.error(
                 "ERR AUTH <password> called without any password configured for the default \
@@ -127,7 +128,7 @@ pub(super) fn hello(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut
     {
         return out.error(WRONGPASS);
     }
-    let requires_authentication = node.settings.requires_authentication();
+    let requires_authentication = node.gateway.settings.requires_authentication();
     let session = node.session(client);
     if requires_authentication && !session.authenticated {
         return out.error(HELLO_NOAUTH);

@@ -3,25 +3,31 @@
 use resp::Encoder;
 
 use crate::config::ClientId;
+use crate::deferred::Deferred;
+use crate::gateway::Gateway;
 use crate::node::Node;
 
-use super::{SessionCommand, after_sleep, command, in_place};
+use super::{SessionCommand, command, deferred, in_place};
 
 /// The longest DEBUG SLEEP, in seconds: an hour.
 const SLEEP_SECONDS_MAX: f64 = 3_600.0;
+const TOO_LONG: &str = "ERR DEBUG SLEEP takes at most 3600 seconds";
 
 pub(super) fn find(name: &str) -> Option<SessionCommand> {
     Some(match name {
         "help" => in_place(command::help),
         "set-active-expire" => in_place(set_active_expire),
-        "sleep" => after_sleep(sleep),
+        "sleep" => SessionCommand {
+            handler: sleep_in_transaction,
+            ..deferred(sleep)
+        },
         _ => return None,
     })
 }
 
 /// How long DEBUG SLEEP is to sleep, in microseconds; `None` if that is too long. What is no number
 /// counts as 0, as in Redis.
-pub(crate) fn sleep_us(args: &[&[u8]]) -> Option<u64> {
+fn sleep_us(args: &[&[u8]]) -> Option<u64> {
     let seconds: f64 = std::str::from_utf8(args[2])
         .ok()
         .and_then(|text| text.parse().ok())
@@ -29,19 +35,39 @@ pub(crate) fn sleep_us(args: &[&[u8]]) -> Option<u64> {
     (seconds.is_finite() && seconds <= SLEEP_SECONDS_MAX).then(|| (seconds.max(0.0) * 1e6) as u64)
 }
 
-/// `DEBUG SLEEP seconds`: answered after so long, and nothing more of this connection is run before.
-/// In Redis the whole server sleeps; here that would be an election. A transaction cannot be held up
-/// in its middle: there it is what follows that waits.
-fn sleep(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(sleep_us) = sleep_us(args) else {
-        return out.error("ERR DEBUG SLEEP takes at most 3600 seconds");
-    };
-    let until_us = node.now.mono_us + sleep_us;
-    let session = node.session(client);
-    if session.asleep_since_us.is_none() {
-        session.asleep_until_us = until_us;
+/// `DEBUG SLEEP seconds`. Only this connection sleeps: a sleeping node would cause an election.
+fn sleep(node: &mut Node, deferred: Deferred) {
+    let gateway = &mut *node.gateway;
+    match sleep_us(&deferred.args()) {
+        None => gateway.answer(deferred, |out| out.error(TOO_LONG)),
+        Some(0) => gateway.answer(deferred, |out| out.ok()),
+        Some(sleep_us) => {
+            let until_us = gateway.now.mono_us + sleep_us;
+            gateway
+                .sleepers
+                .insert(deferred.client, (until_us, deferred));
+        }
     }
+}
+
+/// A transaction cannot sleep, so the request after it waits instead.
+fn sleep_in_transaction(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let Some(sleep_us) = sleep_us(args) else {
+        return out.error(TOO_LONG);
+    };
+    node.session(client).asleep_until_us = node.gateway.now.mono_us + sleep_us;
     out.ok();
+}
+
+/// Answers the clients that have slept long enough. Called at each tick.
+pub(crate) fn wake_sleepers(gateway: &mut Gateway) {
+    for (client, (until_us, deferred)) in std::mem::take(&mut gateway.sleepers) {
+        if until_us <= gateway.now.mono_us {
+            gateway.answer(deferred, |out| out.ok());
+        } else {
+            gateway.sleepers.insert(client, (until_us, deferred));
+        }
+    }
 }
 
 /// `DEBUG SET-ACTIVE-EXPIRE <0 | 1>`

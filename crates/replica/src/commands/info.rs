@@ -9,7 +9,8 @@ use raft::Role;
 use resp::Encoder;
 
 use crate::config::ClientId;
-use crate::node::{Member, Node};
+use crate::group::Member;
+use crate::node::Node;
 
 use super::cluster::shard_name;
 use super::memory::{client_bytes, percentage};
@@ -121,9 +122,14 @@ fn kilobytes(bytes: u64) -> String {
 }
 
 fn server(node: &Node, fields: &mut Fields) {
-    let info = &node.config.info;
-    let uptime_seconds = node.now.mono_us.saturating_sub(node.started.mono_us) / 1_000_000;
-    let hz = 1_000 / node.config.tick_ms.max(1);
+    let info = &node.gateway.config.info;
+    let uptime_seconds = node
+        .gateway
+        .now
+        .mono_us
+        .saturating_sub(node.gateway.started.mono_us)
+        / 1_000_000;
+    let hz = 1_000 / node.gateway.config.tick_ms.max(1);
     fields.add("redis_version", REDIS_VERSION);
     fields.add("server_name", "quorate");
     fields.add("quorate_version", &info.version);
@@ -137,7 +143,10 @@ fn server(node: &Node, fields: &mut Fields) {
     fields.add("process_supervised", "no");
     fields.add("run_id", &info.run_id);
     fields.add("tcp_port", info.tcp_port);
-    fields.add("server_time_usec", node.now.wall_ms.saturating_mul(1_000));
+    fields.add(
+        "server_time_usec",
+        node.gateway.now.wall_ms.saturating_mul(1_000),
+    );
     fields.add("uptime_in_seconds", uptime_seconds);
     fields.add("uptime_in_days", uptime_seconds / 86_400);
     fields.add("hz", hz);
@@ -149,22 +158,22 @@ fn server(node: &Node, fields: &mut Fields) {
 }
 
 fn clients(node: &Node, fields: &mut Fields) {
-    let sessions = || node.sessions.iter().map(|(_, session)| session);
+    let sessions = || node.gateway.sessions.iter().map(|(_, session)| session);
     let input_max = sessions()
-        .map(|session| session.pending_input().len())
+        .map(|session| session.input.pending().len())
         .max();
     let output_max = sessions()
-        .map(|session| session.pending_output().len())
+        .map(|session| session.output.pending().len())
         .max();
     let subscribers = sessions()
         .filter(|session| session.subscription_count() + session.shard_channels.len() > 0)
         .count();
-    fields.add("connected_clients", node.sessions.count());
+    fields.add("connected_clients", node.gateway.sessions.count());
     fields.add(
         "cluster_connections",
         peers(node).filter(|(_, peer)| peer.connected).count(),
     );
-    fields.add("maxclients", node.settings.clients_max);
+    fields.add("maxclients", node.gateway.settings.clients_max);
     fields.add("client_recent_max_input_buffer", input_max.unwrap_or(0));
     fields.add("client_recent_max_output_buffer", output_max.unwrap_or(0));
     let blocked = sessions().filter(|session| session.is_blocked());
@@ -177,10 +186,10 @@ fn clients(node: &Node, fields: &mut Fields) {
 }
 
 fn memory(node: &Node, fields: &mut Fields) {
-    let host = &node.host;
+    let host = &node.gateway.host;
     let peak = host.rss_peak_bytes.max(host.rss_bytes);
     let clients = client_bytes(node);
-    let overhead = clients + node.machine.store.keyspace_bytes() as u64;
+    let overhead = clients + node.group.machine.store.keyspace_bytes() as u64;
     let dataset = host.rss_bytes.saturating_sub(overhead);
     fields.add_bytes("used_memory", host.rss_bytes);
     fields.add_bytes("used_memory_rss", host.rss_bytes);
@@ -200,9 +209,9 @@ fn memory(node: &Node, fields: &mut Fields) {
     );
     fields.add_bytes("total_system_memory", host.system_memory_bytes);
     fields.add_bytes("used_memory_lua", 0);
-    let scripts = node.machine.store.script_count();
+    let scripts = node.group.machine.store.script_count();
     fields.add("number_of_cached_scripts", scripts);
-    let (libraries, functions) = node.machine.store.function_counts();
+    let (libraries, functions) = node.group.machine.store.function_counts();
     fields.add("number_of_functions", functions);
     fields.add("number_of_libraries", libraries);
     fields.add_bytes("maxmemory", 0);
@@ -217,12 +226,19 @@ fn memory(node: &Node, fields: &mut Fields) {
 }
 
 fn stats(node: &Node, fields: &mut Fields) {
-    let (stats, host, base) = (&node.stats, &node.host, &node.stats.base);
-    let store = node.machine.store.stats();
+    let (stats, host, base) = (
+        &node.gateway.stats,
+        &node.gateway.host,
+        &node.gateway.stats.base,
+    );
+    let store = node.group.machine.store.stats();
     let rates = &stats.rates;
     fields.add(
         "total_connections_received",
-        node.sessions.total().saturating_sub(base.connections),
+        node.gateway
+            .sessions
+            .total()
+            .saturating_sub(base.connections),
     );
     fields.add("total_commands_processed", stats.commands_processed);
     fields.add("instantaneous_ops_per_sec", rates.commands.per_second());
@@ -253,15 +269,21 @@ fn stats(node: &Node, fields: &mut Fields) {
     fields.add("keyspace_misses", store.keyspace_misses);
     fields.add(
         "pubsub_channels",
-        node.pubsub.name_count(crate::pubsub::Topic::Channel),
+        node.gateway
+            .pubsub
+            .name_count(crate::pubsub::Topic::Channel),
     );
     fields.add(
         "pubsub_patterns",
-        node.pubsub.name_count(crate::pubsub::Topic::Pattern),
+        node.gateway
+            .pubsub
+            .name_count(crate::pubsub::Topic::Pattern),
     );
     fields.add(
         "pubsubshard_channels",
-        node.pubsub.name_count(crate::pubsub::Topic::ShardChannel),
+        node.gateway
+            .pubsub
+            .name_count(crate::pubsub::Topic::ShardChannel),
     );
     fields.add("latest_fork_usec", 0);
     fields.add("total_forks", 0);
@@ -271,7 +293,7 @@ fn stats(node: &Node, fields: &mut Fields) {
 /// The leader is a master, the others are slaves that accept writes. Offsets are log indexes, and the
 /// backlog is the log.
 fn replication(node: &Node, fields: &mut Fields) {
-    let consensus = &node.consensus;
+    let consensus = &node.group.consensus;
     match is_leader(node) {
         true => followers(node, fields),
         false => link_to_leader(node, fields),
@@ -315,8 +337,8 @@ fn followers(node: &Node, fields: &mut Fields) {
 }
 
 fn link_to_leader(node: &Node, fields: &mut Fields) {
-    let consensus = &node.consensus;
-    let (host, port) = host_and_port(node.last_leader_addr());
+    let consensus = &node.group.consensus;
+    let (host, port) = host_and_port(node.group.last_leader_addr());
     let is_up = consensus.leader.is_some();
     fields.add("role", "slave");
     fields.add("master_host", host);
@@ -327,8 +349,12 @@ fn link_to_leader(node: &Node, fields: &mut Fields) {
     fields.add("slave_read_repl_offset", consensus.last.0);
     fields.add("slave_repl_offset", consensus.applied.0);
     if !is_up {
-        let since_us = node.now.mono_us.saturating_sub(node.stats.last_leader_us);
-        let seconds = node.stats.last_leader.map(|_| since_us / 1_000_000);
+        let since_us = node
+            .gateway
+            .now
+            .mono_us
+            .saturating_sub(node.group.last_leader_us);
+        let seconds = node.group.last_leader.map(|_| since_us / 1_000_000);
         let seconds = seconds.map_or(-1, |seconds| seconds as i64);
         fields.add("master_link_down_since_seconds", seconds);
     }
@@ -340,14 +366,14 @@ fn link_to_leader(node: &Node, fields: &mut Fields) {
 
 fn cpu(node: &Node, fields: &mut Fields) {
     let seconds = |us: u64| format!("{}.{:06}", us / 1_000_000, us % 1_000_000);
-    fields.add("used_cpu_sys", seconds(node.host.cpu_sys_us));
-    fields.add("used_cpu_user", seconds(node.host.cpu_user_us));
+    fields.add("used_cpu_sys", seconds(node.gateway.host.cpu_sys_us));
+    fields.add("used_cpu_user", seconds(node.gateway.host.cpu_user_us));
     fields.add("used_cpu_sys_children", "0.000000");
     fields.add("used_cpu_user_children", "0.000000");
 }
 
 fn commandstats(node: &Node, fields: &mut Fields) {
-    for (id, stats) in node.stats.commands() {
+    for (id, stats) in node.gateway.stats.commands() {
         let Some(spec) = kv::by_id(id) else { continue };
         if stats.calls == 0 && stats.rejected == 0 {
             continue;
@@ -364,7 +390,7 @@ fn commandstats(node: &Node, fields: &mut Fields) {
 }
 
 fn errorstats(node: &Node, fields: &mut Fields) {
-    for (code, count) in node.stats.errors() {
+    for (code, count) in node.gateway.stats.errors() {
         fields.add(
             format_args!("errorstat_{code}"),
             format_args!("count={count}"),
@@ -373,7 +399,7 @@ fn errorstats(node: &Node, fields: &mut Fields) {
 }
 
 fn latencystats(node: &Node, fields: &mut Fields) {
-    for (id, stats) in node.stats.commands() {
+    for (id, stats) in node.gateway.stats.commands() {
         let Some(spec) = kv::by_id(id) else { continue };
         if stats.calls == 0 {
             continue;
@@ -392,17 +418,17 @@ fn latencystats(node: &Node, fields: &mut Fields) {
 }
 
 fn raft(node: &Node, fields: &mut Fields) {
-    let consensus = &node.consensus;
+    let consensus = &node.group.consensus;
     let list = |votes| {
-        let ids: Vec<String> = node.ids(votes).map(|id| id.0.to_string()).collect();
+        let ids: Vec<String> = node.group.ids(votes).map(|id| id.0.to_string()).collect();
         ids.join(",")
     };
-    fields.add("raft_node_id", node.config.node.0);
+    fields.add("raft_node_id", node.gateway.config.node.0);
     fields.add(
         "raft_role",
         match consensus.role {
             Role::Leader => "leader",
-            Role::Follower if !node.is_voter() => "learner",
+            Role::Follower if !node.group.is_voter() => "learner",
             Role::Follower => "follower",
             Role::PreCandidate | Role::Candidate => "candidate",
         },
@@ -411,7 +437,10 @@ fn raft(node: &Node, fields: &mut Fields) {
         "raft_leader_id",
         consensus.leader.map_or(0, |leader| leader.0),
     );
-    fields.add("raft_leader_addr", node.leader_addr().unwrap_or_default());
+    fields.add(
+        "raft_leader_addr",
+        node.group.leader_addr().unwrap_or_default(),
+    );
     fields.add("raft_term", consensus.term.0);
     fields.add("raft_commit_index", consensus.commit.0);
     fields.add("raft_applied_index", consensus.applied.0);
@@ -419,20 +448,27 @@ fn raft(node: &Node, fields: &mut Fields) {
     fields.add("raft_last_index", consensus.last.0);
     fields.add("raft_voters", list(true));
     fields.add("raft_learners", list(false));
-    let history = node.machine.history();
+    let history = node.group.machine.history();
     fields.add("cluster_history", format!("{history:016x}"));
-    fields.add("feature_level", node.machine.feature_level());
-    fields.add("feature_level_known", node.config.feature_levels.newest);
-    fields.add("feature_level_max", node.settings.feature_level_max);
-    let voters = node.ids(true).collect();
-    if let Some(off_ms) = node.log_clock.off_ms(node.config.node, &voters) {
+    fields.add("feature_level", node.group.machine.feature_level());
+    fields.add(
+        "feature_level_known",
+        node.gateway.config.feature_levels.newest,
+    );
+    fields.add("feature_level_max", node.gateway.settings.feature_level_max);
+    let voters = node.group.ids(true).collect();
+    if let Some(off_ms) = node
+        .group
+        .log_clock
+        .off_ms(node.gateway.config.node, &voters)
+    {
         fields.add("clock_off_ms", off_ms);
     }
-    let differing = node.consistency.differing();
+    let differing = node.group.consistency.differing();
     let differing = differing
         .iter()
         .map(|(id, index)| format!("{}@{index}", id.0));
-    fields.add("state_agreed_index", node.consistency.agreed().0);
+    fields.add("state_agreed_index", node.group.consistency.agreed().0);
     fields.add(
         "state_differing_nodes",
         differing.collect::<Vec<_>>().join(","),
@@ -441,7 +477,7 @@ fn raft(node: &Node, fields: &mut Fields) {
 
 /// `avg_ttl` is 0: it is not kept.
 fn keyspace(node: &Node, fields: &mut Fields) {
-    let store = &node.machine.store;
+    let store = &node.group.machine.store;
     for db in 0..kv::DATABASE_COUNT {
         let (keys, expires) = (store.key_count(db), store.expires_count(db));
         if keys > 0 {

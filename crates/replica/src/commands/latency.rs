@@ -30,7 +30,7 @@ pub(super) fn find(name: &str) -> Option<SessionCommand> {
 
 /// `LATENCY LATEST`
 fn latest(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let events = node.stats.latency.events();
+    let events = node.gateway.stats.latency.events();
     out.array(events.len());
     for (name, event) in events {
         let (seconds, duration_ms) = event.samples.back().copied().unwrap_or_default();
@@ -44,7 +44,7 @@ fn latest(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder
 
 /// `LATENCY HISTORY event`
 fn history(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some((_, event)) = node.stats.latency.event(args[2]) else {
+    let Some((_, event)) = node.gateway.stats.latency.event(args[2]) else {
         return out.array(0);
     };
     out.array(event.samples.len());
@@ -57,7 +57,7 @@ fn history(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder
 
 /// `LATENCY RESET [event …]`
 fn reset(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let latency = &mut node.stats.latency;
+    let latency = &mut node.gateway.stats.latency;
     let count = match &args[2..] {
         [] => latency.clear(),
         names => names.iter().filter(|name| latency.forget(name)).count(),
@@ -67,7 +67,7 @@ fn reset(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'
 
 /// `LATENCY GRAPH event`: a bar per sample, the oldest first.
 fn graph(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some((name, event)) = node.stats.latency.event(args[2]) else {
+    let Some((name, event)) = node.gateway.stats.latency.event(args[2]) else {
         return error_about(out, "ERR No samples available for event '", args[2], "'");
     };
     let longest_ms = event
@@ -86,7 +86,7 @@ fn graph(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'
             .unwrap_or(0),
         event.longest_ms,
     );
-    let now_seconds = node.now.wall_ms / 1_000;
+    let now_seconds = node.gateway.now.wall_ms / 1_000;
     for &(seconds, duration_ms) in &event.samples {
         let width = (duration_ms * BAR_WIDTH).div_ceil(longest_ms.max(1)) as usize;
         let ago = now_seconds.saturating_sub(seconds);
@@ -97,7 +97,7 @@ fn graph(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'
 
 /// `LATENCY DOCTOR`
 fn doctor(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let threshold_ms = node.settings.latency_threshold_ms;
+    let threshold_ms = node.gateway.settings.latency_threshold_ms;
     if threshold_ms == 0 {
         return text(
             out,
@@ -105,7 +105,7 @@ fn doctor(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder
               <milliseconds>\", and ask again when something was slow.\n",
         );
     }
-    let events = node.stats.latency.events();
+    let events = node.gateway.stats.latency.events();
     if events.len() == 0 {
         let report = format!("No command has taken {threshold_ms} ms or more.\n");
         return text(out, report.as_bytes());
@@ -145,6 +145,7 @@ fn histogram(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encod
             })
     };
     let shown: Vec<(String, &CommandStats)> = node
+        .gateway
         .stats
         .commands()
         .filter(|(_, stats)| stats.calls > 0)

@@ -21,19 +21,19 @@ pub(super) fn find(name: &str) -> Option<SessionCommand> {
 
 /// Bytes that buffers of clients hold.
 pub(super) fn client_bytes(node: &Node) -> u64 {
-    let buffers = node.sessions.iter().map(|(_, session)| {
+    let buffers = node.gateway.sessions.iter().map(|(_, session)| {
         let queued = session
             .multi
             .as_ref()
             .map_or(0, |multi| multi.commands.capacity());
-        session.input.capacity() + session.output.capacity() + queued
+        session.input.buffer.capacity() + session.output.buffer.capacity() + queued
     });
     buffers.sum::<usize>() as u64
 }
 
 /// `MEMORY DOCTOR`
 fn doctor(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let host = node.host;
+    let host = node.gateway.host;
     let clients = client_bytes(node);
     if host.system_memory_bytes > 0 && host.rss_bytes > host.system_memory_bytes / 4 * 3 {
         return text(
@@ -65,11 +65,14 @@ fn purge(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder
 /// `MEMORY STATS`: the names of Redis in its order, those of them that have a value here. The
 /// allocator is not asked; what the process takes is its resident memory.
 fn stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let store = &node.machine.store;
+    let store = &node.group.machine.store;
     let keys: usize = (0..kv::DATABASE_COUNT).map(|db| store.key_count(db)).sum();
     let (total, peak) = (
-        node.host.rss_bytes,
-        node.host.rss_peak_bytes.max(node.host.rss_bytes),
+        node.gateway.host.rss_bytes,
+        node.gateway
+            .host
+            .rss_peak_bytes
+            .max(node.gateway.host.rss_bytes),
     );
     let clients = client_bytes(node);
     let overhead = clients + store.keyspace_bytes() as u64;

@@ -38,20 +38,26 @@ pub(crate) use admission::{
     NOAUTH, allowed_in_subscriber_mode, allowed_without_authentication, subscriber_mode_error,
 };
 pub(crate) use client::{close_idle, resume_paused, unblocked_wait};
-pub(crate) use debug::sleep_us;
-pub(crate) use persistence::waits_for_save;
+pub(crate) use debug::wake_sleepers;
+pub(crate) use persistence::SAVE_IN_PROGRESS;
 pub(crate) use wait::waits_for_copies;
 
 use kv::CommandSpec;
 use resp::Encoder;
 
 use crate::config::ClientId;
+use crate::deferred::Deferred;
+use crate::encoding::Command;
+use crate::kinds::{Kind, kind};
 use crate::node::Node;
 
 /// Runs a session command for a client that is there. `args[0]` is the command's name as typed;
 /// of a subcommand, `args[0]` is the container's and `args[1]` its own. Their number fits the
 /// command's arity.
 pub(crate) type Handler = fn(&mut Node, ClientId, &[&[u8]], &mut Encoder<'_>);
+
+/// Begins a command that is answered later, by [`Gateway::answer`](crate::gateway::Gateway::answer).
+pub(crate) type Begin = fn(&mut Node, Deferred);
 
 /// When a session command may run, relative to its neighbours on the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,11 +72,6 @@ pub(crate) enum Schedule {
     /// is started before it is done. A subscription begins there: a node that is still applying the
     /// past delivers none of it.
     ReadAlone,
-    /// As [`Schedule::Alone`], once the connection has slept for it: DEBUG SLEEP is answered when it
-    /// is over.
-    AfterSleep,
-    /// As [`Schedule::Alone`], once the snapshot that it asked for has ended: SAVE.
-    AfterSave,
     /// As [`Schedule::Alone`], once enough disks have the client's writes: WAIT.
     AfterCopies,
 }
@@ -80,6 +81,8 @@ pub(crate) enum Schedule {
 pub(crate) struct SessionCommand {
     pub(crate) schedule: Schedule,
     pub(crate) handler: Handler,
+    /// Runs instead of the handler, except in a transaction.
+    pub(crate) begin: Option<Begin>,
     /// Its replies are pushes: CLIENT REPLY does not silence them.
     pub(crate) is_push: bool,
 }
@@ -129,7 +132,7 @@ fn top_level(name: &str) -> Option<SessionCommand> {
         "role" => in_place(server::role),
         "lastsave" => in_place(persistence::lastsave),
         "bgsave" => in_place(persistence::bgsave),
-        "save" => after_save(persistence::save),
+        "save" => deferred(persistence::save),
         "lolwut" => in_place(server::lolwut),
         "shutdown" => alone(server::shutdown),
         "wait" => after_copies(wait::wait),
@@ -144,6 +147,7 @@ fn in_place(handler: Handler) -> SessionCommand {
     SessionCommand {
         schedule: Schedule::InPlace,
         handler,
+        begin: None,
         is_push: false,
     }
 }
@@ -153,25 +157,16 @@ fn read_alone(handler: Handler) -> SessionCommand {
     SessionCommand {
         schedule: Schedule::ReadAlone,
         handler,
+        begin: None,
         is_push: false,
     }
 }
 
-/// A command that runs alone, after its connection has slept.
-fn after_sleep(handler: Handler) -> SessionCommand {
+/// A command that runs alone and is answered later. A transaction cannot wait for it.
+fn deferred(begin: Begin) -> SessionCommand {
     SessionCommand {
-        schedule: Schedule::AfterSleep,
-        handler,
-        is_push: false,
-    }
-}
-
-/// A command that runs alone, after its snapshot.
-fn after_save(handler: Handler) -> SessionCommand {
-    SessionCommand {
-        schedule: Schedule::AfterSave,
-        handler,
-        is_push: false,
+        begin: Some(begin),
+        ..alone(|_, _, _, out| out.error("ERR Command not allowed inside a transaction"))
     }
 }
 
@@ -180,6 +175,7 @@ fn after_copies(handler: Handler) -> SessionCommand {
     SessionCommand {
         schedule: Schedule::AfterCopies,
         handler,
+        begin: None,
         is_push: false,
     }
 }
@@ -189,6 +185,7 @@ fn alone(handler: Handler) -> SessionCommand {
     SessionCommand {
         schedule: Schedule::Alone,
         handler,
+        begin: None,
         is_push: false,
     }
 }
@@ -198,5 +195,25 @@ fn push(command: SessionCommand) -> SessionCommand {
     SessionCommand {
         is_push: true,
         ..command
+    }
+}
+
+/// Runs a session command in its place.
+pub(crate) fn run_session_command(
+    node: &mut Node,
+    client: ClientId,
+    command: &Command<'_>,
+    out: &mut Encoder<'_>,
+) {
+    match kind(command.id) {
+        Kind::Session(session_command) => {
+            (session_command.handler)(node, client, &command.args, out);
+        }
+        Kind::Watch => crate::transaction::watch(node, client, command, out),
+        Kind::Unwatch => {
+            node.session(client).watches.clear();
+            out.ok();
+        }
+        _ => out.error("ERR this command is not supported here"),
     }
 }

@@ -91,10 +91,14 @@ impl Parameter {
     pub(super) fn value(&self, node: &Node) -> Vec<u8> {
         match self.kind {
             Kind::Settable { read, .. } | Kind::Fixed { read } => read(node),
-            Kind::Hint { default, .. } => {
-                number(node.settings.hints.get(self.name).unwrap_or(&default))
-            }
-            Kind::Shared(setting) => number(node.machine.store.setting(setting)),
+            Kind::Hint { default, .. } => number(
+                node.gateway
+                    .settings
+                    .hints
+                    .get(self.name)
+                    .unwrap_or(&default),
+            ),
+            Kind::Shared(setting) => number(node.group.machine.store.setting(setting)),
         }
     }
 
@@ -176,7 +180,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     fixed("aclfile", |_| Vec::new()),
     settable(
         "acllog-max-len",
-        |node| number(node.settings.acl_log_entries_max),
+        |node| number(node.gateway.settings.acl_log_entries_max),
         |settings, text| {
             settings.acl_log_entries_max = bounded(text, 0, i64::MAX)? as usize;
             Ok(())
@@ -186,51 +190,53 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     fixed("appendfsync", |_| b"always".to_vec()),
     fixed("appendonly", |_| b"yes".to_vec()),
     fixed("bind", |node| {
-        let addresses = node.config.info.bind.split([',', ' ']);
+        let addresses = node.gateway.config.info.bind.split([',', ' ']);
         let hosts: Vec<&str> = addresses.map(|addr| host_and_port(addr).0).collect();
         hosts.join(" ").into_bytes()
     }),
     settable(
         "busy-reply-threshold",
-        |node| number(node.settings.busy_reply_threshold_ms),
+        |node| number(node.gateway.settings.busy_reply_threshold_ms),
         |settings, text| {
             settings.busy_reply_threshold_ms = bounded(text, 0, i64::MAX)?.unsigned_abs();
             Ok(())
         },
     ),
     fixed("client-output-buffer-limit", |node| {
-        let bytes = node.config.output_bytes_max;
+        let bytes = node.gateway.config.output_bytes_max;
         format!("normal {bytes} 0 0 slave {bytes} 0 0 pubsub {bytes} 0 0").into_bytes()
     }),
     fixed("cluster-announce-ip", |node| {
-        host_and_port(&node.config.client_addr)
+        host_and_port(&node.gateway.config.client_addr)
             .0
             .as_bytes()
             .to_vec()
     }),
     fixed("cluster-announce-port", |node| {
-        number(host_and_port(&node.config.client_addr).1)
+        number(host_and_port(&node.gateway.config.client_addr).1)
     }),
     fixed("cluster-enabled", |_| b"yes".to_vec()),
     fixed("cluster-name", |node| {
-        node.config.info.cluster_name.clone().into_bytes()
+        node.gateway.config.info.cluster_name.clone().into_bytes()
     }),
     fixed("cluster-node-timeout", |node| {
-        number(node.config.election_timeout_ms)
+        number(node.gateway.config.election_timeout_ms)
     }),
     fixed("cluster-require-full-coverage", |_| b"yes".to_vec()),
     fixed("daemonize", |_| b"no".to_vec()),
     fixed("databases", |_| number(kv::DATABASE_COUNT)),
     fixed("dbfilename", |_| Vec::new()),
-    fixed("dir", |node| node.config.info.data_dir.clone().into_bytes()),
+    fixed("dir", |node| {
+        node.gateway.config.info.data_dir.clone().into_bytes()
+    }),
     fixed("election-timeout", |node| {
-        number(node.config.election_timeout_ms)
+        number(node.gateway.config.election_timeout_ms)
     }),
     fixed("enable-debug-command", |_| b"yes".to_vec()),
     fixed("enable-module-command", |_| b"no".to_vec()),
     settable(
         "feature-level-max",
-        |node| number(node.settings.feature_level_max),
+        |node| number(node.gateway.settings.feature_level_max),
         |settings, text| {
             settings.feature_level_max = bounded(text, 0, i64::from(u32::MAX))? as u32;
             Ok(())
@@ -238,12 +244,12 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     ),
     hint("hash-max-listpack-entries", 512, COUNT),
     hint("hash-max-listpack-value", 64, Unit::Bytes),
-    fixed("heartbeat", |node| number(node.config.heartbeat_ms)),
+    fixed("heartbeat", |node| number(node.gateway.config.heartbeat_ms)),
     hint("hll-sparse-max-bytes", 3_000, Unit::Bytes),
     fixed("io-threads", |_| number(1)),
     settable(
         "latency-monitor-threshold",
-        |node| number(node.settings.latency_threshold_ms),
+        |node| number(node.gateway.settings.latency_threshold_ms),
         |settings, text| {
             settings.latency_threshold_ms = bounded(text, 0, i64::MAX)?.unsigned_abs();
             Ok(())
@@ -270,53 +276,56 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     fixed("masterauth", |_| Vec::new()),
     settable(
         "maxclients",
-        |node| number(node.settings.clients_max),
+        |node| number(node.gateway.settings.clients_max),
         |settings, text| {
             settings.clients_max = bounded(text, 1, i64::from(u32::MAX))? as usize;
             Ok(())
         },
     ),
-    fixed("max-entry-size", |node| number(node.config.entry_bytes_max)),
+    fixed("max-entry-size", |node| {
+        number(node.gateway.config.entry_bytes_max)
+    }),
     fixed("maxmemory", |_| number(0)),
     fixed("maxmemory-clients", |_| number(0)),
     fixed("maxmemory-eviction-tenacity", |_| number(10)),
     fixed("maxmemory-policy", |_| b"noeviction".to_vec()),
     fixed("maxmemory-samples", |_| number(5)),
     fixed("min-replicas-to-write", |node| {
-        number(node.ids(true).count() / 2)
+        number(node.group.ids(true).count() / 2)
     }),
-    fixed("node-id", |node| number(node.config.node.0)),
+    fixed("node-id", |node| number(node.gateway.config.node.0)),
     settable(
         "notify-keyspace-events",
-        |node| number(node.settings.notifications),
+        |node| number(node.gateway.settings.notifications),
         |settings, text| {
             settings.notifications = Notifications::parse(text)?;
             Ok(())
         },
     ),
-    fixed("port", |node| number(node.config.info.tcp_port)),
+    fixed("port", |node| number(node.gateway.config.info.tcp_port)),
     fixed("proto-max-bulk-len", |_| {
         number(resp::Limits::AUTHENTICATED.bulk_bytes_max)
     }),
     fixed("protected-mode", |_| b"yes".to_vec()),
     fixed("replica-announce-ip", |node| {
-        let (host, _) = host_and_port(&node.config.client_addr);
+        let (host, _) = host_and_port(&node.gateway.config.client_addr);
         host.as_bytes().to_vec()
     }),
     fixed("replica-announce-port", |node| {
-        number(host_and_port(&node.config.client_addr).1)
+        number(host_and_port(&node.gateway.config.client_addr).1)
     }),
     fixed("replica-priority", |_| number(100)),
     fixed("replica-read-only", |_| b"no".to_vec()),
     fixed("replica-serve-stale-data", |_| b"no".to_vec()),
     fixed("replicaof", |_| Vec::new()),
     fixed("request-timeout", |node| {
-        number(node.config.request_timeout_ms)
+        number(node.gateway.config.request_timeout_ms)
     }),
     settable(
         "requirepass",
         |node| {
-            node.settings
+            node.gateway
+                .settings
                 .requirepass
                 .as_deref()
                 .unwrap_or_default()
@@ -333,7 +342,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     hint("set-max-listpack-value", 64, Unit::Bytes),
     settable(
         "slowlog-log-slower-than",
-        |node| number(node.settings.slowlog_slower_than_us),
+        |node| number(node.gateway.settings.slowlog_slower_than_us),
         |settings, text| {
             settings.slowlog_slower_than_us = bounded(text, -1, i64::MAX)?;
             Ok(())
@@ -341,7 +350,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     ),
     settable(
         "slowlog-max-len",
-        |node| number(node.settings.slowlog_entries_max),
+        |node| number(node.gateway.settings.slowlog_entries_max),
         |settings, text| {
             settings.slowlog_entries_max = bounded(text, 0, i64::MAX)? as usize;
             Ok(())
@@ -353,7 +362,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     fixed("supervised", |_| b"no".to_vec()),
     settable(
         "timeout",
-        |node| number(node.settings.idle_seconds_max),
+        |node| number(node.gateway.settings.idle_seconds_max),
         |settings, text| {
             settings.idle_seconds_max = bounded(text, 0, i64::from(i32::MAX))?.unsigned_abs();
             Ok(())

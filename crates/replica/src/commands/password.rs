@@ -32,6 +32,7 @@ pub(super) fn authenticate(
 ) -> bool {
     let right = username == DEFAULT_USER.as_bytes()
         && node
+            .gateway
             .settings
             .requirepass
             .as_ref()
@@ -40,7 +41,7 @@ pub(super) fn authenticate(
         node.session(client).authenticated = true;
         return true;
     }
-    let now = node.now;
+    let now = node.gateway.now;
     let kept = &username[..username.len().min(USERNAME_BYTES_MAX)];
     let attempt = AclLogEntry {
         count: 1,
@@ -49,9 +50,10 @@ pub(super) fn authenticate(
         wall_ms: now.wall_ms,
         client: client_list::line(node.session(client), now),
     };
-    node.stats
+    node.gateway
+        .stats
         .acl_log
-        .record(attempt, node.settings.acl_log_entries_max);
+        .record(attempt, node.gateway.settings.acl_log_entries_max);
     false
 }
 

@@ -5,35 +5,27 @@
 use resp::Encoder;
 
 use crate::config::ClientId;
+use crate::deferred::Deferred;
+use crate::gateway::GroupRequest;
 use crate::node::Node;
 
 use super::info::Fields;
 use super::reply::{SYNTAX, is};
 
-const IN_PROGRESS: &str = "ERR Background save already in progress";
+pub(crate) const SAVE_IN_PROGRESS: &str = "ERR Background save already in progress";
 
-/// `SAVE`: answered when the snapshot is durable. In Redis the whole server waits for it, here only
-/// this connection. It waits in its input (see [`waits_for_save`]) and comes here when the
-/// snapshot has ended, or at once if another one is under way.
-pub(super) fn save(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    if node.session(client).save.take().is_none() {
-        return out.error(IN_PROGRESS);
-    }
-    match node.compaction.outcome() {
-        Some(Err(reason)) => out.error(format!("ERR the snapshot failed: {reason}")),
-        _ => out.ok(),
-    }
+/// `SAVE`: replies when the snapshot is durable. Only this connection waits for it.
+pub(super) fn save(node: &mut Node, deferred: Deferred) {
+    node.gateway
+        .requests
+        .push(GroupRequest::Snapshot(Some(deferred)));
 }
 
-/// Begins the snapshot that a SAVE waits for. Returns whether the client has to wait: until its
-/// snapshot has ended.
-pub(crate) fn waits_for_save(node: &mut Node, client: ClientId) -> bool {
-    if let Some(name) = node.session(client).save {
-        return !node.compaction.has_ended(name);
-    }
-    let name = node.compaction.request();
-    node.session(client).save = name;
-    name.is_some()
+/// Returns true if a snapshot is requested or under way.
+fn is_saving(node: &Node) -> bool {
+    let mut requests = node.gateway.requests.iter();
+    node.group.compaction.is_running()
+        || requests.any(|request| matches!(request, GroupRequest::Snapshot(_)))
 }
 
 /// `BGSAVE [SCHEDULE]`. SCHEDULE makes no difference: nothing else ever keeps a snapshot waiting.
@@ -43,10 +35,11 @@ pub(super) fn bgsave(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &m
         [_, option] if is(option, "schedule") => {}
         _ => return out.error(SYNTAX),
     }
-    match node.compaction.request() {
-        Some(_) => out.simple("Background saving started"),
-        None => out.error(IN_PROGRESS),
+    if is_saving(node) {
+        return out.error(SAVE_IN_PROGRESS);
     }
+    node.gateway.requests.push(GroupRequest::Snapshot(None));
+    out.simple("Background saving started");
 }
 
 /// `LASTSAVE`: when the last snapshot was finished, or, before the first, when the node started.
@@ -55,14 +48,14 @@ pub(super) fn lastsave(node: &mut Node, _client: ClientId, _args: &[&[u8]], out:
 }
 
 fn last_save_seconds(node: &Node) -> u64 {
-    let last = node.compaction.last();
-    last.map_or(node.started.wall_ms, |last| last.wall_ms) / 1_000
+    let last = node.group.compaction.last();
+    last.map_or(node.gateway.started.wall_ms, |last| last.wall_ms) / 1_000
 }
 
 /// INFO's section. The fields that begin with `rdb` are Redis's, about snapshots; those with `aof`
 /// are about the log.
 pub(super) fn info(node: &Node, fields: &mut Fields) {
-    let compaction = &node.compaction;
+    let compaction = &node.group.compaction;
     let seconds = |seconds: Option<u64>| seconds.map_or(-1, |seconds| seconds as i64);
     let status = |is_good: bool| if is_good { "ok" } else { "err" };
     let is_saved = !matches!(compaction.outcome(), Some(Err(_)));
@@ -73,7 +66,7 @@ pub(super) fn info(node: &Node, fields: &mut Fields) {
         "rdb_changes_since_last_save",
         compaction.changes_since_last(),
     );
-    fields.add("rdb_bgsave_in_progress", u8::from(compaction.is_running()));
+    fields.add("rdb_bgsave_in_progress", u8::from(is_saving(node)));
     fields.add("rdb_last_save_time", last_save_seconds(node));
     fields.add("rdb_last_bgsave_status", status(is_saved));
     fields.add(
@@ -82,18 +75,21 @@ pub(super) fn info(node: &Node, fields: &mut Fields) {
     );
     fields.add(
         "rdb_current_bgsave_time_sec",
-        seconds(compaction.running_seconds(node.now)),
+        seconds(compaction.running_seconds(node.gateway.now)),
     );
     fields.add("aof_enabled", 1);
     fields.add("aof_rewrite_in_progress", 0);
     fields.add("aof_rewrite_scheduled", 0);
     fields.add("aof_last_bgrewrite_status", "ok");
-    fields.add("aof_last_write_status", status(!node.consensus.disk_full));
-    fields.add("aof_current_size", node.host.log_bytes);
+    fields.add(
+        "aof_last_write_status",
+        status(!node.group.consensus.disk_full),
+    );
+    fields.add("aof_current_size", node.gateway.host.log_bytes);
     fields.add("snapshot_index", last.map_or(0, |last| last.last.index.0));
     fields.add("snapshot_bytes", last.map_or(0, |last| last.bytes));
-    fields.add("snapshot_disk_bytes", node.host.snapshot_bytes);
-    fields.add("log_disk_bytes", node.host.log_bytes);
-    fields.add("log_first_index", node.consensus.first.0);
+    fields.add("snapshot_disk_bytes", node.gateway.host.snapshot_bytes);
+    fields.add("log_disk_bytes", node.gateway.host.log_bytes);
+    fields.add("log_first_index", node.group.consensus.first.0);
     fields.add("log_bytes_since_snapshot", compaction.log_bytes());
 }

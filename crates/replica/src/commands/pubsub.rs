@@ -3,6 +3,7 @@
 use resp::Encoder;
 
 use crate::config::ClientId;
+use crate::gateway::Gateway;
 use crate::node::Node;
 use crate::pubsub::{Topic, count_of, names_of};
 
@@ -76,9 +77,9 @@ fn confirmations(topic: Topic) -> (&'static [u8], &'static [u8]) {
 }
 
 fn add(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Node {
+    let Gateway {
         sessions, pubsub, ..
-    } = node;
+    } = &mut *node.gateway;
     let Some(session) = sessions.find_mut(client) else {
         return;
     };
@@ -91,9 +92,9 @@ fn add(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: &mu
 /// Without names all subscriptions of the kind end, each with a confirmation; if there are none, one
 /// confirmation names none.
 fn remove(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Node {
+    let Gateway {
         sessions, pubsub, ..
-    } = node;
+    } = &mut *node.gateway;
     let Some(session) = sessions.find_mut(client) else {
         return;
     };
@@ -140,7 +141,7 @@ fn list(node: &Node, topic: Topic, args: &[&[u8]], out: &mut Encoder<'_>) {
         return wrong_arguments(out, args);
     }
     let matches = |name: &&[u8]| args.get(2).is_none_or(|glob| kv::glob::matches(glob, name));
-    let names: Vec<&[u8]> = node.pubsub.names(topic).filter(matches).collect();
+    let names: Vec<&[u8]> = node.gateway.pubsub.names(topic).filter(matches).collect();
     out.array(names.len());
     for name in names {
         out.bulk(name);
@@ -161,11 +162,11 @@ fn count(node: &Node, topic: Topic, args: &[&[u8]], out: &mut Encoder<'_>) {
     out.array(2 * (args.len() - 2));
     for name in &args[2..] {
         out.bulk(name);
-        out.integer(node.pubsub.listener_count(topic, name) as i64);
+        out.integer(node.gateway.pubsub.listener_count(topic, name) as i64);
     }
 }
 
 /// `PUBSUB NUMPAT`
 fn numpat(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.integer(node.pubsub.name_count(Topic::Pattern) as i64);
+    out.integer(node.gateway.pubsub.name_count(Topic::Pattern) as i64);
 }

@@ -4,19 +4,34 @@ use raft::NodeId;
 use resp::Encoder;
 
 use crate::config::ClientId;
+use crate::deferred::Deferred;
 use crate::features::FeatureLevels;
+use crate::gateway::GroupRequest;
+use crate::group::{Group, Member};
 use crate::membership::{ADDRESS_BYTES_MAX, Wish, is_address};
-use crate::node::{Member, Node};
+use crate::node::Node;
 
 use super::reply::{SYNTAX, integer, is, key};
-use super::{SessionCommand, command, in_place};
+use super::{SessionCommand, command, deferred, in_place};
 
 pub(super) fn find(name: &str) -> Option<SessionCommand> {
     Some(match name {
         "help" => in_place(command::help),
         "members" => in_place(members),
-        _ => return None,
+        "backup" => deferred(crate::backup::begin),
+        _ => deferred(change_members),
     })
+}
+
+/// QUORATE ADD-NODE and the other commands that change the members.
+fn change_members(node: &mut Node, deferred: Deferred) {
+    match Request::parse(&deferred.args()) {
+        Ok(request) => node
+            .gateway
+            .requests
+            .push(GroupRequest::Members(request, deferred)),
+        Err(text) => node.gateway.answer(deferred, |out| out.error(text)),
+    }
 }
 
 /// A change that a client asks for.
@@ -204,20 +219,20 @@ fn address(arg: &[u8]) -> Result<String, String> {
 }
 
 /// Why a change is refused by a node that does not lead: nothing was done.
-pub(crate) fn not_leader(node: &Node) -> String {
-    let Some(leader) = node.consensus.leader else {
+pub(crate) fn not_leader(group: &Group) -> String {
+    let Some(leader) = group.consensus.leader else {
         return "NOTLEADER no leader is known at the moment, nothing was changed; try again"
             .to_owned();
     };
-    match node.leader_addr() {
+    match group.leader_addr() {
         Some(address) => format!("NOTLEADER the leader is {leader} at {address}"),
         None => format!("NOTLEADER the leader is {leader}, whose address is not known here yet"),
     }
 }
 
 /// The ids that there are, for whoever names one that there is not.
-pub(crate) fn unknown_id(node: &Node, id: NodeId, next_id: u64) -> String {
-    let ids: Vec<String> = node.members.keys().map(|id| id.0.to_string()).collect();
+pub(crate) fn unknown_id(group: &Group, id: NodeId, next_id: u64) -> String {
+    let ids: Vec<String> = group.members.keys().map(|id| id.0.to_string()).collect();
     let before = match id.0 < next_id {
         true => "; it was one before, and its id is not used again",
         false => "",
@@ -231,9 +246,9 @@ pub(crate) fn unknown_id(node: &Node, id: NodeId, next_id: u64) -> String {
 
 /// `QUORATE MEMBERS`: what this node knows, which is most at the leader.
 fn members(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let consensus = &node.consensus;
+    let consensus = &node.group.consensus;
     out.map(7);
-    number(out, "node", node.config.node.0);
+    number(out, "node", node.gateway.config.node.0);
     number(out, "leader", consensus.leader.map_or(0, |leader| leader.0));
     number(out, "term", consensus.term.0);
     number(out, "commit", consensus.commit.0);
@@ -247,21 +262,25 @@ fn members(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encode
         },
     );
     key(out, "members");
-    out.array(node.members.len());
-    for (id, member) in &node.members {
+    out.array(node.group.members.len());
+    for (id, member) in &node.group.members {
         write_member(node, *id, member, out);
     }
-    number(out, "feature-level", node.machine.feature_level().into());
+    number(
+        out,
+        "feature-level",
+        node.group.machine.feature_level().into(),
+    );
 }
 
 fn write_member(node: &Node, id: NodeId, member: &Member, out: &mut Encoder<'_>) {
-    let is_self = id == node.config.node;
+    let is_self = id == node.gateway.config.node;
     let client_addr = match is_self {
-        true => &node.config.client_addr,
+        true => &node.gateway.config.client_addr,
         false => &member.client_addr,
     };
     let matched = match is_self {
-        true => node.consensus.last.0,
+        true => node.group.consensus.last.0,
         false => member.matched,
     };
     let intent = match member.wish {
@@ -302,6 +321,7 @@ fn word(out: &mut Encoder<'_>, name: &str, value: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::testing::TestNode;
 
     fn parse(line: &str) -> Result<Request, String> {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
@@ -375,9 +395,9 @@ mod tests {
 
     #[test]
     fn members_tells_what_is_known_of_each() {
-        let mut node = Node::for_test_of(2);
+        let mut node = TestNode::of(2);
         let client = node.connect();
-        let second = node.members.get_mut(&NodeId(2)).expect("a member");
+        let second = node.group.members.get_mut(&NodeId(2)).expect("a member");
         (second.votes, second.wish) = (false, Wish::Replace(NodeId(9)));
         let reply = node.reply(client, "QUORATE MEMBERS");
         for part in [
@@ -391,13 +411,13 @@ mod tests {
 
     #[test]
     fn who_leads_is_told_as_far_as_it_is_known() {
-        let mut node = Node::for_test_of(3);
+        let mut node = TestNode::of(3);
         node.follow(Some(2));
         assert_eq!(
-            not_leader(&node),
+            not_leader(&node.group),
             "NOTLEADER the leader is n2 at 10.0.0.2:7000"
         );
         node.follow(None);
-        assert!(not_leader(&node).contains("no leader is known"));
+        assert!(not_leader(&node.group).contains("no leader is known"));
     }
 }

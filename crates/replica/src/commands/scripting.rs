@@ -29,9 +29,9 @@ pub(super) fn find_script(name: &str) -> Option<SessionCommand> {
 
 /// `FUNCTION STATS`
 fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (libraries, functions) = node.machine.store.function_counts();
-    let running = node.machine.store.running_function();
-    if running.is_none() && node.busy.is_some() {
+    let (libraries, functions) = node.group.machine.store.function_counts();
+    let running = node.group.machine.store.running_function();
+    if running.is_none() && node.gateway.busy.is_some() {
         return out.error(BUSY_SCRIPT);
     }
     out.map(2);
@@ -39,7 +39,10 @@ fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut
     match running {
         None => out.null(),
         Some((name, request)) => {
-            let since_us = node.busy.map_or(node.now.mono_us, |(_, since_us)| since_us);
+            let since_us = node
+                .gateway
+                .busy
+                .map_or(node.gateway.now.mono_us, |(_, since_us)| since_us);
             out.map(3);
             key(out, "name");
             out.bulk(&name);
@@ -49,7 +52,7 @@ fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut
                 out.bulk(argument);
             }
             key(out, "duration_ms");
-            out.integer((node.now.mono_us.saturating_sub(since_us) / 1_000) as i64);
+            out.integer((node.gateway.now.mono_us.saturating_sub(since_us) / 1_000) as i64);
         }
     }
     key(out, "engines");
@@ -64,7 +67,7 @@ fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut
 
 /// `SCRIPT KILL`
 fn script_kill(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    match node.machine.store.kill_script(false) {
+    match node.group.machine.store.kill_script(false) {
         Kill::OtherKind => out.error(BUSY_FUNCTION),
         other => reply_kill(other, out),
     }
@@ -72,7 +75,7 @@ fn script_kill(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut En
 
 /// `FUNCTION KILL`
 fn function_kill(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    match node.machine.store.kill_script(true) {
+    match node.group.machine.store.kill_script(true) {
         Kill::OtherKind => out.error(BUSY_SCRIPT),
         other => reply_kill(other, out),
     }

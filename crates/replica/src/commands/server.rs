@@ -7,7 +7,8 @@ use raft::{NodeId, Role};
 use resp::Encoder;
 
 use crate::config::ClientId;
-use crate::node::{Member, Node};
+use crate::group::Member;
+use crate::node::Node;
 use crate::output::Shutdown;
 
 use super::reply::{NOT_AN_INTEGER, SYNTAX, host_and_port, integer, is, text};
@@ -19,13 +20,14 @@ pub(super) const REDIS_VERSION: &str = "7.2.4";
 
 /// The cluster's hash slots all belong to the leader; so it is what Redis calls a master.
 pub(super) fn is_leader(node: &Node) -> bool {
-    node.consensus.role == Role::Leader
+    node.group.consensus.role == Role::Leader
 }
 
 /// The members that are not this node, in order.
-pub(super) fn peers(node: &Node) -> impl Iterator<Item = (NodeId, &Member)> {
-    let own = node.config.node;
-    node.members
+pub(super) fn peers<'a>(node: &'a Node) -> impl Iterator<Item = (NodeId, &'a Member)> {
+    let own = node.gateway.config.node;
+    node.group
+        .members
         .iter()
         .map(|(id, member)| (*id, member))
         .filter(move |(id, _)| *id != own)
@@ -33,7 +35,7 @@ pub(super) fn peers(node: &Node) -> impl Iterator<Item = (NodeId, &Member)> {
 
 /// How far a follower is, in the terms of the leader's own offset: what is not committed does not count.
 pub(super) fn replica_offset(node: &Node, member: &Member) -> u64 {
-    member.matched.min(node.consensus.commit.0)
+    member.matched.min(node.group.consensus.commit.0)
 }
 
 pub(super) fn find_module(name: &str) -> Option<SessionCommand> {
@@ -51,7 +53,7 @@ fn module_list(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut E
 
 /// `TIME`: seconds and microseconds of this node's clock, which is read in milliseconds.
 pub(super) fn time(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let wall_ms = node.now.wall_ms;
+    let wall_ms = node.gateway.now.wall_ms;
     out.array(2);
     out.bulk_i64((wall_ms / 1_000) as i64);
     out.bulk_i64((wall_ms % 1_000 * 1_000) as i64);
@@ -67,7 +69,7 @@ pub(super) fn role(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mu
             .collect();
         out.array(3);
         out.bulk(b"master");
-        out.integer(node.consensus.commit.0 as i64);
+        out.integer(node.group.consensus.commit.0 as i64);
         out.array(replicas.len());
         for member in replicas {
             let (host, port) = host_and_port(&member.client_addr);
@@ -78,8 +80,8 @@ pub(super) fn role(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mu
         }
         return;
     }
-    let is_connected = node.consensus.leader.is_some();
-    let (host, port) = host_and_port(node.last_leader_addr());
+    let is_connected = node.group.consensus.leader.is_some();
+    let (host, port) = host_and_port(node.group.last_leader_addr());
     out.array(5);
     out.bulk(b"slave");
     out.bulk(host.as_bytes());
@@ -90,7 +92,7 @@ pub(super) fn role(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mu
         b"connect"
     });
     out.integer(match is_connected {
-        true => node.consensus.applied.0 as i64,
+        true => node.group.consensus.applied.0 as i64,
         false => -1,
     });
 }
@@ -114,7 +116,7 @@ pub(super) fn shutdown(node: &mut Node, _client: ClientId, args: &[&[u8]], out: 
     if abort {
         return out.error("ERR No shutdown in progress.");
     }
-    node.shutdown = Some(Shutdown {
+    node.gateway.shutdown = Some(Shutdown {
         now: nosave || at_once,
     });
 }
@@ -133,11 +135,11 @@ pub(super) fn lolwut(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &m
 /// A box per member, the leader's crowned; the lost ones are faint.
 fn drawing(node: &Node) -> String {
     let mut lines = [const { String::new() }; 4];
-    for (place, (id, member)) in node.members.iter().enumerate() {
+    for (place, (id, member)) in node.group.members.iter().enumerate() {
         let joint = if place == 0 { " " } else { "-" };
-        let is_there = member.connected || *id == node.config.node;
+        let is_there = member.connected || *id == node.gateway.config.node;
         let side = if is_there { '|' } else { ':' };
-        let crown = if node.consensus.leader == Some(*id) {
+        let crown = if node.group.consensus.leader == Some(*id) {
             "\\|/"
         } else {
             "   "
@@ -148,13 +150,13 @@ fn drawing(node: &Node) -> String {
         let _ = write!(lines[3], "  '---' ");
     }
     let middle = lines[2].trim_end_matches('-').to_owned();
-    let all = node.ids(true).count();
+    let all = node.group.ids(true).count();
     format!(
         "{}\n{}\n{middle}\n{}\n\n{} of {all} agree, and what is said stays said.\n\nQuorate ver. {}\n",
         lines[0].trim_end(),
         lines[1].trim_end(),
         lines[3].trim_end(),
         all / 2 + 1,
-        node.config.info.version,
+        node.gateway.config.info.version,
     )
 }

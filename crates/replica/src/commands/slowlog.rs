@@ -32,8 +32,8 @@ fn get(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
         Some(Some(count)) if count >= 0 => usize::try_from(count).unwrap_or(usize::MAX),
         Some(_) => return out.error("ERR count should be greater than or equal to -1"),
     };
-    out.array(node.slowlog.len().min(count));
-    for entry in node.slowlog.entries().take(count) {
+    out.array(node.gateway.slowlog.len().min(count));
+    for entry in node.gateway.slowlog.entries().take(count) {
         out.array(6);
         out.integer(entry.id);
         out.integer((entry.wall_ms / 1_000) as i64);
@@ -49,11 +49,11 @@ fn get(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
 
 /// `SLOWLOG LEN`
 fn len(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.integer(node.slowlog.len() as i64);
+    out.integer(node.gateway.slowlog.len() as i64);
 }
 
 /// `SLOWLOG RESET`
 fn reset(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    node.slowlog.clear();
+    node.gateway.slowlog.clear();
     out.ok();
 }

@@ -5,23 +5,13 @@ use std::collections::BTreeMap;
 use raft::{ClusterId, GroupId, LogIndex, NodeId, Role, Term};
 use resp::{Encoder, Protocol};
 
-use crate::compaction::Compaction;
-use crate::config::{ClientId, ClientInfo, Config, HostStats, NodeInfo, Now};
-use crate::consistency::Consistency;
-use crate::copies::CopyCounts;
+use crate::config::{ClientId, ClientInfo, Config, NodeInfo, Now};
 use crate::features::FeatureLevels;
-use crate::log_clock::LogClock;
-use crate::machine::Machine;
+use crate::gateway::Gateway;
+use crate::group::{Consensus, Group, Member};
 use crate::membership::Wish;
-use crate::node::{Consensus, Member, Node};
-use crate::pubsub::PubSub;
-use crate::random::Random;
-use crate::read_waits::ReadWaits;
-use crate::session::Sessions;
-use crate::settings::Settings;
-use crate::slowlog::Slowlog;
-use crate::stats::Stats;
-use crate::waits::LocalWaits;
+use crate::node::Node;
+use crate::session::Session;
 
 /// When the node of a test was started.
 const STARTED: Now = Now {
@@ -29,14 +19,20 @@ const STARTED: Now = Now {
     mono_us: 1_000_000,
 };
 
-impl Node {
+/// Owns the two parts that a [`Node`] borrows.
+pub(crate) struct TestNode {
+    pub(crate) gateway: Gateway,
+    pub(crate) group: Group,
+}
+
+impl TestNode {
     /// Node 1 of one, leading.
-    pub(crate) fn for_test() -> Self {
-        Node::for_test_of(1)
+    pub(crate) fn alone() -> Self {
+        TestNode::of(1)
     }
 
     /// Node 1, leading, of a cluster of nodes 1 to `count` at 10.0.0.x:7000, all connected.
-    pub(crate) fn for_test_of(count: u64) -> Self {
+    pub(crate) fn of(count: u64) -> Self {
         let config = config(count);
         let member = |id: u64| Member {
             peer_addr: format!("10.0.0.{id}:8000"),
@@ -53,67 +49,57 @@ impl Node {
             quiet_ms: 0,
             needs_snapshot: false,
         };
-        Node {
-            settings: Settings::new(&config),
-            machine: Machine::new(),
-            sessions: Sessions::default(),
-            pubsub: PubSub::default(),
-            compaction: Compaction::default(),
-            consistency: Consistency::default(),
-            stats: Stats::default(),
-            slowlog: Slowlog::default(),
-            members: (1..=count).map(|id| (NodeId(id), member(id))).collect(),
-            consensus: Consensus {
-                role: Role::Leader,
-                term: Term(3),
-                leader: Some(NodeId(1)),
-                commit: LogIndex(9),
-                applied: LogIndex(9),
-                first: LogIndex(1),
-                last: LogIndex(9),
-                durable: LogIndex(9),
-                leader_changes: 0,
-                disk_full: false,
-                is_changing: false,
-            },
-            host: HostStats::default(),
-            now: STARTED,
-            log_clock: LogClock::new(NodeId(1), STARTED),
-            started: STARTED,
-            random: Random::new(1),
-            copies: CopyCounts::default(),
-            busy: None,
-            waits: LocalWaits::new(NodeId(1)),
-            read_waits: ReadWaits::default(),
-            pause: None,
-            flush: Vec::new(),
-            closing: Vec::new(),
-            runnable: Vec::new(),
-            shutdown: None,
-            witnesses: Vec::new(),
-            config,
+        let mut group = Group::new(config.clone(), raft::Recovered::default(), None, STARTED)
+            .expect("a valid configuration");
+        group.members = (1..=count).map(|id| (NodeId(id), member(id))).collect();
+        group.consensus = Consensus {
+            role: Role::Leader,
+            term: Term(3),
+            leader: Some(NodeId(1)),
+            commit: LogIndex(9),
+            applied: LogIndex(9),
+            first: LogIndex(1),
+            last: LogIndex(9),
+            durable: LogIndex(9),
+            leader_changes: 0,
+            disk_full: false,
+            is_changing: false,
+        };
+        TestNode {
+            gateway: Gateway::new(config, STARTED),
+            group,
         }
+    }
+
+    pub(crate) fn view(&mut self) -> Node<'_> {
+        Node::new(&mut self.gateway, &self.group)
+    }
+
+    pub(crate) fn session(&mut self, client: ClientId) -> &mut Session {
+        self.gateway.session(client)
     }
 
     /// Makes another node, or nobody, the leader.
     pub(crate) fn follow(&mut self, leader: Option<u64>) {
-        self.consensus.role = Role::Follower;
-        self.consensus.leader = leader.map(NodeId);
+        self.group.consensus.role = Role::Follower;
+        self.group.consensus.leader = leader.map(NodeId);
         if let Some(leader) = leader {
-            self.stats.last_leader = Some(NodeId(leader));
-            self.stats.last_leader_us = self.now.mono_us;
+            self.group.last_leader = Some(NodeId(leader));
+            self.group.last_leader_us = self.gateway.now.mono_us;
         }
     }
 
     /// A client that has just connected.
     pub(crate) fn connect(&mut self) -> ClientId {
         let info = ClientInfo {
-            peer_addr: format!("127.0.0.1:{}", 50_000 + self.sessions.total()),
+            peer_addr: format!("127.0.0.1:{}", 50_000 + self.gateway.sessions.total()),
             local_addr: "10.0.0.1:7000".to_owned(),
             tls: false,
         };
-        let authenticated = !self.settings.requires_authentication();
-        self.sessions.insert(info, self.now.mono_us, authenticated)
+        let authenticated = !self.gateway.settings.requires_authentication();
+        self.gateway
+            .sessions
+            .insert(info, self.gateway.now.mono_us, authenticated)
     }
 
     /// A client that speaks RESP3.
@@ -159,12 +145,12 @@ impl Node {
                 wall_ms: 0,
                 seed: 0,
             };
-            let outcome = self.machine.store.read(spec, 0, args, &env, &mut out);
+            let outcome = self.group.machine.store.read(spec, 0, args, &env, &mut out);
             assert_eq!(outcome, kv::ReadOutcome::Done);
             return reply;
         }
         let command = super::find(spec).expect("a session command");
-        (command.handler)(self, client, args, &mut out);
+        (command.handler)(&mut self.view(), client, args, &mut out);
         reply
     }
 }

@@ -2,10 +2,10 @@
 
 use kv::Handler;
 
+use super::testing::TestNode;
 use super::*;
 use crate::config::Now;
-use crate::kinds::{Kind, kind};
-use crate::node::Pause;
+use crate::gateway::{Gateway, Pause};
 use crate::output::Shutdown;
 use crate::session::{Multi, ReplyMode, Watch};
 
@@ -14,7 +14,7 @@ const TRANSCRIPT: &str = include_str!("fixtures/redis-7.0.15.txt");
 
 #[test]
 fn replies_are_those_of_redis() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let mut client = node.connect();
     let mut request = "";
     let mut differing = Vec::new();
@@ -51,7 +51,6 @@ fn every_session_command_of_the_table_is_run_by_something() {
         .filter(|spec| matches!(spec.handler, Handler::Session))
         .filter(|spec| spec.subcommands.is_empty() && spec.refusal.is_none())
         .filter(|spec| !TRANSACTIONS.contains(&spec.name) && find(spec).is_none())
-        .filter(|spec| !matches!(kind(spec.id), Kind::Membership | Kind::Backup))
         .map(|spec| spec.full_name())
         .collect();
     assert!(missing.is_empty(), "nothing runs {missing:?}");
@@ -79,7 +78,7 @@ fn what_changes_the_session_runs_alone() {
 
 #[test]
 fn hello_greets_in_the_protocol_it_switches_to() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let client = node.connect();
     let fields = |proto| {
         format!(
@@ -108,7 +107,7 @@ fn hello_greets_in_the_protocol_it_switches_to() {
 
 #[test]
 fn a_hello_that_fails_changes_nothing() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let client = node.connect();
     node.reply(client, "HELLO 3 SETNAME me AUTH default");
     node.reply(client, "HELLO 3 AUTH nobody x SETNAME me");
@@ -117,7 +116,7 @@ fn a_hello_that_fails_changes_nothing() {
 
 #[test]
 fn a_password_is_asked_of_new_connections() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let before = node.connect();
     assert_eq!(
         node.reply(before, "CONFIG SET requirepass sekret"),
@@ -149,7 +148,7 @@ fn a_password_is_asked_of_new_connections() {
         users,
         format!("*1\\r\\n$93\\r\\nuser default on {digest} ~* &* +@all\\r\\n")
     );
-    let log = node.stats.acl_log.entries();
+    let log = node.gateway.stats.acl_log.entries();
     let seen: Vec<_> = log
         .map(|entry| (entry.command, &entry.username[..]))
         .collect();
@@ -163,7 +162,7 @@ fn a_password_is_asked_of_new_connections() {
 
 #[test]
 fn reset_leaves_nothing_of_the_session() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let client = node.connect_resp3();
     node.reply(client, "SUBSCRIBE a");
     node.reply(client, "SELECT 3");
@@ -185,17 +184,22 @@ fn reset_leaves_nothing_of_the_session() {
     );
     assert!(session.multi.is_none() && session.channels.is_empty());
     assert_eq!(session.reply_mode, ReplyMode::On);
-    assert_eq!(node.pubsub.name_count(crate::pubsub::Topic::Channel), 0);
+    assert_eq!(
+        node.gateway
+            .pubsub
+            .name_count(crate::pubsub::Topic::Channel),
+        0
+    );
 }
 
 #[test]
 fn client_list_shows_each_connection_in_a_line() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let (first, second) = (node.connect(), node.connect_resp3());
     node.reply(second, "CLIENT SETNAME sub");
     node.reply(second, "CLIENT SETINFO LIB-NAME lib");
     node.reply(second, "SUBSCRIBE a");
-    node.now.mono_us += 5_000_000;
+    node.gateway.now.mono_us += 5_000_000;
     let lines = node.reply(first, "CLIENT LIST");
     assert!(lines.contains("id=1 addr=127.0.0.1:50000 laddr=10.0.0.1:7000 fd=-1 name= age=5"));
     assert!(
@@ -221,16 +225,16 @@ fn client_list_shows_each_connection_in_a_line() {
 
 #[test]
 fn client_kill_spares_the_caller_unless_told() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let (caller, other) = (node.connect(), node.connect());
     assert_eq!(node.reply(caller, "CLIENT KILL TYPE normal"), ":1\\r\\n");
-    assert_eq!(node.closing, [other]);
+    assert_eq!(node.gateway.closing, [other]);
     assert_eq!(node.reply(caller, "CLIENT KILL ID 2"), ":0\\r\\n");
     assert_eq!(
         node.reply(caller, "CLIENT KILL 127.0.0.1:50000"),
         "+OK\\r\\n"
     );
-    assert_eq!(node.closing, [other, caller]);
+    assert_eq!(node.gateway.closing, [other, caller]);
     let third = node.connect();
     assert_eq!(
         node.reply(third, "CLIENT KILL LADDR 10.0.0.1:7000 SKIPME no"),
@@ -240,41 +244,41 @@ fn client_kill_spares_the_caller_unless_told() {
 
 #[test]
 fn a_pause_is_neither_shortened_nor_weakened_and_ends() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let client = node.connect();
-    let start_us = node.now.mono_us;
+    let start_us = node.gateway.now.mono_us;
     node.reply(client, "CLIENT PAUSE 100");
     node.reply(client, "CLIENT PAUSE 10 WRITE");
     let expected = Pause {
         until_us: start_us + 100_000,
         writes_only: false,
     };
-    assert_eq!(node.pause, Some(expected));
-    node.now.mono_us += 99_999;
-    resume_paused(&mut node);
-    assert!(node.pause.is_some() && node.runnable.is_empty());
-    node.now.mono_us += 1;
-    resume_paused(&mut node);
-    assert!(node.pause.is_none());
-    assert_eq!(node.runnable, [client]);
+    assert_eq!(node.gateway.pause, Some(expected));
+    node.gateway.now.mono_us += 99_999;
+    resume_paused(&mut node.view());
+    assert!(node.gateway.pause.is_some() && node.gateway.runnable.is_empty());
+    node.gateway.now.mono_us += 1;
+    resume_paused(&mut node.view());
+    assert!(node.gateway.pause.is_none());
+    assert_eq!(node.gateway.runnable, [client]);
 }
 
 #[test]
 fn idle_clients_are_closed_when_the_timeout_says_so() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let (idle, subscriber) = (node.connect(), node.connect());
     node.reply(subscriber, "SUBSCRIBE a");
-    node.now.mono_us += 11_000_000;
-    close_idle(&mut node);
-    assert!(node.closing.is_empty());
+    node.gateway.now.mono_us += 11_000_000;
+    close_idle(&mut node.view());
+    assert!(node.gateway.closing.is_empty());
     node.reply(idle, "CONFIG SET timeout 10");
-    close_idle(&mut node);
-    assert_eq!(node.closing, [idle]);
+    close_idle(&mut node.view());
+    assert_eq!(node.gateway.closing, [idle]);
 }
 
 #[test]
 fn reply_modes_are_kept_by_the_session() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let client = node.connect();
     assert_eq!(node.reply(client, "CLIENT REPLY SKIP"), "");
     assert_eq!(node.session(client).reply_mode, ReplyMode::SkipNext);
@@ -285,7 +289,7 @@ fn reply_modes_are_kept_by_the_session() {
 }
 
 /// The fields of INFO by name.
-fn info(node: &mut Node, sections: &str) -> Vec<(String, String)> {
+fn info(node: &mut TestNode, sections: &str) -> Vec<(String, String)> {
     let client = node.connect();
     let reply = node.reply(client, &format!("INFO {sections}"));
     reply
@@ -302,7 +306,7 @@ fn field<'a>(fields: &'a [(String, String)], name: &str) -> &'a str {
 
 #[test]
 fn info_has_the_fields_that_tools_read() {
-    let mut node = Node::for_test_of(3);
+    let mut node = TestNode::of(3);
     let fields = info(&mut node, "");
     for (name, value) in [
         ("redis_version", "7.2.4"),
@@ -345,7 +349,7 @@ fn info_has_the_fields_that_tools_read() {
 
 #[test]
 fn info_of_a_follower_points_to_the_leader() {
-    let mut node = Node::for_test_of(3);
+    let mut node = TestNode::of(3);
     node.follow(Some(2));
     let fields = info(&mut node, "replication raft");
     assert_eq!(field(&fields, "role"), "slave");
@@ -363,12 +367,18 @@ fn info_of_a_follower_points_to_the_leader() {
 
 #[test]
 fn info_counts_commands_and_errors() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let get = kv::lookup(b"get").expect("in the table").id;
-    node.stats.count_call(get, b"$-1\r\n", false);
-    node.stats.count_call(get, b"-WRONGTYPE x\r\n", true);
-    node.stats.count_time(&node.settings, get, 0, 100);
-    node.stats.count_rejection(get, b"-ERR wrong number\r\n");
+    node.gateway.stats.count_call(get, b"$-1\r\n", false);
+    node.gateway
+        .stats
+        .count_call(get, b"-WRONGTYPE x\r\n", true);
+    node.gateway
+        .stats
+        .count_time(&node.gateway.settings, get, 0, 100);
+    node.gateway
+        .stats
+        .count_rejection(get, b"-ERR wrong number\r\n");
     let fields = info(&mut node, "commandstats errorstats latencystats");
     assert_eq!(
         field(&fields, "cmdstat_get"),
@@ -386,17 +396,20 @@ fn info_counts_commands_and_errors() {
 
 #[test]
 fn config_set_changes_all_or_nothing_and_takes_effect() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let client = node.connect();
     let refused = node.reply(client, "CONFIG SET maxclients 5 slowlog-max-len x");
     assert!(refused.starts_with("-ERR CONFIG SET failed"), "{refused}");
-    assert_eq!(node.settings.clients_max, 10_000);
+    assert_eq!(node.gateway.settings.clients_max, 10_000);
     assert_eq!(
         node.reply(client, "CONFIG SET maxclients 5 slowlog-max-len 7"),
         "+OK\\r\\n"
     );
     assert_eq!(
-        (node.settings.clients_max, node.settings.slowlog_entries_max),
+        (
+            node.gateway.settings.clients_max,
+            node.gateway.settings.slowlog_entries_max
+        ),
         (5, 7)
     );
     assert_eq!(node.reply(client, "CONFIG SET appendonly yes"), "+OK\\r\\n");
@@ -417,17 +430,17 @@ fn config_set_changes_all_or_nothing_and_takes_effect() {
 
 #[test]
 fn the_slow_log_shows_what_was_recorded() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let client = node.connect();
     node.reply(client, "CLIENT SETNAME me");
     for (duration_us, key) in [(9_999, b"fast"), (10_000, b"slow")] {
-        let Node {
+        let Gateway {
             slowlog,
             settings,
             sessions,
             now,
             ..
-        } = &mut node;
+        } = &mut node.gateway;
         let session = sessions.find(client).expect("there");
         slowlog.record(settings, session, now.wall_ms, duration_us, &[b"GET", key]);
     }
@@ -442,14 +455,15 @@ fn the_slow_log_shows_what_was_recorded() {
 
 #[test]
 fn latency_is_sampled_above_the_threshold() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let client = node.connect();
     node.reply(client, "CONFIG SET latency-monitor-threshold 20");
     let keys = kv::lookup(b"keys").expect("in the table").id;
     for duration_us in [19_999, 20_000, 30_000] {
-        let wall_ms = node.now.wall_ms;
-        node.stats
-            .count_time(&node.settings, keys, wall_ms, duration_us);
+        let wall_ms = node.gateway.now.wall_ms;
+        node.gateway
+            .stats
+            .count_time(&node.gateway.settings, keys, wall_ms, duration_us);
     }
     assert_eq!(
         node.reply(client, "LATENCY LATEST"),
@@ -468,10 +482,10 @@ fn latency_is_sampled_above_the_threshold() {
 
 #[test]
 fn the_cluster_is_one_shard_that_the_leader_owns() {
-    let mut node = Node::for_test_of(3);
+    let mut node = TestNode::of(3);
     let client = node.connect();
     let names: Vec<String> = (1..=3)
-        .map(|id| cluster::node_name(&node, raft::NodeId(id)))
+        .map(|id| cluster::node_name(&node.view(), raft::NodeId(id)))
         .collect();
     assert_eq!(
         node.reply(client, "CLUSTER MYID"),
@@ -511,10 +525,10 @@ fn the_cluster_is_one_shard_that_the_leader_owns() {
 
 #[test]
 fn links_come_in_pairs_of_directions() {
-    let mut node = Node::for_test_of(3);
+    let mut node = TestNode::of(3);
     let client = node.connect();
-    let link = |direction: &str, id: u64| {
-        let name = cluster::node_name(&node, raft::NodeId(id));
+    let mut link = |direction: &str, id: u64| {
+        let name = cluster::node_name(&node.view(), raft::NodeId(id));
         format!(
             "*6\\r\\n$9\\r\\ndirection\\r\\n${}\\r\\n{direction}\\r\\n$4\\r\\nnode\\r\\n\
              $40\\r\\n{name}\\r\\n$6\\r\\nevents\\r\\n$2\\r\\nrw\\r\\n",
@@ -522,7 +536,8 @@ fn links_come_in_pairs_of_directions() {
         )
     };
     let expected = ["to", "from"].map(|direction| link(direction, 3)).concat();
-    node.members
+    node.group
+        .members
         .get_mut(&raft::NodeId(2))
         .expect("a member")
         .connected = false;
@@ -534,11 +549,12 @@ fn links_come_in_pairs_of_directions() {
 
 #[test]
 fn slots_stay_with_the_last_leader_while_there_is_none() {
-    let mut node = Node::for_test_of(3);
+    let mut node = TestNode::of(3);
     let client = node.connect();
     node.follow(Some(2));
     node.follow(None);
-    node.members
+    node.group
+        .members
         .get_mut(&raft::NodeId(2))
         .expect("a member")
         .connected = false;
@@ -562,10 +578,14 @@ fn slots_stay_with_the_last_leader_while_there_is_none() {
 
 #[test]
 fn a_node_that_knows_nobody_names_itself() {
-    let mut node = Node::for_test_of(3);
+    let mut node = TestNode::of(3);
     node.follow(None);
     for id in [2, 3] {
-        let member = node.members.get_mut(&raft::NodeId(id)).expect("a member");
+        let member = node
+            .group
+            .members
+            .get_mut(&raft::NodeId(id))
+            .expect("a member");
         member.client_addr.clear();
         member.connected = false;
     }
@@ -583,7 +603,7 @@ fn a_node_that_knows_nobody_names_itself() {
 
 #[test]
 fn role_tells_leader_and_followers() {
-    let mut node = Node::for_test_of(2);
+    let mut node = TestNode::of(2);
     let client = node.connect();
     assert_eq!(
         node.reply(client, "ROLE"),
@@ -599,7 +619,7 @@ fn role_tells_leader_and_followers() {
 
 #[test]
 fn wait_tells_the_rest_of_the_majority_if_the_leader_was_not_asked() {
-    let mut node = Node::for_test_of(3);
+    let mut node = TestNode::of(3);
     let client = node.connect();
     assert_eq!(node.reply(client, "WAIT 2 100"), ":1\\r\\n");
     assert_eq!(
@@ -615,8 +635,8 @@ fn wait_tells_the_rest_of_the_majority_if_the_leader_was_not_asked() {
 
 #[test]
 fn time_is_the_nodes_clock() {
-    let mut node = Node::for_test();
-    node.now = Now {
+    let mut node = TestNode::alone();
+    node.gateway.now = Now {
         wall_ms: 1_700_000_000_123,
         mono_us: 5,
     };
@@ -627,20 +647,20 @@ fn time_is_the_nodes_clock() {
 
 #[test]
 fn shutdown_is_handed_to_the_shell() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let client = node.connect();
     assert_eq!(node.reply(client, "SHUTDOWN"), "");
-    assert_eq!(node.shutdown, Some(Shutdown { now: false }));
+    assert_eq!(node.gateway.shutdown, Some(Shutdown { now: false }));
     assert_eq!(node.reply(client, "SHUTDOWN NOSAVE"), "");
-    assert_eq!(node.shutdown, Some(Shutdown { now: true }));
+    assert_eq!(node.gateway.shutdown, Some(Shutdown { now: true }));
 }
 
 #[test]
 fn debug_sleep_in_a_transaction_holds_back_what_follows() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let client = node.connect();
     assert_eq!(node.reply(client, "DEBUG SLEEP 0.5"), "+OK\\r\\n");
-    let until_us = node.now.mono_us + 500_000;
+    let until_us = node.gateway.now.mono_us + 500_000;
     assert_eq!(node.session(client).asleep_until_us, until_us);
     assert!(
         node.reply(client, "DEBUG SLEEP 1e30")
@@ -654,7 +674,7 @@ fn debug_sleep_in_a_transaction_holds_back_what_follows() {
 
 #[test]
 fn generated_passwords_have_the_length_asked_for_and_differ() {
-    let mut node = Node::for_test();
+    let mut node = TestNode::alone();
     let client = node.connect();
     let (first, second) = (
         node.reply(client, "ACL GENPASS"),
@@ -670,7 +690,7 @@ fn generated_passwords_have_the_length_asked_for_and_differ() {
 
 #[test]
 fn lolwut_draws_the_cluster() {
-    let mut node = Node::for_test_of(3);
+    let mut node = TestNode::of(3);
     let client = node.connect();
     let drawing = node.reply(client, "LOLWUT");
     assert!(drawing.contains("2 of 3 agree"), "{drawing}");

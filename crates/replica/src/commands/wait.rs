@@ -30,16 +30,17 @@ pub(super) fn waitaof(node: &mut Node, client: ClientId, args: &[&[u8]], out: &m
 /// Returns true if the client has to wait. Its command then stays in the input, and is found there again when
 /// the wait is over.
 pub(crate) fn waits_for_copies(node: &mut Node, client: ClientId, args: &[&[u8]]) -> bool {
-    let Ok(wanted) = parse(node.now.mono_us, args) else {
+    let Ok(wanted) = parse(node.gateway.now.mono_us, args) else {
         return false;
     };
     node.session(client).wait.get_or_insert(wanted);
     let is_over = node
+        .gateway
         .sessions
         .find(client)
         .is_none_or(|session| node.wait_is_over(session));
     if !is_over {
-        node.note_wait(client);
+        node.gateway.note_wait(client);
     }
     !is_over
 }
@@ -52,16 +53,17 @@ fn finish(
     args: &[&[u8]],
     out: &mut Encoder<'_>,
 ) -> Option<(i64, i64)> {
-    if let Err(text) = parse(node.now.mono_us, args) {
+    if let Err(text) = parse(node.gateway.now.mono_us, args) {
         out.error(text);
         return None;
     }
     let wait = node.session(client).wait.take();
     let copies = node
+        .gateway
         .sessions
         .find(client)
         .map(|session| node.copies_of(session));
-    node.forget_wait(client);
+    node.gateway.forget_wait(client);
     if wait.is_some_and(|wait| wait.end == Some(WaitEnd::Error)) {
         out.error(UNBLOCKED);
         return None;

@@ -11,7 +11,7 @@ use kv::{CommandSpec, error_text};
 
 use crate::config::ClientId;
 use crate::features::{self, MemberLevel};
-use crate::replica::Replica;
+use crate::node::Node;
 
 use super::{Run, Target};
 
@@ -25,7 +25,7 @@ pub(super) enum Level {
     TooLow(String),
 }
 
-impl Replica {
+impl Node<'_> {
     /// Compares the level that a request needs with the cluster's.
     pub(super) fn check_level(
         &mut self,
@@ -34,12 +34,12 @@ impl Replica {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> Level {
-        let level = self.node.machine.feature_level();
+        let level = self.group.machine.feature_level();
         // A cluster at the newest level serves everything, and is asked nothing more.
         if level >= kv::FEATURE_LEVEL || spec.level_of(args) <= level.max(1) {
             return Level::Suffices;
         }
-        let session = self.node.session(client);
+        let session = self.session(client);
         if run.target != Target::Undecided || session.runs_in_flight > 0 {
             return Level::Unknown;
         }
@@ -49,12 +49,12 @@ impl Replica {
             return Level::Unknown;
         }
         session.level_asked = false;
-        let members = self.node.members.iter().map(|(&id, member)| MemberLevel {
+        let members = self.group.members.iter().map(|(&id, member)| MemberLevel {
             id,
             version: &member.version,
             known: member.connected.then_some(member.feature_level),
         });
-        let max = self.node.settings.feature_level_max;
+        let max = self.gateway.settings.feature_level_max;
         let reason = features::waits_for(spec.level_of(args), max, members);
         let text = error_text::feature_level(spec, args, level);
         Level::TooLow(format!("{text}: {reason}"))

@@ -7,13 +7,13 @@ use crate::config::ClientId;
 use crate::encoding::{encoded_length, push_command};
 use crate::errors;
 use crate::kinds::Kind;
-use crate::replica::Replica;
+use crate::node::Node;
 use crate::session::{Multi, Session};
 use crate::transaction;
 
 use super::{Run, Taken, Target};
 
-impl Replica {
+impl Node<'_> {
     /// A command that is refused spoils the transaction in which it stands, and EXEC ends it.
     /// Returns the reply. Doing it again changes nothing, so it need not wait until the reply has
     /// found its place.
@@ -23,7 +23,7 @@ impl Replica {
         name: &[u8],
         refusal: Vec<u8>,
     ) -> Vec<u8> {
-        let session = self.node.session(client);
+        let session = self.session(client);
         if name.eq_ignore_ascii_case(b"exec") {
             session.multi = None;
             session.watches.clear();
@@ -36,12 +36,12 @@ impl Replica {
     }
 
     pub(super) fn start_multi(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        if self.node.session(client).multi.is_some() {
+        if self.session(client).multi.is_some() {
             return self.reply_error(client, run, transaction::NESTED_MULTI.as_bytes());
         }
         let taken = self.reply_literal(client, run, b"+OK\r\n");
         if taken == Taken::Yes {
-            self.node.session(client).multi = Some(Multi::default());
+            self.session(client).multi = Some(Multi::default());
         }
         taken
     }
@@ -56,8 +56,8 @@ impl Replica {
         args: &[&[u8]],
     ) -> Taken {
         let bytes = encoded_length(args.iter().copied());
-        let queued = self.node.session(client).queued_bytes();
-        let limit = self.node.config.entry_bytes_max;
+        let queued = self.session(client).queued_bytes();
+        let limit = self.gateway.config.entry_bytes_max;
         let refused = match kind {
             Kind::Watch => Some(transaction::WATCH_INSIDE_MULTI.to_owned()),
             Kind::Unsupported => Some(
@@ -75,7 +75,7 @@ impl Replica {
             let watch = matches!(kind, Kind::Watch);
             if taken == Taken::Yes
                 && !watch
-                && let Some(multi) = &mut self.node.session(client).multi
+                && let Some(multi) = &mut self.session(client).multi
             {
                 multi.aborted = true;
             }
@@ -83,18 +83,18 @@ impl Replica {
         }
         let taken = self.reply_literal(client, run, b"+QUEUED\r\n");
         if taken == Taken::Yes {
-            self.node.session(client).enqueue(spec, kind, args);
+            self.session(client).enqueue(spec, kind, args);
         }
         taken
     }
 
     pub(super) fn start_discard(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        if self.node.session(client).multi.is_none() {
+        if self.session(client).multi.is_none() {
             return self.reply_error(client, run, transaction::DISCARD_WITHOUT_MULTI.as_bytes());
         }
         let taken = self.reply_literal(client, run, b"+OK\r\n");
         if taken == Taken::Yes {
-            let session = self.node.session(client);
+            let session = self.session(client);
             session.multi = None;
             session.watches.clear();
         }
@@ -102,14 +102,14 @@ impl Replica {
     }
 
     pub(super) fn start_exec(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        let session = self.node.session(client);
+        let session = self.session(client);
         let Some(multi) = &session.multi else {
             return self.reply_error(client, run, transaction::EXEC_WITHOUT_MULTI.as_bytes());
         };
         if multi.aborted {
             let taken = self.reply_error(client, run, transaction::ABORTED.as_bytes());
             if taken == Taken::Yes {
-                let session = self.node.session(client);
+                let session = self.session(client);
                 session.multi = None;
                 session.watches.clear();
             }
@@ -124,7 +124,7 @@ impl Replica {
             false => self.start_read_exec(client, run),
         };
         if taken == Taken::Yes && solo && run.target != Target::Undecided {
-            self.node.session(client).solo = true;
+            self.session(client).solo = true;
         }
         taken
     }
@@ -134,7 +134,7 @@ impl Replica {
         if !self.may_join(client, run) {
             return Taken::No;
         }
-        let Some(multi) = self.node.session(client).multi.take() else {
+        let Some(multi) = self.session(client).multi.take() else {
             return Taken::Yes;
         };
         if multi.has_read && multi.has_session {
@@ -144,7 +144,7 @@ impl Replica {
         } else {
             self.target_reads(run);
         }
-        let watches = std::mem::take(&mut self.node.session(client).watches);
+        let watches = std::mem::take(&mut self.session(client).watches);
         let plan = self.plan(run);
         plan.read_exec(client, multi.count, &watches);
         transaction::push_steps(plan, client, &multi);
@@ -153,25 +153,25 @@ impl Replica {
 
     /// EXEC with a write: one record of the batch, with the versions that WATCH saw.
     fn start_logged_exec(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        let session = self.node.session(client);
+        let session = self.session(client);
         let Some(multi) = session.multi.take() else {
             return Taken::Yes;
         };
         let bytes = multi.commands.len() + transaction::overhead(&session.watches);
         match self.refuse_write(client, run, bytes) {
             Some(Taken::No) => {
-                self.node.session(client).multi = Some(multi);
+                self.session(client).multi = Some(multi);
                 return Taken::No;
             }
             Some(Taken::Yes) => {
-                self.node.session(client).watches.clear();
+                self.session(client).watches.clear();
                 return Taken::Yes;
             }
             None => {}
         }
         self.target_log(run);
-        let watches = std::mem::take(&mut self.node.session(client).watches);
-        let gathering = self.gateway.gathering();
+        let watches = std::mem::take(&mut self.session(client).watches);
+        let gathering = self.gateway.outbox.gathering();
         gathering.plan.logged_exec(client, multi.count);
         transaction::push_steps(&mut gathering.plan, client, &multi);
         transaction::push_writes(gathering.records(), &multi, &watches);

@@ -5,11 +5,11 @@ use kv::{CommandSpec, WAIT_NOTE, WaitNote};
 use crate::commands;
 use crate::config::ClientId;
 use crate::encoding::{encoded_length, push_command};
-use crate::replica::Replica;
+use crate::node::Node;
 
 use super::{Run, Taken};
 
-impl Replica {
+impl Node<'_> {
     /// Starts a CLIENT UNBLOCK as a write. Returns `None` for other commands, and if the client does not wait for a
     /// key.
     pub(super) fn start_unblock(
@@ -22,14 +22,14 @@ impl Replica {
         if spec.name != "unblock" {
             return None;
         }
-        let (wait, reply) = commands::unblocked_wait(&self.node, args)?;
+        let (wait, reply) = commands::unblocked_wait(self, args)?;
         let args = WaitNote::Unblock(wait, reply).to_args();
         let args = args.iter().map(Vec::as_slice);
         if let Some(taken) = self.refuse_write(client, run, encoded_length(args.clone())) {
             return Some(taken);
         }
         self.target_log(run);
-        let gathering = self.gateway.gathering();
+        let gathering = self.gateway.outbox.gathering();
         gathering.plan.write(client);
         push_command(gathering.records(), WAIT_NOTE, 0, args);
         Some(Taken::Yes)

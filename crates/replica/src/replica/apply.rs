@@ -24,27 +24,30 @@ impl Replica {
     /// Applies one committed entry. Only the entry and the state before it decide what happens;
     /// the plan of an own batch adds replies.
     pub(super) fn apply(&mut self, entry: &Entry) {
-        if self.fatal.is_some() {
+        if self.group.fatal.is_some() {
             return;
         }
         let time_ms = match buggify::canary(Canary::TimeReadAtApply) {
             false => entry.time_ms,
-            true => self.node.now.wall_ms,
+            true => self.gateway.now.wall_ms,
         };
-        self.node.machine.begin_entry(entry.id.index, time_ms);
-        effects::notify_expired(&mut self.node);
-        effects::end_due_waits(&mut self.node);
-        self.node.stats.entries_applied += 1;
-        self.node.compaction.note_applied(entry.id.index);
+        self.group.machine.begin_entry(entry.id.index, time_ms);
+        effects::notify_expired(&mut self.gateway, &mut self.group);
+        effects::end_due_waits(&mut self.gateway, &mut self.group);
+        self.gateway.stats.entries_applied += 1;
+        self.group.compaction.note_applied(entry.id.index);
         match entry.kind {
             EntryKind::Noop => {}
-            EntryKind::Membership => self.apply_membership(entry.id, &entry.payload),
+            EntryKind::Membership => {
+                self.group.apply_membership(&entry.payload);
+                self.change_applied(entry.id);
+            }
             EntryKind::Bootstrap => match Bootstrap::decode(&entry.payload) {
-                Ok(record) => self.apply_bootstrap(record),
-                Err(error) => self.fatal = Some(error.to_string()),
+                Ok(record) => self.group.apply_bootstrap(record),
+                Err(error) => self.group.fatal = Some(error.to_string()),
             },
             EntryKind::Batch => self.apply_batch(entry),
-            EntryKind::FeatureLevel => self.apply_feature_level(&entry.payload),
+            EntryKind::FeatureLevel => self.group.apply_feature_level(&entry.payload),
         }
     }
 
@@ -53,22 +56,26 @@ impl Replica {
             tracing::error!("skipped a batch without a header, as every replica does");
             return;
         };
-        let config = &self.node.config;
+        let config = &self.gateway.config;
         let is_own = header.gateway == config.node && header.incarnation == config.incarnation;
-        let admission = self.node.machine.admit(&header);
+        let admission = self.group.machine.admit(&header);
         if admission == Admission::Apply {
-            effects::begin_batch(&mut self.node, &header);
+            effects::begin_batch(&mut self.gateway, &mut self.group, &header);
         }
         match admission {
-            Admission::Seen if is_own && self.gateway.is_unapplied(header.sequence) => {
-                self.fatal = Some(NUMBERS_USED.to_owned());
+            Admission::Seen if is_own && self.gateway.outbox.is_unapplied(header.sequence) => {
+                self.group.fatal = Some(NUMBERS_USED.to_owned());
             }
             Admission::Seen => {}
-            Admission::Gap if is_own => self.gateway.gap(),
+            Admission::Gap if is_own => self.gateway.outbox.gap(),
             Admission::Gap => {}
             Admission::Apply if is_own => {
-                self.node.stats.batches_applied += 1;
-                match self.gateway.applied(header.sequence, self.node.now.mono_us) {
+                self.gateway.stats.batches_applied += 1;
+                match self
+                    .gateway
+                    .outbox
+                    .applied(header.sequence, self.gateway.now.mono_us)
+                {
                     OwnBatch::Next(Some(plan)) => self.apply_own(entry, plan, None),
                     OwnBatch::Next(None) | OwnBatch::Unknown => self.apply_silently(entry, None),
                 }
@@ -82,7 +89,7 @@ impl Replica {
     fn skips_effects(&self, index: LogIndex) -> bool {
         let is_wrong =
             buggify::canary(Canary::EffectsSkipped) || buggify::canary(Canary::DifferenceUnseen);
-        is_wrong && self.node.config.node == NodeId(2) && index.0 % 64 == 15
+        is_wrong && self.gateway.config.node == NodeId(2) && index.0 % 64 == 15
     }
 
     /// Answers batches that were refused, as soon as those before them are answered.
@@ -90,8 +97,8 @@ impl Replica {
         if matches!(self.unfinished, Some(Unfinished::OwnBatch(..))) {
             return;
         }
-        while let Some((plan, failure)) = self.gateway.take_refused() {
-            execute::fail(&mut self.node, &plan, failure);
+        while let Some((plan, failure)) = self.gateway.outbox.take_refused() {
+            execute::fail(&mut self.gateway, &mut self.group, &plan, failure);
         }
     }
 
@@ -100,7 +107,8 @@ impl Replica {
         let Ok((_, batch)) = BatchReader::open(&entry.payload) else {
             return;
         };
-        let paused = execute::apply_with_plan(&mut self.node, batch, &plan, paused);
+        let paused =
+            execute::apply_with_plan(&mut self.gateway, &mut self.group, batch, &plan, paused);
         if let Some(paused) = paused {
             self.unfinished = Some(Unfinished::OwnBatch(entry.clone(), plan, paused));
         }
@@ -111,7 +119,7 @@ impl Replica {
         let Ok((_, batch)) = BatchReader::open(&entry.payload) else {
             return;
         };
-        match execute::apply(&mut self.node, batch, paused) {
+        match execute::apply(&mut self.gateway, &mut self.group, batch, paused) {
             Ok(None) => {}
             Ok(Some(paused)) => self.unfinished = Some(Unfinished::Batch(entry.clone(), paused)),
             Err(error) => {

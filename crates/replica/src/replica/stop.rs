@@ -20,11 +20,11 @@ impl Replica {
         self.set_now(now);
         if !std::mem::replace(&mut self.draining, true) {
             self.request_snapshot_at_exit();
-            self.raft.begin_stop();
-            self.node.end_waits();
-            let readers: Vec<ClientId> = self.node.read_waits.clients().collect();
-            for client in self.node.waits.clients().into_iter().chain(readers) {
-                self.node.close(client);
+            self.group.raft.begin_stop();
+            self.gateway.end_waits();
+            let readers: Vec<ClientId> = self.gateway.read_waits.clients().collect();
+            for client in self.gateway.waits.clients().into_iter().chain(readers) {
+                self.gateway.close(client);
             }
         }
         self.go_on_stopping();
@@ -36,25 +36,25 @@ impl Replica {
     /// process: the log has what it would hold. The shell has a deadline: a leader whose peers lag far
     /// behind is not rid of its office until then.
     pub fn shutdown_finished(&self) -> bool {
-        let own = self.node.config.node;
+        let own = self.gateway.config.node;
         let others = || {
-            let members = self.node.members.iter();
+            let members = self.group.members.iter();
             members.filter(|(id, member)| **id != own && member.connected)
         };
         let has_successor = others().any(|(_, member)| member.votes && member.stopping.is_none());
-        let must_hand_over = self.raft.is_leader() && has_successor;
+        let must_hand_over = self.group.raft.is_leader() && has_successor;
         let others_answer = others().any(|(_, member)| {
             let stopping = member.stopping;
             stopping.is_some_and(|stopping| stopping.has_waiting_clients)
         });
-        let compaction = &self.node.compaction;
+        let compaction = &self.group.compaction;
         !must_hand_over
             && !others_answer
             && !self.has_waiting_clients()
             && self
                 .exit_snapshot
                 .is_none_or(|name| compaction.has_ended(name))
-            && (self.waiting.is_empty() || !compaction.is_running())
+            && self.savers.is_empty()
     }
 
     /// Says that this node stops, and tries to hand leadership over, to whoever is the best choice now.
@@ -63,11 +63,11 @@ impl Replica {
         let stopping = Stopping {
             has_waiting_clients: self.has_waiting_clients(),
         };
-        let own = self.node.config.node;
-        for (&id, member) in &self.node.members {
+        let own = self.gateway.config.node;
+        for (&id, member) in &self.group.members {
             if id != own && member.connected {
                 let message = PeerMessage::Stopping(stopping);
-                self.messages.push((id, message));
+                self.group.messages.push((id, message));
             }
         }
         self.resign();
@@ -75,18 +75,18 @@ impl Replica {
 
     /// A peer says that it stops.
     pub(super) fn peer_stops(&mut self, peer: NodeId, stopping: Stopping) {
-        if let Some(member) = self.node.members.get_mut(&peer) {
+        if let Some(member) = self.group.members.get_mut(&peer) {
             member.stopping = Some(stopping);
         }
-        self.raft.peer_stops(peer);
+        self.group.raft.peer_stops(peer);
     }
 
     /// Tries to hand leadership over. The chosen node may turn out not to answer: then raft gives up
     /// after an election timeout, and the next tick tries again.
     pub(super) fn resign(&mut self) {
-        if self.raft.is_leader() && self.raft.status().transferring.is_none() {
+        if self.group.raft.is_leader() && self.group.raft.status().transferring.is_none() {
             // Nobody reachable, perhaps not yet, or all others stop as well.
-            let _ = self.raft.transfer_leadership(None);
+            let _ = self.group.raft.transfer_leadership(None);
         }
     }
 
@@ -97,9 +97,9 @@ impl Replica {
 
     /// Returns true if a client of this node still waits for an answer.
     fn has_waiting_clients(&self) -> bool {
-        !self.reads.is_empty()
-            || self.gateway.has_waiting_clients()
+        !self.gateway.reads.is_empty()
+            || self.gateway.outbox.has_waiting_clients()
             || self.is_busy_for_client()
-            || self.node.waits.is_in_use()
+            || self.gateway.waits.is_in_use()
     }
 }

@@ -42,7 +42,7 @@ impl Replica {
             false => STEPS_PER_TURN,
             true => STEPS_PER_SHORT_TURN,
         };
-        self.node.machine.store.begin_turn(steps);
+        self.group.machine.store.begin_turn(steps);
         let entry = match self.unfinished.take() {
             None => return,
             Some(Unfinished::Batch(entry, paused)) => {
@@ -71,46 +71,55 @@ impl Replica {
             self.apply(&entry);
             self.end_entry(&entry);
         }
-        let applied = self.node.consensus.applied;
-        self.raft.applied(applied);
-        self.note_applied(applied);
+        let applied = self.group.consensus.applied;
+        self.group.raft.applied(applied);
+        self.group.note_applied(applied);
     }
 
     fn end_entry(&mut self, entry: &Entry) {
-        self.node.answer_waits();
+        self.node().answer_waits();
         if self.unfinished.is_none() {
-            self.node.answer_reads();
+            self.node().answer_reads();
             self.answer_refused();
-            self.check_state(entry.id.index);
-            self.node.consensus.applied = entry.id.index;
+            self.group.check_state(entry.id.index);
+            self.group.consensus.applied = entry.id.index;
         }
     }
 
     /// Runs reads whose point of the log is applied, or goes on with them.
     pub(super) fn serve(&mut self, plan: Plan, paused: Option<PausedPlan>) {
-        let paused = execute::run_reads(&mut self.node, &plan, paused, &mut self.deferred);
+        let paused = execute::run_reads(
+            &mut self.gateway,
+            &mut self.group,
+            &plan,
+            paused,
+            &mut self.deferred,
+        );
         self.unfinished = paused.map(|paused| Unfinished::Reads(plan, paused));
     }
 
     /// Looks at the deadlines of requests, and at lost batches. While a command is paused, nothing is lost and nothing
     /// can be answered, so that writes just wait. Reads wait for as long as busy-reply-threshold says.
     pub(super) fn tick_requests(&mut self, failed: &mut Vec<(Plan, Failure)>) {
-        let now_us = self.node.now.mono_us;
+        let now_us = self.gateway.now.mono_us;
         if !self.is_busy() {
-            self.gateway.tick(now_us, failed);
-            self.reads.tick(&mut self.raft, now_us, failed);
-        } else if let Some(text) = self.node.busy_error() {
-            self.reads.give_up(Failure::Busy(text), failed);
+            self.gateway.outbox.tick(now_us, failed);
+            self.gateway
+                .reads
+                .tick(&mut self.group.raft, now_us, failed);
+        } else if let Some(text) = self.gateway.busy_error() {
+            self.gateway.reads.give_up(Failure::Busy(text), failed);
         }
     }
 
     /// Ends a turn: wakes the clients that a long command has held back, if it is done.
     pub(super) fn end_busy_turn(&mut self) {
-        let was_held = self.node.holds_requests();
-        self.node.note_busy();
-        if was_held && !self.node.holds_requests() {
-            for client in std::mem::take(&mut self.waiting) {
-                self.node.wake(client);
+        let was_held = self.gateway.holds_requests();
+        self.gateway
+            .note_busy(self.group.machine.store.paused_command());
+        if was_held && !self.gateway.holds_requests() {
+            for client in std::mem::take(&mut self.gateway.waiting) {
+                self.gateway.wake(client);
             }
         }
     }
@@ -130,7 +139,13 @@ impl Replica {
             self.unfinished.take()
         {
             let failure = Failure::ContainedInSnapshot;
-            execute::fail_rest(&mut self.node, &plan, Some(paused), failure);
+            execute::fail_rest(
+                &mut self.gateway,
+                &mut self.group,
+                &plan,
+                Some(paused),
+                failure,
+            );
         }
     }
 }

@@ -1,9 +1,8 @@
-//! Changes of the members: asked for by clients of the leader ([`requests`]), who wait for them
-//! ([`waiting`]), carried out by Raft, and gone on with by whoever leads ([`wishes`]). Here is what is
-//! known of the members: what the log says, and what the shell is told.
+//! Tracks the members as the log names them, and tells the shell about them.
+//!
+//! The leader checks and proposes changes in [`requests`], and continues unfinished ones in [`wishes`].
 
 mod requests;
-mod waiting;
 mod wishes;
 
 use std::collections::BTreeMap;
@@ -13,21 +12,18 @@ use raft::{ConfChange, EntryId, LogIndex, MembershipChange, NodeId};
 
 use crate::bootstrap::Bootstrap;
 use crate::config::{Membership, PeerInfo};
+use crate::group::Member;
 use crate::membership::{Roster, Rosters};
-use crate::node::Member;
 
-use super::Replica;
+use super::Group;
 
-pub(crate) use self::waiting::Asked;
-use self::waiting::{Goal, Waiting, uncertain};
+pub(crate) use self::requests::{Answer, Begun, Goal};
 
 /// What is under way, and what waits for it.
 #[derive(Debug)]
 pub(crate) struct Changes {
     /// Rosters in the log that are not applied.
     rosters: Rosters,
-    /// Who asked for a change and waits for it, oldest first.
-    waiting: Vec<Waiting>,
     /// The latest configuration or roster is another than the one that was told.
     is_dirty: bool,
     /// What the shell was told last.
@@ -44,7 +40,6 @@ impl Changes {
     pub(crate) fn new() -> Changes {
         Changes {
             rosters: Rosters::default(),
-            waiting: Vec::new(),
             is_dirty: true,
             told: Membership::default(),
             is_told: false,
@@ -64,10 +59,10 @@ impl Changes {
     }
 }
 
-impl Replica {
+impl Group {
     /// The roster in effect.
     fn roster(&self) -> &Roster {
-        self.changes.rosters.latest(&self.node.machine.roster)
+        self.changes.rosters.latest(&self.machine.roster)
     }
 
     /// Takes note of what a write does to the log: rosters count from the moment their entry stands
@@ -110,37 +105,25 @@ impl Replica {
     }
 
     /// Applies the record that the log begins with: it names the first members.
-    pub(super) fn apply_bootstrap(&mut self, record: Bootstrap) {
-        if let Err(error) = self.node.config.feature_levels.check(record.feature_level) {
+    pub(crate) fn apply_bootstrap(&mut self, record: Bootstrap) {
+        if let Err(error) = self.config.feature_levels.check(record.feature_level) {
             self.fatal = Some(error.to_string());
             return;
         }
-        self.node.machine.bootstrap(record);
+        self.machine.bootstrap(record);
         self.changes.is_dirty = true;
     }
 
     /// Applies a membership entry.
-    pub(super) fn apply_membership(&mut self, id: EntryId, payload: &Bytes) {
+    pub(crate) fn apply_membership(&mut self, payload: &Bytes) {
         if let Some(roster) = self.read_roster(payload) {
-            self.node.machine.roster = roster;
+            self.machine.roster = roster;
         }
         self.changes.is_dirty = true;
-        for waiting in &mut self.changes.waiting {
-            if let Goal::Removed { first, node } = waiting.goal
-                && first == id
-            {
-                waiting.goal = Goal::Gone(node);
-            }
-        }
-        let is_applied = |waiting: &mut Waiting| waiting.goal == Goal::Applied(id);
-        let done: Vec<Waiting> = self.changes.waiting.extract_if(.., is_applied).collect();
-        for waiting in done {
-            self.answer(waiting, Ok(()));
-        }
     }
 
     /// Everything up to `index` is applied: rosters behind it stay undecided.
-    pub(super) fn note_applied(&mut self, index: LogIndex) {
+    pub(crate) fn note_applied(&mut self, index: LogIndex) {
         if !self.changes.rosters.is_settled() {
             self.changes.rosters.applied(index);
         }
@@ -148,20 +131,16 @@ impl Replica {
 
     /// The state was replaced by that of a snapshot of the entries up to `index`: what became of changes
     /// in between is not known.
-    pub(super) fn forget_changes(&mut self, index: LogIndex) {
+    pub(crate) fn forget_changes(&mut self, index: LogIndex) {
         self.changes.rosters.applied(index);
         let end = self.raft.last_index().next();
         self.changes.rosters.truncate_from(end);
         self.changes.is_dirty = true;
-        for waiting in std::mem::take(&mut self.changes.waiting) {
-            let text = uncertain(&waiting, self.node.now.mono_us);
-            self.answer(waiting, Err(text));
-        }
     }
 
     /// Brings what this node and its shell know of the members in line with the configuration. Returns
     /// what the shell has to be told.
-    pub(super) fn refresh_membership(&mut self) -> Option<Membership> {
+    pub(crate) fn refresh_membership(&mut self) -> Option<Membership> {
         let is_leader = self.raft.knows_all_members();
         if !self.changes.is_dirty && is_leader == self.changes.told.is_leader {
             return None;
@@ -170,13 +149,12 @@ impl Replica {
         self.sync_members();
         let membership = Membership {
             members: self.connected_members(),
-            ids_used_below: self.node.machine.roster.next_id,
+            ids_used_below: self.machine.roster.next_id,
             is_removed: self.is_removed(),
             is_leader,
-            feature_level: self.node.machine.feature_level(),
-            history: self.node.machine.history(),
+            feature_level: self.machine.feature_level(),
+            history: self.machine.history(),
         };
-        self.answer_gone();
         if self.changes.is_told && membership == self.changes.told {
             return None;
         }
@@ -188,8 +166,8 @@ impl Replica {
     /// Whether this node was removed: its id was given away by an applied entry, and is no member's by
     /// a committed one. (One that joins is no member before the entry that gives its id away.)
     fn is_removed(&self) -> bool {
-        let own = self.node.config.node;
-        let is_given = own.0 < self.node.machine.roster.next_id;
+        let own = self.config.node;
+        let is_given = own.0 < self.machine.roster.next_id;
         let committed = self.raft.conf_committed().1;
         let is_known = !committed.is_empty();
         is_given && is_known && !committed.contains(own) && !self.raft.conf().contains(own)
@@ -200,7 +178,7 @@ impl Replica {
     fn connected_members(&self) -> BTreeMap<NodeId, String> {
         let mut ids = self.raft.conf().members();
         if ids.is_empty() {
-            return self.node.config.members.clone();
+            return self.config.members.clone();
         }
         ids.extend(self.raft.conf_committed().1.members());
         ids.into_iter()
@@ -210,7 +188,7 @@ impl Replica {
 
     /// Where a member is reached: as the roster says, or as this node was told at its start.
     fn address_of(&self, id: NodeId) -> String {
-        let config = &self.node.config;
+        let config = &self.config;
         let configured = || {
             let found = config.addresses.get(&id).or(config.members.get(&id));
             found.cloned()
@@ -223,21 +201,21 @@ impl Replica {
     /// Makes the members that commands see those of the latest configuration.
     fn sync_members(&mut self) {
         let conf = self.raft.conf().clone();
-        self.node.consensus.is_changing = self.is_changing();
+        self.consensus.is_changing = self.is_changing();
         if conf.is_empty() {
             return;
         }
         let ids = conf.members();
-        self.node.members.retain(|id, _| ids.contains(id));
-        self.node.log_clock.keep(|id| ids.contains(&id));
+        self.members.retain(|id, _| ids.contains(id));
+        self.log_clock.keep(|id| ids.contains(&id));
         for id in ids {
             let peer_addr = self.address_of(id);
             let wish = self.roster().wish(id);
-            if !self.node.members.contains_key(&id) {
+            if !self.members.contains_key(&id) {
                 let member = self.new_member(id);
-                self.node.members.insert(id, member);
+                self.members.insert(id, member);
             }
-            let Some(member) = self.node.members.get_mut(&id) else {
+            let Some(member) = self.members.get_mut(&id) else {
                 continue;
             };
             member.peer_addr = peer_addr;
@@ -248,14 +226,14 @@ impl Replica {
 
     /// A member that has just become one, as far as it is known.
     fn new_member(&mut self, id: NodeId) -> Member {
-        let is_self = id == self.node.config.node;
+        let is_self = id == self.config.node;
         let met = match is_self {
             true => Some(PeerInfo {
-                client_addr: self.node.config.client_addr.clone(),
-                version: self.node.config.info.version.clone(),
-                incarnation: self.node.config.incarnation,
+                client_addr: self.config.client_addr.clone(),
+                version: self.config.info.version.clone(),
+                incarnation: self.config.incarnation,
                 peer_addr: String::new(),
-                feature_level: self.node.config.feature_levels.newest,
+                feature_level: self.config.feature_levels.newest,
             }),
             false => self.changes.strangers.remove(&id),
         };
@@ -293,9 +271,9 @@ impl Replica {
         let mut roster = self.roster().clone();
         let conf = self.raft.conf();
         roster.members.retain(|id, _| conf.contains(*id));
-        let own = self.node.config.node;
-        if let Some(address) = self.node.config.members.get(&own)
-            && self.node.config.serves_peers
+        let own = self.config.node;
+        if let Some(address) = self.config.members.get(&own)
+            && self.config.serves_peers
         {
             roster.members.entry(own).or_default().peer_addr = address.clone();
         }

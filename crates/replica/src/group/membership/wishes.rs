@@ -2,16 +2,16 @@
 
 use raft::{ConfState, MembershipChange, NodeId};
 
+use crate::group::Group;
 use crate::membership::{Enrolled, Roster, Wish, is_address};
-use crate::replica::Replica;
 
-impl Replica {
+impl Group {
     /// As the leader, goes on with what rosters say is still to be done: one change at a time.
-    pub(in crate::replica) fn pursue_wishes(&mut self) {
+    pub(crate) fn pursue_wishes(&mut self) {
         if !self.raft.is_leader() || !self.changes.rosters.is_settled() {
             return;
         }
-        let wishes = self.node.machine.roster.members.iter();
+        let wishes = self.machine.roster.members.iter();
         let wishes: Vec<(NodeId, Wish)> = wishes
             .filter(|(_, enrolled)| enrolled.wish != Wish::Stay)
             .map(|(id, enrolled)| (*id, enrolled.wish))
@@ -46,7 +46,7 @@ impl Replica {
             return;
         }
         let mut roster = self.own_roster();
-        for (id, member) in &self.node.members {
+        for (id, member) in &self.members {
             if member.connected && is_address(&member.told_addr) {
                 roster.members.entry(*id).or_default().peer_addr = member.told_addr.clone();
             }
@@ -65,7 +65,7 @@ impl Replica {
     /// Whether a learner holds any of the log. One that was just added counts as alive until it has
     /// been silent for long enough, and may lack little: it must not get a vote before it was started.
     pub(super) fn was_heard(&self, id: NodeId) -> bool {
-        let member = self.node.members.get(&id);
+        let member = self.members.get(&id);
         member.is_some_and(|member| member.matched > 0)
     }
 }

@@ -1,15 +1,12 @@
 //! What clients of the leader ask for: whether it may be, and how it begins.
 
 use buggify::Canary;
-use kv::CommandSpec;
-use raft::{MembershipChange, NodeId};
+use raft::{EntryId, MembershipChange, NodeId};
 
 use crate::commands::quorate::{Request, not_leader, unknown_id};
-use crate::config::ClientId;
+use crate::group::Group;
 use crate::membership::{Enrolled, Roster, Wish};
-use crate::replica::Replica;
 
-use super::waiting::{Answer, Asked, Goal, Waiting};
 use super::wishes::{next_change, set_wish, wish_to_vote};
 
 /// How far above the next free id that of a new node may be.
@@ -32,48 +29,29 @@ impl Spare {
     }
 }
 
-impl Replica {
-    /// A client asks for a change.
-    pub(crate) fn ask_membership(
-        &mut self,
-        client: ClientId,
-        spec: &'static CommandSpec,
-        args: &[&[u8]],
-    ) -> Result<Asked, String> {
-        let request = Request::parse(args)?;
+impl Group {
+    /// Checks a request and begins to carry it out. The error is the client's reply.
+    pub(crate) fn change_members(&mut self, request: &Request) -> Result<Begun, String> {
         if !self.raft.is_leader() {
-            return Err(not_leader(&self.node));
+            return Err(not_leader(self));
         }
-        let (goal, answer) = match request {
-            Request::Transfer(to) => match self.begin_transfer(to)? {
-                None => return Ok(Asked::Done(Answer::Done)),
-                Some(goal) => (goal, Answer::Done),
-            },
-            change => match self.begin_change(&change)? {
-                Begun::Already(answer) => return Ok(Asked::Done(answer)),
-                Begun::Proposed(goal, answer) => (goal, answer),
-            },
-        };
-        let timeout_us = self.node.config.request_timeout_ms * 1000;
-        let deadline_us = self.node.now.mono_us + timeout_us;
-        let deferred = self.defer(client, spec, args);
-        self.changes.waiting.push(Waiting {
-            deferred,
-            goal,
-            answer,
-            deadline_us,
-        });
-        Ok(Asked::Waits)
+        match *request {
+            Request::Transfer(to) => Ok(match self.begin_transfer(to)? {
+                None => Begun::Already(Answer::Done),
+                Some(goal) => Begun::Proposed(goal, Answer::Done),
+            }),
+            _ => self.begin_change(request),
+        }
     }
 
     fn begin_transfer(&mut self, to: NodeId) -> Result<Option<Goal>, String> {
-        if to == self.node.config.node {
+        if to == self.config.node {
             return Ok(None);
         }
         let conf = self.raft.conf();
         if !conf.contains(to) {
             let next_id = self.roster().next_id;
-            return Err(unknown_id(&self.node, to, next_id));
+            return Err(unknown_id(self, to, next_id));
         }
         if !conf.is_voter(to) {
             return Err(format!(
@@ -101,7 +79,7 @@ impl Replica {
         }
         if let Request::Add { token, is_join, .. } = request
             && *is_join
-            && let Some(id) = self.node.machine.roster.with_token(*token)
+            && let Some(id) = self.machine.roster.with_token(*token)
             && self.raft.conf_committed().1.contains(id)
         {
             return Ok(Begun::Already(Answer::Joined(id)));
@@ -135,7 +113,7 @@ impl Replica {
         else {
             return Err("ERR syntax error".to_owned());
         };
-        if !self.node.config.serves_peers {
+        if !self.config.serves_peers {
             return Err(
                 "ERR this node has no address for other nodes: set peer-bind, start it again, and add \
                  the node then"
@@ -207,11 +185,10 @@ impl Replica {
     /// expected: its token is written down, so that whoever leads knows that somebody has come.
     fn add_known(&mut self, id: NodeId, is_join: bool, token: u64) -> Result<Begun, String> {
         let was_met = self
-            .node
             .members
             .get(&id)
             .is_some_and(|member| member.connected || member.matched > 0)
-            || self.node.machine.was_ever_active(id);
+            || self.machine.was_ever_active(id);
         let is_expected = self.roster().members.get(&id).is_some_and(|enrolled| {
             enrolled.token == 0 && !was_met && !self.raft.conf().is_voter(id)
         });
@@ -240,7 +217,7 @@ impl Replica {
         set_wish(&mut roster, id, Wish::Leave);
         let first = self.propose_change(MembershipChange::Demote(id), &roster)?;
         // The next leader removes this one, which does not hear of it.
-        let goal = match id == self.node.config.node {
+        let goal = match id == self.config.node {
             true => Goal::Applied(first),
             false => Goal::Removed { first, node: id },
         };
@@ -283,7 +260,7 @@ impl Replica {
     fn must_be_member(&self, id: NodeId, roster: &Roster) -> Result<(), String> {
         match self.raft.conf().contains(id) {
             true => Ok(()),
-            false => Err(unknown_id(&self.node, id, roster.next_id)),
+            false => Err(unknown_id(self, id, roster.next_id)),
         }
     }
 
@@ -328,14 +305,14 @@ impl Replica {
 
     /// Whether a member is connected and was heard from lately. The leader's word.
     fn is_alive(&self, id: NodeId) -> bool {
-        let member = self.node.members.get(&id);
+        let member = self.members.get(&id);
         let is_there = member.is_some_and(|member| member.connected && member.is_alive);
-        is_there || id == self.node.config.node
+        is_there || id == self.config.node
     }
 }
 
 /// What came of a change that was asked for.
-enum Begun {
+pub(crate) enum Begun {
     /// It is so already.
     Already(Answer),
     /// It stands in the leader's log.
@@ -360,6 +337,30 @@ fn new_id(wanted: Option<NodeId>, next_id: u64) -> Result<NodeId, String> {
         ));
     }
     Ok(NodeId(id))
+}
+
+/// When a change is done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Goal {
+    /// When this entry is applied.
+    Applied(EntryId),
+    /// When the entry is applied, and then one that takes the node away.
+    Removed { first: EntryId, node: NodeId },
+    /// The same, with the first entry applied.
+    Gone(NodeId),
+    /// When the node leads.
+    Leads(NodeId),
+}
+
+/// What a client is told of a change that was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Answer {
+    /// That it was.
+    Done,
+    /// The id of the new node.
+    Id(NodeId),
+    /// The id, and what a node that joins needs to know.
+    Joined(NodeId),
 }
 
 #[cfg(test)]

@@ -5,16 +5,16 @@ use raft::NodeId;
 use crate::log_clock::{self, ClockRequest, ClockResponse};
 use crate::message::PeerMessage;
 
-use super::Replica;
+use super::Group;
 
-impl Replica {
+impl Group {
     /// As the leader, the time for an entry with commands. `None` if this node does not know the log's time
     /// yet: such entries have to wait.
-    pub(super) fn stamp_ms(&mut self) -> Option<u64> {
-        let clock = &mut self.node.log_clock;
+    pub(crate) fn stamp_ms(&mut self) -> Option<u64> {
+        let clock = &mut self.log_clock;
         if !clock.is_settled() && self.raft.is_leader() {
             let voters = &self.raft.conf().voters;
-            let members = voters.iter().filter_map(|id| self.node.members.get(id));
+            let members = voters.iter().filter_map(|id| self.members.get(id));
             let answering = members
                 .filter(|member| member.connected && log_clock::answers(member.feature_level));
             clock.decide(voters, self.raft.last_time_ms(), answering.count());
@@ -23,15 +23,15 @@ impl Replica {
     }
 
     /// Moves the log's time on, and asks the others for their clocks.
-    pub(super) fn tick_clocks(&mut self) {
-        let clock = &mut self.node.log_clock;
+    pub(crate) fn tick_clocks(&mut self) {
+        let clock = &mut self.log_clock;
         let voters = &self.raft.conf().voters;
         clock.at_least(self.raft.last_time_ms());
         clock.steer(voters);
         clock.name(voters);
         if let Some(request) = clock.ask() {
-            for (&peer, member) in &self.node.members {
-                let is_other = peer != self.node.config.node;
+            for (&peer, member) in &self.members {
+                let is_other = peer != self.config.node;
                 if is_other && member.connected && log_clock::answers(member.feature_level) {
                     self.messages
                         .push((peer, PeerMessage::ClockRequest(request)));
@@ -43,25 +43,24 @@ impl Replica {
     /// A member that has just connected is asked at once: this node may be about to lead.
     pub(super) fn ask_for_clock(&mut self, peer: NodeId, feature_level: u32) {
         if log_clock::answers(feature_level) {
-            let request = self.node.log_clock.ask_now();
+            let request = self.log_clock.ask_now();
             self.messages
                 .push((peer, PeerMessage::ClockRequest(request)));
         }
     }
 
-    pub(super) fn clock_asked(&mut self, from: NodeId, request: ClockRequest) {
-        let response = self.node.log_clock.answer(request);
+    pub(crate) fn clock_asked(&mut self, from: NodeId, request: ClockRequest) {
+        let response = self.log_clock.answer(request);
         self.messages
             .push((from, PeerMessage::ClockResponse(response)));
     }
 
-    pub(super) fn clock_told(&mut self, from: NodeId, response: ClockResponse) {
-        if self.node.members.contains_key(&from) {
+    pub(crate) fn clock_told(&mut self, from: NodeId, response: ClockResponse) {
+        if self.members.contains_key(&from) {
             // On a bad link a node may be without a leader whenever an answer comes. What the last one says is then the
             // best it can know, and it may have to go on from there.
-            let leader = self.raft.leader().or(self.node.stats.last_leader);
-            self.node
-                .log_clock
+            let leader = self.raft.leader().or(self.last_leader);
+            self.log_clock
                 .answered(from, response, leader == Some(from));
         }
     }

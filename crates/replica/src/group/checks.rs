@@ -6,19 +6,19 @@ use raft::{LogIndex, NodeId};
 use crate::consistency::{SCHEME, StateHash, Verdict};
 use crate::message::PeerMessage;
 
-use super::Replica;
+use super::Group;
 
-impl Replica {
+impl Group {
     /// After an entry: hashes the state if it is one that all replicas hash it after, and tells the
     /// others.
-    pub(super) fn check_state(&mut self, index: LogIndex) {
-        let interval = self.node.config.state_check_entries;
+    pub(crate) fn check_state(&mut self, index: LogIndex) {
+        let interval = self.config.state_check_entries;
         if interval == 0 || !index.0.is_multiple_of(interval) || self.fatal.is_some() {
             return;
         }
-        let own = self.node.config.node;
-        let hash = self.node.machine.rolling_hash();
-        self.node.consistency.note(own, index, hash);
+        let own = self.config.node;
+        let hash = self.machine.rolling_hash();
+        self.consistency.note(own, index, hash);
         let told = StateHash {
             index,
             scheme: SCHEME,
@@ -33,14 +33,14 @@ impl Replica {
     }
 
     /// Another member tells its state.
-    pub(super) fn state_told(&mut self, from: NodeId, told: StateHash) {
-        let own = self.node.config.node;
+    pub(crate) fn state_told(&mut self, from: NodeId, told: StateHash) {
+        let own = self.config.node;
         let is_comparable = told.scheme == SCHEME && self.raft.conf().contains(from);
         if !is_comparable || from == own {
             return;
         }
-        self.node.consistency.note(from, told.index, told.hash);
-        let ours = self.node.consistency.own(own, told.index);
+        self.consistency.note(from, told.index, told.hash);
+        let ours = self.consistency.own(own, told.index);
         self.compare_states(told.index);
         if let Some(hash) = ours.filter(|hash| *hash != told.hash)
             && !told.is_answer
@@ -58,14 +58,14 @@ impl Replica {
         if buggify::canary(Canary::DifferenceUnseen) {
             return;
         }
-        let own = self.node.config.node;
+        let own = self.config.node;
         let conf = self.raft.conf();
-        let verdict = self.node.consistency.compare(own, conf, index);
-        self.node.consistency.trim(conf, own);
+        let verdict = self.consistency.compare(own, conf, index);
+        self.consistency.trim(conf, own);
         match verdict {
             None => {}
             Some(Verdict::WeDiffer(others)) => {
-                let ours = self.node.consistency.own(own, index).unwrap_or_default();
+                let ours = self.consistency.own(own, index).unwrap_or_default();
                 self.fatal = Some(format!(
                     "after entry {index} this node's data differs from that of a majority (nodes {}; hash here \
                      {ours:016x}): its memory, its disk or this program has failed. Start it once more: it makes its \

@@ -7,8 +7,9 @@ use raft::{ConfState, NodeId};
 
 use crate::bootstrap::Bootstrap;
 use crate::config::Config;
+use crate::features::FeatureLevelError;
+use crate::group::Member;
 use crate::membership::Wish;
-use crate::node::Member;
 
 /// Bytes of entries under way to one follower.
 const INFLIGHT_BYTES_MAX: usize = 8 << 20;
@@ -90,4 +91,26 @@ pub(super) fn members(config: &Config) -> BTreeMap<NodeId, Member> {
         (node, member)
     };
     config.members.iter().map(member).collect()
+}
+
+/// A replica cannot be made of this configuration and what was recovered.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// Raft refuses them.
+    #[error(transparent)]
+    Raft(#[from] raft::ConfigError),
+    /// The tick does not divide time finely enough.
+    #[error(
+        "the tick ({tick_ms} ms) must be shorter than the heartbeat interval ({heartbeat_ms} ms)"
+    )]
+    Tick {
+        /// The tick.
+        tick_ms: u64,
+        /// The heartbeat interval.
+        heartbeat_ms: u64,
+    },
+    /// The log or the snapshot is of a cluster whose rules this program does not know.
+    #[error(transparent)]
+    FeatureLevel(#[from] FeatureLevelError),
 }

@@ -1,0 +1,323 @@
+//! This node's part of one Raft group: the log, the state machine, and the members.
+//!
+//! A group knows no client. Batches, read tokens and requests go in as values. Committed entries and
+//! confirmed read indexes come out as a [`Progress`].
+
+mod checks;
+mod clocks;
+mod levels;
+mod members;
+mod membership;
+mod snapshots;
+mod start;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use buggify::Point;
+use bytes::Bytes;
+use raft::{
+    Entry, EntryKind, Envelope, Heartbeat, LogIndex, Message, NodeId, Raft, ReadToken, Recovered,
+    WriteId,
+};
+
+use crate::batch::BatchReader;
+use crate::compaction::Compaction;
+use crate::config::{Config, Disconnect, Now, PeerInfo};
+use crate::consistency::Consistency;
+use crate::log_clock::LogClock;
+use crate::machine::Machine;
+use crate::message::{Forward, ForwardRefused, PeerMessage, Refusal};
+use crate::output::{Output, Write};
+use crate::snapshot::LoadedSnapshot;
+use crate::storage;
+
+use self::levels::Raise;
+pub(crate) use self::members::{Consensus, Member};
+use self::membership::Changes;
+pub(crate) use self::membership::{Answer, Begun, Goal};
+pub use self::start::StartError;
+
+/// Raft and the state machine that it drives.
+#[derive(Debug)]
+pub(crate) struct Group {
+    pub(crate) config: Config,
+    /// The time of the input that is being handled.
+    pub(crate) now: Now,
+    pub(crate) raft: Raft,
+    /// The replicated state.
+    pub(crate) machine: Machine,
+    /// Raft's state as of the last drain.
+    pub(crate) consensus: Consensus,
+    /// The current leader, or the previous one while there is none.
+    pub(crate) last_leader: Option<NodeId>,
+    /// The last time at which a leader was known.
+    pub(crate) last_leader_us: u64,
+    /// All members, this node included.
+    pub(crate) members: BTreeMap<NodeId, Member>,
+    /// Membership changes in progress.
+    changes: Changes,
+    /// The log's time, by which keys expire, and the members' clocks.
+    pub(crate) log_clock: LogClock,
+    /// Decides when to take a snapshot, and how far to cut the log.
+    pub(crate) compaction: Compaction,
+    /// The members' state hashes.
+    pub(crate) consistency: Consistency,
+    /// Messages that leave at the next drain.
+    pub(crate) messages: Vec<(NodeId, PeerMessage)>,
+    /// Messages that wait for a write to become durable, oldest first.
+    held: VecDeque<(WriteId, Vec<Envelope>)>,
+    /// Followers that are receiving a snapshot, with the last entry in it.
+    pub(crate) sending: BTreeMap<NodeId, LogIndex>,
+    /// This leader's last time entry. No other is proposed before it is applied.
+    time_entry: Option<LogIndex>,
+    /// This leader's entry that raises the feature level, until it is applied.
+    raise: Option<Raise>,
+    /// The reason why the node must stop, if it must.
+    pub(crate) fatal: Option<String>,
+}
+
+/// The results of consensus that concern clients.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    /// True if the role or the leader has changed.
+    pub(crate) has_new_role: bool,
+    /// Entries to apply, in order. They share their bytes with the log.
+    pub(crate) committed: Vec<Entry>,
+    /// Confirmed read indexes.
+    pub(crate) reads: Vec<(ReadToken, LogIndex)>,
+    /// Read requests that no leader will answer.
+    pub(crate) reads_failed: Vec<ReadToken>,
+}
+
+impl Group {
+    /// Starts from the recovered log, and from the snapshot before it if there is one.
+    pub(crate) fn new(
+        config: Config,
+        mut recovered: Recovered,
+        snapshot: Option<LoadedSnapshot>,
+        now: Now,
+    ) -> Result<Self, StartError> {
+        if config.tick_ms == 0 || config.tick_ms > config.heartbeat_ms {
+            return Err(StartError::Tick {
+                tick_ms: config.tick_ms,
+                heartbeat_ms: config.heartbeat_ms,
+            });
+        }
+        config.feature_levels.check(config.feature_level_found)?;
+        recovered.snapshot = snapshot.as_ref().map(|snapshot| snapshot.meta.clone());
+        let raft = Raft::new(start::raft_config(&config), recovered)?;
+        let (machine, loaded) = match snapshot {
+            Some(snapshot) => {
+                let level = snapshot.machine.feature_level();
+                config.feature_levels.check(level)?;
+                (snapshot.machine, Some((snapshot.meta, snapshot.bytes)))
+            }
+            None => (Machine::new(), None),
+        };
+        let mut group = Group {
+            now,
+            machine,
+            consensus: Consensus::of(&raft),
+            raft,
+            last_leader: None,
+            last_leader_us: 0,
+            members: start::members(&config),
+            changes: Changes::new(),
+            log_clock: LogClock::new(config.node, now),
+            compaction: Compaction::default(),
+            consistency: Consistency::default(),
+            messages: Vec::new(),
+            held: VecDeque::new(),
+            sending: BTreeMap::new(),
+            time_entry: None,
+            raise: None,
+            fatal: None,
+            config,
+        };
+        if let Some((meta, bytes)) = loaded {
+            group.note_loaded(&meta, bytes);
+        }
+        Ok(group)
+    }
+
+    pub(crate) fn set_now(&mut self, now: Now) {
+        self.now = now;
+        self.log_clock.set_now(now);
+        // 0: the entry has the time of the one before.
+        let time_ms = self.log_clock.time_ms();
+        self.raft.set_wall_ms(time_ms.unwrap_or(0));
+    }
+
+    /// A connection to a peer stands: both ways of speaking to it start afresh.
+    pub(crate) fn peer_connected(&mut self, peer: NodeId, info: PeerInfo) {
+        self.ask_for_clock(peer, info.feature_level);
+        match self.members.contains_key(&peer) {
+            true => self.member_connected(peer, info),
+            false => self.stranger_connected(peer, info),
+        }
+        self.changes.note_connected();
+        self.raft.peer_connected(peer);
+    }
+
+    /// A connection to a peer ended.
+    pub(crate) fn peer_disconnected(&mut self, peer: NodeId, reason: Disconnect) {
+        if let Some(member) = self.members.get_mut(&peer) {
+            member.connected = false;
+            member.stopping = None;
+        }
+        self.stranger_disconnected(peer);
+        if reason == Disconnect::Reset {
+            self.raft.peer_reset(peer);
+        }
+    }
+
+    /// A write, and all before it, is on stable storage.
+    pub(crate) fn persisted(&mut self, write: WriteId) {
+        self.raft.persisted(write);
+        while self.held.front().is_some_and(|(held, _)| *held <= write) {
+            if let Some((_, envelopes)) = self.held.pop_front() {
+                self.send(envelopes);
+            }
+        }
+    }
+
+    /// How many messages wait for the disk.
+    pub(crate) fn held_messages(&self) -> usize {
+        self.held.iter().map(|(_, envelopes)| envelopes.len()).sum()
+    }
+
+    /// The time by which a key counts as due on this node. Before the log's time is known, its own clock
+    /// has to do: a key that is due by it is looked at again when an entry tells the time.
+    pub(crate) fn due_ms(&self) -> u64 {
+        self.log_clock.time_ms().unwrap_or(self.now.wall_ms)
+    }
+
+    pub(crate) fn step(&mut self, from: NodeId, message: Message) {
+        let envelope = Envelope {
+            cluster: self.config.cluster,
+            group: self.config.group,
+            from,
+            to: self.config.node,
+            message: self.admit_to_disk(message),
+        };
+        if let Err(error) = self.raft.step(envelope) {
+            tracing::warn!(%from, %error, "refused a message");
+        }
+    }
+
+    /// A gateway hands over a batch: it goes into the log as it is.
+    pub(crate) fn forwarded(&mut self, from: NodeId, forward: Forward) {
+        let header = match BatchReader::open(&forward.batch) {
+            Ok((header, _)) if header.gateway == from => header,
+            _ => {
+                tracing::warn!(%from, "refused a forwarded batch that is not one");
+                return;
+            }
+        };
+        let oversized = forward.batch.len() > self.config.entry_bytes_max.saturating_mul(2);
+        let has_no_time = self.raft.is_leader() && self.stamp_ms().is_none();
+        let reason = if oversized {
+            Refusal::Malformed
+        } else if has_no_time || buggify::point(Point::ForwardRefusedBusy) {
+            Refusal::Busy
+        } else if self.consensus.disk_full || buggify::point(Point::ForwardRefusedFull) {
+            Refusal::DiskFull
+        } else {
+            let time_ms = self.stamp_ms().unwrap_or(0);
+            match self.raft.propose(EntryKind::Batch, forward.batch, time_ms) {
+                Ok(_) => return,
+                Err(raft::ProposeError::NotLeader { .. }) => Refusal::NotLeader,
+                Err(_) => Refusal::Busy,
+            }
+        };
+        let refusal = ForwardRefused {
+            term: forward.term,
+            incarnation: header.incarnation,
+            sequence: header.sequence,
+            reason,
+            leader: self.raft.leader(),
+        };
+        self.messages
+            .push((from, PeerMessage::ForwardRefused(refusal)));
+    }
+
+    /// Moves Raft's writes and messages to `output`, and returns the rest. `None`: Raft has nothing to do.
+    pub(crate) fn poll(&mut self, output: &mut Output) -> Option<Progress> {
+        let ready = self.raft.ready()?;
+        self.send(ready.messages);
+        if let Some(mut persist) = ready.persist {
+            self.note_appended(&persist);
+            let envelopes = std::mem::take(&mut persist.messages);
+            if !envelopes.is_empty() {
+                self.held.push_back((persist.write, envelopes));
+            }
+            let group = self.config.group;
+            let records = storage::records(group, &persist, self.raft.snapshot().time_ms);
+            self.compaction.note_written(&self.config, &records);
+            output.writes.push(Write {
+                id: persist.write,
+                records,
+                sync: persist.sync,
+            });
+        }
+        output.entry_reads.extend(ready.read_entries);
+        output.send_snapshots.extend(ready.send_snapshots);
+        Some(Progress {
+            has_new_role: ready.soft_state.is_some(),
+            committed: ready.apply,
+            reads: ready.reads,
+            reads_failed: ready.reads_failed,
+        })
+    }
+
+    /// As the leader, moves the log's time on when a key is due, so that keys go on time. Not during
+    /// CLIENT PAUSE: as in Redis, the data then stays as it is. Clients that wait are answered in time all the same.
+    pub(crate) fn propose_time(&mut self, is_paused: bool) {
+        let applied = self.consensus.applied;
+        let is_under_way = self.time_entry.is_some_and(|index| index > applied);
+        if is_under_way || self.consensus.disk_full || !self.raft.is_leader() {
+            return;
+        }
+        self.time_entry = None;
+        let Some(time_ms) = self.stamp_ms() else {
+            return;
+        };
+        let store = &self.machine.store;
+        let next_expiry = store.next_expiry().filter(|_| !is_paused);
+        let mut next = next_expiry.into_iter().chain(store.next_wait_end());
+        let is_due = next.any(|at| at <= time_ms.max(store.time_ms()));
+        let is_due = is_due || buggify::point(Point::TimeEntryUnasked);
+        if is_due && let Ok(id) = self.raft.propose(EntryKind::Noop, Bytes::new(), time_ms) {
+            self.time_entry = Some(id.index);
+        }
+    }
+
+    /// What of a message may be taken while the disk is short of space: of an append with entries that
+    /// may not fit, only that the leader lives. It sends them again, at most one append for each of
+    /// its heartbeats, until they are taken.
+    fn admit_to_disk(&self, message: Message) -> Message {
+        match message {
+            Message::AppendEntries(append)
+                if self.consensus.disk_full
+                    && !append.entries.iter().all(storage::always_finds_room) =>
+            {
+                Message::Heartbeat(Heartbeat {
+                    term: append.term,
+                    // How far the logs agree is not examined here.
+                    commit: LogIndex(0),
+                    round: append.round,
+                    session: append.session,
+                })
+            }
+            message => message,
+        }
+    }
+
+    fn send(&mut self, envelopes: Vec<Envelope>) {
+        self.messages.extend(
+            envelopes
+                .into_iter()
+                .map(|envelope| (envelope.to, PeerMessage::Raft(envelope.message))),
+        );
+    }
+}

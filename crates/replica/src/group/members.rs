@@ -1,0 +1,174 @@
+//! The members of a group and the state of its consensus, as commands and metrics see them.
+
+use raft::{LogIndex, NodeId, Raft, Role, Term};
+
+use crate::config::PeerInfo;
+use crate::membership::Wish;
+use crate::message::Stopping;
+
+use super::Group;
+
+/// A member of the cluster as seen from this node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Member {
+    /// Where peers reach it.
+    pub(crate) peer_addr: String,
+    /// Where peers reach it, as it says itself: empty until it has been heard from.
+    pub(crate) told_addr: String,
+    /// Where clients reach it: empty until it has been heard from.
+    pub(crate) client_addr: String,
+    /// Its software version: empty until it has been heard from.
+    pub(crate) version: String,
+    /// The highest feature level that it knows: 0 until it has been heard from.
+    pub(crate) feature_level: u32,
+    /// Whether a connection to it stands. True of this node itself.
+    pub(crate) connected: bool,
+    /// Its last message about its own stop.
+    pub(crate) stopping: Option<Stopping>,
+    /// Whether it votes; otherwise it is a learner.
+    pub(crate) votes: bool,
+    /// What is to become of it.
+    pub(crate) wish: Wish,
+    /// Whether it was heard from lately (on the leader; true elsewhere).
+    pub(crate) is_alive: bool,
+    /// The last index known to be in its log (on the leader; 0 elsewhere).
+    pub(crate) matched: u64,
+    /// How long ago it was last heard from (on the leader; 0 elsewhere).
+    pub(crate) quiet_ms: u64,
+    /// It needs a snapshot, because the log does not reach back far enough for it (on the leader).
+    pub(crate) needs_snapshot: bool,
+}
+
+/// Consensus as commands see it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Consensus {
+    pub(crate) role: Role,
+    pub(crate) term: Term,
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) commit: LogIndex,
+    pub(crate) applied: LogIndex,
+    /// The first index that is in the log: those before it are in snapshots only.
+    pub(crate) first: LogIndex,
+    pub(crate) last: LogIndex,
+    /// The last entry on this node's disk.
+    pub(crate) durable: LogIndex,
+    /// How often this node has seen the leader change.
+    pub(crate) leader_changes: u64,
+    /// The log refuses writes for lack of space on this node's disk.
+    pub(crate) disk_full: bool,
+    /// A change of the members is under way.
+    pub(crate) is_changing: bool,
+}
+
+impl Consensus {
+    pub(crate) fn of(raft: &Raft) -> Self {
+        Consensus {
+            role: raft.role(),
+            term: raft.term(),
+            leader: raft.leader(),
+            commit: raft.commit(),
+            applied: LogIndex(0),
+            first: LogIndex(1),
+            last: raft.last_index(),
+            durable: raft.durable(),
+            leader_changes: 0,
+            disk_full: false,
+            is_changing: false,
+        }
+    }
+}
+
+impl Group {
+    /// A peer's connection stands.
+    pub(crate) fn member_connected(&mut self, peer: NodeId, info: PeerInfo) {
+        if let Some(member) = self.members.get_mut(&peer) {
+            member.client_addr = info.client_addr;
+            member.version = info.version;
+            member.told_addr = info.peer_addr;
+            member.feature_level = info.feature_level;
+            member.connected = true;
+            member.stopping = None;
+        }
+    }
+
+    /// Copies Raft's state into [`Group::consensus`]. Returns true if the leader or the term has changed.
+    pub(crate) fn refresh_consensus(&mut self) -> bool {
+        let before = self.consensus;
+        let mut after = Consensus::of(&self.raft);
+        after.applied = before.applied;
+        after.first = self.raft.base().index.next();
+        after.disk_full = before.disk_full;
+        after.leader_changes = before.leader_changes;
+        after.is_changing = before.is_changing;
+        if after.leader.is_some() && (after.leader, after.term) != (before.leader, before.term) {
+            after.leader_changes += 1;
+        }
+        if (after.role, after.leader) != (before.role, before.leader) {
+            log_role(&after);
+        }
+        if after.leader.is_some() {
+            self.last_leader = after.leader;
+            self.last_leader_us = self.now.mono_us;
+        }
+        self.consensus = after;
+        (after.leader, after.term) != (before.leader, before.term)
+    }
+
+    pub(crate) fn refresh_members(&mut self) {
+        let status = self.raft.status();
+        if !self.raft.is_leader() {
+            for member in self.members.values_mut() {
+                (member.matched, member.is_alive) = (0, true);
+                (member.quiet_ms, member.needs_snapshot) = (0, false);
+            }
+            return;
+        }
+        let quiet_max = self.config.election_timeout_ms / self.config.tick_ms;
+        for peer in status.peers {
+            if let Some(member) = self.members.get_mut(&peer.id) {
+                member.matched = peer.match_index.0;
+                member.is_alive = u64::from(peer.quiet_ticks) < quiet_max;
+                member.quiet_ms = u64::from(peer.quiet_ticks) * self.config.tick_ms;
+                member.needs_snapshot = peer.needs_snapshot;
+            }
+        }
+    }
+
+    /// Ids of the members that vote, or of those that do not.
+    pub(crate) fn ids(&self, votes: bool) -> impl Iterator<Item = NodeId> + '_ {
+        self.members
+            .iter()
+            .filter(move |(_, member)| member.votes == votes)
+            .map(|(id, _)| *id)
+    }
+
+    /// Whether this node votes.
+    pub(crate) fn is_voter(&self) -> bool {
+        let own = self.members.get(&self.config.node);
+        own.is_some_and(|member| member.votes)
+    }
+
+    /// Where clients reach the leader or, while there is none, the last one: empty if it is not known.
+    pub(crate) fn last_leader_addr(&self) -> &str {
+        let last = self.last_leader.filter(|id| *id != self.config.node);
+        let last = last.and_then(|id| self.members.get(&id));
+        let last = last.map_or("", |member| member.client_addr.as_str());
+        self.leader_addr().unwrap_or(last)
+    }
+
+    /// The address of the leader for clients, if both are known.
+    pub(crate) fn leader_addr(&self) -> Option<&str> {
+        let member = self.members.get(&self.consensus.leader?)?;
+        (!member.client_addr.is_empty()).then_some(member.client_addr.as_str())
+    }
+}
+
+fn log_role(consensus: &Consensus) {
+    let term = consensus.term.0;
+    match (consensus.role, consensus.leader) {
+        (Role::Leader, _) => tracing::info!(term, "leading"),
+        (Role::Follower, Some(leader)) => tracing::info!(term, leader = leader.0, "following"),
+        (role, None) => tracing::info!(term, %role, "no leader"),
+        (role, Some(leader)) => tracing::info!(term, %role, leader = leader.0, "campaigning"),
+    }
+}
