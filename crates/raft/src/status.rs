@@ -205,6 +205,11 @@ impl Raft {
         self.log.last()
     }
 
+    /// Returns true if an entry of the current term is applied, and so all that the leader inherited.
+    pub fn has_applied_current_term(&self) -> bool {
+        self.log.term(self.log.applied()) == Some(self.term)
+    }
+
     /// The last entry known to be committed.
     pub fn commit(&self) -> LogIndex {
         self.log.commit()

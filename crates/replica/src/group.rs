@@ -214,6 +214,11 @@ impl Group {
                 return;
             }
         };
+        // More copies in the log would only leave a lagging gateway further behind. The first batch of a run
+        // goes in anyway: a node on an old disk learns from it that its numbers were used.
+        if header.sequence > 1 && self.machine.has_applied(&header) {
+            return;
+        }
         let oversized = forward.batch.len() > self.config.entry_bytes_max.saturating_mul(2);
         let has_no_time = self.raft.is_leader() && self.stamp_ms().is_none();
         let reason = if oversized {

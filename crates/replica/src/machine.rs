@@ -92,6 +92,13 @@ impl Machine {
         self.gateways.get(&gateway).copied()
     }
 
+    /// Returns true if this batch of a gateway's newest incarnation has taken effect.
+    pub(crate) fn has_applied(&self, header: &BatchHeader) -> bool {
+        self.last_batch(header.gateway).is_some_and(|last| {
+            last.incarnation == header.incarnation && header.sequence <= last.sequence
+        })
+    }
+
     /// Whether a member has certainly run before: it is a founder, or a batch of it was applied.
     pub(crate) fn was_ever_active(&self, node: NodeId) -> bool {
         self.gateways.contains_key(&node) || self.founders().contains(node)

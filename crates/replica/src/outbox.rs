@@ -6,6 +6,10 @@
 //! to the leader was restored, after a refusal, after a gap showed. The state machine applies each
 //! number once (see [`crate::machine`]), so handing over too often costs bytes and nothing else.
 //!
+//! A new leader may have inherited a copy. So a batch is handed over again only after this node has applied an
+//! entry of that leader's term. Otherwise each leader that fails to commit would leave one more copy
+//! of every batch, and the next one would have still more to replicate before it can commit.
+//!
 //! Clients are answered in the order of the batches, whatever becomes of each: a batch that was
 //! refused for certain waits until those before it are answered.
 
@@ -50,6 +54,8 @@ pub(crate) struct Outbox {
     patience_least_us: u64,
     /// From the next tick on, hand over again from this sequence on: it was refused or skipped.
     rewind: Option<u64>,
+    /// True while the log that `target` inherited is not applied here: nothing is handed over again.
+    awaits_inherited: bool,
     /// `target` said that it does not lead (any more): nothing is handed to it.
     target_resigned: bool,
     /// `target` said that its disk is full, and nothing of ours has been applied since.
@@ -150,6 +156,7 @@ impl Outbox {
             patience_us,
             patience_least_us: patience_us,
             rewind: None,
+            awaits_inherited: false,
             target_resigned: false,
             target_disk_full: false,
             refused_count: 0,
@@ -214,10 +221,16 @@ impl Outbox {
         let target = leader.map(|leader| (leader, term));
         if target != self.target {
             self.target = target;
+            self.awaits_inherited = true;
             self.target_resigned = false;
             self.target_disk_full = false;
             self.handed = 0;
         }
+    }
+
+    /// Notes that all entries of earlier leaders are applied here. Returns true if batches waited for that.
+    pub(crate) fn inherited_applied(&mut self) -> bool {
+        std::mem::take(&mut self.awaits_inherited) && self.handed < self.unapplied.len()
     }
 
     /// What was sent to this peer may be lost.
@@ -251,7 +264,8 @@ impl Outbox {
         let first_offset = self.unapplied.front().map_or(0, |batch| batch.offset);
         while let Some(batch) = self.unapplied.get_mut(self.handed) {
             let is_late = self.handed > 0 && buggify::point(Point::OneBatchPerTurn);
-            if is_late || batch.offset - first_offset >= HANDED_BYTES_MAX {
+            let may_be_inherited = batch.hands > 0 && self.awaits_inherited;
+            if is_late || may_be_inherited || batch.offset - first_offset >= HANDED_BYTES_MAX {
                 break;
             }
             if batch.sequence == 0 {

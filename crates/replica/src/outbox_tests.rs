@@ -23,12 +23,19 @@ impl World {
         let config = raft::Config::new(GATEWAY, [GATEWAY, NodeId(2), NodeId(3)]);
         let mut outbox = Outbox::new(GATEWAY, INCARNATION, PATIENCE_US);
         outbox.set_leader(Some(NodeId(2)), Term(7));
+        outbox.inherited_applied();
         World {
             outbox,
             raft: Raft::new(config, Recovered::default()).expect("valid"),
             now: Now::default(),
             messages: Vec::new(),
         }
+    }
+
+    /// Lets a node lead, and applies the first entry of its term.
+    fn elect(&mut self, leader: NodeId, term: Term) {
+        self.outbox.set_leader(Some(leader), term);
+        self.outbox.inherited_applied();
     }
 
     /// Closes a batch of one write, named so that its plan and its bytes can be told.
@@ -105,11 +112,11 @@ fn batches_are_numbered_when_they_are_handed_over_and_kept_until_applied() {
     world.write("a");
     world.write("b");
     assert!(world.hand_over().is_empty(), "nobody leads");
-    world.outbox.set_leader(Some(NodeId(2)), Term(7));
+    world.elect(NodeId(2), Term(7));
     assert_eq!(world.hand_over(), ["n2<-1a", "n2<-2b"]);
     assert!(world.hand_over().is_empty(), "once is enough");
     assert_eq!(world.apply(1).as_deref(), Some("a"));
-    world.outbox.set_leader(Some(NodeId(3)), Term(8));
+    world.elect(NodeId(3), Term(8));
     world.write("c");
     assert_eq!(world.hand_over(), ["n3<-2b", "n3<-3c"]);
     world.outbox.connection_restored(NodeId(2));
@@ -145,7 +152,7 @@ fn what_was_never_handed_over_goes_at_its_deadline_and_leaves_no_hole() {
         "the first may be in a log"
     );
     world.write("c");
-    world.outbox.set_leader(Some(NodeId(3)), Term(8));
+    world.elect(NodeId(3), Term(8));
     assert_eq!(world.hand_over(), ["n3<-1a", "n3<-2c"]);
     assert_eq!(world.apply(1), None, "its client was answered");
     assert_eq!(world.apply(2).as_deref(), Some("c"));
@@ -179,7 +186,7 @@ fn nothing_is_handed_to_a_node_that_does_not_lead_until_another_term() {
     world.write("b");
     world.tick_after(2 * PATIENCE_US);
     assert!(world.hand_over().is_empty());
-    world.outbox.set_leader(Some(NodeId(2)), Term(9));
+    world.elect(NodeId(2), Term(9));
     assert_eq!(world.hand_over(), ["n2<-1a", "n2<-2b"]);
 }
 
@@ -311,6 +318,22 @@ fn a_backlog_is_handed_over_a_window_at_a_time() {
     assert!(world.hand_over().is_empty(), "nothing was applied");
     world.apply(1);
     assert_eq!(world.hand_over().len(), 1);
-    world.outbox.set_leader(Some(NodeId(3)), Term(8));
+    world.elect(NodeId(3), Term(8));
     assert_eq!(world.hand_over().len() as u64, handed);
+}
+
+#[test]
+fn leaders_that_commit_nothing_get_no_second_copy() {
+    let mut world = World::new();
+    world.write("a");
+    world.write("b");
+    assert_eq!(world.hand_over(), ["n2<-1a", "n2<-2b"]);
+    world.write("c");
+    for term in 8..12 {
+        world.outbox.set_leader(Some(NodeId(3)), Term(term));
+        assert!(world.hand_over().is_empty());
+    }
+    assert_eq!(world.apply(1).as_deref(), Some("a"));
+    assert!(world.outbox.inherited_applied());
+    assert_eq!(world.hand_over(), ["n3<-2b", "n3<-3c"]);
 }

@@ -294,8 +294,10 @@ impl Replica {
             self.drain_raft(output);
             self.run_reads();
             self.refresh_copies();
-            let gateway = &self.gateway;
-            let has_more = gateway.waits.has_notes() || !gateway.requests.is_empty();
+            let gateway = &mut self.gateway;
+            let may_resend =
+                self.group.raft.has_applied_current_term() && gateway.outbox.inherited_applied();
+            let has_more = may_resend || gateway.waits.has_notes() || !gateway.requests.is_empty();
             if gateway.runnable.is_empty() && self.deferred.is_empty() && !has_more {
                 break;
             }

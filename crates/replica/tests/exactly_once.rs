@@ -251,3 +251,24 @@ fn a_node_whose_numbers_were_used_before_stops() {
     let client = world.client(node);
     world.call(client, &["INCR", "n"]);
 }
+
+#[test]
+fn a_gateway_that_lags_does_not_fill_the_log_with_copies() {
+    let mut world = World::ready(3);
+    let (leader, gateway) = (world.leader(), world.follower());
+    let client = world.client(gateway);
+    assert_eq!(world.show(client, &["INCR", "n"]), "1");
+    let forwards = Rc::new(Cell::new(0));
+    let counter = Rc::clone(&forwards);
+    world.fate = Box::new(move |_, to, message| {
+        counter.set(counter.get() + u32::from(is_forward(message)));
+        match message {
+            PeerMessage::Raft(raft::Message::AppendEntries(_)) if to == gateway => Fate::IsLost,
+            _ => Fate::Arrives,
+        }
+    });
+    let before = world.replica(leader).raft().last_index();
+    world.send(client, &[&["INCR", "n"]]);
+    world.run_until("three copies are sent", |_| forwards.get() >= 3);
+    assert_eq!(world.replica(leader).raft().last_index(), before.next());
+}
