@@ -9,6 +9,9 @@ use crate::report::{TraceEvent, TraceKind};
 use crate::world::World;
 use crate::world::node::{Clock, Down};
 
+/// Events that a trace keeps. A longer run loses its oldest ones, so that its explanation fits into memory.
+const TRACE_EVENTS_MAX: usize = 4_000_000;
+
 impl World {
     /// Shows the judges a fact. The first violation ends the run.
     pub(super) fn see(&mut self, fact: &Fact<'_>) {
@@ -102,6 +105,9 @@ impl World {
     /// Keeps something for people to read, if anybody wants to.
     pub(super) fn show(&mut self, kind: impl FnOnce() -> TraceKind) {
         if self.options.trace {
+            if self.trace.len() == TRACE_EVENTS_MAX {
+                self.trace.drain(..TRACE_EVENTS_MAX / 2);
+            }
             self.trace.push(TraceEvent {
                 step: self.step,
                 at_us: self.now_us,
