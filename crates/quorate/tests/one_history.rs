@@ -206,3 +206,25 @@ fn status_names_two_clusters_and_fails() {
         "{log}"
     );
 }
+
+/// A snapshot of a running machine has the right number of starts. Only its log shows that it is old.
+#[test]
+fn a_copy_from_the_middle_of_the_last_run_is_found_out() {
+    let _alone = alone();
+    let mut cluster = Cluster::start(&Plan::of(3).set("election-timeout", "2s"));
+    let leader = cluster.leader();
+    let id = cluster.others(leader)[0];
+    let copy = cluster.directory().join("copy");
+    cluster.node(id).freeze();
+    copy_all(cluster.node(id).data_dir(), &copy);
+    cluster.node(id).thaw();
+    let mut client = cluster.node(leader).connect();
+    assert_eq!(text(&client.call(&["SET", "balance", "100"])), "OK");
+    assert_eq!(client.call(&["WAIT", "2", "0"]), resp::Value::Integer(2));
+    cluster.node_mut(id).kill();
+    cluster.node_mut(id).set_data_dir(&copy);
+    cluster.node_mut(id).start();
+    let (code, line) = stopped(&mut cluster, id);
+    assert_eq!(code, Some(2), "{line}");
+    assert!(line.contains("it has acknowledged entry"), "{line}");
+}

@@ -16,6 +16,9 @@
 //! which one took over an address of the other. Their [`history`](Hello::history) tells them apart. They
 //! refuse each other, and none of them stops.
 //!
+//! A member may never have met the node that it dials. It still stops a cluster of one that answers under that
+//! node's id: a cluster of one needs no votes, so a refusal would not keep it from serving.
+//!
 //! # Other refusals
 //!
 //! - A node of **another cluster**. If the address lists of two clusters were mixed up, they would
@@ -24,8 +27,8 @@
 //!   are two votes of one voter, which breaks the rule of one vote per term (Raft paper, section 5.2).
 //! - A node that was **removed**: a committed entry gave its id away, and no member has it any more. It
 //!   is told, and stops for good instead of asking for ever (Raft thesis, section 4.2.3).
-//! - An **unknown** id, by the leader, which knows all members. Other nodes may be behind, and the node
-//!   that they have not heard of may be the leader.
+//! - An **unknown** id, by the leader and by the only member of a cluster: these know all members. Other
+//!   nodes may be behind, and the node that they have not heard of may be the leader.
 //! - A node whose program does not know the cluster's **feature level** ([`FeatureLevels`]). It could
 //!   not apply what it is sent, and must not vote on it.
 //! - A node at an address that should lead to **another node**.
@@ -151,12 +154,17 @@ pub struct MemberList {
 }
 
 impl MemberList {
-    /// Returns the reason to refuse a node of this id, if there is one.
-    fn refusal(&self, node: NodeId) -> Option<RefusalReason> {
+    /// Returns true if `own` is the only member. No other can be added without an entry on its disk.
+    fn is_only(&self, own: NodeId) -> bool {
+        self.members.iter().eq([&own])
+    }
+
+    /// Returns the reason for `own` to refuse `node`, if there is one.
+    fn refusal(&self, own: NodeId, node: NodeId) -> Option<RefusalReason> {
         match () {
             () if self.members.contains(&node) => None,
             () if node.0 < self.ids_used_below => Some(RefusalReason::Removed),
-            () if self.is_leader => Some(RefusalReason::UnknownNode),
+            () if self.is_leader || self.is_only(own) => Some(RefusalReason::UnknownNode),
             () => None,
         }
     }
@@ -266,7 +274,7 @@ pub fn judge_welcome(
 /// A node that joined a cluster was told its id by it. Started alone and without its data, it calls itself node 1.
 /// A member that has met it looks for it by its own id, and finds another cluster at its address.
 fn is_second_cluster(ours: &Hello, members: &MemberList, theirs: &Hello) -> bool {
-    let is_alone = members.members.iter().all(|id| *id == ours.node);
+    let is_alone = members.is_only(ours.node);
     let is_other = ours.history != 0 && theirs.history != 0 && ours.history != theirs.history;
     let is_looked_for = theirs.target != ours.node && theirs.remembered.is_some();
     let is_known = theirs.cluster == ours.cluster && !buggify::canary(Canary::SecondClusterFounded);
@@ -284,6 +292,7 @@ fn judge_history(
     let judged = runs::judge(known, theirs.run());
     let judged_by_them = runs::judge(remembered, ours.run());
     let is_same = ours.history == 0 || theirs.history == 0 || ours.history == theirs.history;
+    let is_sought_alone = members.is_only(ours.node) && theirs.target == ours.node;
     let (us, they) = (ours.node.0, theirs.node.0);
     match (judged, judged_by_them) {
         (Err(lost), _) if is_same => Err(Denial::Refuse(Refused::data_lost(they, lost, us))),
@@ -291,18 +300,21 @@ fn judge_history(
         (Err(_), Ok(_)) => Err(Denial::Refuse(Refused::second_cluster(they, us))),
         (Ok(_), Err(_)) => Err(Denial::Stop(Refused::second_cluster(us, they))),
         (Ok(run), Ok(_)) if is_same => {
-            // This node knows all members, and gave every id away. It has met this one, and forgot it.
-            let is_forgotten = members.refusal(theirs.node) == Some(RefusalReason::UnknownNode);
-            match (remembered, is_forgotten) {
-                (Some(run), true) => {
-                    let lost = LostHistory::Member {
-                        known: run.incarnation,
-                    };
-                    Err(Denial::Stop(Refused::data_lost(us, lost, they)))
-                }
-                _ => Ok(run),
+            // A leader knows every id that was given away, unless it is deposed or has lost data. A cluster of one
+            // cannot be deposed, and a deposed leader would not have let the other node in before.
+            let is_unknown =
+                members.refusal(ours.node, theirs.node) == Some(RefusalReason::UnknownNode);
+            let was_member = remembered.is_some() || (is_sought_alone && theirs.history != 0);
+            match members.is_leader && is_unknown && was_member {
+                true => Err(Denial::Stop(Refused::data_lost(
+                    us,
+                    LostHistory::Member,
+                    they,
+                ))),
+                false => Ok(run),
             }
         }
+        (Ok(_), Ok(_)) if is_sought_alone => Err(Denial::Stop(Refused::second_cluster(us, they))),
         _ => Err(Denial::Refuse(Refused {
             reason: RefusalReason::OtherHistory,
             text: format!(
@@ -386,7 +398,7 @@ fn judge_identity(ours: &Hello, theirs: &Hello) -> Result<(), Refused> {
 
 /// Refuses a node that is no member, does not know the cluster's feature level, or looks for another node.
 fn judge_membership(ours: &Hello, members: &MemberList, theirs: &Hello) -> Result<(), Refused> {
-    if let Some(reason) = members.refusal(theirs.node) {
+    if let Some(reason) = members.refusal(ours.node, theirs.node) {
         let text = match reason {
             RefusalReason::Removed => format!(
                 "node {} was removed from the cluster, says node {}: its id is not used again; to let \

@@ -20,6 +20,8 @@ use raft::{
     WriteId,
 };
 
+use crate::admission::Refused;
+use crate::admission::runs::LostHistory;
 use crate::batch::BatchReader;
 use crate::compaction::Compaction;
 use crate::config::{Config, Disconnect, Now, PeerInfo};
@@ -74,6 +76,8 @@ pub(crate) struct Group {
     raise: Option<Raise>,
     /// The reason why the node must stop, if it must.
     pub(crate) fatal: Option<String>,
+    /// See [`Output::outdated`].
+    pub(crate) outdated: Option<Refused>,
 }
 
 /// The results of consensus that concern clients.
@@ -132,6 +136,7 @@ impl Group {
             time_entry: None,
             raise: None,
             fatal: None,
+            outdated: None,
             config,
         };
         if let Some((meta, bytes)) = loaded {
@@ -200,8 +205,16 @@ impl Group {
             to: self.config.node,
             message: self.admit_to_disk(message),
         };
-        if let Err(error) = self.raft.step(envelope) {
-            tracing::warn!(%from, %error, "refused a message");
+        match self.raft.step(envelope) {
+            Ok(()) => {}
+            Err(raft::StepError::CommitBeyondLog { commit, last }) => {
+                let lost = LostHistory::Entries {
+                    acknowledged: commit,
+                    last,
+                };
+                self.outdated = Some(Refused::data_lost(self.config.node.0, lost, from.0));
+            }
+            Err(error) => tracing::warn!(%from, %error, "refused a message"),
         }
     }
 

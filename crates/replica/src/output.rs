@@ -2,6 +2,7 @@
 
 use raft::{NodeId, ReadEntries, SendSnapshot, WriteId};
 
+use crate::admission::Refused;
 use crate::backup::BackupRequest;
 use crate::config::{ClientId, Membership};
 use crate::message::PeerMessage;
@@ -41,6 +42,8 @@ pub struct Output {
     pub shutdown: Option<Shutdown>,
     /// The replica cannot go on: say why and exit. Nothing more is to be sent.
     pub fatal: Option<String>,
+    /// Proof that this node has lost entries that it acknowledged. It must stop for good, and send nothing more.
+    pub outdated: Option<Refused>,
     /// Where the replies of this turn were made, in the order in which they were made. Only for a
     /// simulator: always empty unless [`buggify::ENABLED`].
     pub witnesses: Vec<Witness>,
@@ -78,6 +81,7 @@ impl Output {
         self.membership = None;
         self.shutdown = None;
         self.fatal = None;
+        self.outdated = None;
         self.witnesses.clear();
     }
 }

@@ -311,6 +311,7 @@ impl Replica {
         self.answer_gone();
         output.messages.append(&mut self.group.messages);
         output.fatal.clone_from(&self.group.fatal);
+        output.outdated = self.group.outdated.take();
         self.gateway.drain(output);
     }
 

@@ -353,7 +353,7 @@ impl fmt::Display for Problem {
         match self {
             Problem::Damaged(damage) => write!(
                 formatter,
-                "{damage}; replace the node by `quorate serve --join HOST:PORT --replace ID` with an empty \
+                "{damage}; replace the node by `quorate serve --join HOST:PORT --replace ID` with another \
                  --data-dir: the others have what it had"
             ),
             Problem::NewerFormat { segment, version } => write!(

@@ -74,7 +74,7 @@ pub struct Refused {
 
 impl Refused {
     /// Refuses a node that has lost data since `witness` met it.
-    pub(super) fn data_lost(node: u64, lost: LostHistory, witness: u64) -> Refused {
+    pub(crate) fn data_lost(node: u64, lost: LostHistory, witness: u64) -> Refused {
         Refused {
             reason: RefusalReason::DataLost,
             text: format!(

@@ -6,6 +6,7 @@
 //! incarnation, or the same one in another process.
 
 use buggify::Canary;
+use raft::LogIndex;
 use thiserror::Error;
 use wal::PeerRun;
 
@@ -28,12 +29,17 @@ pub enum LostHistory {
         known: u64,
     },
     /// It gave away an id, and does not know that any more.
+    #[error("an old copy of its data directory: it does not know a member of its cluster")]
+    Member,
+    /// Its log lacks entries that it acknowledged to the leader. A copy made during its last run shows only so.
     #[error(
-        "an old copy of its data directory: it does not know a member that has met its start {known}"
+        "an old copy of its data directory: its log ends at entry {last}, and it has acknowledged entry {acknowledged}"
     )]
-    Member {
-        /// The start that the member has met.
-        known: u64,
+    Entries {
+        /// An entry that it has acknowledged.
+        acknowledged: LogIndex,
+        /// The end of its log.
+        last: LogIndex,
     },
     /// Two processes were started on copies of one data directory.
     #[error("a copy of its data directory: another start {known} was seen")]

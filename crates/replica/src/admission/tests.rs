@@ -343,3 +343,31 @@ fn reasons_survive_the_wire_and_unknown_ones_are_tolerated() {
     }
     assert_eq!(RefusalReason::from_code(77), RefusalReason::Malformed);
 }
+
+#[test]
+fn a_cluster_of_one_is_found_out_by_a_member_that_never_met_it() {
+    use RefusalReason::{DataLost, SecondCluster, UnknownNode};
+    for (histories, is_leader, stops, reason) in [
+        // One of the two has not read its log yet. The member must not remember this directory.
+        ([0, 5], false, false, UnknownNode),
+        ([6, 0], true, false, UnknownNode),
+        ([6, 5], true, true, SecondCluster),
+        // The directory is a copy from the time before the cluster grew.
+        ([5, 5], true, true, DataLost),
+    ] {
+        let (mut ours, mut theirs) = (node(1, 3), node(3, 1));
+        [ours.history, theirs.history] = histories;
+        let members = MemberList {
+            members: BTreeSet::from([NodeId(1)]),
+            ids_used_below: 2,
+            is_leader,
+            feature_level: 1,
+        };
+        let judged = match judge_hello(&ours, &members, None, None, &theirs) {
+            Ok(_) => panic!("{histories:?}: let in"),
+            Err(Denial::Refuse(refused)) => (false, refused.reason),
+            Err(Denial::Stop(refused)) => (true, refused.reason),
+        };
+        assert_eq!(judged, (stops, reason), "{histories:?}");
+    }
+}

@@ -369,6 +369,9 @@ impl Reactor {
         } = &mut self.parts;
         let output = &mut self.output;
         replica.drain(now, output);
+        if let Some(refused) = output.outdated.take() {
+            return Err(ServeError::Outdated(refused));
+        }
         if let Some(reason) = output.fatal.take() {
             error!("{reason}; this node stops");
             match on_failure {

@@ -34,7 +34,7 @@ pub enum SnapshotStartError {
     /// The system does not read a file.
     #[error(
         "cannot read a snapshot: {0}; nothing was changed, try again; if the disk does not give the file \
-         back any more, replace this node by `quorate serve --join HOST:PORT --replace ID` with an empty \
+         back any more, replace this node by `quorate serve --join HOST:PORT --replace ID` with another \
          --data-dir"
     )]
     CannotRead(SnapshotError),

@@ -1,4 +1,4 @@
-//! Nodes on the wrong data directory: a disk that is lost, or not mounted, or a directory of another node.
+//! Nodes on the wrong data directory: a disk that is lost, not mounted or an old copy, or a directory of another node.
 //!
 //! Their operators start them all the same, by any of the commands that there are. Such a node is outside of the
 //! cluster until its members let it in: judges are shown nothing of it but whether it answers clients
@@ -18,7 +18,7 @@ use crate::report::FaultClass;
 use crate::world::World;
 use crate::world::founding::Command;
 use crate::world::nemesis::Undo;
-use crate::world::node::{CLUSTER, DATA_DIR, Down};
+use crate::world::node::{CLUSTER, DATA_DIR, Down, Process};
 
 /// A node on the wrong data directory.
 pub(super) struct Astray {
@@ -30,9 +30,88 @@ pub(super) struct Astray {
     reach: BTreeMap<usize, u64>,
 }
 
+/// A copy of a node's disk, which an operator may bring back.
+pub(super) struct OldDisk {
+    vfs: MemVfs,
+    /// The start of the node in which the copy was made.
+    incarnation: u64,
+    /// True if the node was the only voter. On the copy it leads again without a vote.
+    is_alone: bool,
+}
+
 impl World {
+    /// A node loses its disk for good, and is started on an empty one.
+    pub(super) fn inject_wiped(&mut self) {
+        let class = FaultClass::WipedDisk;
+        let node = self.pick_node(class);
+        if self.nodes[node].process.is_none() || !self.may_lose(node) {
+            return;
+        }
+        let empty = MemVfs::new(self.below(class, usize::MAX) as u64);
+        self.replace_disk(class, node, empty);
+        self.nodes[node].charter = None;
+        self.nodes[node].rolled_back = None;
+        self.lead_astray(class, node, None);
+    }
+
+    /// The first strike copies a node's disk. One in a later start of the node brings the copy back.
+    pub(super) fn inject_old_disk(&mut self) {
+        let class = FaultClass::OldDisk;
+        let node = self.pick_node(class);
+        let may_lose = self.may_lose(node) && self.is_known_to_all(node);
+        let place = &mut self.nodes[node];
+        let Some(process) = place.process.as_ref().filter(|_| place.astray.is_none()) else {
+            return;
+        };
+        let incarnation = process.run.incarnation;
+        if place.old_disk.is_none() {
+            let (_, conf) = process.replica.raft().conf_committed();
+            place.old_disk = Some(OldDisk {
+                vfs: place.vfs.copy(),
+                incarnation,
+                is_alone: conf.is_only_voter(place.id),
+            });
+        }
+        let is_due = |old: &mut OldDisk| may_lose && old.incarnation < incarnation;
+        let Some(old) = place.old_disk.take_if(is_due) else {
+            return;
+        };
+        self.replace_disk(class, node, old.vfs);
+        let place = &mut self.nodes[node];
+        place.rolled_back = Some(incarnation);
+        if old.is_alone {
+            place.astray = Some(Astray {
+                plan: place.plan(Command::Usual, self.swarm.nodes),
+                right: None,
+                reach: BTreeMap::new(),
+            });
+        }
+    }
+
+    fn replace_disk(&mut self, class: FaultClass, node: usize, disk: MemVfs) {
+        self.struck(class, &[node], String::new);
+        self.damaged(node);
+        self.crash(node, Crash::Process, class.label());
+        self.nodes[node].vfs = disk;
+        self.nodes[node].vfs.crash(Crash::LoseUnsynced);
+        self.restart_later(node);
+    }
+
+    /// Returns true if every other node that may run again remembers this run of the node. Only those
+    /// can tell an old copy of its disk from the newest state.
+    fn is_known_to_all(&self, node: usize) -> bool {
+        let Some(run) = self.nodes[node].process.as_ref().map(|it| it.run) else {
+            return false;
+        };
+        self.nodes.iter().enumerate().all(|(peer, place)| {
+            let knows = |process: &Process| process.known_peers.run(run.node) == Some(run);
+            let is_gone = place.down == Down::Refused || !place.is_present();
+            peer == node || is_gone || place.process.as_ref().is_some_and(knows)
+        })
+    }
+
     /// A node goes on with another data directory. `right` is its own one, if that is not lost.
-    pub(super) fn lead_astray(&mut self, class: FaultClass, node: usize, right: Option<MemVfs>) {
+    fn lead_astray(&mut self, class: FaultClass, node: usize, right: Option<MemVfs>) {
         let commands = [Command::Usual, Command::Usual, Command::Both, Command::Join];
         let command = commands[self.below(class, commands.len())];
         let plan = self.nodes[node].plan(command, self.swarm.nodes);
@@ -48,9 +127,7 @@ impl World {
         let class = FaultClass::Unmounted;
         let node = self.pick_node(class);
         let place = &self.nodes[node];
-        // A member that never met the node would take the empty directory for its own one.
-        let is_strange = !self.is_known_to_all(node);
-        if place.process.is_none() || place.astray.is_some() || is_strange {
+        if place.process.is_none() || place.astray.is_some() {
             return;
         }
         let seed = self.below(class, usize::MAX) as u64;
@@ -145,7 +222,7 @@ impl World {
     /// A node on the wrong directory has an answer for a client.
     pub(super) fn served_astray(&mut self, node: usize, reply: &[u8]) {
         let place = &self.nodes[node];
-        let leads = |process: &crate::world::node::Process| process.replica.raft().is_leader();
+        let leads = |process: &Process| process.replica.raft().is_leader();
         if reply.starts_with(b"-") || !place.process.as_ref().is_some_and(leads) {
             return;
         }

@@ -17,7 +17,7 @@ use crate::profile::Profile;
 use crate::report::{FaultClass, TraceKind};
 use crate::tape::{Site, SiteKind};
 use crate::world::World;
-use crate::world::node::{DATA_DIR, Down, Process};
+use crate::world::node::{DATA_DIR, Down};
 use crate::world::operator::Request;
 use crate::world::queue::Event;
 use crate::world::swarm::NEMESIS_PERIOD_US;
@@ -175,7 +175,8 @@ impl World {
             | F::TornWrite
             | F::Pause
             | F::GracefulStop => self.inject_in_process(class),
-            F::WipedDisk | F::OldDisk => self.inject_lost_disk(class),
+            F::WipedDisk => self.inject_wiped(),
+            F::OldDisk => self.inject_old_disk(),
             F::BitFlip | F::ZeroedSector | F::MisdirectedWrite | F::LostWrite => {
                 self.inject_damage(class);
             }
@@ -443,80 +444,10 @@ impl World {
         self.nodes[node].is_damaged || lost < self.swarm.losable()
     }
 
-    /// Whether every other node that may run again remembers this run of the node. A lost history is
-    /// seen by those who know the node's last run: whoever never met it lets it in, and then what it
-    /// gave its word for is lost. The promise does not cover that.
-    pub(super) fn is_known_to_all(&self, node: usize) -> bool {
-        let Some(run) = self.nodes[node].process.as_ref().map(|it| it.run) else {
-            return false;
-        };
-        self.nodes.iter().enumerate().all(|(peer, place)| {
-            let knows = |process: &Process| process.known_peers.run(run.node) == Some(run);
-            let is_gone = place.down == Down::Refused || !place.is_present();
-            peer == node || is_gone || place.process.as_ref().is_some_and(knows)
-        })
-    }
-
-    /// Whether a node decides alone, by what it knows. On a copy of its disk it would do so again, and ask
-    /// nobody whether it has company by now. The promise does not cover that.
-    fn is_alone(&self, node: usize) -> bool {
-        let id = self.nodes[node].id;
-        let process = self.nodes[node].process.as_ref();
-        process.is_some_and(|process| process.replica.raft().conf_committed().1.is_only_voter(id))
-    }
-
     pub(super) fn damaged(&mut self, node: usize) {
         self.nodes[node].is_damaged = true;
         let id = self.nodes[node].id;
         self.see(&Fact::Damaged { node: id });
-    }
-
-    fn inject_lost_disk(&mut self, class: FaultClass) {
-        let node = self.pick_node(class);
-        if self.nodes[node].down == Down::Refused {
-            return;
-        }
-        let process = self.nodes[node].process.as_ref();
-        let Some(started) = process.map(|process| process.run.incarnation) else {
-            return;
-        };
-        let disk = match class {
-            FaultClass::WipedDisk => {
-                let seed = self.below(class, usize::MAX) as u64;
-                MemVfs::new(seed)
-            }
-            _ => match self.nodes[node].old_disk.take() {
-                // A copy that is brought back within the same start counts as a newer one: nobody can
-                // tell, and it is not promised.
-                Some((old, made_in)) if made_in < started => old,
-                Some(too_young) => {
-                    self.nodes[node].old_disk = Some(too_young);
-                    return;
-                }
-                None => {
-                    // The first strike makes the copy, a later one brings it back.
-                    if !self.is_alone(node) {
-                        self.nodes[node].old_disk = Some((self.nodes[node].vfs.copy(), started));
-                    }
-                    return;
-                }
-            },
-        };
-        let is_wiped = class == FaultClass::WipedDisk;
-        if !self.may_lose(node) || !(is_wiped || self.is_known_to_all(node)) {
-            return;
-        }
-        self.struck(class, &[node], String::new);
-        self.damaged(node);
-        self.crash(node, Crash::Process, class.label());
-        self.nodes[node].vfs = disk;
-        if is_wiped {
-            self.nodes[node].charter = None;
-            self.lead_astray(class, node, None);
-        }
-        self.nodes[node].rolled_back = (class == FaultClass::OldDisk).then_some(started);
-        self.nodes[node].vfs.crash(Crash::LoseUnsynced);
-        self.restart_later(node);
     }
 
     /// Damages a part of the log that is not at its end.

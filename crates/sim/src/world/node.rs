@@ -15,7 +15,7 @@ use wal::known_peers::PeerRun;
 use wal::{DataDirError, KnownPeers, OpenError, Options, Record, Space, Wal, WalError};
 
 use crate::tape::{Site, SiteKind, Tape};
-use crate::world::astray::Astray;
+use crate::world::astray::{Astray, OldDisk};
 use crate::world::founding::Command;
 use crate::world::snapshots::{Opened, Snapshots};
 use crate::world::swarm::Swarm;
@@ -118,8 +118,8 @@ pub(super) struct Node {
     pub(super) sessions: Vec<Option<(ClientId, usize)>>,
     /// What people were last told of its role and term.
     pub(super) shown_role: Option<(Role, Term)>,
-    /// A copy of its disk as it was some time ago, and the start that it was made in.
-    pub(super) old_disk: Option<(MemVfs, u64)>,
+    /// A copy of its disk as it was some time ago.
+    pub(super) old_disk: Option<OldDisk>,
 }
 
 /// A running process.

@@ -255,6 +255,9 @@ impl World {
         };
         let mut output = std::mem::take(&mut process.output);
         process.replica.drain(now, &mut output);
+        if let Some(refused) = output.outdated.take() {
+            return self.turned_away(node, &refused.text);
+        }
         if let Some(reason) = output.fatal.take() {
             self.gave_up(node, &reason);
             return;
