@@ -105,7 +105,10 @@ impl Founding {
         let here = newest.members.iter().rev();
         let mut here = here.filter(|(_, member)| member.peer_addr == self.plan.peer_addr);
         let here = here.next().map(|(id, _)| *id);
-        let Some(node) = here.or(Some(own).filter(|own| newest.members.contains_key(own))) else {
+        // A node that joins is told its id. The configured one may belong to another member by now.
+        let keeps_id = !self.plan.may_join || self.plan.founders.contains_key(&own);
+        let by_id = Some(own).filter(|own| keeps_id && newest.members.contains_key(own));
+        let Some(node) = here.or(by_id) else {
             return Ok(match self.plan.may_join {
                 true => Decision::Join,
                 false if own.0 < newest.ids_used_below => Decision::Removed(format!(
@@ -140,7 +143,7 @@ impl Founding {
             .iter()
             .map(|(id, member)| (*id, member.peer_addr.clone()))
             .collect();
-        let is_here = |id: &NodeId| *id == own || members[id] == self.plan.peer_addr;
+        let is_here = |id: &NodeId| Some(*id) == by_id || members[id] == self.plan.peer_addr;
         let has_answered = |id: &NodeId| answers.iter().any(|answer| answer.node == *id);
         let ids = members.keys().filter(|id| !is_here(id));
         let silent: Vec<NodeId> = ids.filter(|id| !has_answered(id)).copied().collect();

@@ -244,3 +244,14 @@ fn only_a_voter_that_was_alone_and_has_a_peer_port_listens_first() {
     assert!(!must_listen(&alone, NodeId(1), false));
     assert!(!must_listen(&pair, NodeId(1), true));
 }
+
+#[test]
+fn a_node_joins_although_another_member_has_its_configured_id() {
+    let answers = [member(1, &[1, 3, 4], &[3, 4])];
+    let new = Plan {
+        peer_addr: "elsewhere:1".into(),
+        may_join: true,
+        ..plan(4, &[1, 2, 3])
+    };
+    assert_eq!(decide(new, &answers), Ok(Decision::Join));
+}
