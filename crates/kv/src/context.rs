@@ -3,6 +3,7 @@
 //! Handlers are functions of (state, arguments, log time) and of nothing else. A context is all they
 //! get: it resolves expiry, stamps versions and collects effects, so that no handler can forget to.
 
+use std::any::Any;
 use std::cell::Cell;
 use std::ops::Range;
 
@@ -12,8 +13,10 @@ use resp::Encoder;
 use crate::database::{Database, Expiry, Updated};
 use crate::errors;
 use crate::events::KeyEvent;
+use crate::job::Work;
 use crate::keyspace::Entry;
 use crate::store::Store;
+use crate::task::{Task, steps};
 use crate::tree::Garbage;
 use crate::types::{DataType, NewValue, Replied, Value, typed};
 use crate::waits::{Parcel, Request, WaitEvent, WaitId, WaitingClient};
@@ -60,7 +63,7 @@ pub enum ReadOutcome {
     /// the log. The reply is to be thrown away, and the read to be repeated after an entry that
     /// carries the time.
     DueByClock,
-    /// There is no reply yet: see [`WriteOutcome::Paused`].
+    /// The reply is not complete: see [`WriteOutcome::Paused`].
     Paused,
 }
 
@@ -69,8 +72,8 @@ pub enum ReadOutcome {
 pub enum WriteOutcome {
     /// It has its effects, and the reply is valid.
     Done,
-    /// It takes longer than this turn, and there is no reply yet. Execute the same command again in the next turn,
-    /// and nothing else before it is done.
+    /// It takes longer than this turn. Keep the part of the reply that it has written, execute the same command again
+    /// in the next turn, and execute nothing else before it is done.
     Paused,
 }
 
@@ -84,6 +87,7 @@ pub struct ReadContext<'a> {
     database: u8,
     env: ReadEnv,
     due: Cell<bool>,
+    may_pause: bool,
 }
 
 impl<'a> ReadContext<'a> {
@@ -93,7 +97,23 @@ impl<'a> ReadContext<'a> {
             database,
             env,
             due: Cell::new(false),
+            may_pause: false,
         }
+    }
+
+    /// Lets the command pause. A command that a script calls, or that serves a waiting client, cannot.
+    pub(crate) fn pausable(mut self) -> Self {
+        self.may_pause = !self.store.is_in_script();
+        self
+    }
+
+    /// Begins or continues the command's loops. `S` holds the variables that outlive a turn.
+    pub(crate) fn task<S: Any + Default>(&self) -> (Task, S) {
+        Task::resume(self.work(), self.may_pause)
+    }
+
+    pub(crate) fn work(&self) -> &Work {
+        self.store.work()
     }
 
     pub(crate) fn outcome(&self) -> ReadOutcome {
@@ -129,7 +149,10 @@ impl<'a> ReadContext<'a> {
     /// The entry of a key. Counts as a hit or a miss.
     pub(crate) fn entry(&self, key: &[u8]) -> Option<&'a Entry> {
         let entry = self.database().raw(key).filter(|entry| self.shows(entry));
-        self.store.counters().count_lookup(entry.is_some());
+        // A paused read looks its keys up again in each turn.
+        if !self.work().has_task() {
+            self.store.counters().count_lookup(entry.is_some());
+        }
         entry
     }
 
@@ -194,6 +217,7 @@ pub struct WriteContext<'a> {
     database: u8,
     version: u64,
     effects: &'a mut dyn Effects,
+    may_pause: bool,
 }
 
 impl<'a> WriteContext<'a> {
@@ -208,7 +232,23 @@ impl<'a> WriteContext<'a> {
             database,
             version,
             effects,
+            may_pause: false,
         }
+    }
+
+    /// Lets the command pause. A command that a script calls, or that serves a waiting client, cannot.
+    pub(crate) fn pausable(mut self) -> Self {
+        self.may_pause = !self.store.is_in_script();
+        self
+    }
+
+    /// Begins or continues the command's loops. `S` holds the variables that outlive a turn.
+    pub(crate) fn task<S: Any + Default>(&self) -> (Task, S) {
+        Task::resume(self.work(), self.may_pause)
+    }
+
+    pub(crate) fn work(&self) -> &Work {
+        self.store.work()
     }
 
     /// The same context in another database.
@@ -218,6 +258,7 @@ impl<'a> WriteContext<'a> {
             database,
             version: self.version,
             effects: self.effects,
+            may_pause: false,
         }
     }
 
@@ -275,6 +316,59 @@ impl<'a> WriteContext<'a> {
             }
         }
         Ok(result)
+    }
+
+    /// As [`WriteContext::update`], as a loop of a task. `change` handles a part of `range`, and returns true if the
+    /// command has changed the value so far. The event is raised once, at the end.
+    pub(crate) fn update_in_parts<T: DataType>(
+        &mut self,
+        task: &mut Task,
+        key: &[u8],
+        range: Range<usize>,
+        event: KeyEvent,
+        out: &mut Encoder<'_>,
+        mut change: impl FnMut(&mut T, Range<usize>) -> bool,
+    ) -> Result<(), Replied> {
+        let (end, time_ms) = (range.end, self.now_ms());
+        let mut is_gone = Ok(false);
+        task.repeat_until(range, steps::CHANGE, |part| {
+            is_gone = self.update(key, out, |value: &mut T| {
+                let is_last = part.end == end;
+                let is_changed = change(value, part);
+                let is_gone = is_changed && (value.is_absent() || value.is_expired(time_ms));
+                let event = if is_last || is_gone {
+                    event
+                } else {
+                    KeyEvent::Hidden
+                };
+                (is_gone, is_changed.then_some(event))
+            });
+            is_gone.unwrap_or(true)
+        });
+        is_gone.map(|_| ())
+    }
+
+    /// Runs a whole command of the form `NAME key element...`. Replies the number of elements for which `change`
+    /// returns true.
+    pub(crate) fn update_each<T: DataType>(
+        &mut self,
+        args: &[&[u8]],
+        event: KeyEvent,
+        out: &mut Encoder<'_>,
+        change: impl Fn(&mut T, &[u8]) -> bool,
+    ) {
+        let (mut task, mut count) = self.task::<i64>();
+        let change_part = |value: &mut T, part: Range<usize>| {
+            for element in &args[part] {
+                count += i64::from(change(value, element));
+            }
+            count > 0
+        };
+        let updated =
+            self.update_in_parts(&mut task, args[1], 2..args.len(), event, out, change_part);
+        if let (Ok(()), Some(count)) = (updated, task.finish(self.work(), count)) {
+            out.integer(count);
+        }
     }
 
     /// Removes a key. Returns true if it was there.
@@ -450,6 +544,7 @@ impl<'a> WriteContext<'a> {
             database: self.database,
             version: self.version,
             effects,
+            may_pause: false,
         }
     }
 

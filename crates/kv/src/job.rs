@@ -1,18 +1,38 @@
 //! Commands that take longer than a turn of their node.
 //!
 //! A node has to send heartbeats and to answer its peers while it executes a long command. So a command that may
-//! take long does as much work as its turn has left. It leaves the rest in the store as a [`Job`] and returns without
-//! a reply. The caller executes the same command again in its next turn, and the command goes on with its job.
+//! take long does as much work as its turn has left. It leaves the rest in the store and returns: a script as a
+//! [`Job`], a native command as a [`PausedTask`]. The caller executes the same command again in its next turn.
 //! Nothing else is executed meanwhile, since no other command may see half of the effects.
 //!
 //! Work is counted in steps of some thirty nanoseconds. Where a command pauses differs between nodes. Its effects must
 //! not: a limit applies to all steps of a command, never to those of a turn.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell, RefMut};
 
 use crate::scripts::Run;
+use crate::tree::Garbage;
 
-/// The work that a paused command has left.
+/// A native command may always take this fraction of a turn, so short commands never pause.
+const TASK_SHARE_MIN: u64 = 16;
+
+/// The place at which a native command continues.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Position {
+    pub(crate) loops_done: usize,
+    /// The finished elements of the next loop.
+    pub(crate) elements_done: usize,
+}
+
+/// A task between two turns, with its handler's variables.
+#[derive(Debug)]
+pub(crate) struct PausedTask {
+    pub(crate) position: Position,
+    pub(crate) state: Box<dyn Any + Send>,
+}
+
+/// The work that a paused script has left.
 #[derive(Debug)]
 pub(crate) enum Job {
     /// A script, between two of its steps.
@@ -23,7 +43,11 @@ pub(crate) enum Job {
 #[derive(Debug)]
 pub(crate) struct Work {
     steps_left: Cell<u64>,
+    steps_per_turn: Cell<u64>,
     job: RefCell<Option<Job>>,
+    task: RefCell<Option<PausedTask>>,
+    /// Intermediate results of reads that are not freed yet.
+    garbage: RefCell<Garbage>,
     /// The number of commands that have ever paused.
     paused_count: Cell<u64>,
 }
@@ -41,6 +65,7 @@ impl Work {
     /// Begins a turn of so many steps.
     pub(crate) fn begin_turn(&self, steps: u64) {
         self.steps_left.set(steps);
+        self.steps_per_turn.set(steps);
     }
 
     /// The steps that the turn has left.
@@ -75,7 +100,45 @@ impl Work {
     }
 
     pub(crate) fn is_paused(&self) -> bool {
-        self.job.borrow().is_some()
+        self.job.borrow().is_some() || self.has_task()
+    }
+
+    /// Returns the steps that a native command may take now.
+    pub(crate) fn task_steps(&self) -> u64 {
+        self.steps_left()
+            .max(self.steps_per_turn.get() / TASK_SHARE_MIN)
+            .max(1)
+    }
+
+    /// Extends the turn of a paused native command by a step for each argument. Its caller decodes them in every
+    /// turn, which must not take longer than the work itself.
+    pub(crate) fn extend_turn(&self, argument_count: usize) {
+        if self.has_task() {
+            self.steps_left
+                .set(self.steps_left().saturating_add(argument_count as u64));
+        }
+    }
+
+    pub(crate) fn pause_task(&self, task: PausedTask) {
+        self.task.replace(Some(task));
+    }
+
+    pub(crate) fn take_task(&self) -> Option<PausedTask> {
+        self.task.take()
+    }
+
+    pub(crate) fn has_task(&self) -> bool {
+        self.task.borrow().is_some()
+    }
+
+    /// Keeps an intermediate result until [`Work::free_garbage`] has freed it.
+    pub(crate) fn discard(&self, garbage: Garbage) {
+        self.garbage.borrow_mut().append(garbage);
+    }
+
+    /// See [`Garbage::free`].
+    pub(crate) fn free_garbage(&mut self, nodes_max: &mut usize) -> bool {
+        self.garbage.get_mut().free(nodes_max)
     }
 }
 
@@ -84,7 +147,10 @@ impl Default for Work {
     fn default() -> Self {
         Work {
             steps_left: Cell::new(u64::MAX),
+            steps_per_turn: Cell::new(u64::MAX),
             job: RefCell::default(),
+            task: RefCell::default(),
+            garbage: RefCell::default(),
             paused_count: Cell::new(0),
         }
     }

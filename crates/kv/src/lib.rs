@@ -49,6 +49,7 @@ mod scripts;
 mod settings;
 mod snapshot;
 mod store;
+mod task;
 mod types;
 mod waits;
 

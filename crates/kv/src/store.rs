@@ -22,6 +22,7 @@ use crate::rolling;
 use crate::scripts::undo::Journal;
 use crate::scripts::{self, Scripts};
 use crate::snapshot::{Encoding, Frozen};
+use crate::task::steps;
 use crate::waits::Waits;
 
 /// The number of databases, Redis's default.
@@ -83,6 +84,8 @@ pub struct Store {
     journal: Option<Journal>,
     /// A command that has been begun and not finished. Not part of the state: a snapshot waits for its end.
     work: Work,
+    /// The time and seed with which the paused native read began. It keeps them in all its turns.
+    paused_env: Cell<Option<ReadEnv>>,
     /// Finds the clients that wait, which are entries of the system's database.
     pub(crate) waits: Waits,
     /// The cluster's secret.
@@ -106,6 +109,7 @@ impl Store {
             functions: RefCell::default(),
             journal: None,
             work: Work::default(),
+            paused_env: Cell::new(None),
             waits: Waits::default(),
             secret: [0; 16],
         }
@@ -196,8 +200,9 @@ impl Store {
             return WriteOutcome::Done;
         }
         let version = self.current_version();
+        self.work.extend_turn(args.len());
         handler(
-            &mut WriteContext::new(self, database, version, effects),
+            &mut WriteContext::new(self, database, version, effects).pausable(),
             args,
             out,
         );
@@ -228,8 +233,17 @@ impl Store {
             out.error(errors::DATABASE_OUT_OF_RANGE);
             return ReadOutcome::Done;
         }
-        let context = ReadContext::new(self, database, *env);
+        let first_env = self.paused_env.get().filter(|_| self.work.has_task());
+        let env = first_env.unwrap_or(*env);
+        self.work.extend_turn(args.len());
+        let context = ReadContext::new(self, database, env).pausable();
         handler(&context, args, out);
+        if context.is_due() {
+            // The read starts again in the log.
+            self.work.take_task();
+        } else if self.work.has_task() {
+            self.paused_env.set(Some(env));
+        }
         context.outcome()
     }
 
@@ -237,6 +251,17 @@ impl Store {
     /// they need.
     pub fn begin_turn(&mut self, steps: u64) {
         self.work.begin_turn(steps);
+    }
+
+    /// Counts the work of a transaction, after each of its commands. Returns true if the remaining commands must
+    /// wait for the next turn. Short transactions never pause.
+    pub fn pauses_transaction(&self, commands_left: u32) -> bool {
+        const COMMANDS_AT_ONCE: u32 = 128;
+        if commands_left == 0 || !commands_left.is_multiple_of(COMMANDS_AT_ONCE) {
+            return false;
+        }
+        self.work.spend(u64::from(COMMANDS_AT_ONCE) * steps::CHANGE);
+        self.work.steps_left() == 0
     }
 
     /// Returns true if a command is paused: see [`WriteOutcome::Paused`].
@@ -276,6 +301,7 @@ impl Store {
             functions: RefCell::default(),
             journal: None,
             work: Work::default(),
+            paused_env: Cell::new(None),
             secret,
         }
     }
@@ -288,7 +314,7 @@ impl Store {
         let mut nodes_max = FREED_NODES_MAX;
         let mut databases = self.databases.iter_mut();
         let has_garbage = databases.any(|database| database.free_garbage(&mut nodes_max));
-        has_garbage || !is_settled
+        self.work.free_garbage(&mut nodes_max) || has_garbage || !is_settled
     }
 
     /// Goes on with [`Store::unsettled`]. Returns true if nothing is left of it.

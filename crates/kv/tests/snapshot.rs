@@ -51,6 +51,7 @@ fn replica_of(store: Store, like: &Replica) -> Replica {
         effects: Recorder::default(),
         seed: like.seed,
         steps_per_turn: u64::MAX,
+        pause_count: 0,
     }
 }
 

@@ -75,6 +75,10 @@ pub(crate) fn apply(
             end_transaction(gateway, group);
         }
         writes_left = writes_left.saturating_sub(1);
+        if group.machine.store.pauses_transaction(writes_left) {
+            let at = batch.position();
+            return Ok(Some(PausedBatch { at, writes_left }));
+        }
     }
 }
 
@@ -133,8 +137,15 @@ pub(crate) struct PausedPlan {
     batch_at: Option<usize>,
     begun: Begun,
     transaction: Option<Transaction>,
-    /// The part of the reply that is made already: that of a transaction's first commands.
-    reply: Vec<u8>,
+    reply: PartialReply,
+}
+
+/// The part of a reply that earlier turns have produced. The client gets it when it is complete.
+#[derive(Debug, Default)]
+struct PartialReply {
+    bytes: Vec<u8>,
+    /// The number of bytes at its end that the paused command wrote. Those before belong to its transaction.
+    command_bytes: usize,
 }
 
 /// The beginning of the reply that is being made.
@@ -197,6 +208,7 @@ struct Runner<'a> {
     /// [`Witness::order`].
     executed: Option<u32>,
     transaction: Option<Transaction>,
+    partial: PartialReply,
 }
 
 impl<'a> Runner<'a> {
@@ -225,6 +237,7 @@ impl<'a> Runner<'a> {
             records: 0,
             executed: None,
             transaction: None,
+            partial: PartialReply::default(),
         }
     }
 
@@ -282,8 +295,14 @@ impl<'a> Runner<'a> {
 
     /// Makes a reply, or goes on with it. Returns false if that takes longer than this turn.
     fn make_reply(&mut self, begun: Begun, deferred: Option<&mut Plan>) -> bool {
-        match (self.unit(self.plan.steps[begun.step]), deferred) {
-            (ReadOutcome::Paused, _) => return false,
+        let outcome = self.unit(self.plan.steps[begun.step]);
+        if outcome == ReadOutcome::Paused {
+            return false;
+        }
+        if !self.partial.bytes.is_empty() {
+            self.complete_reply(begun.length);
+        }
+        match (outcome, deferred) {
             (ReadOutcome::DueByClock, Some(deferred)) => {
                 self.out.truncate(begun.length);
                 self.defer(begun.step, begun.byte, deferred);
@@ -294,6 +313,17 @@ impl<'a> Runner<'a> {
             }
         }
         true
+    }
+
+    /// Puts the parts of earlier turns in front of the last part, which begins at `start`.
+    fn complete_reply(&mut self, start: usize) {
+        let mut reply = std::mem::take(&mut self.partial).bytes;
+        reply.extend(self.out.drain(start..));
+        if self.out.is_empty() {
+            self.out = reply;
+        } else {
+            self.out.append(&mut reply);
+        }
     }
 
     /// Lets a read wait that has found nothing and wants to. In a transaction none does.
@@ -308,7 +338,9 @@ impl<'a> Runner<'a> {
 
     /// Leaves the rest of the plan to the next turn. The client gets what is complete.
     fn pause(mut self, begun: Begun) -> PausedPlan {
-        let reply = self.out.split_off(begun.length.min(self.out.len()));
+        let mut reply = std::mem::take(&mut self.partial);
+        let start = begun.length.min(self.out.len());
+        reply.bytes.extend(self.out.drain(start..));
         let paused = PausedPlan {
             step: self.step,
             byte: self.byte,
@@ -344,7 +376,12 @@ impl<'a> Runner<'a> {
         }
         let length = self.out.len();
         if self.client.is_some() {
-            self.out.extend(paused.reply);
+            self.partial = paused.reply;
+        }
+        if matches!(self.point, Point::Failed(_)) {
+            // An error replaces the reply of the paused command.
+            let kept = self.partial.bytes.len() - self.partial.command_bytes;
+            self.partial.bytes.truncate(kept);
         }
         Begun {
             length,
@@ -395,10 +432,11 @@ impl<'a> Runner<'a> {
             Step::Write => {
                 if self.write() == WriteOutcome::Paused {
                     self.step -= 1;
-                    return ReadOutcome::Paused;
+                    ReadOutcome::Paused
+                } else {
+                    self.records += 1;
+                    ReadOutcome::Done
                 }
-                self.records += 1;
-                ReadOutcome::Done
             }
             Step::Read { length } => self.read(length as usize),
             Step::Session { length } => {
@@ -441,6 +479,10 @@ impl<'a> Runner<'a> {
             Step::Client(_) | Step::EndRun | Step::Close => ReadOutcome::Done,
         };
         self.silence(start);
+        match outcome {
+            ReadOutcome::Paused => self.partial.command_bytes += self.out.len() - start,
+            _ => self.partial.command_bytes = 0,
+        }
         outcome
     }
 
@@ -760,6 +802,17 @@ impl<'a> Runner<'a> {
                     self.transaction = Some(transaction);
                     return ReadOutcome::Paused;
                 }
+            }
+            let has_failed = matches!(self.point, Point::Failed(_));
+            if !has_failed
+                && self
+                    .group
+                    .machine
+                    .store
+                    .pauses_transaction(transaction.steps_left)
+            {
+                self.transaction = Some(transaction);
+                return ReadOutcome::Paused;
             }
         }
         ReadOutcome::Done

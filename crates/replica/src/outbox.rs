@@ -435,6 +435,11 @@ impl Outbox {
     /// Looks at deadlines and lost batches. Appends the plans to be failed, and why.
     pub(crate) fn tick(&mut self, now_us: u64, failed: &mut Vec<(Plan, Failure)>) {
         self.expire(now_us, failed);
+        self.resend_lost(now_us);
+    }
+
+    /// Arranges for batches that may be lost to be handed over again.
+    pub(crate) fn resend_lost(&mut self, now_us: u64) {
         if self.target.is_none_or(|(leader, _)| leader == self.node) {
             // What stands in this node's own log cannot be lost while it leads.
             self.rewind = None;

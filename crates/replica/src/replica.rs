@@ -46,6 +46,9 @@ pub struct Replica {
     unapplied: std::vec::IntoIter<Entry>,
     /// A command that takes more than a turn: nothing else is applied or read before it is done.
     unfinished: Option<Unfinished>,
+    /// True in the turn that finishes a paused entry. No other entry begins in it, so that a series of long
+    /// entries cannot starve reads and snapshots.
+    is_resting: bool,
     /// Runs of reads that met a key due by the clock: they go through the log.
     deferred: Plan,
     /// When idle clients were last looked for.
@@ -77,6 +80,7 @@ impl Replica {
             savers: Vec::new(),
             unapplied: Vec::new().into_iter(),
             unfinished: None,
+            is_resting: false,
             deferred: Plan::default(),
             clients_checked_us: now.mono_us,
             draining: false,
@@ -278,7 +282,10 @@ impl Replica {
 
     /// Whether requests may be started, or gone on with, without any further input: a turn is owed.
     pub fn has_work(&self) -> bool {
-        !self.gateway.runnable.is_empty() || self.gateway.reads.is_to_go_on() || self.is_busy()
+        !self.gateway.runnable.is_empty()
+            || self.gateway.reads.is_to_go_on()
+            || self.is_busy()
+            || self.is_resting
     }
 
     /// Ends a turn: starts what can be started, hands over what was gathered, applies what was
@@ -303,7 +310,7 @@ impl Replica {
             }
         }
         self.end_busy_turn();
-        if !self.is_busy() {
+        if !self.is_within_entry() {
             self.group.cut_snapshot(output);
         }
         self.answer_savers();

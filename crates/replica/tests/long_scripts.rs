@@ -1,4 +1,4 @@
-//! Scripts that take more than a turn: the node goes on with everything else, and nobody sees half of their effects.
+//! Scripts and commands that take more than a turn: the node goes on, and nobody sees half of their effects.
 
 mod common;
 
@@ -373,4 +373,102 @@ fn endless_scripts_do_not_queue_in_the_log() {
     // What was held goes on at once.
     world.settle();
     assert_eq!(world.replies(writer), ["OK"]);
+}
+
+/// Returns the words of `head`, followed by enough numbers for several turns.
+fn with_numbers(head: &str) -> Vec<String> {
+    let numbers = (0..30_000).map(|number| number.to_string());
+    head.split(' ').map(str::to_owned).chain(numbers).collect()
+}
+
+fn words(request: &[String]) -> Vec<&str> {
+    request.iter().map(String::as_str).collect()
+}
+
+#[test]
+fn a_long_native_write_pauses_and_is_seen_whole() {
+    let mut world = World::ready(3);
+    let node = world.follower();
+    let (writer, reader) = (world.client(node), world.client(node));
+    world.send(writer, &[&words(&with_numbers("MSET"))]);
+    await_pause(&mut world, node);
+    world.send(reader, &[&["PING"], &["DBSIZE"]]);
+    world.settle_once();
+    assert!(paused(&mut world, node));
+    assert_eq!(world.replies(reader), ["PONG"]);
+    assert_eq!(rest(&mut world, reader, 1), ["15000"]);
+    assert_eq!(rest(&mut world, writer, 1), ["OK"]);
+}
+
+#[test]
+fn a_transaction_of_many_short_commands_pauses_on_every_node() {
+    let mut world = World::ready(3);
+    let (leader, node) = (world.leader(), world.follower());
+    let (writer, reader) = (world.client(node), world.client(leader));
+    world.call(writer, &["MULTI"]);
+    world.pipeline(writer, &vec![&["INCR", "n"][..]; 10_000]);
+    world.send(writer, &[&["EXEC"]]);
+    await_pause(&mut world, leader);
+    world.send(reader, &[&["GET", "n"]]);
+    await_pause(&mut world, node);
+    let counts: Vec<String> = (1..=10_000).map(|count| count.to_string()).collect();
+    assert_eq!(
+        rest(&mut world, writer, 1),
+        [format!("[{}]", counts.join(" "))]
+    );
+    assert_eq!(rest(&mut world, reader, 1), ["10000"]);
+}
+
+#[test]
+fn a_long_reply_arrives_whole_or_not_at_all() {
+    let mut world = World::ready(3);
+    let (leader, node) = (world.leader(), world.follower());
+    let client = world.client(node);
+    let push = with_numbers("RPUSH l");
+    world.call(client, &words(&push));
+    let all = format!("[{}]", push[2..].join(" "));
+    let range = &["LRANGE", "l", "0", "-1"][..];
+    world.send(client, &[&["LLEN", "l"], range, range]);
+    assert_eq!(
+        rest(&mut world, client, 3),
+        ["30000", all.as_str(), all.as_str()]
+    );
+
+    let leaving = world.client(node);
+    world.send(leaving, &[range]);
+    await_pause(&mut world, node);
+    world.replica(node).client_disconnected(leaving.id);
+    assert_eq!(world.show(client, &["LRANGE", "l", "0", "1"]), "[0 1]");
+
+    world.send(client, &[&["MULTI"], &["LLEN", "l"], range, &["EXEC"]]);
+    await_pause(&mut world, node);
+    world.isolate(node);
+    world.frozen.insert(node);
+    let other = world.client(leader);
+    world.call(other, &["DEL", "l"]);
+    world.call(other, &["SAVE"]);
+    let stored = world.node(leader).stored.clone().expect("a snapshot");
+    world.install(node, stored);
+    world.frozen.clear();
+    let replies = rest(&mut world, client, 4);
+    assert!(replies[3].starts_with("[30000 -"), "{}", replies[3]);
+}
+
+#[test]
+fn a_series_of_long_entries_does_not_starve_snapshots() {
+    let mut world = World::ready(1);
+    let client = world.client(1);
+    for _ in 0..2 {
+        world.send(client, &[&["EVAL", LONG, "1", "k", TURNS]]);
+        world.settle_once();
+    }
+    await_pause(&mut world, 1);
+    let (now, taken) = (world.now, world.node(1).snapshots_taken);
+    world.replica(1).request_snapshot(now);
+    while paused(&mut world, 1) {
+        world.settle_once();
+    }
+    assert_eq!(world.replies(client), ["500000"]);
+    assert_eq!(world.node(1).snapshots_taken, taken + 1);
+    assert_eq!(rest(&mut world, client, 1), ["500000"]);
 }

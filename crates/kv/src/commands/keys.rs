@@ -9,14 +9,19 @@ use crate::events::KeyEvent;
 use crate::keyspace::Entry;
 use crate::number::parse_integer;
 use crate::store::DATABASE_COUNT;
+use crate::task::steps;
 
 /// `DEL key [key ...]`
 pub(crate) fn del(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let removed = args[1..]
-        .iter()
-        .filter(|key| context.remove(KeyEvent::DEL, key))
-        .count();
-    out.integer(removed as i64);
+    let (mut task, mut removed) = context.task::<i64>();
+    task.repeat(1..args.len(), steps::CHANGE, |part| {
+        for key in &args[part] {
+            removed += i64::from(context.remove(KeyEvent::DEL, key));
+        }
+    });
+    if let Some(removed) = task.finish(context.work(), removed) {
+        out.integer(removed);
+    }
 }
 
 /// `UNLINK key [key ...]`: as DEL, which frees large values bit by bit, too.
@@ -26,11 +31,15 @@ pub(crate) fn unlink(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 
 /// `EXISTS key [key ...]`: a key that is named twice counts twice.
 pub(crate) fn exists(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let present = args[1..]
-        .iter()
-        .filter(|key| context.get(key).is_some())
-        .count();
-    out.integer(present as i64);
+    let (mut task, mut present) = context.task::<i64>();
+    task.repeat(1..args.len(), steps::LOOKUP, |part| {
+        for key in &args[part] {
+            present += i64::from(context.get(key).is_some());
+        }
+    });
+    if let Some(present) = task.finish(context.work(), present) {
+        out.integer(present);
+    }
 }
 
 /// `TOUCH key [key ...]`: counts as EXISTS does. There is no time of last access to change.

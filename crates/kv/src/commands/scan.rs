@@ -17,6 +17,7 @@ use crate::errors;
 use crate::glob;
 use crate::keyspace::{Entry, Position};
 use crate::number::parse_integer;
+use crate::task::{Rows, steps};
 
 /// The bits of a position within a cell.
 const CELL_BITS: u32 = 11;
@@ -30,11 +31,24 @@ pub(crate) fn keys(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
         pattern: Some(args[1]),
         type_name: None,
     };
-    let entries = context.database().keys().entries();
-    let found: Vec<_> = entries
-        .filter(|entry| filter.matches(entry) && context.shows(entry))
-        .collect();
-    reply_keys(&found, out);
+    let (mut task, (mut found, mut cursor)) = context.task::<(Rows, u64)>();
+    task.repeat_until(0..usize::MAX, steps::REPLY, |part| {
+        let (entries, next) = walk(context, &filter, cursor, part.len());
+        for entry in entries {
+            let key: &[u8] = &entry.key;
+            found.push(&[key], 0.0, 0);
+        }
+        cursor = next;
+        cursor == 0
+    });
+    task.once(|| out.array(found.len()));
+    task.walk(
+        0..found.len(),
+        false,
+        |part| found.range(part),
+        |key| out.bulk(key.bytes),
+    );
+    task.finish(context.work(), (found, cursor));
 }
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`

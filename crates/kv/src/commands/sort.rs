@@ -3,8 +3,8 @@
 //! The order is the same on every replica. Elements that are equal by number are in the order of their bytes, and
 //! those that BY makes equal keep the order that they have at the key. Text is compared by its bytes.
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use resp::Encoder;
 
@@ -14,6 +14,7 @@ use crate::double::parse_double;
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
+use crate::task::{Row, Rows, Task, steps};
 use crate::types::list::End;
 use crate::types::{List, StringValue, Value};
 
@@ -36,14 +37,21 @@ pub(crate) fn sort(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         value_of: &|key| context.get(key),
         time_ms: context.now_ms(),
     };
-    let elements = match sort.elements(args[1], lookup) {
-        Ok(elements) => elements,
-        Err(error) => return out.error(error),
+    let source = context.get(args[1]);
+    let (mut task, (mut rows, mut list)) = context.task::<(Rows, List)>();
+    if let Err(error) = sort.order(&mut task, source, lookup, &mut rows) {
+        return out.error(error);
+    }
+    match sort.destination {
+        Some(_) => sort.visit_results(&mut task, &rows, lookup, |result| {
+            list.push(End::Right, result.unwrap_or_default())
+        }),
+        None => sort.reply(&mut task, &rows, lookup, out),
+    }
+    let state = task.finish(context.work(), (rows, list));
+    let (Some(destination), Some((_, list))) = (sort.destination, state) else {
+        return;
     };
-    let Some(destination) = sort.destination else {
-        return sort.reply(&elements, lookup, out);
-    };
-    let list = sort.list(&elements, lookup);
     let length = list.len();
     if length > 0 {
         let event = KeyEvent::List("sortstore");
@@ -64,10 +72,13 @@ pub(crate) fn sort_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
         value_of: &|key| context.get(key),
         time_ms: context.now_ms(),
     };
-    match sort.elements(args[1], lookup) {
-        Ok(elements) => sort.reply(&elements, lookup, out),
-        Err(error) => out.error(error),
+    let source = context.get(args[1]);
+    let (mut task, mut rows) = context.task::<Rows>();
+    if let Err(error) = sort.order(&mut task, source, lookup, &mut rows) {
+        return out.error(error);
     }
+    sort.reply(&mut task, &rows, lookup, out);
+    task.finish(context.work(), rows);
 }
 
 /// The options of SORT.
@@ -135,117 +146,121 @@ impl<'a> Sort<'a> {
         Ok(sort)
     }
 
-    /// The elements at a key, sorted and cut.
-    fn elements<'s>(
+    /// Fills `rows` with the elements of `source`, in the requested order.
+    fn order(
         &self,
-        key: &[u8],
-        lookup: Lookup<'_, 's>,
-    ) -> Result<Vec<Cow<'s, [u8]>>, &'static str> {
-        let (elements, has_order): (Vec<Cow<'s, [u8]>>, bool) = match (lookup.value_of)(key) {
-            None => (Vec::new(), true),
-            Some(Value::List(list)) => {
-                let elements = list.range(0..list.len());
-                (elements.map(Cow::Borrowed).collect(), true)
-            }
-            Some(Value::SortedSet(zset)) => {
-                let members = zset.iter().map(|(member, _)| Cow::Borrowed(member));
-                (members.collect(), true)
-            }
-            Some(Value::Set(set)) => (set.iter().collect(), false),
+        task: &mut Task,
+        source: Option<&Value>,
+        lookup: Lookup<'_, '_>,
+        rows: &mut Rows,
+    ) -> Result<(), &'static str> {
+        let source = match source {
+            None => return Ok(()),
+            Some(source @ (Value::List(_) | Value::Set(_) | Value::SortedSet(_))) => source,
             Some(_) => return Err(errors::WRONG_TYPE),
         };
-        let mut elements = match (self.keeps_order, has_order) {
-            (false, _) => self.sort(elements, lookup)?,
-            (true, true) if self.is_descending => elements.into_iter().rev().collect(),
-            (true, true) => elements,
-            // Redis does so where the order can show in the data, as in scripts.
-            (true, false) => self.sort_by(elements, |left, right| left.cmp(right)),
-        };
-        let (offset, count) = self.limit;
-        let end = match usize::try_from(count) {
-            Ok(count) => usize::try_from(offset).unwrap_or(0).saturating_add(count),
-            Err(_) => elements.len(),
-        };
-        elements.truncate(end);
-        let offset = usize::try_from(offset).unwrap_or(0).min(elements.len());
-        elements.drain(..offset);
-        Ok(elements)
-    }
-
-    fn sort<'s>(
-        &self,
-        elements: Vec<Cow<'s, [u8]>>,
-        lookup: Lookup<'_, 's>,
-    ) -> Result<Vec<Cow<'s, [u8]>>, &'static str> {
-        if !self.is_alpha {
-            let weight = |element: &Cow<'s, [u8]>| match &self.by {
-                None => parse_weight(element),
-                Some(by) => match by.find_key(element, lookup) {
-                    Some(found) => found.with_bytes(parse_weight),
-                    None => Some(0.0),
-                },
+        // A set has no order to keep. Redis sorts it as text where the order can show in the data, as in scripts.
+        let keeps_order = self.keeps_order && !matches!(source, Value::Set(_));
+        let mut is_valid = true;
+        task.repeat_until(0..source.element_count(), steps::LOOKUP, |part| {
+            let mut add =
+                |element: &[u8]| self.add_row(element, keeps_order, lookup, rows).is_some();
+            is_valid = match source {
+                Value::List(list) => list.range(part).all(add),
+                Value::SortedSet(zset) => zset.range(part).all(|(member, _)| add(member)),
+                Value::Set(set) => set
+                    .iter_from(part.start)
+                    .take(part.len())
+                    .all(|member| add(&member)),
+                _ => unreachable!("the type was checked"),
             };
-            let weigh = |element| Some((weight(&element)?, element));
-            let weighed: Option<Vec<_>> = elements.into_iter().map(weigh).collect();
-            let weighed = weighed.ok_or("ERR One or more scores can't be converted into double")?;
-            let sorted = self.sort_by(weighed, |left, right| {
-                let by_weight = left.0.partial_cmp(&right.0).unwrap_or(Ordering::Equal);
-                by_weight.then_with(|| left.1.cmp(&right.1))
-            });
-            return Ok(sorted.into_iter().map(|(_, element)| element).collect());
-        }
-        let Some(by) = &self.by else {
-            return Ok(self.sort_by(elements, |left, right| left.cmp(right)));
-        };
-        let find = |element: Cow<'s, [u8]>| (by.find_key(&element, lookup), element);
-        let found = elements.into_iter().map(find).collect();
-        let sorted = self.sort_by(found, |left, right| match (left.0, right.0) {
-            (Some(left), Some(right)) => left.compare(right),
-            // No value comes before any.
-            (left, right) => left.is_some().cmp(&right.is_some()),
+            !is_valid
         });
-        Ok(sorted.into_iter().map(|(_, element)| element).collect())
-    }
-
-    /// Sorts in the direction that is asked for. Equal elements keep their order in both.
-    fn sort_by<T>(&self, mut elements: Vec<T>, compare: impl Fn(&T, &T) -> Ordering) -> Vec<T> {
-        match self.is_descending {
-            true => elements.sort_by(|left, right| compare(right, left)),
-            false => elements.sort_by(compare),
+        if !is_valid {
+            return Err("ERR One or more scores can't be converted into double");
         }
-        elements
+        // Equal elements keep their order in both directions.
+        if self.is_descending {
+            rows.sort(task, |left, right| self.compare(right, left));
+        } else if !keeps_order {
+            rows.sort(task, |left, right| self.compare(left, right));
+        }
+        Ok(())
     }
 
-    fn reply(&self, elements: &[Cow<'_, [u8]>], lookup: Lookup<'_, '_>, out: &mut Encoder<'_>) {
-        out.array(elements.len() * self.gets.len().max(1));
-        for element in elements {
-            if self.gets.is_empty() {
-                out.bulk(element);
+    /// Adds the row of an element. Its tag is the element's length; the text that BY finds follows the element.
+    /// Returns `None` if the weight is not a number.
+    fn add_row(
+        &self,
+        element: &[u8],
+        keeps_order: bool,
+        lookup: Lookup<'_, '_>,
+        rows: &mut Rows,
+    ) -> Option<()> {
+        let tag = element.len() as u64;
+        let by = self.by.filter(|_| !self.keeps_order);
+        let weight = match by.map(|by| by.find_key(element, lookup)) {
+            None if keeps_order => rows.len() as f64,
+            None if self.keeps_order || self.is_alpha => 0.0,
+            None => parse_weight(element)?,
+            Some(None) => 0.0,
+            Some(Some(found)) if self.is_alpha => {
+                // The weight puts every text behind the missing ones.
+                found.with_bytes(|text| rows.push(&[element, text], 1.0, tag));
+                return Some(());
             }
-            for get in &self.gets {
-                match get.find(element, lookup) {
-                    Some(found) => found.with_bytes(|bytes| out.bulk(bytes)),
-                    None => out.null(),
+            Some(Some(found)) => found.with_bytes(parse_weight)?,
+        };
+        rows.push(&[element], weight, tag);
+        Some(())
+    }
+
+    fn compare(&self, mut left: Row<'_>, mut right: Row<'_>) -> Ordering {
+        if self.is_alpha && self.by.is_some() && !self.keeps_order {
+            left.bytes = &left.bytes[left.tag as usize..];
+            right.bytes = &right.bytes[right.tag as usize..];
+        }
+        Row::by_score(left, right)
+    }
+
+    /// Returns the rows that LIMIT selects.
+    fn selected(&self, rows: &Rows) -> Range<usize> {
+        let start = usize::try_from(self.limit.0).unwrap_or(0).min(rows.len());
+        let count = usize::try_from(self.limit.1).unwrap_or(usize::MAX);
+        start..start + count.min(rows.len() - start)
+    }
+
+    /// Visits the selected elements, or the values that GET finds for them.
+    fn visit_results(
+        &self,
+        task: &mut Task,
+        rows: &Rows,
+        lookup: Lookup<'_, '_>,
+        mut visit: impl FnMut(Option<&[u8]>),
+    ) {
+        let steps_each = steps::LOOKUP * (1 + self.gets.len() as u64);
+        task.repeat(self.selected(rows), steps_each, |part| {
+            for row in rows.range(part) {
+                let element = &row.bytes[..row.tag as usize];
+                if self.gets.is_empty() {
+                    visit(Some(element));
+                }
+                for get in &self.gets {
+                    match get.find(element, lookup) {
+                        Some(found) => found.with_bytes(|bytes| visit(Some(bytes))),
+                        None => visit(None),
+                    }
                 }
             }
-        }
+        });
     }
 
-    /// The list to store: what would be the reply, with an empty string for each null.
-    fn list(&self, elements: &[Cow<'_, [u8]>], lookup: Lookup<'_, '_>) -> List {
-        let mut list = List::default();
-        for element in elements {
-            if self.gets.is_empty() {
-                list.push(End::Right, element);
-            }
-            for get in &self.gets {
-                match get.find(element, lookup) {
-                    Some(found) => found.with_bytes(|bytes| list.push(End::Right, bytes)),
-                    None => list.push(End::Right, b""),
-                }
-            }
-        }
-        list
+    fn reply(&self, task: &mut Task, rows: &Rows, lookup: Lookup<'_, '_>, out: &mut Encoder<'_>) {
+        task.once(|| out.array(self.selected(rows).len() * self.gets.len().max(1)));
+        self.visit_results(task, rows, lookup, |result| match result {
+            Some(bytes) => out.bulk(bytes),
+            None => out.null(),
+        });
     }
 }
 
@@ -335,9 +350,5 @@ impl Found<'_> {
             Found::String(string) => string.with_bytes(use_bytes),
             Found::Bytes(bytes) => use_bytes(bytes),
         }
-    }
-
-    fn compare(self, other: Found<'_>) -> Ordering {
-        self.with_bytes(|mine| other.with_bytes(|theirs| mine.cmp(theirs)))
     }
 }

@@ -220,6 +220,7 @@ impl Store {
 
     /// Gives up the command that is paused: it only reads, and its client is gone.
     pub fn give_up_read(&self) {
+        self.work().take_task();
         if let Some(Job::Script(run)) = self.work().take() {
             run.runner.put_back(self);
         }

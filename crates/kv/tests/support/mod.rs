@@ -55,6 +55,7 @@ pub(crate) struct Replica {
     pub(crate) seed: u64,
     /// The steps of a long command in a turn.
     pub(crate) steps_per_turn: u64,
+    pub(crate) pause_count: u64,
 }
 
 impl Replica {
@@ -75,6 +76,7 @@ impl Replica {
             effects: Recorder::default(),
             seed: 1,
             steps_per_turn: u64::MAX,
+            pause_count: 0,
         }
     }
 
@@ -129,17 +131,22 @@ impl Replica {
 
     /// Executes a command, in as many turns as it takes.
     fn execute(&mut self, args: &[&[u8]]) -> (String, ReadOutcome) {
+        let mut reply = String::new();
         loop {
             self.store.begin_turn(self.steps_per_turn);
-            let (reply, outcome) = self.execute_for_a_turn(args);
+            let (part, outcome) = self.execute_for_a_turn(args);
+            reply += &part;
             if outcome != ReadOutcome::Paused {
                 return (reply, outcome);
             }
-            assert_eq!(reply, "", "{args:?} pauses without a reply");
+            self.pause_count += 1;
+            if self.store.paused_command().is_some() {
+                assert_eq!(part, "", "the script {args:?} pauses without a reply");
+            }
         }
     }
 
-    fn execute_for_a_turn(&mut self, args: &[&[u8]]) -> (String, ReadOutcome) {
+    pub(crate) fn execute_for_a_turn(&mut self, args: &[&[u8]]) -> (String, ReadOutcome) {
         let spec = spec_of(args);
         let full_name = spec.full_name();
         assert!(

@@ -36,6 +36,14 @@ impl Replica {
         self.unfinished.is_some()
     }
 
+    /// Returns true if an entry is half applied.
+    pub(super) fn is_within_entry(&self) -> bool {
+        matches!(
+            self.unfinished,
+            Some(Unfinished::Batch(..) | Unfinished::OwnBatch(..))
+        )
+    }
+
     /// Begins a turn: goes on with the command that is paused, and with the entries behind it.
     pub(super) fn go_on(&mut self) {
         let steps = match buggify::point(Point::LongCommandPaused) {
@@ -43,7 +51,9 @@ impl Replica {
             true => STEPS_PER_SHORT_TURN,
         };
         self.group.machine.store.begin_turn(steps);
+        let was_resting = std::mem::take(&mut self.is_resting);
         let entry = match self.unfinished.take() {
+            None if was_resting => return self.apply_entries(),
             None => return,
             Some(Unfinished::Batch(entry, paused)) => {
                 self.apply_silently(&entry, Some(paused));
@@ -60,12 +70,14 @@ impl Replica {
             }
         };
         self.end_entry(&entry);
+        self.is_resting = self.unfinished.is_none();
         self.apply_entries();
     }
 
     /// Applies the committed entries that raft has handed out, up to one that takes longer than this turn.
     pub(super) fn apply_entries(&mut self) {
         while self.unfinished.is_none()
+            && !self.is_resting
             && let Some(entry) = self.unapplied.next()
         {
             self.apply(&entry);
@@ -102,7 +114,10 @@ impl Replica {
     /// can be answered, so that writes just wait. Reads wait for as long as busy-reply-threshold says.
     pub(super) fn tick_requests(&mut self, failed: &mut Vec<(Plan, Failure)>) {
         let now_us = self.gateway.now.mono_us;
-        if !self.is_busy() {
+        if self.is_resting {
+            // Requests have waited for the entry, not for a quorum.
+            self.gateway.outbox.resend_lost(now_us);
+        } else if !self.is_busy() {
             self.gateway.outbox.tick(now_us, failed);
             self.gateway
                 .reads

@@ -6,77 +6,79 @@ use super::commands::{reply_distance, reply_position};
 use super::position::Position;
 use super::request::{Form, Order, Request};
 use crate::context::{ReadContext, WriteContext};
+use crate::task::{Rows, Task, steps};
 use crate::types::ZSetValue;
-use crate::types::zset::store;
+use crate::types::zset::{ZSetBuilder, store};
 
-/// A member that was found.
-struct Found<'a> {
-    member: &'a [u8],
-    score: f64,
-    position: Position,
-    /// From the centre, in metres.
-    distance: f64,
-}
-
-/// The members of a sorted set that a request asks for.
-fn search<'a>(request: &Request<'_>, zset: Option<&'a ZSetValue>) -> Vec<Found<'a>> {
+/// Finds the members that a request asks for, and returns their number: they are the first rows of `found`. A row's
+/// score is the distance from the centre in metres, and its tag holds the bits of the member's own score.
+fn search(
+    task: &mut Task,
+    request: &Request<'_>,
+    zset: Option<&ZSetValue>,
+    found: &mut Rows,
+) -> usize {
     let (Some(area), Some(zset)) = (request.area, zset) else {
-        return Vec::new();
+        return 0;
     };
-    let members = area.cells().into_iter().flat_map(|cell| {
+    let count = request.count.unwrap_or(usize::MAX);
+    for cell in area.cells() {
         let [start, end] = <[f64; 2]>::from(cell.scores())
             .map(|score| zset.place(score, b"").unwrap_or_else(|place| place));
-        zset.range(start..end)
-    });
-    let found = members.filter_map(|(member, score)| {
-        let position = Position::of_score(score);
-        let distance = area.distance(&position)?;
-        Some(Found {
-            member,
-            score,
-            position,
-            distance,
-        })
-    });
-    let count = request.count.unwrap_or(usize::MAX);
-    let mut found: Vec<_> = match request.is_any {
-        true => found.take(count).collect(),
-        false => found.collect(),
-    };
+        task.repeat_until(start..end, steps::LOOKUP, |part| {
+            for (member, score) in zset.range(part) {
+                if request.is_any && found.len() == count {
+                    return true;
+                }
+                if let Some(distance) = area.distance(&Position::of_score(score)) {
+                    found.push(&[member], distance, score.to_bits());
+                }
+            }
+            false
+        });
+    }
     // A number of members without an order are the nearest.
     let nearest = request.count.filter(|_| !request.is_any);
     match request.order.or(nearest.map(|_| Order::Ascending)) {
-        Some(Order::Ascending) => found.sort_by(|a, b| a.distance.total_cmp(&b.distance)),
-        Some(Order::Descending) => found.sort_by(|a, b| b.distance.total_cmp(&a.distance)),
+        Some(Order::Ascending) => found.sort(task, |a, b| a.score.total_cmp(&b.score)),
+        Some(Order::Descending) => found.sort(task, |a, b| b.score.total_cmp(&a.score)),
         None => {}
     }
-    found.truncate(count);
-    found
+    found.len().min(count)
 }
 
-fn reply(request: &Request<'_>, found: &[Found<'_>], out: &mut Encoder<'_>) {
+fn reply(
+    task: &mut Task,
+    request: &Request<'_>,
+    found: &Rows,
+    count: usize,
+    out: &mut Encoder<'_>,
+) {
     let options = [
         request.with_distance,
         request.with_hash,
         request.with_position,
     ];
     let option_count = options.into_iter().filter(|is_set| *is_set).count();
-    out.array(found.len());
-    for it in found {
-        if option_count > 0 {
-            out.array(1 + option_count);
+    task.once(|| out.array(count));
+    task.repeat(0..count, steps::LOOKUP, |part| {
+        for row in found.range(part) {
+            let score = f64::from_bits(row.tag);
+            if option_count > 0 {
+                out.array(1 + option_count);
+            }
+            out.bulk(row.bytes);
+            if request.with_distance {
+                reply_distance(row.score / request.unit, out);
+            }
+            if request.with_hash {
+                out.integer(score as i64);
+            }
+            if request.with_position {
+                reply_position(&Position::of_score(score), out);
+            }
         }
-        out.bulk(it.member);
-        if request.with_distance {
-            reply_distance(it.distance / request.unit, out);
-        }
-        if request.with_hash {
-            out.integer(it.score as i64);
-        }
-        if request.with_position {
-            reply_position(&it.position, out);
-        }
-    }
+    });
 }
 
 fn read(context: &ReadContext<'_>, args: &[&[u8]], form: Form, out: &mut Encoder<'_>) {
@@ -84,7 +86,12 @@ fn read(context: &ReadContext<'_>, args: &[&[u8]], form: Form, out: &mut Encoder
         return;
     };
     match Request::parse(form, args, zset) {
-        Ok(request) => reply(&request, &search(&request, zset), out),
+        Ok(request) => {
+            let (mut task, mut found) = context.task::<Rows>();
+            let count = search(&mut task, &request, zset, &mut found);
+            reply(&mut task, &request, &found, count, out);
+            task.finish(context.work(), found);
+        }
         Err(error) => out.error(&*error),
     }
 }
@@ -103,20 +110,31 @@ fn read_or_store(
         Ok(request) => request,
         Err(error) => return out.error(&*error),
     };
-    let found = search(&request, zset);
-    let Some(key) = request.store_key else {
-        return reply(&request, &found, out);
+    let (mut task, (mut found, mut result)) = context.task::<(Rows, ZSetBuilder)>();
+    let count = search(&mut task, &request, zset, &mut found);
+    if request.store_key.is_some() {
+        task.walk(
+            0..count,
+            false,
+            |part| found.range(part),
+            |row| match request.stores_distances {
+                true => result.push(row.bytes, row.score / request.unit),
+                false => result.push(row.bytes, f64::from_bits(row.tag)),
+            },
+        );
+        result.build(&mut task);
+    } else {
+        reply(&mut task, &request, &found, count, out);
+    }
+    let state = task.finish(context.work(), (found, result));
+    let (Some(key), Some((_, result))) = (request.store_key, state) else {
+        return;
     };
-    let members = found.iter().map(|it| match request.stores_distances {
-        true => (it.member, it.distance / request.unit),
-        false => (it.member, it.score),
-    });
-    let stored = ZSetValue::of_members(members);
     let event = match form {
         Form::SearchStore => "geosearchstore",
         _ => "georadiusstore",
     };
-    store(context, key, stored, event, out);
+    store(context, key, result.finish(), event, out);
 }
 
 /// `GEOSEARCH key FROMMEMBER member|FROMLONLAT longitude latitude BYRADIUS radius unit|BYBOX width height unit …`

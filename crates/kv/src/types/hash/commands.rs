@@ -1,5 +1,7 @@
 //! Commands that set, get and remove fields.
 
+use std::ops::Range;
+
 use resp::Encoder;
 
 use super::HashValue;
@@ -17,7 +19,7 @@ pub(super) const HDEL: KeyEvent = KeyEvent::Hash("hdel");
 
 pub(super) const NOT_A_FIELD_COUNT: &str = "ERR Number of fields must be a positive integer";
 
-/// Sets pairs of fields and values. Returns how many fields are new; `None` if the reply is given, an error.
+/// Sets pairs of fields and values. Returns how many fields are new; `None` after an error reply or a pause.
 fn set_all(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) -> Option<usize> {
     if !args.len().is_multiple_of(2) {
         let name = String::from_utf8_lossy(args[0]).to_ascii_lowercase();
@@ -25,14 +27,18 @@ fn set_all(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>
         return None;
     }
     let now_ms = context.now_ms();
-    let updated = context.update(args[1], out, |hash: &mut HashValue| {
-        let pairs = args[2..].chunks_exact(2);
-        let added = pairs
-            .filter(|pair| hash.set(pair[0], pair[1], now_ms))
-            .count();
-        (added, Some(HSET))
-    });
-    updated.ok()
+    let (pairs, _) = args[2..].as_chunks::<2>();
+    let (mut task, mut added) = context.task::<usize>();
+    let set = |hash: &mut HashValue, part: Range<usize>| {
+        for [field, value] in &pairs[part] {
+            added += usize::from(hash.set(field, value, now_ms));
+        }
+        true
+    };
+    context
+        .update_in_parts(&mut task, args[1], 0..pairs.len(), HSET, out, set)
+        .ok()?;
+    task.finish(context.work(), added)
 }
 
 /// `HSET key field value [field value ...]`
@@ -67,14 +73,9 @@ pub(crate) fn hsetnx(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 /// `HDEL key field [field ...]`
 pub(crate) fn hdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let now_ms = context.now_ms();
-    let updated = context.update(args[1], out, |hash: &mut HashValue| {
-        let fields = args[2..].iter();
-        let removed = fields.filter(|field| hash.remove(field, now_ms)).count();
-        (removed, (removed > 0).then_some(HDEL))
+    context.update_each(args, HDEL, out, |hash: &mut HashValue, field| {
+        hash.remove(field, now_ms)
     });
-    if let Ok(removed) = updated {
-        out.integer(removed as i64);
-    }
 }
 
 /// `HGETDEL key FIELDS numfields field [field ...]`, of Redis 8.
@@ -171,31 +172,47 @@ pub(crate) fn hstrlen(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encod
 
 /// `HGETALL key`
 pub(crate) fn hgetall(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if let Ok(hash) = look_up(context, args[1], out) {
-        out.map(hash.map_or(0, LiveHash::len));
-        for (field, value) in hash.into_iter().flat_map(LiveHash::iter) {
-            out.bulk(field);
-            out.bulk(value);
-        }
-    }
+    reply_all(context, args[1], Shown::Both, out);
 }
 
 /// `HKEYS key`
 pub(crate) fn hkeys(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if let Ok(hash) = look_up(context, args[1], out) {
-        out.array(hash.map_or(0, LiveHash::len));
-        let pairs = hash.into_iter().flat_map(LiveHash::iter);
-        pairs.for_each(|(field, _)| out.bulk(field));
-    }
+    reply_all(context, args[1], Shown::Fields, out);
 }
 
 /// `HVALS key`
 pub(crate) fn hvals(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if let Ok(hash) = look_up(context, args[1], out) {
-        out.array(hash.map_or(0, LiveHash::len));
-        let pairs = hash.into_iter().flat_map(LiveHash::iter);
-        pairs.for_each(|(_, value)| out.bulk(value));
+    reply_all(context, args[1], Shown::Values, out);
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shown {
+    Fields,
+    Values,
+    Both,
+}
+
+fn reply_all(context: &ReadContext<'_>, key: &[u8], shown: Shown, out: &mut Encoder<'_>) {
+    let Ok(hash) = look_up(context, key, out) else {
+        return;
+    };
+    let length = hash.map_or(0, LiveHash::len);
+    let (mut task, ()) = context.task();
+    task.once(|| match shown {
+        Shown::Both => out.map(length),
+        Shown::Fields | Shown::Values => out.array(length),
+    });
+    if let Some(hash) = hash {
+        hash.walk(&mut task, |field, value| {
+            if shown != Shown::Values {
+                out.bulk(field);
+            }
+            if shown != Shown::Fields {
+                out.bulk(value);
+            }
+        });
     }
+    task.finish(context.work(), ());
 }
 
 /// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::times::Times;
 use super::value::{HashValue, Kept, Large, Repr};
+use crate::task::{Task, steps};
 use crate::tree::{Fields, Tree};
 
 /// A hash with fields that expire.
@@ -160,6 +161,17 @@ impl<'a> LiveHash<'a> {
     pub(crate) fn iter(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
         let fields = self.fields.range_untimed(0..self.fields.untimed_len());
         fields.filter(move |(field, _)| self.shows(field))
+    }
+
+    /// Visits all fields with their values, as a loop of a task.
+    pub(super) fn walk(self, task: &mut Task, mut visit: impl FnMut(&[u8], &[u8])) {
+        task.repeat(0..self.fields.untimed_len(), steps::REPLY, |part| {
+            for (field, value) in self.fields.range_untimed(part) {
+                if self.shows(field) {
+                    visit(field, value);
+                }
+            }
+        });
     }
 
     /// The fields at a range of places, with their values.

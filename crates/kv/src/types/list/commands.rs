@@ -9,6 +9,7 @@ use crate::context::{ReadContext, WriteContext};
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::{index_range, parse_integer};
+use crate::task::Task;
 use crate::types::Replied;
 
 const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
@@ -43,11 +44,18 @@ fn push_if_there(context: &mut WriteContext<'_>, args: &[&[u8]], end: End, out: 
 }
 
 fn push(context: &mut WriteContext<'_>, args: &[&[u8]], end: End, out: &mut Encoder<'_>) {
-    let length = context.update(args[1], out, |list: &mut List| {
-        args[2..].iter().for_each(|element| list.push(end, element));
-        (list.len(), Some(end.pushed()))
-    });
-    if let Ok(length) = length {
+    let (mut task, ()) = context.task();
+    let mut length = 0;
+    let push = |list: &mut List, part: Range<usize>| {
+        args[part]
+            .iter()
+            .for_each(|element| list.push(end, element));
+        length = list.len();
+        true
+    };
+    let updated =
+        context.update_in_parts(&mut task, args[1], 2..args.len(), end.pushed(), out, push);
+    if updated.is_ok() && task.finish(context.work(), ()).is_some() {
         out.integer(length as i64);
     }
 }
@@ -89,8 +97,11 @@ fn pop(
         }
         (Ok(Some(list)), Some(count)) => {
             let range = at_end(list, end, count);
-            reply_popped(list, end, range.clone(), out);
-            remove(context, args[1], range, end.popped(), out);
+            let (mut task, ()) = context.task();
+            reply_popped(&mut task, list, end, range.clone(), out);
+            if task.finish(context.work(), ()).is_some() {
+                remove(context, args[1], range, end.popped(), out);
+            }
         }
     }
 }
@@ -105,13 +116,20 @@ pub(super) fn at_end(list: &List, end: End, count: usize) -> Range<usize> {
 }
 
 /// Replies elements in the order in which they are taken from an end.
-pub(super) fn reply_popped(list: &List, end: End, range: Range<usize>, out: &mut Encoder<'_>) {
-    out.array(range.len());
-    let elements = list.range(range);
-    match end {
-        End::Left => elements.for_each(|element| out.bulk(element)),
-        End::Right => elements.rev().for_each(|element| out.bulk(element)),
-    }
+pub(super) fn reply_popped(
+    task: &mut Task,
+    list: &List,
+    end: End,
+    range: Range<usize>,
+    out: &mut Encoder<'_>,
+) {
+    task.once(|| out.array(range.len()));
+    task.walk(
+        range,
+        end == End::Right,
+        |part| list.range(part),
+        |element| out.bulk(element),
+    );
 }
 
 /// Removes elements from a list that is there. An empty range changes nothing.
@@ -193,7 +211,9 @@ pub(super) fn lrange(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
     match context.lookup::<List>(args[1], out) {
         Ok(Some(list)) => {
             let range = index_range(start, stop, list.len());
-            reply_popped(list, End::Left, range, out);
+            let (mut task, ()) = context.task();
+            reply_popped(&mut task, list, End::Left, range, out);
+            task.finish(context.work(), ());
         }
         Ok(None) => out.array(0),
         Err(Replied) => {}

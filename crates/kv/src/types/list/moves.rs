@@ -77,10 +77,16 @@ pub(super) fn lmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         match context.lookup::<List>(key, out) {
             Ok(Some(list)) => {
                 let range = at_end(list, end, count);
-                out.array(2);
-                out.bulk(key);
-                reply_popped(list, end, range.clone(), out);
-                return remove(context, key, range, end.popped(), out);
+                let (mut task, ()) = context.task();
+                task.once(|| {
+                    out.array(2);
+                    out.bulk(key);
+                });
+                reply_popped(&mut task, list, end, range.clone(), out);
+                if task.finish(context.work(), ()).is_some() {
+                    remove(context, key, range, end.popped(), out);
+                }
+                return;
             }
             Ok(None) => {}
             Err(Replied) => return,

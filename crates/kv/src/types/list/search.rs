@@ -1,5 +1,7 @@
 //! Elements by content: LINSERT, LREM, LPOS.
 
+use std::ops::Range;
+
 use resp::Encoder;
 
 use super::value::List;
@@ -7,6 +9,8 @@ use crate::context::{ReadContext, WriteContext};
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
+use crate::task::{Task, mirror, steps};
+use crate::tree::Garbage;
 use crate::types::Replied;
 
 const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
@@ -24,8 +28,12 @@ pub(super) fn linsert(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         Ok(None) => return out.integer(0),
         Err(Replied) => return,
     };
-    let mut elements = list.range(0..list.len());
-    let Some(found) = elements.position(|element| element == pivot) else {
+    let (mut task, mut matches) = context.task::<Matches>();
+    PositionOptions::FIRST.find(&mut task, list, pivot, &mut matches);
+    let Some(matches) = task.finish(context.work(), matches) else {
+        return;
+    };
+    let Some(&found) = matches.indexes.first() else {
         return out.integer(-1);
     };
     let length = context.update(args[1], out, |list: &mut List| {
@@ -47,32 +55,42 @@ pub(super) fn lrem(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         Ok(None) => return out.integer(0),
         Err(Replied) => return,
     };
-    let matches = |&(_, element): &(usize, &[u8])| element == args[3];
-    let elements = list.range(0..list.len()).enumerate();
-    let count_max = match count {
-        0 => usize::MAX,
-        count => count.unsigned_abs() as usize,
+    let options = PositionOptions {
+        rank: if count < 0 { -1 } else { 1 },
+        count: Some(count),
+        length_max: 0,
     };
-    let mut found: Vec<usize> = if count >= 0 {
-        let found = elements.filter(matches).take(count_max);
-        found.map(|(index, _)| index).collect()
-    } else {
-        let found = elements.rev().filter(matches).take(count_max);
-        found.map(|(index, _)| index).collect()
-    };
-    found.sort_unstable();
-    if !found.is_empty() {
-        let garbage = context.update(args[1], out, |list: &mut List| {
-            (list.remove_each(&found), Some(KeyEvent::List("lrem")))
-        });
-        if let Ok(garbage) = garbage {
-            context.discard(garbage);
+    let (mut task, mut matches) = context.task::<Matches>();
+    options.find(&mut task, list, args[3], &mut matches);
+    task.once(|| {
+        if count < 0 {
+            matches.indexes.reverse();
         }
+    });
+    let all = 0..matches.indexes.len();
+    let mut garbage = Garbage::default();
+    // The last matches go first, so the indexes of the others stay valid.
+    let remove = |list: &mut List, part: Range<usize>| {
+        garbage.append(list.remove_each(&matches.indexes[mirror(part, &all)]));
+        true
+    };
+    let event = KeyEvent::List("lrem");
+    let updated = context.update_in_parts(&mut task, args[1], all.clone(), event, out, remove);
+    context.discard(garbage);
+    if updated.is_ok() && task.finish(context.work(), matches).is_some() {
+        out.integer(all.len() as i64);
     }
-    out.integer(found.len() as i64);
 }
 
-/// The options of LPOS.
+#[derive(Default)]
+struct Matches {
+    /// The indexes of the matches, in the order in which they were found.
+    indexes: Vec<usize>,
+    /// The number of matches, including those that RANK skips.
+    seen: usize,
+}
+
+/// The options of LPOS. LINSERT and LREM search in the same way.
 struct PositionOptions {
     /// The first match to reply, counted from 1, from the right if it is negative.
     rank: i64,
@@ -83,12 +101,14 @@ struct PositionOptions {
 }
 
 impl PositionOptions {
+    const FIRST: PositionOptions = PositionOptions {
+        rank: 1,
+        count: None,
+        length_max: 0,
+    };
+
     fn parse(args: &[&[u8]]) -> Result<Self, &'static str> {
-        let mut options = PositionOptions {
-            rank: 1,
-            count: None,
-            length_max: 0,
-        };
+        let mut options = PositionOptions::FIRST;
         for option in args.chunks(2) {
             let [name, value] = option else {
                 return Err(errors::SYNTAX);
@@ -114,36 +134,35 @@ impl PositionOptions {
         Ok(options)
     }
 
-    /// The indexes to reply, in the order in which they are found.
-    fn find(&self, list: &List, wanted: &[u8]) -> Vec<usize> {
-        let unless_zero = |limit: i64| {
-            if limit == 0 {
-                usize::MAX
-            } else {
-                limit as usize
-            }
+    /// Searches the list, as a loop of a task.
+    fn find(&self, task: &mut Task, list: &List, wanted: &[u8], matches: &mut Matches) {
+        let unless_zero = |limit: i64| match limit {
+            0 => usize::MAX,
+            limit => limit.unsigned_abs() as usize,
         };
-        let length_max = unless_zero(self.length_max);
+        let length = list.len().min(unless_zero(self.length_max));
         // The least integer has no opposite: Redis skips nothing then.
         let skipped = self.rank.checked_abs().map_or(0, |rank| rank as usize - 1);
         let count_max = unless_zero(self.count.unwrap_or(1));
-        let matches = |&(_, element): &(usize, &[u8])| element == wanted;
-        let elements = list.range(0..list.len()).enumerate();
-        if self.rank > 0 {
-            let found = elements.take(length_max).filter(matches);
-            found
-                .skip(skipped)
-                .take(count_max)
-                .map(|(index, _)| index)
-                .collect()
-        } else {
-            let found = elements.rev().take(length_max).filter(matches);
-            found
-                .skip(skipped)
-                .take(count_max)
-                .map(|(index, _)| index)
-                .collect()
-        }
+        let mut is_last = |(index, element): (usize, &[u8])| {
+            if element == wanted {
+                matches.seen += 1;
+                if matches.seen > skipped {
+                    matches.indexes.push(index);
+                }
+            }
+            matches.indexes.len() == count_max
+        };
+        task.repeat_until(0..length, steps::VISIT, |part| {
+            if self.rank > 0 {
+                return part.clone().zip(list.range(part)).any(&mut is_last);
+            }
+            let part = mirror(part, &(0..list.len()));
+            part.clone()
+                .rev()
+                .zip(list.range(part).rev())
+                .any(&mut is_last)
+        });
     }
 }
 
@@ -156,14 +175,21 @@ pub(super) fn lpos(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
     let Ok(list) = context.lookup::<List>(args[1], out) else {
         return;
     };
-    let found = list.map_or_else(Vec::new, |list| options.find(list, args[2]));
-    if options.count.is_some() {
-        out.array(found.len());
-        found.iter().for_each(|index| out.integer(*index as i64));
-    } else {
-        match found.first() {
-            Some(index) => out.integer(*index as i64),
-            None => out.null(),
-        }
+    let (mut task, mut matches) = context.task::<Matches>();
+    if let Some(list) = list {
+        options.find(&mut task, list, args[2], &mut matches);
     }
+    let found = &matches.indexes;
+    task.once(|| match options.count {
+        Some(_) => out.array(found.len()),
+        None if found.is_empty() => out.null(),
+        None => {}
+    });
+    task.walk(
+        0..found.len(),
+        false,
+        |part| found[part].iter(),
+        |index| out.integer(*index as i64),
+    );
+    task.finish(context.work(), matches);
 }

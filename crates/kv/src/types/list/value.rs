@@ -21,6 +21,9 @@ pub(super) const SMALL_BYTES_MAX: usize = 2_000;
 /// Elements that are removed one by one. If there are more, it is faster to build the list anew.
 const REMOVED_ALONE_MAX: usize = 64;
 
+/// Building a list anew takes as long as removing this fraction of its elements one by one.
+const REBUILT_FROM: usize = 16;
+
 /// A list of byte strings.
 #[derive(Clone, Debug)]
 pub(crate) enum List {
@@ -103,7 +106,7 @@ impl List {
 
     /// Removes the elements at some indexes, which are in ascending order.
     pub(super) fn remove_each(&mut self, indexes: &[usize]) -> Garbage {
-        if indexes.len() <= REMOVED_ALONE_MAX {
+        if indexes.len() <= REMOVED_ALONE_MAX.max(self.len() / REBUILT_FROM) {
             for index in indexes.iter().rev() {
                 // One element leaves no garbage worth a queue.
                 drop(self.remove(*index..*index + 1));

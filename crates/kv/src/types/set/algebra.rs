@@ -8,56 +8,74 @@ use crate::database::Expiry;
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
+use crate::task::{Task, steps};
+use crate::types::DataType;
 
 /// The sets at some keys, absent ones as `None`.
 type Sets<'a> = Vec<Option<&'a SetValue>>;
 
-/// The members that all sets have, in the order of the smallest. Stops at `limit`.
-fn intersection(sets: &Sets<'_>, limit: usize) -> SetValue {
-    let mut result = SetValue::default();
-    let Some(sets) = sets.iter().copied().collect::<Option<Vec<_>>>() else {
-        return result;
+/// Adds the result of an operation to an empty set.
+type Combine = fn(&mut Task, &Sets<'_>, &mut SetValue);
+
+/// Visits the members that all sets have, in the order of the smallest set, until `visit` returns true.
+fn visit_common(task: &mut Task, sets: &Sets<'_>, mut visit: impl FnMut(&[u8]) -> bool) {
+    let smallest = sets.iter().min_by_key(|set| set.map_or(0, SetValue::len));
+    let Some(Some(smallest)) = smallest else {
+        return;
     };
-    let Some(smallest) = sets.iter().min_by_key(|set| set.len()) else {
-        return result;
-    };
-    for member in smallest.iter() {
-        if result.len() >= limit {
-            break;
-        }
-        if sets.iter().all(|set| set.contains(&member)) {
-            result.insert(&member);
-        }
-    }
-    result
+    task.repeat_until(0..smallest.len(), member_steps(sets), |part| {
+        let mut members = smallest.iter_from(part.start).take(part.len());
+        members
+            .any(|member| sets.iter().flatten().all(|set| set.contains(&member)) && visit(&member))
+    });
 }
 
-fn union(sets: &Sets<'_>) -> SetValue {
-    let mut result = SetValue::default();
-    for member in sets.iter().flatten().flat_map(|set| set.iter()) {
-        result.insert(&member);
+/// The cost of looking a member up in all sets and adding it to the result.
+fn member_steps(sets: &Sets<'_>) -> u64 {
+    steps::LOOKUP * sets.len() as u64 + steps::CHANGE
+}
+
+fn intersection(task: &mut Task, sets: &Sets<'_>, result: &mut SetValue) {
+    visit_common(task, sets, |member| {
+        result.insert(member);
+        false
+    });
+}
+
+fn union(task: &mut Task, sets: &Sets<'_>, result: &mut SetValue) {
+    for set in sets.iter().flatten() {
+        task.repeat(0..set.len(), steps::CHANGE, |part| {
+            for member in set.iter_from(part.start).take(part.len()) {
+                result.insert(&member);
+            }
+        });
     }
-    result
 }
 
 /// The members of the first set that no other has.
-fn difference(sets: &Sets<'_>) -> SetValue {
-    let mut result = SetValue::default();
-    if let Some((Some(first), others)) = sets.split_first() {
-        let is_elsewhere = |member: &[u8]| others.iter().flatten().any(|set| set.contains(member));
-        for member in first.iter().filter(|member| !is_elsewhere(member)) {
-            result.insert(&member);
+fn difference(task: &mut Task, sets: &Sets<'_>, result: &mut SetValue) {
+    let Some((Some(first), others)) = sets.split_first() else {
+        return;
+    };
+    task.repeat(0..first.len(), member_steps(sets), |part| {
+        for member in first.iter_from(part.start).take(part.len()) {
+            if !others.iter().flatten().any(|set| set.contains(&member)) {
+                result.insert(&member);
+            }
         }
-    }
-    result
+    });
 }
 
-fn read(
-    context: &ReadContext<'_>,
-    keys: &[&[u8]],
-    out: &mut Encoder<'_>,
-    combine: impl FnOnce(&Sets<'_>) -> SetValue,
-) {
+fn reply(task: &mut Task, set: &SetValue, out: &mut Encoder<'_>) {
+    task.once(|| out.set(set.len()));
+    task.repeat(0..set.len(), steps::REPLY, |part| {
+        for member in set.iter_from(part.start).take(part.len()) {
+            out.bulk(&member);
+        }
+    });
+}
+
+fn read(context: &ReadContext<'_>, keys: &[&[u8]], out: &mut Encoder<'_>, combine: Combine) {
     let mut sets = Vec::with_capacity(keys.len());
     for key in keys {
         match context.lookup::<SetValue>(key, out) {
@@ -65,9 +83,12 @@ fn read(
             Err(_) => return,
         }
     }
-    let result = combine(&sets);
-    out.set(result.len());
-    result.iter().for_each(|member| out.bulk(&member));
+    let (mut task, mut result) = context.task::<SetValue>();
+    combine(&mut task, &sets, &mut result);
+    reply(&mut task, &result, out);
+    if let Some(result) = task.finish(context.work(), result) {
+        context.work().discard(result.into_garbage());
+    }
 }
 
 fn store(
@@ -75,7 +96,7 @@ fn store(
     args: &[&[u8]],
     event: &'static str,
     out: &mut Encoder<'_>,
-    combine: impl FnOnce(&Sets<'_>) -> SetValue,
+    combine: Combine,
 ) {
     let mut sets = Vec::with_capacity(args.len());
     for key in &args[2..] {
@@ -84,7 +105,11 @@ fn store(
             Err(_) => return,
         }
     }
-    let result = combine(&sets);
+    let (mut task, mut result) = context.task::<SetValue>();
+    combine(&mut task, &sets, &mut result);
+    let Some(result) = task.finish(context.work(), result) else {
+        return;
+    };
     let length = result.len();
     if length == 0 {
         context.remove(KeyEvent::DEL, args[1]);
@@ -96,18 +121,20 @@ fn store(
 
 /// `SMEMBERS key`
 pub(crate) fn smembers(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if let Ok(set) = context.lookup::<SetValue>(args[1], out) {
-        out.set(set.map_or(0, SetValue::len));
-        let members = set.into_iter().flat_map(SetValue::iter);
-        members.for_each(|member| out.bulk(&member));
+    match context.lookup::<SetValue>(args[1], out) {
+        Ok(Some(set)) => {
+            let (mut task, ()) = context.task();
+            reply(&mut task, set, out);
+            task.finish(context.work(), ());
+        }
+        Ok(None) => out.set(0),
+        Err(_) => {}
     }
 }
 
 /// `SINTER key [key ...]`
 pub(crate) fn sinter(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    read(context, &args[1..], out, |sets| {
-        intersection(sets, usize::MAX)
-    });
+    read(context, &args[1..], out, intersection);
 }
 
 /// `SUNION key [key ...]`
@@ -122,9 +149,7 @@ pub(crate) fn sdiff(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
 
 /// `SINTERSTORE destination key [key ...]`
 pub(crate) fn sinterstore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    store(context, args, "sinterstore", out, |sets| {
-        intersection(sets, usize::MAX)
-    });
+    store(context, args, "sinterstore", out, intersection);
 }
 
 /// `SUNIONSTORE destination key [key ...]`
@@ -169,5 +194,12 @@ pub(crate) fn sintercard(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
             Err(_) => return,
         }
     }
-    out.integer(intersection(&sets, limit).len() as i64);
+    let (mut task, mut found) = context.task::<usize>();
+    visit_common(&mut task, &sets, |_| {
+        found += 1;
+        found == limit
+    });
+    if let Some(found) = task.finish(context.work(), found) {
+        out.integer(found as i64);
+    }
 }

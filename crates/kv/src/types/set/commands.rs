@@ -10,24 +10,12 @@ use crate::types::collection::{Scan, reply_page};
 
 /// `SADD key member [member ...]`
 pub(crate) fn sadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let updated = context.update(args[1], out, |set: &mut SetValue| {
-        let added = args[2..].iter().filter(|member| set.insert(member)).count();
-        (added, (added > 0).then_some(KeyEvent::Set("sadd")))
-    });
-    if let Ok(added) = updated {
-        out.integer(added as i64);
-    }
+    context.update_each(args, KeyEvent::Set("sadd"), out, SetValue::insert);
 }
 
 /// `SREM key member [member ...]`
 pub(crate) fn srem(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let updated = context.update(args[1], out, |set: &mut SetValue| {
-        let removed = args[2..].iter().filter(|member| set.remove(member)).count();
-        (removed, (removed > 0).then_some(KeyEvent::Set("srem")))
-    });
-    if let Ok(removed) = updated {
-        out.integer(removed as i64);
-    }
+    context.update_each(args, KeyEvent::Set("srem"), out, SetValue::remove);
 }
 
 /// `SMOVE source destination member`

@@ -10,6 +10,7 @@ use super::id::StreamId;
 use crate::context::ReadContext;
 use crate::errors;
 use crate::number::parse_integer;
+use crate::task::Task;
 use crate::types::Replied;
 
 /// `XLEN key`
@@ -46,18 +47,36 @@ fn range(
         Err(Replied) => return,
     };
     let places = stream.places(first, last);
-    match count {
-        0 => out.null_array(),
-        _ if is_reversed => {
-            let start = places.end - places.len().min(count);
-            let entries = stream.range(start..places.end);
-            out.array(entries.len());
-            entries
-                .rev()
-                .for_each(|(id, fields)| reply_entry(id, fields, out));
-        }
-        _ => reply_entries(stream, places, count, out),
+    if count == 0 {
+        return out.null_array();
     }
+    let (mut task, ()) = context.task();
+    reply_in_parts(&mut task, stream, places, count, is_reversed, out);
+    task.finish(context.work(), ());
+}
+
+/// Replies at most `count` of the entries at some places, from either end, as a loop of a task.
+pub(super) fn reply_in_parts(
+    task: &mut Task,
+    stream: &Stream,
+    places: Range<usize>,
+    count: usize,
+    is_reversed: bool,
+    out: &mut Encoder<'_>,
+) {
+    let count = count.min(places.len());
+    let start = if is_reversed {
+        places.end - count
+    } else {
+        places.start
+    };
+    task.once(|| out.array(count));
+    task.walk(
+        start..start + count,
+        is_reversed,
+        |part| stream.range(part),
+        |(id, fields)| reply_entry(id, fields, out),
+    );
 }
 
 /// Replies the entries at some places, `count` at most.

@@ -4,7 +4,7 @@ use resp::{Encoder, Protocol};
 
 use super::Stream;
 use super::id::StreamId;
-use super::ranges::{parse_count, reply_entries};
+use super::ranges::{parse_count, reply_in_parts};
 use crate::context::ReadContext;
 use crate::errors;
 use crate::number::parse_integer;
@@ -205,11 +205,13 @@ pub(crate) fn read(
     if found.is_empty() {
         return false;
     }
-    begin_streams(found.len(), out);
+    let (mut task, ()) = context.task();
+    task.once(|| begin_streams(found.len(), out));
     for (key, stream, places) in found {
-        begin_stream(key, out);
-        reply_entries(stream, places, request.count, out);
+        task.once(|| begin_stream(key, out));
+        reply_in_parts(&mut task, stream, places, request.count, false, out);
     }
+    task.finish(context.work(), ());
     true
 }
 

@@ -8,6 +8,7 @@ use crate::database::Expiry;
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
+use crate::task::steps;
 use crate::types::{Replied, StringValue, Value, Variant, typed};
 
 /// `GET key`
@@ -17,13 +18,17 @@ pub(crate) fn get(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'
 
 /// `MGET key [key ...]`: a key of another type counts as absent.
 pub(crate) fn mget(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.array(args.len() - 1);
-    for key in &args[1..] {
-        match context.get(key).and_then(StringValue::of) {
-            Some(string) => string.with_bytes(|bytes| out.bulk(bytes)),
-            None => out.null(),
+    let (mut task, ()) = context.task();
+    task.once(|| out.array(args.len() - 1));
+    task.repeat(1..args.len(), steps::LOOKUP, |part| {
+        for key in &args[part] {
+            match context.get(key).and_then(StringValue::of) {
+                Some(string) => string.with_bytes(|bytes| out.bulk(bytes)),
+                None => out.null(),
+            }
         }
-    }
+    });
+    task.finish(context.work(), ());
 }
 
 /// `STRLEN key`
@@ -189,8 +194,9 @@ pub(crate) fn mset(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     if args.len().is_multiple_of(2) {
         return out.error(errors::wrong_number_of_arguments("mset"));
     }
-    set_all(context, &args[1..], Expiry::Clear);
-    out.ok();
+    if set_all(context, &args[1..], None, Expiry::Clear).is_some() {
+        out.ok();
+    }
 }
 
 /// `MSETNX key value [key value ...]`: all of them or none.
@@ -198,12 +204,9 @@ pub(crate) fn msetnx(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     if args.len().is_multiple_of(2) {
         return out.error(errors::wrong_number_of_arguments("msetnx"));
     }
-    let pairs = &args[1..];
-    let sets = !pairs.iter().step_by(2).any(|key| context.exists(key));
-    if sets {
-        set_all(context, pairs, Expiry::Clear);
+    if let Some(is_set) = set_all(context, &args[1..], Some(false), Expiry::Clear) {
+        out.integer(i64::from(is_set));
     }
-    out.integer(i64::from(sets));
 }
 
 /// `MSETEX numkeys key value [key value ...] [NX | XX] [EX seconds | ... | KEEPTTL]`: all of them or none,
@@ -233,21 +236,41 @@ pub(crate) fn msetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         Ok(expiry) => expiry,
         Err(error) => return out.error(error),
     };
-    let mut keys = pairs.iter().step_by(2);
-    let sets = wanted.is_none_or(|wanted| keys.all(|key| context.exists(key) == wanted));
-    if sets {
-        set_all(context, pairs, expiry);
+    if let Some(is_set) = set_all(context, pairs, wanted, expiry) {
+        out.integer(i64::from(is_set));
     }
-    out.integer(i64::from(sets));
 }
 
-fn set_all(context: &mut WriteContext<'_>, pairs: &[&[u8]], expiry: Expiry) {
-    for pair in pairs.chunks_exact(2) {
-        context.set(KeyEvent::SET, pair[0], pair[1], expiry);
-        if matches!(expiry, Expiry::At(_)) {
-            context.notify(KeyEvent::EXPIRE, pair[0]);
-        }
+/// Sets all keys, or none if the existence of one differs from `must_exist`. Returns true if it has set them,
+/// and `None` if the command pauses.
+fn set_all(
+    context: &mut WriteContext<'_>,
+    pairs: &[&[u8]],
+    must_exist: Option<bool>,
+    expiry: Expiry,
+) -> Option<bool> {
+    let (pairs, _) = pairs.as_chunks::<2>();
+    let (mut task, mut is_refused) = context.task::<bool>();
+    if let Some(must_exist) = must_exist {
+        task.repeat_until(0..pairs.len(), steps::LOOKUP, |part| {
+            is_refused = pairs[part]
+                .iter()
+                .any(|[key, _]| context.exists(key) != must_exist);
+            is_refused
+        });
     }
+    if !is_refused {
+        task.repeat(0..pairs.len(), steps::CHANGE, |part| {
+            for &[key, value] in &pairs[part] {
+                context.set(KeyEvent::SET, key, value, expiry);
+                if matches!(expiry, Expiry::At(_)) {
+                    context.notify(KeyEvent::EXPIRE, key);
+                }
+            }
+        });
+    }
+    task.finish(context.work(), is_refused)
+        .map(|is_refused| !is_refused)
 }
 
 /// `DELIFEQ key value`: deletes the key if it holds exactly this string. Valkey 9.0 has it for the

@@ -2,21 +2,18 @@
 //! score 1.
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
+use std::ops::Range;
 
 use resp::Encoder;
 
-use super::ZSetValue;
-use super::range::{reply_members, store};
+use super::range::{begin_members, reply_member, store};
+use super::{ZSetBuilder, ZSetValue};
 use crate::context::{ReadContext, WriteContext};
 use crate::double::parse_double;
 use crate::errors;
 use crate::number::parse_integer;
-use crate::types::collection::member_hash;
+use crate::task::{Row, Task, steps};
 use crate::types::{SetValue, Value};
-
-/// Members with their scores.
-type Members<'a> = Vec<(Cow<'a, [u8]>, f64)>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Operation {
@@ -92,20 +89,23 @@ impl<'a> Source<'a> {
         score.map(|score| score * self.weight)
     }
 
-    /// The members with their weighted scores. Large sets give them in the order of their hashes.
-    fn members(&self) -> Box<dyn Iterator<Item = (Cow<'a, [u8]>, f64)> + 'a> {
+    /// The members at some places, with their weighted scores. Large sets give them in the order of their hashes.
+    fn members(&self, part: Range<usize>) -> Box<dyn Iterator<Item = (Cow<'a, [u8]>, f64)> + 'a> {
         let weight = self.weight;
         let weighted = move |score| number_or_zero(weight * score);
         match self.value {
             SourceValue::Absent => Box::new(std::iter::empty()),
-            SourceValue::Set(set) => Box::new(set.iter().map(move |it| (it, weighted(1.0)))),
+            SourceValue::Set(set) => {
+                let members = set.iter_from(part.start).take(part.len());
+                Box::new(members.map(move |it| (it, weighted(1.0))))
+            }
             SourceValue::SortedSet(zset) => match zset.by_member() {
                 Some(tree) => {
-                    let members = tree.iter();
+                    let members = tree.range(part);
                     Box::new(members.map(move |it| (Cow::Borrowed(it.0.1), weighted(it.1))))
                 }
                 None => {
-                    let members = zset.iter();
+                    let members = zset.range(part);
                     Box::new(members.map(move |it| (Cow::Borrowed(it.0), weighted(it.1))))
                 }
             },
@@ -197,56 +197,61 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    /// The members of the result, in the order of their scores.
-    fn members(&self, operation: Operation) -> Members<'a> {
-        let mut members = match operation {
-            Operation::Union => self.union(),
-            Operation::Intersection => self.intersection().collect(),
-            Operation::Difference => self.difference(),
-        };
-        members.sort_by(|left, right| {
-            let by_score = left.1.partial_cmp(&right.1).unwrap_or(Ordering::Equal);
-            by_score.then_with(|| left.0.cmp(&right.0))
-        });
-        members
-    }
-
-    fn union(&self) -> Members<'a> {
-        let members = self.sources.iter().flat_map(Source::members);
-        let mut members: Vec<_> = members
-            .map(|(member, score)| (member_hash(&member), member, score))
-            .collect();
-        // A stable sort keeps the order of the sources, and is a merge of what is in order already.
-        members.sort_by(|left, right| (left.0, &left.1).cmp(&(right.0, &right.1)));
-        let mut union = Members::new();
-        for (_, member, score) in members {
-            match union.last_mut() {
-                Some(last) if last.0 == member => last.1 = self.aggregate.join(last.1, score),
-                _ => union.push((member, score)),
-            }
+    /// Adds the members of the result to `result`, in any order.
+    fn collect(&self, task: &mut Task, operation: Operation, result: &mut ZSetBuilder) {
+        match operation {
+            Operation::Union => self.union(task, result),
+            Operation::Intersection => self.visit_common(task, |member, score| {
+                result.push(member, score);
+                false
+            }),
+            Operation::Difference => self.difference(task, result),
         }
-        union
     }
 
-    /// The members that all sources have.
-    fn intersection(&self) -> impl Iterator<Item = (Cow<'a, [u8]>, f64)> {
-        let (smallest, others) = self.sources.split_first().expect("there is a key");
-        smallest.members().filter_map(|(member, score)| {
-            let score = others.iter().try_fold(score, |score, other| {
-                Some(self.aggregate.join(score, other.score(&member)?))
+    fn union(&self, task: &mut Task, result: &mut ZSetBuilder) {
+        for source in &self.sources {
+            task.repeat(0..source.len(), steps::REPLY, |part| {
+                for (member, score) in source.members(part) {
+                    result.push(&member, score);
+                }
             });
-            score.map(|score| (member, score))
-        })
+        }
+        // The sort is stable, so scores are joined in the order of the sources.
+        result.rows.sort(task, Row::by_tag);
+        result
+            .rows
+            .join_equal(task, |left, right| self.aggregate.join(left, right));
     }
 
-    /// The members of the first source that no other has.
-    fn difference(&self) -> Members<'a> {
+    /// Visits the members that all sources have, until `visit` returns true.
+    fn visit_common(&self, task: &mut Task, mut visit: impl FnMut(&[u8], f64) -> bool) {
+        let (smallest, others) = self.sources.split_first().expect("there is a key");
+        task.repeat_until(0..smallest.len(), self.member_steps(), |part| {
+            smallest.members(part).any(|(member, score)| {
+                let score = others.iter().try_fold(score, |score, other| {
+                    Some(self.aggregate.join(score, other.score(&member)?))
+                });
+                score.is_some_and(|score| visit(&member, score))
+            })
+        });
+    }
+
+    /// Adds the members of the first source that no other has.
+    fn difference(&self, task: &mut Task, result: &mut ZSetBuilder) {
         let (first, others) = self.sources.split_first().expect("there is a key");
-        let is_elsewhere = |member: &[u8]| others.iter().any(|it| it.score(member).is_some());
-        let members = first.members();
-        members
-            .filter(|(member, _)| !is_elsewhere(member))
-            .collect()
+        task.repeat(0..first.len(), self.member_steps(), |part| {
+            for (member, score) in first.members(part) {
+                if others.iter().all(|other| other.score(&member).is_none()) {
+                    result.push(&member, score);
+                }
+            }
+        });
+    }
+
+    /// The cost of looking a member up in all sources.
+    fn member_steps(&self) -> u64 {
+        steps::LOOKUP * self.sources.len() as u64
     }
 }
 
@@ -260,9 +265,18 @@ fn read(
     let get = |key: &[u8]| context.get(key);
     match Request::parse(&args[1..], name, operation, Reply::Members, get) {
         Ok(request) => {
-            let members = request.members(operation);
-            let members = members.iter().map(|(member, score)| (&**member, *score));
-            reply_members(members, request.with_scores, out);
+            let (mut task, mut result) = context.task::<ZSetBuilder>();
+            request.collect(&mut task, operation, &mut result);
+            result.rows.sort(&mut task, Row::by_score);
+            let rows = &result.rows;
+            task.once(|| begin_members(rows.len(), request.with_scores, out));
+            task.walk(
+                0..rows.len(),
+                false,
+                |part| rows.range(part),
+                |row| reply_member((row.bytes, row.score), request.with_scores, out),
+            );
+            task.finish(context.work(), result);
         }
         Err(error) => out.error(&*error),
     }
@@ -276,14 +290,16 @@ fn combine(
     out: &mut Encoder<'_>,
 ) {
     let get = |key: &[u8]| context.get(key);
-    let result = match Request::parse(&args[2..], name, operation, Reply::Stored, get) {
-        Ok(request) => {
-            let members = request.members(operation);
-            ZSetValue::of_members(members.iter().map(|(member, score)| (&**member, *score)))
-        }
+    let request = match Request::parse(&args[2..], name, operation, Reply::Stored, get) {
+        Ok(request) => request,
         Err(error) => return out.error(&*error),
     };
-    store(context, args[1], result, name, out);
+    let (mut task, mut result) = context.task::<ZSetBuilder>();
+    request.collect(&mut task, operation, &mut result);
+    result.build(&mut task);
+    if let Some(result) = task.finish(context.work(), result) {
+        store(context, args[1], result.finish(), name, out);
+    }
 }
 
 /// `ZUNION numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]`
@@ -322,8 +338,14 @@ pub(crate) fn zintercard(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
     let operation = Operation::Intersection;
     match Request::parse(&args[1..], "zintercard", operation, Reply::Count, get) {
         Ok(request) => {
-            let members = request.intersection().take(request.limit);
-            out.integer(members.count() as i64);
+            let (mut task, mut found) = context.task::<usize>();
+            request.visit_common(&mut task, |_, _| {
+                found += 1;
+                found == request.limit
+            });
+            if let Some(found) = task.finish(context.work(), found) {
+                out.integer(found as i64);
+            }
         }
         Err(error) => out.error(&*error),
     }

@@ -1,5 +1,7 @@
 //! Commands on single members of one sorted set.
 
+use std::ops::Range;
+
 use resp::Encoder;
 
 use super::ZSetValue;
@@ -8,6 +10,7 @@ use crate::context::{ReadContext, WriteContext};
 use crate::double::parse_double;
 use crate::errors;
 use crate::events::KeyEvent;
+use crate::task::steps;
 
 /// `ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]`
 pub(crate) fn zadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -35,13 +38,29 @@ fn add_pairs(
     pairs: &[&[u8]],
     out: &mut Encoder<'_>,
 ) {
-    let pairs = pairs.chunks_exact(2);
-    let members: Option<Vec<_>> = pairs
-        .map(|pair| Some((parse_double(pair[0])?, pair[1])))
-        .collect();
-    match members {
-        Some(members) => add(context, key, options, &members, out),
-        None => out.error(errors::NOT_A_FLOAT),
+    let (pairs, _) = pairs.as_chunks::<2>();
+    let (mut task, (mut scores, mut tally)) = context.task::<(Vec<f64>, Tally)>();
+    let mut is_invalid = false;
+    task.repeat_until(0..pairs.len(), steps::VISIT, |part| {
+        let end = part.end;
+        scores.extend(
+            pairs[part]
+                .iter()
+                .map_while(|[score, _]| parse_double(score)),
+        );
+        is_invalid = scores.len() < end;
+        is_invalid
+    });
+    if is_invalid {
+        return out.error(errors::NOT_A_FLOAT);
+    }
+    let add = |zset: &mut ZSetValue, part: Range<usize>| {
+        tally.add(zset, options, part.map(|at| (scores[at], pairs[at][1])))
+    };
+    let updated =
+        context.update_in_parts(&mut task, key, 0..pairs.len(), event_of(options), out, add);
+    if let (Ok(()), Some((_, tally))) = (updated, task.finish(context.work(), (scores, tally))) {
+        tally.reply(options, out);
     }
 }
 
@@ -53,52 +72,72 @@ pub(crate) fn add(
     members: &[(f64, &[u8])],
     out: &mut Encoder<'_>,
 ) {
+    let mut tally = Tally::default();
     let updated = context.update(key, out, |zset: &mut ZSetValue| {
-        let (mut added, mut changed, mut last) = (0, 0, None);
-        for &(score, member) in members {
+        let is_changed = tally.add(zset, options, members.iter().copied());
+        ((), is_changed.then_some(event_of(options)))
+    });
+    if updated.is_ok() {
+        tally.reply(options, out);
+    }
+}
+
+fn event_of(options: AddOptions) -> KeyEvent {
+    KeyEvent::SortedSet(if options.increments { "zincr" } else { "zadd" })
+}
+
+/// The results of ZADD so far.
+#[derive(Default)]
+struct Tally {
+    added: i64,
+    changed: i64,
+    last_score: Option<f64>,
+    /// Only an increment can fail, and it has a single member.
+    error: Option<&'static str>,
+}
+
+impl Tally {
+    /// Adds members. Returns true if the command has changed the set so far.
+    fn add<'a>(
+        &mut self,
+        zset: &mut ZSetValue,
+        options: AddOptions,
+        members: impl Iterator<Item = (f64, &'a [u8])>,
+    ) -> bool {
+        for (score, member) in members {
             let before = zset.score(member);
-            last = match options.score(before, score) {
-                Ok(after) => after,
-                Err(error) => return (Err(error), None),
-            };
-            if let Some(after) = last
+            let after = options.score(before, score);
+            (self.last_score, self.error) = (after.unwrap_or(None), after.err());
+            if let Some(after) = self.last_score
                 && before != Some(after)
             {
                 zset.insert(member, after);
-                added += i64::from(before.is_none());
-                changed += 1;
+                self.added += i64::from(before.is_none());
+                self.changed += 1;
             }
         }
-        let event = if options.increments { "zincr" } else { "zadd" };
-        let event = (changed > 0).then_some(KeyEvent::SortedSet(event));
-        (Ok((added, changed, last)), event)
-    });
-    match updated {
-        Ok(Ok((_, _, last))) if options.increments => match last {
-            Some(score) => out.double(score),
-            None => out.null(),
-        },
-        Ok(Ok((_, changed, _))) if options.counts_changed => out.integer(changed),
-        Ok(Ok((added, _, _))) => out.integer(added),
-        Ok(Err(error)) => out.error(error),
-        Err(_) => {}
+        self.changed > 0
+    }
+
+    fn reply(&self, options: AddOptions, out: &mut Encoder<'_>) {
+        match (self.error, self.last_score) {
+            (Some(error), _) => out.error(error),
+            (_, Some(score)) if options.increments => out.double(score),
+            (_, None) if options.increments => out.null(),
+            _ if options.counts_changed => out.integer(self.changed),
+            _ => out.integer(self.added),
+        }
     }
 }
 
 /// `ZREM key member [member ...]`
 pub(crate) fn zrem(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let updated = context.update(args[1], out, |zset: &mut ZSetValue| {
-        let members = args[2..].iter();
-        let removed = members.filter(|member| zset.remove(member).is_some());
-        let removed = removed.count();
-        (
-            removed,
-            (removed > 0).then_some(KeyEvent::SortedSet("zrem")),
-        )
-    });
-    if let Ok(removed) = updated {
-        out.integer(removed as i64);
-    }
+    context.update_each(
+        args,
+        KeyEvent::SortedSet("zrem"),
+        out,
+        |zset: &mut ZSetValue, member| zset.remove(member).is_some(),
+    );
 }
 
 /// `ZCARD key`

@@ -4,6 +4,7 @@ mod add_options;
 mod algebra;
 mod blocking;
 mod bounds;
+mod builder;
 mod commands;
 mod encoding;
 mod pop;
@@ -14,6 +15,7 @@ mod walk;
 
 pub(crate) use add_options::AddOptions;
 pub(crate) use blocking::PoppedMembers;
+pub(crate) use builder::ZSetBuilder;
 pub(crate) use commands::add;
 pub(crate) use range::store;
 pub(crate) use rows::ROWS;

@@ -4,11 +4,13 @@ use std::ops::Range;
 
 use resp::{Encoder, Protocol};
 
+use super::range::Removal;
 use super::{End, ZSetIter, ZSetValue};
 use crate::context::WriteContext;
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
+use crate::task::Task;
 use crate::types::Replied;
 
 impl End {
@@ -79,11 +81,12 @@ fn pop(context: &mut WriteContext<'_>, args: &[&[u8]], end: End, out: &mut Encod
         Ok(None) => return out.array(0),
         Err(Replied) => return,
     };
-    let places = end.places(zset, count);
+    let (mut task, mut removal) = context.task::<Removal>();
+    task.once(|| removal = Removal::new(zset, end.places(zset, count)));
     let has_pairs = out.protocol() == Protocol::Resp3;
-    out.array(if has_pairs { 1 } else { 2 } * places.len());
-    reply_members(end, zset.range(places.clone()), has_pairs, out);
-    remove(context, args[1], places, end, out);
+    reply_members(&mut task, zset, &removal, end, has_pairs, out);
+    removal.run(context, &mut task, args[1], end.popped());
+    task.finish(context.work(), removal);
 }
 
 /// Takes out one member. It is no array of pairs in any protocol.
@@ -116,12 +119,16 @@ pub(crate) fn zmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
             Ok(None) => continue,
             Err(Replied) => return,
         };
-        let places = end.places(zset, count);
-        out.array(2);
-        out.bulk(key);
-        out.array(places.len());
-        reply_members(end, zset.range(places.clone()), true, out);
-        return remove(context, key, places, end, out);
+        let (mut task, mut removal) = context.task::<Removal>();
+        task.once(|| removal = Removal::new(zset, end.places(zset, count)));
+        task.once(|| {
+            out.array(2);
+            out.bulk(key);
+        });
+        reply_members(&mut task, zset, &removal, end, true, out);
+        removal.run(context, &mut task, key, end.popped());
+        task.finish(context.work(), removal);
+        return;
     }
     out.null_array();
 }
@@ -154,14 +161,27 @@ pub(crate) fn parse_zmpop<'a, 'b>(
     Ok((keys, end, count))
 }
 
-fn reply_members(end: End, members: ZSetIter<'_>, has_pairs: bool, out: &mut Encoder<'_>) {
-    for (member, score) in end.order(members) {
-        if has_pairs {
-            out.array(2);
-        }
-        out.bulk(member);
-        out.double(score);
-    }
+fn reply_members(
+    task: &mut Task,
+    zset: &ZSetValue,
+    removal: &Removal,
+    end: End,
+    has_pairs: bool,
+    out: &mut Encoder<'_>,
+) {
+    task.once(|| out.array(if has_pairs { 1 } else { 2 } * removal.places.len()));
+    task.walk(
+        removal.places.clone(),
+        end == End::Max,
+        |part| zset.range(part),
+        |(member, score)| {
+            if has_pairs {
+                out.array(2);
+            }
+            out.bulk(member);
+            out.double(score);
+        },
+    );
 }
 
 /// Removes members at an end from a sorted set that is there.

@@ -1,14 +1,17 @@
 //! ZRANGE and its kin.
 
+use std::ops::Range;
+
 use resp::{Encoder, Protocol};
 
-use super::ZSetValue;
 use super::bounds::{Bounds, RangeKind};
+use super::{ZSetBuilder, ZSetValue};
 use crate::context::{ReadContext, WriteContext};
 use crate::database::Expiry;
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
+use crate::task::Task;
 use crate::tree::Garbage;
 
 /// The request of a command that replies or stores a range.
@@ -72,7 +75,7 @@ impl<'a> Request<'a> {
     }
 
     /// The members that are asked for, in ascending order.
-    fn places(&self, zset: &ZSetValue) -> std::ops::Range<usize> {
+    fn places(&self, zset: &ZSetValue) -> Range<usize> {
         let is_by_rank = matches!(self.bounds, Bounds::Ranks(..));
         let places = self.bounds.places(zset);
         let offset = if is_by_rank {
@@ -104,12 +107,16 @@ fn reply(
         Ok(None) => return out.array(0),
         Err(_) => return,
     };
-    let members = zset.range(request.places(zset));
-    if request.is_reverse {
-        reply_members(members.rev(), request.with_scores, out);
-    } else {
-        reply_members(members, request.with_scores, out);
-    }
+    let places = request.places(zset);
+    let (mut task, ()) = context.task();
+    task.once(|| begin_members(places.len(), request.with_scores, out));
+    task.walk(
+        places,
+        request.is_reverse,
+        |part| zset.range(part),
+        |member| reply_member(member, request.with_scores, out),
+    );
+    task.finish(context.work(), ());
 }
 
 /// Replies members, and their scores if asked for: in pairs where the protocol has doubles.
@@ -118,17 +125,26 @@ pub(super) fn reply_members<'a>(
     with_scores: bool,
     out: &mut Encoder<'_>,
 ) {
-    let has_pairs = with_scores && out.protocol() == Protocol::Resp3;
-    let per_member = if with_scores && !has_pairs { 2 } else { 1 };
-    out.array(per_member * members.len());
-    for (member, score) in members {
-        if has_pairs {
-            out.array(2);
-        }
-        out.bulk(member);
-        if with_scores {
-            out.double(score);
-        }
+    begin_members(members.len(), with_scores, out);
+    members.for_each(|member| reply_member(member, with_scores, out));
+}
+
+pub(super) fn begin_members(count: usize, with_scores: bool, out: &mut Encoder<'_>) {
+    let is_flat = with_scores && out.protocol() == Protocol::Resp2;
+    out.array(if is_flat { 2 * count } else { count });
+}
+
+pub(super) fn reply_member(
+    (member, score): (&[u8], f64),
+    with_scores: bool,
+    out: &mut Encoder<'_>,
+) {
+    if with_scores && out.protocol() == Protocol::Resp3 {
+        out.array(2);
+    }
+    out.bulk(member);
+    if with_scores {
+        out.double(score);
     }
 }
 
@@ -171,11 +187,19 @@ pub(crate) fn zrangestore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &
     let Ok(zset) = context.lookup::<ZSetValue>(args[2], out) else {
         return;
     };
-    let members = zset
-        .into_iter()
-        .flat_map(|zset| zset.range(request.places(zset)));
-    let stored = ZSetValue::of_members(members);
-    store(context, args[1], stored, "zrangestore", out);
+    let (mut task, mut result) = context.task::<ZSetBuilder>();
+    if let Some(zset) = zset {
+        task.walk(
+            request.places(zset),
+            false,
+            |part| zset.range(part),
+            |(member, score)| result.push(member, score),
+        );
+    }
+    result.build(&mut task);
+    if let Some(result) = task.finish(context.work(), result) {
+        store(context, args[1], result.finish(), "zrangestore", out);
+    }
 }
 
 /// Puts a sorted set in the place of a key, and replies its length. An empty one deletes the key.
@@ -253,19 +277,57 @@ fn remove(
         Ok(bounds) => bounds,
         Err(error) => return out.error(error),
     };
-    let updated = context.update(args[1], out, |zset: &mut ZSetValue| {
-        let places = bounds.places(zset);
-        let count = places.len();
-        let event = (count > 0).then_some(KeyEvent::SortedSet(event));
-        let garbage = if count > 0 {
-            zset.remove_range(places)
-        } else {
-            Garbage::default()
+    let zset = match context.lookup::<ZSetValue>(args[1], out) {
+        Ok(Some(zset)) => zset,
+        Ok(None) => return out.integer(0),
+        Err(_) => return,
+    };
+    let (mut task, mut removal) = context.task::<Removal>();
+    task.once(|| removal = Removal::new(zset, bounds.places(zset)));
+    removal.run(context, &mut task, args[1], KeyEvent::SortedSet(event));
+    if let Some(removal) = task.finish(context.work(), removal) {
+        out.integer(removal.places.len() as i64);
+    }
+}
+
+/// The members that a command removes, by their places before the first is removed.
+#[derive(Default)]
+pub(super) struct Removal {
+    pub(super) places: Range<usize>,
+    is_whole_set: bool,
+}
+
+impl Removal {
+    pub(super) fn new(zset: &ZSetValue, places: Range<usize>) -> Removal {
+        Removal {
+            is_whole_set: places.len() == zset.len(),
+            places,
+        }
+    }
+
+    /// Removes the members from the sorted set at `key`, as a loop of a task.
+    pub(super) fn run(
+        &self,
+        context: &mut WriteContext<'_>,
+        task: &mut Task,
+        key: &[u8],
+        event: KeyEvent,
+    ) {
+        let start = self.places.start;
+        let mut garbage = Garbage::default();
+        let remove = |zset: &mut ZSetValue, part: Range<usize>| {
+            // A whole set goes in constant time, which ends the loop.
+            let count = if self.is_whole_set {
+                zset.len()
+            } else {
+                part.len()
+            };
+            garbage.append(zset.remove_range(start..start + count));
+            true
         };
-        ((count, garbage), event)
-    });
-    if let Ok((count, garbage)) = updated {
+        let out = &mut Encoder::discard(Protocol::Resp2);
+        let updated = context.update_in_parts(task, key, self.places.clone(), event, out, remove);
+        updated.expect("the key holds a sorted set");
         context.discard(garbage);
-        out.integer(count as i64);
     }
 }

@@ -30,8 +30,8 @@ pub(super) enum Repr {
 /// The same members in two orders.
 #[derive(Clone, Debug)]
 pub(super) struct Trees {
-    by_score: Tree<Scores>,
-    by_member: Tree<MemberScores>,
+    pub(super) by_score: Tree<Scores>,
+    pub(super) by_member: Tree<MemberScores>,
 }
 
 /// An end of a sorted set.

@@ -1,0 +1,179 @@
+//! Native commands that pause: their results do not depend on where they pause.
+
+mod support;
+
+use kv::ReadOutcome;
+use support::Replica;
+
+const COUNT: usize = 1_200;
+
+/// Commands on the keys of [`fill`], each long enough to pause.
+const COMMANDS: &[&str] = &[
+    "SMEMBERS s",
+    "SUNION s t none",
+    "SINTER s t",
+    "SDIFF s t",
+    "SINTERCARD 2 s t",
+    "SINTERCARD 2 s t LIMIT 300",
+    "SUNIONSTORE d s t",
+    "SINTERSTORE d d t",
+    "SDIFFSTORE d s d",
+    "HGETALL h",
+    "HKEYS h",
+    "HVALS h",
+    "LRANGE l 3 -3",
+    "LPOS l 3 COUNT 0",
+    "LPOS l 3 RANK -100",
+    "LPOS l none",
+    "LINSERT l BEFORE last x",
+    "SORT s DESC",
+    "SORT l ALPHA LIMIT 5 900",
+    "SORT_RO z BY k* ALPHA GET # GET k*",
+    "SORT l BY none DESC STORE d",
+    "SORT s BY k* GET none* STORE d",
+    "SORT l",
+    "LREM l 100 1",
+    "LREM l -100 2",
+    "LREM l 0 3",
+    "LPOP l 300",
+    "LMPOP 2 none l RIGHT COUNT 300",
+    "LREM same 0 x",
+    "ZRANGE z 0 -1 WITHSCORES",
+    "ZRANGE z 5 1 BYSCORE REV LIMIT 7 500",
+    "ZUNION 2 z t WEIGHTS -1 2 WITHSCORES",
+    "ZINTER 2 z t AGGREGATE MAX",
+    "ZDIFF 2 z t",
+    "ZINTERCARD 2 z t LIMIT 300",
+    "ZUNIONSTORE d 3 z t z",
+    "ZINTERSTORE d 2 d s",
+    "ZDIFFSTORE d 2 d t",
+    "ZRANGESTORE d z 1 -2",
+    "GEOSEARCH g FROMLONLAT 1 1 BYRADIUS 900 km DESC WITHDIST",
+    "GEOSEARCHSTORE e g FROMLONLAT 1 1 BYRADIUS 900 km COUNT 500 ANY STOREDIST",
+    "ZREMRANGEBYSCORE z 2 3",
+    "ZREMRANGEBYRANK z 10 -500",
+    "ZPOPMAX z 200",
+    "ZMPOP 1 z MIN COUNT 9999",
+    "XRANGE x - +",
+    "XREVRANGE x + - COUNT 400",
+    "XREAD STREAMS x x 0 100",
+    "KEYS k*1",
+];
+
+fn line(head: &str, word: impl Fn(usize) -> String) -> String {
+    let words: Vec<String> = (0..COUNT).map(word).collect();
+    format!("{head} {}", words.join(" "))
+}
+
+fn fill() -> Vec<String> {
+    vec![
+        line("MSETNX", |n| format!("k{n} 0")),
+        line("MSET", |n| format!("k{n} {}", n % 11)),
+        line("SADD s", |n| n.to_string()),
+        line("SADD t", |n| (2 * n).to_string()),
+        line("HSET h", |n| format!("{n} v{n}")),
+        line("RPUSH l", |n| (n % 7).to_string()) + " last",
+        line("LPUSH same", |_| "x".to_owned()),
+        line("ZADD z", |n| format!("{} {n}", n % 7)),
+    ]
+}
+
+fn empty() -> Vec<String> {
+    vec![
+        line("MSETNX", |n| format!("new{n} 0")) + " k1 0",
+        line("ZADD d", |n| format!("9 {n}")) + " nan x",
+        line("ZADD d CH", |n| format!("1 {n}")),
+        line("SADD t first", |n| (2 * n).to_string()),
+        line("MGET", |n| format!("k{}", 2 * n)),
+        line("EXISTS", |n| format!("k{}", 2 * n)),
+        line("SREM s", |n| n.to_string()) + &" none".repeat(500),
+        line("HDEL h", |n| n.to_string()),
+        line("ZREM d", |n| (2 * n).to_string()),
+        line("DEL", |n| format!("k{}", 2 * n)),
+    ]
+}
+
+fn replica(steps_per_turn: u64) -> Replica {
+    Replica {
+        steps_per_turn,
+        ..Replica::new()
+    }
+}
+
+#[test]
+fn replies_events_and_state_do_not_depend_on_pauses() {
+    let mut replicas = [u64::MAX, 1, 331].map(replica);
+    for replica in &mut replicas {
+        replica.run(&line("GEOADD g", |n| format!("1.{n} 1 {n}")));
+        for n in 1..500 {
+            replica.run(&format!("XADD x {n} f v"));
+        }
+    }
+    let commands = COMMANDS.iter().map(|&command| command.to_owned());
+    for command in fill().into_iter().chain(commands).chain(empty()) {
+        let name = &command[..command.len().min(50)];
+        let results = replicas.each_mut().map(|replica| {
+            replica.pause_count = 0;
+            let reply = replica.run(&command);
+            assert_eq!(
+                replica.pause_count > 0,
+                replica.steps_per_turn != u64::MAX,
+                "{name}"
+            );
+            let effects = std::mem::take(&mut replica.effects);
+            (
+                reply,
+                effects.events,
+                effects.created,
+                replica.store.rolling_hash(),
+                replica.store.stats(),
+            )
+        });
+        assert!(results.iter().all(|result| *result == results[0]), "{name}");
+    }
+    let hashes = replicas.map(|replica| replica.store.state_hash());
+    assert_eq!(hashes, [hashes[0]; 3]);
+}
+
+#[test]
+fn a_sort_of_many_runs_is_ordered_and_stable() {
+    let mut replica = replica(100);
+    let mut elements = Vec::new();
+    for round in 0..5 {
+        replica.run(&line("RPUSH l", |n| ((n * 7 + round) % COUNT).to_string()));
+        elements.extend((0..COUNT).map(|n| (n * 7 + round) % COUNT));
+    }
+    replica.run(&line("MSET", |n| format!("k{n} {}", n % 10)));
+    elements.sort_by_key(|n| n % 10);
+    let reply = replica.run("SORT l BY k* ALPHA");
+    let sorted: Vec<usize> = reply
+        .split('|')
+        .filter_map(|word| word.parse().ok())
+        .collect();
+    assert_eq!(sorted, elements);
+}
+
+#[test]
+fn a_paused_read_keeps_its_time_and_leaves_nothing_behind() {
+    let mut replica = replica(100);
+    replica.run(&line("RPUSH l", |n| n.to_string()));
+    replica.run("PEXPIRE l 10");
+    let whole = replica.run("LRANGE l 0 -1");
+    let (head, outcome) = replica.execute_for_a_turn(&[b"LRANGE", b"l", b"0", b"-1"]);
+    assert_eq!(outcome, ReadOutcome::Paused);
+    replica.wall_ms = replica.time_ms + 20;
+    assert_eq!(head + &replica.run("LRANGE l 0 -1"), whole);
+    assert_eq!(replica.outcome("LRANGE l 0 -1"), ReadOutcome::DueByClock);
+    assert!(!replica.store.is_paused());
+}
+
+#[test]
+fn a_script_gets_the_whole_reply_of_a_long_command() {
+    let mut replica = replica(100);
+    replica.run(&line("SADD s", |n| n.to_string()));
+    replica.expect(&[
+        ("EVAL return(redis.call('sunionstore','d','s')) 0", ":1200|"),
+        ("EVAL return#redis.call('smembers','d') 0", ":1200|"),
+        ("EVAL_RO return#redis.call('smembers','d') 0", ":1200|"),
+    ]);
+}
