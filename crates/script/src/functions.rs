@@ -58,9 +58,9 @@ impl Engine {
         let loading = library::loading_globals(&mut vm, &inner);
         vm.heap.set_mark();
         vm.reset();
-        vm.memory_max = memory_max;
         let globals = std::mem::replace(&mut vm.globals, loading);
         vm.registered = Some(Vec::new());
+        vm.limit_memory(memory_max);
         let loaded = vm.load(&prototype);
         let main = vm.main_function(&loaded);
         vm.start(main, &[]);

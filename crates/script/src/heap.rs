@@ -1,10 +1,11 @@
 //! Everything that a script can refer to: strings, tables, functions, captured variables.
 //!
-//! There is no collector. What a run makes lies behind a [`Mark`], and [`Heap::reset`] drops all of it at
-//! the end of the run. What lies before the mark belongs to the engine or to a library of functions; a change of
-//! it is noted and taken back. So every run begins with the same state, whatever ran before: this is what makes
-//! scripts give the same result on every replica.
+//! A run allocates behind a [`Mark`], and [`Heap::reset`] drops all of that at the end of the run.
+//! Objects before the mark belong to the engine or to a library of functions. Changes to them are
+//! recorded and undone. So every run begins with the same state, and gives the same result on every
+//! replica. A run that allocates much also frees garbage on the way: see [`collect`].
 
+mod collect;
 mod strings;
 mod table;
 
@@ -42,6 +43,8 @@ pub(crate) enum Capture {
 pub(crate) struct Heap {
     pub(crate) strings: Strings,
     tables: Vec<Table>,
+    /// Tables that the collector has freed.
+    free_tables: Vec<TableId>,
     functions: Vec<Function>,
     captures: Vec<Capture>,
     /// [`Heap::reset`] restores everything before it.
@@ -70,6 +73,7 @@ impl Heap {
         Heap {
             strings: Strings::new(),
             tables: Vec::new(),
+            free_tables: Vec::new(),
             functions: Vec::new(),
             captures: Vec::new(),
             mark: Mark::default(),
@@ -94,20 +98,21 @@ impl Heap {
 
     /// Goes back to the state at the last [`Heap::set_mark`].
     pub(crate) fn reset(&mut self) {
-        for (at, table) in std::mem::take(&mut self.changed_tables) {
+        while let Some((at, table)) = self.changed_tables.pop_first() {
             self.tables[at as usize] = table;
         }
-        for (at, capture) in std::mem::take(&mut self.changed_captures) {
+        while let Some((at, capture)) = self.changed_captures.pop_first() {
             self.captures[at as usize] = capture;
         }
         self.strings.truncate(self.mark.strings);
         self.tables.truncate(self.mark.tables);
+        self.free_tables.clear();
         self.functions.truncate(self.mark.functions);
         self.captures.truncate(self.mark.captures);
         self.allocated = 0;
     }
 
-    /// Bytes allocated since the last reset. They only grow: nothing is freed during a run.
+    /// Bytes allocated since the last reset, and not collected.
     pub(crate) fn allocated(&self) -> usize {
         self.allocated
     }
@@ -135,6 +140,10 @@ impl Heap {
 
     pub(crate) fn new_table(&mut self, table: Table) -> TableId {
         self.allocated += OVERHEAD + size_of::<Table>() + table.heap_bytes();
+        if let Some(id) = self.free_tables.pop() {
+            self.tables[id.0 as usize] = table;
+            return id;
+        }
         self.tables.push(table);
         TableId(self.tables.len() as u32 - 1)
     }
@@ -181,6 +190,12 @@ impl Heap {
     pub(crate) fn set_field(&mut self, table: TableId, name: &str, value: Value) {
         let key = self.string(name.as_bytes());
         self.set(table, key, value);
+    }
+
+    /// Replaces the value of an existing key without recording the change, which would copy the table.
+    /// The value dangles after a reset, so the caller must replace it at the start of every run.
+    pub(crate) fn set_for_run(&mut self, table: TableId, key: Value, value: Value) {
+        self.tables[table.0 as usize].set(&self.strings, key, value);
     }
 
     pub(crate) fn reserve_array(&mut self, table: TableId, count: usize) {

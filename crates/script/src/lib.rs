@@ -62,6 +62,12 @@ pub trait Host {
     fn call(&mut self, arguments: &[&[u8]], protocol: u8, reply: &mut Vec<u8>)
     -> Result<u64, Stop>;
 
+    /// Returns true to pause the run before this command. The run repeats the call when it goes on.
+    /// That takes steps, so every replica must postpone the same calls.
+    fn postpones(&mut self, _arguments: &[&[u8]]) -> bool {
+        false
+    }
+
     /// Returns whether the caller of the script may execute a command; `None` if it does not exist.
     fn may_call(&mut self, arguments: &[&[u8]]) -> Option<bool>;
 
@@ -114,6 +120,9 @@ impl Engine {
         let mut vm = Vm::new();
         let inner = library::install(&mut vm);
         library::install_prelude(&mut vm, &inner);
+        for name in [vm.names.keys, vm.names.arguments] {
+            vm.heap.set(vm.globals, name, Value::Boolean(false));
+        }
         vm.heap.set_mark();
         Engine {
             vm,
@@ -137,7 +146,7 @@ impl Engine {
     }
 
     /// Prepares a run. `seed` begins the sequence of random numbers, `memory_max` bounds the bytes that the run
-    /// may allocate in all.
+    /// may hold.
     pub fn start(
         &mut self,
         program: &Program,
@@ -147,10 +156,13 @@ impl Engine {
         memory_max: usize,
     ) {
         self.begin(seed, memory_max);
-        for (name, texts) in [("KEYS", keys), ("ARGV", arguments)] {
+        for (name, texts) in [
+            (self.vm.names.keys, keys),
+            (self.vm.names.arguments, arguments),
+        ] {
             let list = self.list(texts);
             let globals = self.vm.globals;
-            self.vm.heap.set_field(globals, name, list);
+            self.vm.heap.set_for_run(globals, name, list);
         }
         let main = self.vm.main_function(&program.0);
         self.vm.start(main, &[]);
@@ -206,19 +218,15 @@ impl Engine {
     /// Forgets the last run.
     fn begin(&mut self, seed: u32, memory_max: usize) {
         self.vm.reset();
-        self.vm.memory_max = memory_max;
+        self.vm.limit_memory(memory_max);
         self.vm.random = library::random_state(seed);
     }
 
     /// A table of texts.
     fn list(&mut self, texts: &[&[u8]]) -> Value {
         let heap = &mut self.vm.heap;
-        let table = heap.new_table(heap::Table::with_room(texts.len(), 0));
-        for (at, text) in texts.iter().enumerate() {
-            let text = heap.string(text);
-            heap.set_index(table, at + 1, text);
-        }
-        Value::Table(table)
+        let elements = texts.iter().map(|text| heap.string(text)).collect();
+        Value::Table(heap.new_table(heap::Table::of_elements(elements)))
     }
 
     fn message(&mut self, value: Value) -> Vec<u8> {

@@ -21,7 +21,7 @@ pub(crate) use register::Registered;
 use crate::heap::Table;
 use crate::syntax::parse;
 use crate::value::{NativeId, StringId, TableId, Value};
-use crate::vm::{Arguments, Exit, Next, Raise, Stop, Vm};
+use crate::vm::{Arguments, BYTES_PER_STEP, Exit, Next, Raise, Stop, Vm};
 use crate::{Host, compile, number};
 
 /// A function of the library.
@@ -197,6 +197,8 @@ pub(crate) enum Prelude {
     Gsub,
     Load,
     Wrap,
+    Call,
+    ProtectedCall,
 }
 
 /// Makes the library's tables. The prelude's own functions are returned by name.
@@ -468,7 +470,7 @@ impl Vm {
 
     pub(crate) fn give_text(&mut self, text: &[u8]) -> Result<Next, Raise> {
         self.check_memory(text.len())?;
-        self.charge(text.len() / 64);
+        self.charge(1 + text.len() / BYTES_PER_STEP);
         let text = self.heap.string(text);
         self.give(text)
     }

@@ -11,8 +11,7 @@ pub(crate) fn write(out: &mut Vec<u8>, number: f64) {
         && number.abs() < 1e14
         && (number != 0.0 || number.is_sign_positive())
     {
-        // Writing into a vector cannot fail.
-        let _ = write!(out, "{}", number as i64);
+        out.extend_from_slice(itoa::Buffer::new().format(number as i64).as_bytes());
         return;
     }
     write_general(out, number, DIGITS, false);
@@ -81,6 +80,13 @@ fn write_exponent(out: &mut Vec<u8>, exponent: i32) {
 
 /// Reads a number as Lua converts strings: blanks around it, decimal or hexadecimal, nothing else.
 pub(crate) fn parse(text: &[u8]) -> Option<f64> {
+    // Most numbers are short integers. Up to 15 digits are exact in a double.
+    if (1..=15).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
+        return Some(
+            text.iter()
+                .fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0')) as f64,
+        );
+    }
     let (is_negative, digits) = match trim(text) {
         [b'-', rest @ ..] => (true, rest),
         [b'+', rest @ ..] => (false, rest),

@@ -122,4 +122,8 @@ local function wrap(call)
   return function(...) return resume_wrapped(thread, ...) end
 end
 
-return sort, foreach, foreachi, gmatch, gsub, load, wrap
+-- These repeat a command that the host has postponed.
+local function call(...) return redis.call(...) end
+local function protected_call(...) return redis.pcall(...) end
+
+return sort, foreach, foreachi, gmatch, gsub, load, wrap, call, protected_call

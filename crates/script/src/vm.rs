@@ -26,6 +26,21 @@ use crate::value::{FunctionId, StringId, TableId, ThreadId, Value};
 /// Calls within each other, as in PUC Lua.
 const CALLS_MAX: usize = 20_000;
 
+/// Bytes of text that are read or made in one step.
+pub(crate) const BYTES_PER_STEP: usize = 16;
+
+/// Values that are copied in one step.
+pub(crate) const VALUES_PER_STEP: usize = 8;
+
+/// The steps that raising an error counts for.
+const ERROR_STEPS: usize = 10;
+
+/// The first collection happens when a run has allocated this fraction of its limit.
+const FIRST_COLLECTION_DIVISOR: usize = 32;
+
+/// Bytes of the heap that the collector visits in one step.
+const COLLECTED_BYTES_PER_STEP: usize = 64;
+
 pub(crate) struct Vm {
     pub(crate) heap: Heap,
     pub(crate) globals: TableId,
@@ -50,7 +65,14 @@ pub(crate) struct Vm {
     pub(crate) steps: u64,
     /// The run pauses when it has taken so many steps.
     pause_at: u64,
-    pub(crate) memory_max: usize,
+    memory_max: usize,
+    /// The run collects garbage when it has allocated more than this. Invariant: at most `memory_max`.
+    collect_at: usize,
+    /// The constants of code that this run has loaded: roots for the collector.
+    loaded_constants: Vec<Value>,
+    /// A buffer for replies of commands and for concatenations, kept between uses.
+    buffer: Vec<u8>,
+    pub(crate) names: Names,
     /// The line of the last error.
     error_line: u32,
     /// The state of `math.random`.
@@ -183,6 +205,12 @@ pub(crate) enum Raise {
     Stop(Stop),
 }
 
+/// An error that ends the run.
+enum Uncaught {
+    Error(Value),
+    Stop(Stop),
+}
+
 /// Why a run was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
@@ -232,6 +260,15 @@ enum Flow {
     Done,
 }
 
+/// Table keys that most runs use.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Names {
+    pub(crate) keys: Value,
+    pub(crate) arguments: Value,
+    pub(crate) ok: Value,
+    pub(crate) error: Value,
+}
+
 /// The names of metamethods.
 #[derive(Clone, Debug)]
 pub(crate) struct Events {
@@ -272,6 +309,12 @@ impl Vm {
     pub(crate) fn new() -> Vm {
         let mut heap = Heap::new();
         let events = Events::new(&mut heap);
+        let names = Names {
+            keys: heap.string(b"KEYS"),
+            arguments: heap.string(b"ARGV"),
+            ok: heap.string(b"ok"),
+            error: heap.string(b"err"),
+        };
         let globals = heap.new_table(Table::default());
         let prototype = Prototype {
             code: vec![Op::Return { first: 0, count: 0 }],
@@ -307,6 +350,10 @@ impl Vm {
             steps: 0,
             pause_at: 0,
             memory_max: usize::MAX,
+            collect_at: usize::MAX,
+            loaded_constants: Vec::new(),
+            buffer: Vec::new(),
+            names,
             error_line: 0,
             random: 0,
             protocol: 2,
@@ -324,7 +371,8 @@ impl Vm {
             Constant::Number(number) => Value::Number(*number),
             Constant::String(text) => self.heap.string(text),
         });
-        let constants = constants.collect();
+        let constants: Vec<Value> = constants.collect();
+        self.loaded_constants.extend(&constants);
         let functions = prototype.functions.iter().map(|inner| self.load(inner));
         Arc::new(Loaded {
             constants,
@@ -344,6 +392,7 @@ impl Vm {
     /// Forgets the last run: the next one begins with the state at [`Heap::set_mark`].
     pub(crate) fn reset(&mut self) {
         self.heap.reset();
+        self.loaded_constants.clear();
         self.results.clear();
         self.thread.stack.clear();
         self.thread.frames.clear();
@@ -390,10 +439,12 @@ impl Vm {
                 Err(Raise::Stop(stop)) => return Exit::Stopped(stop),
                 Err(raise) => raise,
             };
+            self.charge(ERROR_STEPS);
             match self.unwind(host, &mut frame, raise) {
                 Ok(Flow::Same | Flow::Other) => {}
                 Ok(Flow::Done) => return Exit::Done,
-                Err(value) => {
+                Err(Uncaught::Stop(stop)) => return Exit::Stopped(stop),
+                Err(Uncaught::Error(value)) => {
                     let line = self.error_line;
                     return Exit::Failed { value, line };
                 }
@@ -404,6 +455,58 @@ impl Vm {
     /// Counts steps for long work in a function of the library.
     pub(crate) fn charge(&mut self, steps: usize) {
         self.steps += steps as u64;
+    }
+
+    /// Counts steps for reading a value, if it is a string.
+    pub(crate) fn charge_text(&mut self, value: Value) {
+        if let Value::String(text) = value {
+            self.charge(self.heap.strings.length(text) / BYTES_PER_STEP);
+        }
+    }
+
+    /// Pauses the run at its next step.
+    pub(crate) fn pause(&mut self) {
+        self.pause_at = 0;
+    }
+
+    /// Takes the empty buffer. [`Vm::keep_buffer`] returns it.
+    pub(crate) fn take_buffer(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.buffer)
+    }
+
+    pub(crate) fn keep_buffer(&mut self, mut buffer: Vec<u8>) {
+        const KEPT_BYTES_MAX: usize = 16 << 10;
+        if buffer.capacity() <= KEPT_BYTES_MAX {
+            buffer.clear();
+            self.buffer = buffer;
+        }
+    }
+
+    /// Bounds the memory of the run. A library that is loading never collects: its heap becomes permanent.
+    pub(crate) fn limit_memory(&mut self, bytes_max: usize) {
+        self.memory_max = bytes_max;
+        self.collect_at = match self.registered {
+            Some(_) => bytes_max,
+            None => bytes_max / FIRST_COLLECTION_DIVISOR,
+        };
+    }
+
+    pub(crate) fn memory_max(&self) -> usize {
+        self.memory_max
+    }
+
+    /// Collects garbage. Call it only between instructions, when all live values are on the stacks.
+    #[cold]
+    fn collect(&mut self) -> Result<(), Raise> {
+        self.check_memory(0)?;
+        self.charge(self.heap.allocated() / COLLECTED_BYTES_PER_STEP);
+        let threads = self.threads.iter().flatten().chain([&self.thread]);
+        let stacks = threads.flat_map(|thread| &thread.stack);
+        self.heap
+            .collect(stacks.chain(&self.loaded_constants).copied());
+        let least = self.memory_max / FIRST_COLLECTION_DIVISOR;
+        self.collect_at = (2 * self.heap.allocated()).clamp(least, self.memory_max);
+        Ok(())
     }
 
     /// Fails if the run has allocated too much, or would with `bytes` more.

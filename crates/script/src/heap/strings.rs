@@ -24,14 +24,18 @@ struct Entry {
 
 /// All strings of an engine.
 ///
-/// Strings are never freed one by one: [`Strings::truncate`] drops all that a run has made.
+/// [`Strings::truncate`] drops all strings of a run, and [`Strings::sweep`] the unreachable ones.
 #[derive(Clone, Debug)]
 pub(crate) struct Strings {
     small: Vec<u8>,
     large: Vec<Box<[u8]>>,
     entries: Vec<Entry>,
-    /// The newest string of each bucket. Invariant: a chain goes from newer to older strings.
+    /// The newest string of each bucket. Invariant: ids fall along a chain, unless `is_swept`.
     buckets: Vec<u32>,
+    /// Entries that a sweep has freed. They are in no chain.
+    free: Vec<u32>,
+    /// True if this run has had a sweep.
+    is_swept: bool,
     /// Tells this run from those before.
     run: u32,
 }
@@ -51,6 +55,8 @@ impl Strings {
             large: Vec::new(),
             entries: Vec::new(),
             buckets: vec![NONE; BUCKETS_MIN],
+            free: Vec::new(),
+            is_swept: false,
             run: 0,
         }
     }
@@ -96,17 +102,26 @@ impl Strings {
                 self.small.len() - bytes.len()
             }
         };
-        let id = self.entries.len() as u32;
-        self.entries.push(Entry {
+        let entry = Entry {
             at: place as u32,
             length: bytes.len() as u32,
             hash,
             next: self.buckets[bucket],
             run: self.run,
-        });
+        };
+        let id = match self.free.pop() {
+            Some(id) => {
+                self.entries[id as usize] = entry;
+                id
+            }
+            None => {
+                self.entries.push(entry);
+                self.entries.len() as u32 - 1
+            }
+        };
         self.buckets[bucket] = id;
         if self.entries.len() > self.buckets.len() {
-            self.grow();
+            self.link(|_| true);
         }
         (StringId(id), true)
     }
@@ -122,6 +137,12 @@ impl Strings {
     /// Begins a new run, and drops all strings that were made after `mark`.
     pub(crate) fn truncate(&mut self, mark: StringsMark) {
         self.run = self.run.wrapping_add(1);
+        if std::mem::take(&mut self.is_swept) {
+            self.free = Vec::new();
+            self.entries.truncate(mark.entries);
+            self.entries.shrink_to_fit();
+            self.link(|_| true);
+        }
         let mask = self.buckets.len() - 1;
         while self.entries.len() > mark.entries {
             // The newest string is the first of its bucket.
@@ -136,10 +157,54 @@ impl Strings {
         }
     }
 
-    fn grow(&mut self) {
-        self.buckets = vec![NONE; 2 * self.buckets.len()];
-        let mask = self.buckets.len() - 1;
+    /// The number of ids, free ones included.
+    pub(super) fn count(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Frees the unreachable strings behind `mark`. Returns the number and the bytes of the strings that
+    /// the run has stopped using. Those before the mark count too, as in [`Strings::intern`].
+    pub(super) fn sweep(&mut self, mark: StringsMark, reachable: &[bool]) -> (usize, usize) {
+        let small = self.small.split_off(mark.small);
+        let mut large = self.large.split_off(mark.large);
+        let (mut count, mut bytes) = (0, 0);
+        self.free.clear();
         for (id, entry) in self.entries.iter_mut().enumerate() {
+            let (at, length) = (entry.at as usize, entry.length as usize);
+            if !reachable[id] && entry.run == self.run {
+                entry.run = self.run.wrapping_sub(1);
+                count += 1;
+                bytes += length;
+            }
+            if id < mark.entries {
+                continue;
+            }
+            if !reachable[id] {
+                self.free.push(id as u32);
+            } else if length >= LARGE {
+                entry.at = self.large.len() as u32;
+                self.large.push(std::mem::take(&mut large[at - mark.large]));
+            } else {
+                entry.at = self.small.len() as u32;
+                self.small
+                    .extend_from_slice(&small[at - mark.small..][..length]);
+            }
+        }
+        self.is_swept = true;
+        self.link(|id| id < mark.entries || reachable[id]);
+        (count, bytes)
+    }
+
+    /// Rebuilds the buckets from the entries in use.
+    fn link(&mut self, is_used: impl Fn(usize) -> bool) {
+        self.buckets = vec![NONE; self.entries.len().next_power_of_two().max(BUCKETS_MIN)];
+        let mask = self.buckets.len() - 1;
+        for (id, entry) in self
+            .entries
+            .iter_mut()
+            .enumerate()
+            .filter(|(id, _)| is_used(*id))
+        {
             let bucket = &mut self.buckets[entry.hash as usize & mask];
             entry.next = *bucket;
             *bucket = id as u32;
@@ -147,19 +212,14 @@ impl Strings {
     }
 }
 
-/// The string hash of PUC Lua 5.1. It decides the order in which `pairs` walks string keys, and scripts
-/// show that order, for instance by `cjson.encode`.
+/// The string hash of Lua 5.1, over all bytes as in Redis 7. It decides the order in which `pairs`
+/// walks string keys, and scripts show that order, for instance by `cjson.encode`.
 fn hash(bytes: &[u8]) -> u32 {
-    let length = bytes.len();
-    let step = (length >> 5) + 1;
-    let mut hash = length as u32;
-    let mut at = length;
-    while at >= step {
-        let byte = u32::from(bytes[at - 1]);
-        hash ^= (hash << 5).wrapping_add(hash >> 2).wrapping_add(byte);
-        at -= step;
-    }
-    hash
+    bytes.iter().rev().fold(bytes.len() as u32, |hash, &byte| {
+        hash ^ (hash << 5)
+            .wrapping_add(hash >> 2)
+            .wrapping_add(u32::from(byte))
+    })
 }
 
 #[cfg(test)]

@@ -57,6 +57,24 @@ impl Table {
         table
     }
 
+    /// A table of these elements.
+    pub(crate) fn of_elements(array: Vec<Value>) -> Table {
+        Table {
+            array,
+            ..Table::default()
+        }
+    }
+
+    /// All keys and values, and the metatable. Keys of removed values count: `next` still finds them.
+    pub(super) fn references(&self) -> impl Iterator<Item = Value> {
+        let pairs = self.nodes.iter().flat_map(|node| [node.key, node.value]);
+        self.array
+            .iter()
+            .copied()
+            .chain(pairs)
+            .chain(self.metatable.map(Value::Table))
+    }
+
     /// The bytes that the table's parts take.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.array.len() * size_of::<Value>() + self.nodes.len() * size_of::<Node>()
@@ -121,6 +139,16 @@ impl Table {
         strings: &Strings,
         key: Value,
     ) -> Result<Option<(Value, Value)>, UnknownKey> {
+        self.next_counting(strings, key, &mut 0)
+    }
+
+    /// The same as [`Table::next`], and adds the slots that it looks at to `slots`.
+    pub(crate) fn next_counting(
+        &self,
+        strings: &Strings,
+        key: Value,
+        slots: &mut usize,
+    ) -> Result<Option<(Value, Value)>, UnknownKey> {
         let begin = match key {
             Value::Nil => 0,
             key => match self.find(strings, key).ok_or(UnknownKey)? {
@@ -129,11 +157,14 @@ impl Table {
             },
         };
         let in_array = self.array.iter().enumerate().skip(begin);
-        if let Some((at, value)) = in_array.into_iter().find(|(_, value)| !value.is_nil()) {
+        if let Some((at, value)) = in_array
+            .inspect(|_| *slots += 1)
+            .find(|(_, value)| !value.is_nil())
+        {
             return Ok(Some((Value::Number((at + 1) as f64), *value)));
         }
         let begin = begin.saturating_sub(self.array.len());
-        let mut in_nodes = self.nodes.iter().skip(begin);
+        let mut in_nodes = self.nodes.iter().skip(begin).inspect(|_| *slots += 1);
         let found = in_nodes.find(|node| !node.value.is_nil());
         Ok(found.map(|node| (node.key, node.value)))
     }

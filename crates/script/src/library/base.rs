@@ -117,7 +117,13 @@ pub(super) fn pairs(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outc
 pub(super) fn next(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let table = vm.table(arguments, 1)?;
     let key = vm.argument(arguments, 2);
-    match vm.heap.table(table).next(&vm.heap.strings, key) {
+    let mut slots = 0;
+    let next = vm
+        .heap
+        .table(table)
+        .next_counting(&vm.heap.strings, key, &mut slots);
+    vm.charge(slots / 32);
+    match next {
         Ok(Some((key, value))) => vm.results.extend([key, value]),
         Ok(None) => vm.results.push(Value::Nil),
         Err(_) => return Err(Raise::Plain(b"invalid key to 'next'".into())),
@@ -235,6 +241,7 @@ pub(super) fn select(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
 pub(super) fn to_number(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let base = vm.int_or(arguments, 2, 10)?;
     let value = vm.any(arguments, 1)?;
+    vm.charge_text(value);
     if base == 10 {
         let number = vm.to_number(value);
         return vm.give(number.map_or(Value::Nil, Value::Number));

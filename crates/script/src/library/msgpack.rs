@@ -20,6 +20,7 @@ pub(super) fn pack(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
     for index in 1..=arguments.count {
         write(vm, vm.argument(arguments, index), 0, &mut out)?;
     }
+    vm.charge(out.len() / 4);
     vm.give_text(&out)
 }
 
@@ -32,7 +33,7 @@ fn write(vm: &Vm, value: Value, depth: usize, out: &mut Vec<u8>) -> Result<(), R
         Value::Table(table) => write_table(vm, table, depth, out)?,
         _ => out.push(0xc0),
     }
-    Ok(())
+    vm.check_memory(out.len())
 }
 
 fn write_number(number: f64, out: &mut Vec<u8>) {
@@ -124,7 +125,7 @@ fn write_table(vm: &Vm, table: TableId, depth: usize, out: &mut Vec<u8>) -> Resu
             key = next;
         }
     }
-    vm.check_memory(out.len())
+    Ok(())
 }
 
 pub(super) fn unpack(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
@@ -159,7 +160,7 @@ fn read_values(vm: &mut Vm, arguments: Arguments, limit: i64, offset: i64) -> Ou
         let message = format!("Start offset {offset} greater than input length {length}.");
         return Err(Raise::message(message));
     }
-    vm.charge(data.len() / 64);
+    vm.charge(data.len() / 16);
     let mut reader = Reader {
         vm,
         data: &data,

@@ -10,7 +10,7 @@ pub(super) const CAPTURES_MAX: usize = 32;
 /// Quantifiers and captures within each other.
 const DEPTH_MAX: usize = 200;
 /// Characters looked at in one search: some tenths of a second.
-const STEPS_MAX: usize = 30_000_000;
+pub(super) const STEPS_MAX: usize = 30_000_000;
 
 const ESCAPE: u8 = b'%';
 const SPECIALS: &[u8] = b"^$*+?.([%-";
@@ -77,7 +77,16 @@ impl<'a> Matcher<'a> {
         Ok(None)
     }
 
+    fn count(&mut self, steps: usize) -> Result<(), Raise> {
+        self.steps += steps;
+        if self.steps > STEPS_MAX {
+            return Err(Raise::message("pattern too complex"));
+        }
+        Ok(())
+    }
+
     fn run(&mut self, at: usize, pattern_at: usize) -> Found {
+        self.count(1)?;
         self.depth += 1;
         if self.depth > DEPTH_MAX {
             return Err(Raise::message("pattern too complex"));
@@ -111,6 +120,7 @@ impl<'a> Matcher<'a> {
                         return Err(Raise::message(message));
                     }
                     let end = self.item_end(set)?;
+                    self.count(end - set)?;
                     let before = at.checked_sub(1).map_or(0, |before| self.text[before]);
                     let here = self.text.get(at).copied().unwrap_or(0);
                     if self.in_set(before, set, end - 1) || !self.in_set(here, set, end - 1) {
@@ -183,10 +193,7 @@ impl<'a> Matcher<'a> {
 
     /// Returns true if the item matches the character at `at`.
     fn matches(&mut self, at: usize, item: usize, item_end: usize) -> Result<bool, Raise> {
-        self.steps += 1;
-        if self.steps > STEPS_MAX {
-            return Err(Raise::message("pattern too complex"));
-        }
+        self.count(1 + (item_end - item) / 8)?;
         let Some(&byte) = self.text.get(at) else {
             return Ok(false);
         };
@@ -286,7 +293,7 @@ impl<'a> Matcher<'a> {
         }
         let mut depth = 1;
         for (offset, &byte) in self.text[at + 1..].iter().enumerate() {
-            self.steps += 1;
+            self.count(1)?;
             if byte == end {
                 depth -= 1;
                 if depth == 0 {
@@ -306,6 +313,7 @@ impl<'a> Matcher<'a> {
             return Err(Raise::message("invalid capture index"));
         };
         let text = &self.text[*start..*end];
+        self.count(1 + text.len() / 64)?;
         Ok(self.text[at..].starts_with(text).then(|| at + text.len()))
     }
 }

@@ -5,7 +5,9 @@ mod replies;
 pub(crate) use replies::write_reply;
 
 use sha1::{Digest, Sha1};
+use smallvec::SmallVec;
 
+use super::Prelude;
 use crate::Host;
 use crate::heap::Table;
 use crate::number;
@@ -22,9 +24,11 @@ pub(super) const VERSION: &str = "7.0.15";
 pub(super) const VERSION_NUMBER: f64 = 0x0007_000f as f64;
 
 pub(super) fn call(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Outcome {
-    let value = command(vm, host, arguments)?;
+    let Some(value) = command(vm, host, arguments)? else {
+        return vm.delegate(Prelude::Call, arguments);
+    };
     match value {
-        Value::Table(table) if !vm.heap.get_field(table, "err").is_nil() => {
+        Value::Table(table) if !vm.heap.get(table, vm.names.error).is_nil() => {
             Err(Raise::Value(value, 0))
         }
         _ => vm.give(value),
@@ -32,47 +36,74 @@ pub(super) fn call(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Ou
 }
 
 pub(super) fn protected_call(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Outcome {
-    let value = command(vm, host, arguments)?;
-    vm.give(value)
+    match command(vm, host, arguments)? {
+        Some(value) => vm.give(value),
+        None => vm.delegate(Prelude::ProtectedCall, arguments),
+    }
 }
 
-/// Executes a command and returns its reply. An error reply is a table with a field `err`.
-fn command(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Result<Value, Raise> {
-    let texts = match command_arguments(vm, arguments) {
-        Ok(texts) => texts,
-        Err(text) => return Ok(failure(vm, text)),
+/// Executes a command and returns its reply, or `None` if the host postpones it. An error reply is a
+/// table with a field `err`.
+fn command(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Result<Option<Value>, Raise> {
+    if let Err(text) = convert_arguments(vm, arguments) {
+        return Ok(Some(failure(vm, text)));
+    }
+    let mut reply = vm.take_buffer();
+    let steps = {
+        let texts = texts(vm, arguments);
+        (!host.postpones(&texts)).then(|| host.call(&texts, vm.protocol, &mut reply))
     };
-    let texts: Vec<&[u8]> = texts.iter().map(Vec::as_slice).collect();
-    let mut reply = Vec::new();
-    let steps = host.call(&texts, vm.protocol, &mut reply);
-    let steps = steps.map_err(Raise::Stop)?;
-    vm.charge(steps as usize + reply.len() / REPLY_BYTES_PER_STEP);
+    let Some(steps) = steps else {
+        vm.pause();
+        return Ok(None);
+    };
+    vm.charge(steps.map_err(Raise::Stop)? as usize + reply.len() / REPLY_BYTES_PER_STEP);
     vm.check_memory(reply.len())?;
-    Ok(replies::read(vm, &reply))
+    let value = replies::read(vm, &reply);
+    vm.keep_buffer(reply);
+    Ok(Some(value))
 }
 
-/// The name and arguments of a command, or why they are none.
-fn command_arguments(vm: &Vm, arguments: Arguments) -> Result<Vec<Vec<u8>>, &'static str> {
+/// Converts the numbers among the arguments of a command to strings, in place. Fails on other types.
+fn convert_arguments(vm: &mut Vm, arguments: Arguments) -> Result<(), &'static str> {
     if arguments.count == 0 {
         return Err("Please specify at least one argument for this redis lib call");
     }
-    let texts = (1..=arguments.count).map(|index| match vm.argument(arguments, index) {
-        Value::String(text) => Ok(vm.heap.bytes(text).to_vec()),
-        Value::Number(number) => Ok(number_argument(number)),
-        _ => Err("Lua redis lib command arguments must be strings or integers"),
-    });
-    texts.collect()
+    for index in 1..=arguments.count {
+        match vm.argument(arguments, index) {
+            Value::String(_) => {}
+            Value::Number(number) => {
+                let text = number_argument(vm, number);
+                vm.set_argument(arguments, index, text);
+            }
+            _ => return Err("Lua redis lib command arguments must be strings or integers"),
+        }
+    }
+    Ok(())
+}
+
+/// The bytes of the arguments, after [`convert_arguments`].
+fn texts(vm: &Vm, arguments: Arguments) -> SmallVec<[&[u8]; 8]> {
+    let mut texts = SmallVec::new();
+    for index in 1..=arguments.count {
+        if let Value::String(text) = vm.argument(arguments, index) {
+            texts.push(vm.heap.bytes(text));
+        }
+    }
+    texts
 }
 
 /// A number as an argument of a command: an integer if it is one, else so exact that it reads back the same.
-fn number_argument(number: f64) -> Vec<u8> {
+fn number_argument(vm: &mut Vm, number: f64) -> Value {
     let integer = number as i64;
-    let mut text = Vec::new();
-    match integer as f64 == number && number.abs() < 2_f64.powi(63) {
-        true => text.extend_from_slice(integer.to_string().as_bytes()),
-        false => number::write_general(&mut text, number, 17, false),
+    if integer as f64 == number && number.abs() < 2_f64.powi(63) {
+        return vm
+            .heap
+            .string(itoa::Buffer::new().format(integer).as_bytes());
     }
-    text
+    let mut text = Vec::new();
+    number::write_general(&mut text, number, 17, false);
+    vm.heap.string(&text)
 }
 
 /// An error of a function of this table, as `redis.pcall` returns it.
@@ -107,6 +138,7 @@ fn single_field(vm: &mut Vm, arguments: Arguments, field: &str) -> Outcome {
     };
     let table = vm.heap.new_table(Table::default());
     let text = vm.heap.string(&text);
+    vm.charge_text(text);
     vm.heap.set_field(table, field, text);
     vm.give(Value::Table(table))
 }
@@ -135,7 +167,10 @@ pub(super) fn sha1hex(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Ou
 /// The SHA-1 of a text in hexadecimal digits: the name of a script.
 pub fn sha1_hex(text: &[u8]) -> String {
     let digest = Sha1::digest(text);
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    let digits = digest.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits
+        .map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)]))
+        .collect()
 }
 
 pub(super) fn log(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Outcome {
@@ -155,6 +190,8 @@ pub(super) fn log(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Out
             message.push(b' ');
         }
         vm.append_text(&mut message, vm.argument(arguments, index));
+        vm.check_memory(message.len())?;
+        vm.charge_text(vm.argument(arguments, index));
     }
     host.log(level as u8, &message);
     Ok(Next::Return)
@@ -173,12 +210,11 @@ pub(super) fn set_protocol(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) 
 }
 
 pub(super) fn acl_check_cmd(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Outcome {
-    let texts = match command_arguments(vm, arguments) {
-        Ok(texts) => texts,
-        Err(text) => return fail(vm, text),
-    };
-    let texts: Vec<&[u8]> = texts.iter().map(Vec::as_slice).collect();
-    match host.may_call(&texts) {
+    if let Err(text) = convert_arguments(vm, arguments) {
+        return fail(vm, text);
+    }
+    let may_call = host.may_call(&texts(vm, arguments));
+    match may_call {
         Some(may) => vm.give(Value::Boolean(may)),
         None => fail(vm, "Invalid command passed to redis.acl_check_cmd()"),
     }

@@ -1,16 +1,19 @@
 //! The table `string`, without `format`.
 
 use super::Prelude;
-use super::pattern::{Capture, Match, Matcher, is_plain};
+use super::pattern::{Capture, Match, Matcher, STEPS_MAX, is_plain};
 use crate::Host;
 use crate::number;
 use crate::value::{StringId, Value};
-use crate::vm::{Arguments, Next, Raise, Vm};
+use crate::vm::{Arguments, BYTES_PER_STEP, Next, Raise, Vm};
 
 type Outcome = Result<Next, Raise>;
 
 /// Strings of this many bytes are refused at once.
 const LENGTH_MAX: usize = 512 << 20;
+
+/// Characters that a pattern looks at in one step.
+const MATCHES_PER_STEP: usize = 4;
 
 /// The place that an argument names in a string: negative ones count from the end.
 fn place(index: i64, length: usize) -> i64 {
@@ -116,10 +119,10 @@ fn search_in(
     has_anchor: bool,
 ) -> Result<Option<Match>, Raise> {
     let mut matcher = Matcher::new(vm.heap.bytes(text), vm.heap.bytes(pattern));
-    let found = matcher.search(from, has_anchor)?;
-    let steps = matcher.steps / 16;
+    let found = matcher.search(from, has_anchor);
+    let steps = 1 + matcher.steps / MATCHES_PER_STEP;
     vm.charge(steps);
-    Ok(found)
+    found
 }
 
 /// The value of a capture. One that the pattern does not close is an error only if it is used.
@@ -159,9 +162,9 @@ pub(super) fn find(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
     let wanted = vm.heap.bytes(pattern);
     if vm.argument(arguments, 4).is_truthy() || is_plain(wanted) {
         let text = &vm.heap.bytes(text)[from..];
-        let at = find_plain(text, wanted);
+        let at = memchr::memmem::find(text, wanted);
         let length = wanted.len();
-        vm.charge(text.len() / 64);
+        vm.charge((at.unwrap_or(text.len()) + length) / 64);
         return match at {
             Some(at) => {
                 let first = from + at + 1;
@@ -178,20 +181,6 @@ pub(super) fn find(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
     vm.results.extend(places);
     push_captures(vm, text, &found, false)?;
     Ok(Next::Return)
-}
-
-fn find_plain(text: &[u8], wanted: &[u8]) -> Option<usize> {
-    let Some(first) = wanted.first() else {
-        return Some(0);
-    };
-    let mut from = 0;
-    while let Some(at) = text[from..].iter().position(|byte| byte == first) {
-        if text[from + at..].starts_with(wanted) {
-            return Some(from + at);
-        }
-        from += at + 1;
-    }
-    None
 }
 
 pub(super) fn match_once(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
@@ -255,7 +244,12 @@ pub(super) fn gsub(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
     let length = vm.heap.strings.length(text);
     let is_anchored = vm.heap.bytes(pattern).first() == Some(&b'^');
     let (mut out, mut at, mut count) = (Vec::new(), 0, 0);
+    // This loop cannot pause, so all of its searches share one bound.
+    let steps_max = vm.steps + (STEPS_MAX / MATCHES_PER_STEP + 2 * length) as u64;
     while count < limit && at <= length {
+        if vm.steps > steps_max {
+            return Err(Raise::message("pattern too complex"));
+        }
         let Some(found) = search_in(vm, text, pattern, at, true)? else {
             break;
         };
@@ -276,6 +270,7 @@ pub(super) fn gsub(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
         }
     }
     out.extend_from_slice(vm.heap.bytes(text).get(at..).unwrap_or_default());
+    vm.charge(out.len() / BYTES_PER_STEP);
     let replaced = vm.heap.string(&out);
     vm.results.push(replaced);
     vm.give_number(count as f64)
@@ -331,6 +326,7 @@ fn replace(
             Capture::Position(at) => number::write(out, (at + 1) as f64),
             Capture::Open(_) => return Err(Raise::message("unfinished capture")),
         }
+        vm.check_memory(out.len())?;
     }
     Ok(())
 }

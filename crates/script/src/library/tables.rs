@@ -8,6 +8,9 @@ use crate::vm::{Arguments, Next, Raise, Vm};
 /// Lists up to this length are sorted at once, if nothing of the script is called for it.
 const SORTED_AT_ONCE: usize = 4_096;
 
+/// `table.insert` moves every index above its position, and cannot pause.
+const INSERT_POSITION_MIN: i64 = -1_000_000;
+
 type Outcome = Result<Next, Raise>;
 
 fn border(vm: &Vm, table: TableId) -> usize {
@@ -33,6 +36,7 @@ pub(super) fn concat(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
     while index <= last {
         let value = vm.heap.get(table, Value::Number(index as f64));
         if !vm.append_text(&mut text, value) {
+            vm.charge((index - first) as usize / 2 + text.len() / 64);
             let kind = value.type_name();
             let message = format!("invalid value ({kind}) at index {index} in table for 'concat'");
             return Err(Raise::message(message));
@@ -45,7 +49,7 @@ pub(super) fn concat(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
         }
         index += 1;
     }
-    vm.charge((last.saturating_sub(first).max(0) / 16) as usize);
+    vm.charge((last.saturating_sub(first).max(0) / 2) as usize);
     vm.give_text(&text)
 }
 
@@ -98,7 +102,10 @@ pub(super) fn insert(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
         _ => return Err(Raise::message("wrong number of arguments to 'insert'")),
     };
     let mut to = end.max(at);
-    vm.charge(((to - at) / 16) as usize);
+    if at < INSERT_POSITION_MIN {
+        return Err(Raise::Argument(2, "position out of bounds".into()));
+    }
+    vm.charge(((to - at) / 2) as usize);
     while to > at {
         let moved = vm.heap.get(table, Value::Number((to - 1) as f64));
         set(vm, table, to, moved)?;
@@ -116,7 +123,7 @@ pub(super) fn remove(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
         return Ok(Next::Return);
     }
     let removed = vm.heap.get(table, Value::Number(at as f64));
-    vm.charge(((end - at) / 16) as usize);
+    vm.charge(((end - at) / 2) as usize);
     for to in at..end {
         let moved = vm.heap.get(table, Value::Number((to + 1) as f64));
         set(vm, table, to, moved)?;
@@ -148,7 +155,7 @@ pub(super) fn sort(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
         }
         _ => std::cmp::Ordering::Equal,
     });
-    vm.charge(count / 4);
+    vm.charge(2 * count);
     for (at, value) in elements.into_iter().enumerate() {
         vm.heap.set_index(table, at + 1, value);
     }

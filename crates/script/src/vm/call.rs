@@ -4,12 +4,16 @@ use std::mem;
 use std::sync::Arc;
 
 use super::{
-    Arguments, CALLS_MAX, Flow, Frame, LuaFrame, Next, Raise, Then, Thread, ThreadState, Vm,
+    Arguments, BYTES_PER_STEP, CALLS_MAX, Flow, Frame, LuaFrame, Next, Raise, Then, Thread,
+    ThreadState, Uncaught, VALUES_PER_STEP, Vm,
 };
 use crate::Host;
 use crate::code::OPEN;
 use crate::library::NATIVES;
 use crate::value::{FunctionId, ThreadId, Value};
+
+/// Functions of the library that call each other in a row, as in PUC Lua.
+const DELEGATIONS_MAX: usize = 200;
 
 impl Vm {
     /// Calls the value at `at` with the `count` values behind it, on behalf of the function that runs.
@@ -34,6 +38,7 @@ impl Vm {
         mut then: Then,
         mut is_direct: bool,
     ) -> Result<Flow, Raise> {
+        let mut delegations = 0;
         loop {
             let function = self.thread.stack[at];
             let native = match function {
@@ -64,6 +69,11 @@ impl Vm {
             self.results.clear();
             let native = &NATIVES[usize::from(native.0)];
             let next = (native.function)(self, host, Arguments { at, count });
+            self.charge(self.results.len() / VALUES_PER_STEP);
+            if next.is_err() {
+                // A function that fails may have read its arguments without counting that.
+                (1..=count).for_each(|index| self.charge_text(self.thread.stack[at + index]));
+            }
             let next = next.map_err(|raise| match is_direct {
                 true => named(raise, frame, at),
                 false => plain(raise),
@@ -76,6 +86,12 @@ impl Vm {
                     };
                 }
                 Next::Call => {
+                    // `tostring` as its own metamethod would go round here without a step.
+                    delegations += 1;
+                    if delegations > DELEGATIONS_MAX {
+                        return Err(Raise::Plain(b"C stack overflow".into()));
+                    }
+                    self.charge(1);
                     count = self.results.len() - 1;
                     self.put_results(at);
                     continue;
@@ -217,6 +233,8 @@ impl Vm {
         let end = base + usize::from(prototype.registers) + 1;
         let stack = &mut self.thread.stack;
         if stack.len() < end {
+            self.heap
+                .count((end - at) * size_of::<Value>() + size_of::<Frame>());
             stack.resize(end, Value::Nil);
         }
         if varargs > 0 {
@@ -361,6 +379,11 @@ impl Vm {
         }
     }
 
+    /// Replaces an argument that exists.
+    pub(crate) fn set_argument(&mut self, arguments: Arguments, index: usize, value: Value) {
+        self.thread.stack[arguments.at + index] = value;
+    }
+
     pub(crate) fn current_thread(&self) -> ThreadId {
         self.current
     }
@@ -374,8 +397,8 @@ impl Vm {
         host: &mut dyn Host,
         frame: &mut LuaFrame,
         raise: Raise,
-    ) -> Result<Flow, Value> {
-        let mut value = self.error_value(frame, raise);
+    ) -> Result<Flow, Uncaught> {
+        let mut value = self.error_value(frame, raise)?;
         loop {
             match self.thread.frames.pop() {
                 Some(Frame::Protected { at, handler, then }) => {
@@ -386,7 +409,7 @@ impl Vm {
                         self.push_caught(value);
                         match self.return_to(host, frame, then) {
                             Ok(flow) => return Ok(flow),
-                            Err(raise) => value = self.error_value(frame, raise),
+                            Err(raise) => value = self.error_value(frame, raise)?,
                         }
                         continue;
                     }
@@ -395,7 +418,7 @@ impl Vm {
                         self.results.extend([Value::Boolean(false), message]);
                         match self.return_to(host, frame, then) {
                             Ok(flow) => return Ok(flow),
-                            Err(raise) => value = self.error_value(frame, raise),
+                            Err(raise) => value = self.error_value(frame, raise)?,
                         }
                         continue;
                     }
@@ -408,7 +431,7 @@ impl Vm {
                     };
                     match self.call_from(host, frame, at, 1, open, false) {
                         Ok(flow) => return Ok(flow),
-                        Err(raise) => value = self.error_value(frame, raise),
+                        Err(raise) => value = self.error_value(frame, raise)?,
                     }
                 }
                 Some(Frame::Handling { then }) => {
@@ -417,7 +440,7 @@ impl Vm {
                     self.results.extend([Value::Boolean(false), value]);
                     match self.return_to(host, frame, then) {
                         Ok(flow) => return Ok(flow),
-                        Err(raise) => value = self.error_value(frame, raise),
+                        Err(raise) => value = self.error_value(frame, raise)?,
                     }
                 }
                 Some(Frame::Resuming {
@@ -435,17 +458,17 @@ impl Vm {
                     self.results.extend([Value::Boolean(false), value]);
                     match self.return_to(host, frame, then) {
                         Ok(flow) => return Ok(flow),
-                        Err(raise) => value = self.error_value(frame, raise),
+                        Err(raise) => value = self.error_value(frame, raise)?,
                     }
                 }
                 Some(Frame::Lua(_) | Frame::Yielding { .. }) => {}
-                None => return Err(value),
+                None => return Err(Uncaught::Error(value)),
             }
         }
     }
 
     /// Makes an error a value, with its place in the source, and notes the line.
-    fn error_value(&mut self, frame: &LuaFrame, raise: Raise) -> Value {
+    fn error_value(&mut self, frame: &LuaFrame, raise: Raise) -> Result<Value, Uncaught> {
         let callers = self
             .thread
             .frames
@@ -472,11 +495,12 @@ impl Vm {
                     };
                     [place.as_bytes(), self.heap.bytes(text)].concat()
                 }
-                other => return other,
+                other => return Ok(other),
             },
-            Raise::Stop(_) => b"not enough memory".into(),
+            Raise::Stop(stop) => return Err(Uncaught::Stop(stop)),
         };
-        self.heap.string(&text)
+        self.charge(text.len() / BYTES_PER_STEP);
+        Ok(self.heap.string(&text))
     }
 
     /// An error that comes out of a thread: a string gets the place where the thread was resumed.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::operators::{Found, calculate};
-use super::{Flow, LuaFrame, Raise, Then, Vm};
+use super::{Flow, LuaFrame, Raise, Then, VALUES_PER_STEP, Vm};
 use crate::Host;
 use crate::code::{CaptureSource, OPEN, Op, Operand};
 use crate::heap::{Function, Table};
@@ -18,6 +18,11 @@ impl Vm {
         frame: &mut LuaFrame,
     ) -> Result<bool, Raise> {
         'function: loop {
+            // Metamethods can recurse without a call instruction or a loop, so this is a place to pause too.
+            if self.steps >= self.pause_at {
+                return Ok(false);
+            }
+            self.check_memory(0)?;
             let loaded = Arc::clone(&frame.loaded);
             let code = &loaded.prototype.code[..];
             let constants = &loaded.constants[..];
@@ -43,8 +48,8 @@ impl Vm {
                         return Ok(false);
                     }
                     self.steps += 1;
-                    if self.heap.allocated() > self.memory_max {
-                        self.check_memory(0)?;
+                    if self.heap.allocated() > self.collect_at {
+                        self.collect()?;
                     }
                 };
             }
@@ -249,6 +254,7 @@ impl Vm {
                         self.results.clear();
                         let values = &self.thread.stack[first..first + count];
                         self.results.extend_from_slice(values);
+                        self.charge(count / VALUES_PER_STEP);
                         self.close(base);
                         follow!(self.return_to(host, frame, frame.then));
                     }
@@ -373,6 +379,7 @@ impl Vm {
                             self.thread.stack.resize(end, Value::Nil);
                         }
                         let copied = wanted.min(frame.varargs);
+                        self.charge(copied / VALUES_PER_STEP);
                         self.thread.stack.copy_within(first..first + copied, to);
                         self.thread.stack[to + copied..end].fill(Value::Nil);
                     }

@@ -1,6 +1,6 @@
 //! Operators: what they do with each type, and the metamethods behind them.
 
-use super::{Flow, LuaFrame, Raise, Then, Vm};
+use super::{BYTES_PER_STEP, Flow, LuaFrame, Raise, Then, Vm};
 use crate::Host;
 use crate::code::{Arithmetic, Register};
 use crate::number;
@@ -8,6 +8,9 @@ use crate::value::{StringId, TableId, Value};
 
 /// Metatables that lead to each other, as in PUC Lua.
 const CHAIN_MAX: usize = 100;
+
+/// Bytes of two strings that are compared in one step.
+const COMPARED_BYTES_PER_STEP: usize = 256;
 
 /// The result of an index operation.
 pub(super) enum Found {
@@ -158,6 +161,7 @@ impl Vm {
             self.thread.stack.resize(end, Value::Nil);
         }
         self.thread.stack[at..end].copy_from_slice(values);
+        self.charge(1);
         self.call(host, frame, at, values.len() - 1, then)
     }
 
@@ -196,6 +200,8 @@ impl Vm {
         (right, right_register): (Value, Option<usize>),
         to: usize,
     ) -> Result<Flow, Raise> {
+        self.charge_text(left);
+        self.charge_text(right);
         if let (Some(one), Some(other)) = (self.to_number(left), self.to_number(right)) {
             self.thread.stack[to] = Value::Number(calculate(operator, one, other));
             return Ok(Flow::Same);
@@ -290,6 +296,12 @@ impl Vm {
             (Value::Number(left), Value::Number(right)) if or_equal => left <= right,
             (Value::Number(left), Value::Number(right)) => left < right,
             (Value::String(left), Value::String(right)) => {
+                let shorter = self
+                    .heap
+                    .strings
+                    .length(left)
+                    .min(self.heap.strings.length(right));
+                self.charge(shorter / COMPARED_BYTES_PER_STEP);
                 let (left, right) = (self.heap.bytes(left), self.heap.bytes(right));
                 if or_equal {
                     left <= right
@@ -360,13 +372,14 @@ impl Vm {
                 .count();
             if text_count >= 2 {
                 let begin = last + 1 - text_count;
-                let mut text = Vec::new();
+                let mut text = self.take_buffer();
                 for at in begin..=last {
                     self.append_text(&mut text, self.thread.stack[at]);
+                    self.check_memory(text.len())?;
                 }
-                self.check_memory(text.len())?;
-                self.charge(text.len() / 64);
+                self.charge(text_count + text.len() / BYTES_PER_STEP);
                 self.thread.stack[begin] = self.heap.string(&text);
+                self.keep_buffer(text);
                 last = begin;
                 continue;
             }

@@ -4,6 +4,7 @@
 //! test says so and passes.
 
 mod generator;
+mod limits;
 mod server;
 
 use generator::Generator;

@@ -20,7 +20,7 @@ pub(in crate::library) fn decode(
         let message = "JSON parser does not support UTF-16 or UTF-32";
         return Err(Raise::message(message));
     }
-    vm.charge(bytes.len() / 64);
+    vm.charge(bytes.len() / 4);
     let mut decoder = Decoder {
         vm,
         text: &bytes,

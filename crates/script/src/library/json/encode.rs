@@ -19,7 +19,9 @@ pub(in crate::library) fn encode(
     }
     let mut out = Vec::new();
     let settings = vm.json;
-    write(vm, settings, vm.argument(arguments, 1), 0, &mut out)?;
+    let written = write(vm, settings, vm.argument(arguments, 1), 0, &mut out);
+    vm.charge(out.len() / 4);
+    written?;
     vm.give_text(&out)
 }
 
@@ -55,7 +57,7 @@ fn write(
             return refuse(value, "type not supported");
         }
     }
-    Ok(())
+    vm.check_memory(out.len())
 }
 
 fn write_number(settings: JsonSettings, number: f64, out: &mut Vec<u8>) -> Result<(), Raise> {
@@ -130,9 +132,6 @@ fn write_array(
             out.push(b',');
         }
         write(vm, settings, vm.heap.get_index(table, index), depth, out)?;
-        if out.len() > 1 << 20 {
-            vm.check_memory(out.len())?;
-        }
     }
     out.push(b']');
     Ok(())

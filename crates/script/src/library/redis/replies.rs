@@ -10,6 +10,8 @@ use crate::vm::Vm;
 /// Tables within each other in a script's reply.
 const DEPTH_MAX: usize = 1_000;
 
+const TOO_LARGE: &str = "ERR script reply too large";
+
 /// Reads a reply in the form in which it would be sent to a client.
 pub(super) fn read(vm: &mut Vm, reply: &[u8]) -> Value {
     let mut reader = Reader {
@@ -27,9 +29,9 @@ struct Reader<'a> {
     at: usize,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
     /// The rest of the line; its end is passed.
-    fn line(&mut self) -> &[u8] {
+    fn line(&mut self) -> &'a [u8] {
         let rest = self.text.get(self.at..).unwrap_or_default();
         let length = rest.iter().position(|byte| *byte == b'\r');
         let length = length.unwrap_or(rest.len());
@@ -41,7 +43,7 @@ impl Reader<'_> {
         number::parse(self.line()).unwrap_or(0.0)
     }
 
-    fn bytes(&mut self, length: f64) -> &[u8] {
+    fn bytes(&mut self, length: f64) -> &'a [u8] {
         let end = self.at + length as usize;
         let bytes = self.text.get(self.at..end).unwrap_or_default();
         self.at = end + 2;
@@ -50,8 +52,13 @@ impl Reader<'_> {
 
     /// A table with one field.
     fn field(&mut self, name: &str, value: Value) -> Value {
-        let table = self.vm.heap.new_table(Table::default());
-        self.vm.heap.set_field(table, name, value);
+        let key = self.vm.heap.string(name.as_bytes());
+        self.pair(key, value)
+    }
+
+    fn pair(&mut self, key: Value, value: Value) -> Value {
+        let table = self.vm.heap.new_table(Table::with_room(0, 1));
+        self.vm.heap.set(table, key, value);
         Value::Table(table)
     }
 
@@ -63,18 +70,18 @@ impl Reader<'_> {
             Some(b'$') => match self.number() {
                 length if length < 0.0 => Value::Boolean(false),
                 length => {
-                    let text = self.bytes(length).to_vec();
-                    self.vm.heap.string(&text)
+                    let text = self.bytes(length);
+                    self.vm.heap.string(text)
                 }
             },
             Some(b'+') => {
-                let text = self.line().to_vec();
-                let text = self.vm.heap.string(&text);
-                self.field("ok", text)
+                let text = self.line();
+                let text = self.vm.heap.string(text);
+                self.pair(self.vm.names.ok, text)
             }
             Some(b'-') => {
-                let text = self.line().to_vec();
-                let text = self.vm.heap.string(&text);
+                let text = self.line();
+                let text = self.vm.heap.string(text);
                 let error = self.field("err", text);
                 if let Value::Table(table) = error {
                     let ignores = Value::Boolean(true);
@@ -87,7 +94,13 @@ impl Reader<'_> {
             Some(b'*' | b'>') => match self.number() {
                 count if count < 0.0 => Value::Boolean(false),
                 count => {
-                    let table = self.vm.heap.new_table(Table::default());
+                    // The size that appending one element after the other would leave.
+                    let room = if count == 0.0 {
+                        0
+                    } else {
+                        (count as usize).next_power_of_two()
+                    };
+                    let table = self.vm.heap.new_table(Table::with_room(room, 0));
                     for index in 1..=count as usize {
                         let value = self.value();
                         self.vm.heap.set_index(table, index, value);
@@ -103,13 +116,13 @@ impl Reader<'_> {
                 self.field("double", number)
             }
             Some(b'(') => {
-                let text = self.line().to_vec();
-                let text = self.vm.heap.string(&text);
+                let text = self.line();
+                let text = self.vm.heap.string(text);
                 self.field("big_number", text)
             }
             Some(b'=') => {
                 let length = self.number();
-                let text = self.bytes(length).to_vec();
+                let text = self.bytes(length);
                 let (format, text) = text.split_at(text.len().min(3));
                 let format = self.vm.heap.string(format);
                 let text = self.vm.heap.string(text.get(1..).unwrap_or_default());
@@ -144,26 +157,51 @@ impl Reader<'_> {
 
 /// Writes the value that a script returned as its reply.
 pub(crate) fn write_reply(vm: &mut Vm, value: Value, out: &mut Encoder<'_>) {
-    write(vm, value, 0, out);
+    let mut bytes_left = vm.memory_max();
+    write(vm, value, 0, &mut bytes_left, out);
 }
 
-fn write(vm: &mut Vm, value: Value, depth: usize, out: &mut Encoder<'_>) {
+/// A table may hold another many times, or itself, so a small heap can stand for an endless reply.
+/// Strings and tables beyond `bytes_left` become errors.
+fn write(vm: &mut Vm, value: Value, depth: usize, bytes_left: &mut usize, out: &mut Encoder<'_>) {
+    if !spend(vm, value, bytes_left) {
+        return out.error(TOO_LARGE);
+    }
     match value {
         Value::String(text) => out.bulk(vm.heap.bytes(text)),
         Value::Number(number) => out.integer(number::to_integer(number)),
         Value::Boolean(boolean) if vm.protocol == 3 => out.boolean(boolean),
         Value::Boolean(true) => out.integer(1),
         Value::Table(_) if depth >= DEPTH_MAX => out.error("ERR reached lua stack limit"),
-        Value::Table(table) => write_table(vm, table, depth, out),
+        Value::Table(table) => write_table(vm, table, depth, bytes_left, out),
         _ => out.null(),
     }
 }
 
-fn write_table(vm: &mut Vm, table: TableId, depth: usize, out: &mut Encoder<'_>) {
-    if let Value::String(text) = vm.heap.get_field(table, "err") {
+/// Subtracts the size of a value from `bytes_left`. Returns false if it does not fit.
+fn spend(vm: &Vm, value: Value, bytes_left: &mut usize) -> bool {
+    let bytes = match value {
+        Value::String(text) => vm.heap.strings.length(text),
+        Value::Table(table) => size_of::<Table>() + vm.heap.table(table).heap_bytes(),
+        _ => return true,
+    };
+    *bytes_left = bytes_left.saturating_sub(bytes);
+    *bytes_left > 0
+}
+
+fn write_table(
+    vm: &mut Vm,
+    table: TableId,
+    depth: usize,
+    bytes_left: &mut usize,
+    out: &mut Encoder<'_>,
+) {
+    if let Value::String(text) = vm.heap.get(table, vm.names.error) {
+        spend(vm, Value::String(text), bytes_left);
         return out.error(vm.heap.bytes(text));
     }
-    if let Value::String(text) = vm.heap.get_field(table, "ok") {
+    if let Value::String(text) = vm.heap.get(table, vm.names.ok) {
+        spend(vm, Value::String(text), bytes_left);
         let text = vm.heap.bytes(text).iter();
         let line = text.map(|byte| match byte {
             b'\r' | b'\n' => b' ',
@@ -177,16 +215,19 @@ fn write_table(vm: &mut Vm, table: TableId, depth: usize, out: &mut Encoder<'_>)
     }
     for (field, has_values) in [("map", true), ("set", false)] {
         if let Value::Table(pairs) = vm.heap.get_field(table, field) {
-            return write_pairs(vm, pairs, has_values, depth, out);
+            spend(vm, Value::Table(pairs), bytes_left);
+            return write_pairs(vm, pairs, has_values, depth, bytes_left, out);
         }
     }
     if let Value::String(text) = vm.heap.get_field(table, "big_number") {
+        spend(vm, Value::String(text), bytes_left);
         return out.big_number(vm.heap.bytes(text));
     }
     if let Value::Table(verbatim) = vm.heap.get_field(table, "verbatim_string")
         && let Value::String(text) = vm.heap.get_field(verbatim, "string")
         && let Value::String(format) = vm.heap.get_field(verbatim, "format")
     {
+        spend(vm, Value::String(text), bytes_left);
         let format = String::from_utf8_lossy(vm.heap.bytes(format)).into_owned();
         return out.verbatim(&format, vm.heap.bytes(text));
     }
@@ -195,11 +236,18 @@ fn write_table(vm: &mut Vm, table: TableId, depth: usize, out: &mut Encoder<'_>)
     out.array(count);
     for index in 1..=count {
         let value = vm.heap.get_index(table, index);
-        write(vm, value, depth + 1, out);
+        write(vm, value, depth + 1, bytes_left, out);
     }
 }
 
-fn write_pairs(vm: &mut Vm, table: TableId, has_values: bool, depth: usize, out: &mut Encoder<'_>) {
+fn write_pairs(
+    vm: &mut Vm,
+    table: TableId,
+    has_values: bool,
+    depth: usize,
+    bytes_left: &mut usize,
+    out: &mut Encoder<'_>,
+) {
     let (mut key, mut pairs) = (Value::Nil, Vec::new());
     while let Ok(Some((next, value))) = vm.heap.table(table).next(&vm.heap.strings, key) {
         pairs.push((next, value));
@@ -210,9 +258,9 @@ fn write_pairs(vm: &mut Vm, table: TableId, has_values: bool, depth: usize, out:
         false => out.set(pairs.len()),
     }
     for (key, value) in pairs {
-        write(vm, key, depth + 1, out);
+        write(vm, key, depth + 1, bytes_left, out);
         if has_values {
-            write(vm, value, depth + 1, out);
+            write(vm, value, depth + 1, bytes_left, out);
         }
     }
 }

@@ -192,3 +192,8 @@ return {g(), g(), #arg}
 ---
 local function f(arg, ...) return arg end
 return type(f(3, 4))
+---
+local t, r = {}, {} for i = 1, 12 do t[string.rep('ab', 30) .. i .. 'x'] = i end
+for k, v in pairs(t) do r[#r + 1] = v end return r
+---
+return {pcall(tostring, setmetatable({}, {__tostring = tostring}))}
