@@ -35,7 +35,7 @@ pub(crate) use run::{Run, Runner};
 pub(crate) use source::refusal;
 pub(crate) use sources::{count, text_of};
 
-/// Bytes that a script may allocate. Nothing is freed before its end.
+/// Bytes that a script may hold, counting garbage that is not collected yet.
 pub(crate) const MEMORY_MAX: usize = 256 << 20;
 
 /// Bytes that the commands of a script may write, about.
@@ -56,7 +56,9 @@ pub(crate) struct Scripts {
 }
 
 /// The SHA-1 of a script's source, in hexadecimal digits: its name.
-pub(crate) type Digest = String;
+pub(crate) type Digest = [u8; DIGEST_LENGTH];
+
+const DIGEST_LENGTH: usize = 40;
 
 impl Scripts {
     /// The engine, and a script compiled for it.
@@ -86,7 +88,7 @@ impl Scripts {
             format!("ERR Error compiling script (new function): {error}").into_bytes()
         })?;
         let compiled = (program.clone(), flags);
-        self.programs.insert(digest.clone(), compiled);
+        self.programs.insert(*digest, compiled);
         self.compiled_bytes += source.len();
         Ok((self.engine.get_or_insert_default(), program, flags))
     }

@@ -421,8 +421,7 @@ impl Store {
 
     /// The number of scripts that are kept.
     pub fn script_count(&self) -> usize {
-        let (libraries, _) = self.function_counts();
-        scripts::count(self.database(SYSTEM_DATABASE), libraries)
+        scripts::count(self.database(SYSTEM_DATABASE))
     }
 
     /// What happened since the start of the process.

@@ -237,8 +237,7 @@ fn prepare(
     }
     let mut engine = catalogue.engine(&found.library, store.database(SYSTEM_DATABASE))?;
     engine.start_function(found.place, keys, arguments, seed as u32, MEMORY_MAX);
-    let name = String::from_utf8_lossy(&function.name).into_owned();
     let is_read_only = function.flags.contains(Flags::NO_WRITES);
     let runner = Runner::Library(found.library, engine);
-    Ok(Run::new(runner, name, is_read_only, database))
+    Ok(Run::new(runner, &function.name, is_read_only, database))
 }

@@ -1,11 +1,11 @@
 //! EVAL, EVALSHA, their `_RO` forms, and SCRIPT.
 
 use resp::Encoder;
-use script::{Flags, sha1_hex};
+use script::Flags;
 
 use super::run::{Run, Runner};
 use super::source::refusal;
-use super::sources::{self, digest_of, text_of};
+use super::sources::{self, digest_of, digest_of_source, text_of};
 use super::{Digest, MEMORY_MAX, Scripts};
 use crate::context::{ReadContext, WriteContext};
 use crate::errors;
@@ -19,7 +19,7 @@ pub(crate) fn eval(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     if let Some(run) = Run::paused(context.store()) {
         return run.apply(context, out);
     }
-    let digest = sha1_hex(args[1]);
+    let digest = digest_of_source(args[1]);
     let call = Call::of_write(context, args);
     if let Some(run) = prepare(context.store(), call, &digest, || args[1].to_vec(), out) {
         sources::keep_evaluated(context, &digest, args[1]);
@@ -33,12 +33,9 @@ pub(crate) fn evalsha(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         return run.apply(context, out);
     }
     let digest = digest_of(args[1]);
-    let system = context.store().database(SYSTEM_DATABASE);
-    // Sources never change, so a clone is as good as the one in the database.
-    let Some(value) = sources::find(system, &digest).map(|entry| entry.value.clone()) else {
+    let Some(value) = sources::use_source(context, &digest) else {
         return out.error(NO_SCRIPT);
     };
-    sources::note_use(context, &digest);
     let call = Call::of_write(context, args);
     if let Some(run) = prepare(context.store(), call, &digest, || text_of(&value), out) {
         run.begin(context, out);
@@ -50,7 +47,7 @@ pub(crate) fn eval_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
     if let Some(run) = Run::paused(context.store()) {
         return run.serve(context, out);
     }
-    let digest = sha1_hex(args[1]);
+    let digest = digest_of_source(args[1]);
     let call = Call::of_read(context, args);
     if let Some(run) = prepare(context.store(), call, &digest, || args[1].to_vec(), out) {
         run.serve(context, out);
@@ -76,14 +73,14 @@ pub(crate) fn evalsha_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: 
 
 /// `SCRIPT LOAD script`
 pub(crate) fn load(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let digest = sha1_hex(args[2]);
+    let digest = digest_of_source(args[2]);
     let mut scripts = context.store().take_scripts();
     let compiled = scripts.compile(&digest, || args[2].to_vec()).map(drop);
     context.store().put_scripts(scripts);
     match compiled {
         Ok(()) => {
             sources::keep(context, &digest, args[2]);
-            out.bulk(digest.as_bytes());
+            out.bulk(&digest);
         }
         Err(error) => out.error(error),
     }
@@ -154,12 +151,7 @@ fn prepare(
             engine.start(&program, keys, arguments, call.seed as u32, MEMORY_MAX);
             let is_read_only = flags.is_some_and(|flags| flags.contains(Flags::NO_WRITES));
             let runner = Runner::Scripts(scripts);
-            Some(Run::new(
-                runner,
-                digest.clone(),
-                is_read_only,
-                call.database,
-            ))
+            Some(Run::new(runner, digest, is_read_only, call.database))
         }
         Err(error) => {
             out.error(error);

@@ -9,7 +9,7 @@ use super::guard;
 use crate::command::{CommandFlags, CommandSpec, Handler};
 use crate::context::{Effects, ReadContext, ReadEnv, WriteContext};
 use crate::events::KeyEvent;
-use crate::keyspace::{Position, SLOT_COUNT};
+use crate::keyspace::{Key, Position, SLOT_COUNT};
 use crate::number::parse_integer;
 use crate::store::{DATABASE_COUNT, Store};
 use crate::{error_text, errors, table};
@@ -54,7 +54,7 @@ impl<T: Target> Commands<T> {
         };
         let is_refused = spec.flags.contains(CommandFlags::NOSCRIPT)
             || spec.refusal.is_some()
-            || LOCAL.contains(&&*spec.full_name());
+            || (!spec.container.is_empty() && LOCAL.contains(&&*spec.full_name()));
         if is_refused {
             return Err("ERR This Redis command is not allowed from script".into());
         }
@@ -84,6 +84,7 @@ impl<T: Target> Commands<T> {
                 out.bulk_i64((time_ms % 1_000 * 1_000) as i64);
             }
             "ping" if args.len() == 1 => out.simple("PONG"),
+            "ping" if args.len() > 2 => out.error(error_text::wrong_number_of_arguments(spec)),
             "ping" | "echo" => out.bulk(args[1]),
             "select" => match parse_integer(args[1]).map(u8::try_from) {
                 Some(Ok(number)) if number < DATABASE_COUNT => {
@@ -113,6 +114,10 @@ impl<T: Target> Host for Commands<T> {
             }
         };
         let mut cost = Cost::of(self.target.store(), self.database, spec, args);
+        // Arguments may name one large string many times.
+        if spec.is_write() && cost.written_bytes > WRITTEN_BYTES_MAX {
+            return Err(Stop::Writes);
+        }
         self.is_executing = true;
         guard::without_catch(|| match spec.handler {
             Handler::Write(_) => self.target.write(spec, self.database, args, out),
@@ -222,7 +227,7 @@ impl Target for Served<'_, '_> {
 #[derive(Default)]
 pub(super) struct Held {
     messages: Vec<(bool, Vec<u8>, Vec<u8>)>,
-    events: Vec<(KeyEvent, u8, Vec<u8>)>,
+    events: Vec<(KeyEvent, u8, Key)>,
 }
 
 impl Held {
@@ -245,6 +250,6 @@ impl Effects for Held {
     }
 
     fn key_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
-        self.events.push((event, database, key.into()));
+        self.events.push((event, database, Key::new(key)));
     }
 }

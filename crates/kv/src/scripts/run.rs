@@ -6,10 +6,11 @@ use std::panic::resume_unwind;
 use buggify::Canary;
 use resp::Encoder;
 use script::{Engine, Outcome, Stop};
+use smallvec::SmallVec;
 
 use super::guard;
 use super::host::{Applied, Commands, Held, Served, Target};
-use super::{MEMORY_MAX, Scripts, WRITTEN_BYTES_MAX};
+use super::{Digest, MEMORY_MAX, Scripts, WRITTEN_BYTES_MAX};
 use crate::context::{ReadContext, WriteContext};
 use crate::job::{Job, PausedCommand};
 use crate::settings::SCRIPT_STEPS_MAX;
@@ -46,7 +47,7 @@ impl Runner {
 pub(crate) struct Run {
     runner: Runner,
     /// The name in errors: a script's digest, or a function's name.
-    name: String,
+    name: SmallVec<Digest>,
     /// The script may not write, although it is applied.
     is_read_only: bool,
     /// The database that SELECT has chosen, for this run alone.
@@ -77,10 +78,10 @@ enum Ended {
 }
 
 impl Run {
-    pub(crate) fn new(runner: Runner, name: String, is_read_only: bool, database: u8) -> Run {
+    pub(crate) fn new(runner: Runner, name: &[u8], is_read_only: bool, database: u8) -> Run {
         Run {
             runner,
-            name,
+            name: SmallVec::from_slice(name),
             is_read_only,
             database,
             draws: 0,
@@ -144,7 +145,7 @@ impl Run {
             let (line, source) = (engine.line(), engine.source());
             out.error(format!(
                 "ERR Script killed by user with SCRIPT KILL... script: {}, on @{source}:{line}.",
-                self.name
+                self.name.escape_ascii()
             ));
             return self.runner.put_back(context.store());
         }
@@ -240,7 +241,7 @@ impl fmt::Debug for Run {
 fn go_on<T: Target>(
     runner: &mut Runner,
     commands: &mut Commands<T>,
-    name: &str,
+    name: &[u8],
     out: &mut Encoder<'_>,
 ) -> Ended {
     let engine = runner.engine();
@@ -255,6 +256,7 @@ fn go_on<T: Target>(
     let run = guard::catch(|| engine.run(commands, pause_at));
     let steps = engine.steps() - before;
     commands.target.store().work().spend(steps);
+    let name = name.escape_ascii();
     let reason = match run {
         Ok(Outcome::Done) => {
             if !out.is_discarding() {

@@ -3,12 +3,12 @@
 //! Clients name a script once and call it by its digest from then on, on every node. What SCRIPT LOAD brings stays until
 //! SCRIPT FLUSH. Of what only EVAL has brought, the scripts that were used last stay: some clients make a new one for each call.
 
-use super::Digest;
+use super::{DIGEST_LENGTH, Digest};
 use crate::context::WriteContext;
 use crate::database::{Database, Expiry};
 use crate::events::KeyEvent;
 use crate::keyspace::Entry;
-use crate::store::SYSTEM_DATABASE;
+use crate::store::{SYSTEM_DATABASE, VERSION_OPERATION_BITS};
 use crate::types::{StringValue, Value, Variant as _};
 
 /// The prefix of a script's digest in the system database.
@@ -20,29 +20,40 @@ const EVALUATED: &[u8] = b"evaluated";
 /// The most scripts that EVAL alone keeps, as in Redis 7.4.
 const EVALUATED_MAX: usize = 500;
 
-/// Use is noted once in so many operations, so that most calls of a script change no more than the script does.
-const NOTED_EVERY: u64 = 10_000;
+/// Use is recorded once in this many entries, so that most calls of a script do not pay for it.
+const NOTED_EVERY_ENTRIES: u64 = 100;
 
-const DIGEST_LENGTH: usize = 40;
-
-fn name(digest: &[u8]) -> Vec<u8> {
-    [PREFIX, digest].concat()
+fn name(digest: &[u8]) -> [u8; PREFIX.len() + DIGEST_LENGTH] {
+    let mut name = [0; PREFIX.len() + DIGEST_LENGTH];
+    name[..PREFIX.len()].copy_from_slice(PREFIX);
+    name[PREFIX.len()..].copy_from_slice(digest);
+    name
 }
 
-/// A digest as a client types it, in any case. What is none matches nothing.
+/// Reads a digest in upper or lower case. A text of another length matches no script.
 pub(super) fn digest_of(text: &[u8]) -> Digest {
-    String::from_utf8_lossy(text).to_ascii_lowercase()
+    let mut digest = Digest::try_from(text).unwrap_or([0; DIGEST_LENGTH]);
+    digest.make_ascii_lowercase();
+    digest
+}
+
+/// Computes the digest of a source.
+pub(super) fn digest_of_source(source: &[u8]) -> Digest {
+    digest_of(script::sha1_hex(source).as_bytes())
 }
 
 /// The entry of a script in the system database.
-pub(super) fn find<'a>(system: &'a Database, digest: &str) -> Option<&'a Entry> {
-    system.raw(&name(digest.as_bytes()))
+pub(super) fn find<'a>(system: &'a Database, digest: &Digest) -> Option<&'a Entry> {
+    system.raw(&name(digest))
 }
 
 /// The number of scripts that are kept.
-pub(crate) fn count(system: &Database, libraries: usize) -> usize {
-    let others = libraries + usize::from(system.raw(EVALUATED).is_some());
-    system.keys().key_count().saturating_sub(others)
+pub(crate) fn count(system: &Database) -> usize {
+    system
+        .keys()
+        .entries()
+        .filter(|entry| entry.key.starts_with(PREFIX))
+        .count()
 }
 
 /// The text that a value of the system database holds.
@@ -52,9 +63,9 @@ pub(crate) fn text_of(value: &Value) -> Vec<u8> {
 }
 
 /// Keeps a script until SCRIPT FLUSH.
-pub(super) fn keep(context: &mut WriteContext<'_>, digest: &str, source: &[u8]) {
+pub(super) fn keep(context: &mut WriteContext<'_>, digest: &Digest, source: &[u8]) {
     let mut system = context.in_database(SYSTEM_DATABASE);
-    let name = name(digest.as_bytes());
+    let name = name(digest);
     if system.exists(&name) {
         change_evaluated(&mut system, |digests| {
             take(digests, digest);
@@ -65,16 +76,16 @@ pub(super) fn keep(context: &mut WriteContext<'_>, digest: &str, source: &[u8]) 
 }
 
 /// Keeps a script that EVAL has run, at the cost of the one that was not used for the longest time.
-pub(super) fn keep_evaluated(context: &mut WriteContext<'_>, digest: &str, source: &[u8]) {
-    if find(context.store().database(SYSTEM_DATABASE), digest).is_some() {
-        return note_use(context, digest);
+pub(super) fn keep_evaluated(context: &mut WriteContext<'_>, digest: &Digest, source: &[u8]) {
+    if use_source(context, digest).is_some() {
+        return;
     }
     let mut system = context.in_database(SYSTEM_DATABASE);
-    let name_of_new = name(digest.as_bytes());
+    let name_of_new = name(digest);
     system.set(KeyEvent::SET, &name_of_new, source, Expiry::Clear);
     let mut oldest = None;
     change_evaluated(&mut system, |digests| {
-        digests.extend_from_slice(digest.as_bytes());
+        digests.extend_from_slice(digest);
         if digests.len() > EVALUATED_MAX * DIGEST_LENGTH {
             oldest = Some(digests.drain(..DIGEST_LENGTH).collect::<Vec<u8>>());
         }
@@ -84,21 +95,25 @@ pub(super) fn keep_evaluated(context: &mut WriteContext<'_>, digest: &str, sourc
     }
 }
 
-/// Notes that a script is used, unless that was done a short while ago.
-pub(super) fn note_use(context: &mut WriteContext<'_>, digest: &str) {
-    let version = context.version();
-    let entry = find(context.store().database(SYSTEM_DATABASE), digest);
-    let Some(entry) = entry.filter(|entry| version - entry.version >= NOTED_EVERY) else {
-        return;
-    };
-    let source = text_of(&entry.value);
+/// Returns the source of a script, and records its use unless that was done a short while ago.
+pub(super) fn use_source(context: &mut WriteContext<'_>, digest: &Digest) -> Option<Value> {
+    let entry = find(context.store().database(SYSTEM_DATABASE), digest)?;
+    let value = entry.value.clone();
+    let entries = context.version().saturating_sub(entry.version) >> VERSION_OPERATION_BITS;
+    if entries >= NOTED_EVERY_ENTRIES {
+        note_use(context, digest, &text_of(&value));
+    }
+    Some(value)
+}
+
+fn note_use(context: &mut WriteContext<'_>, digest: &Digest, source: &[u8]) {
     let mut system = context.in_database(SYSTEM_DATABASE);
     // This gives the key its version.
-    let name = name(digest.as_bytes());
-    system.set(KeyEvent::SET, &name, &source[..], Expiry::Clear);
+    let name = name(digest);
+    system.set(KeyEvent::SET, &name, source, Expiry::Clear);
     change_evaluated(&mut system, |digests| {
         if take(digests, digest) {
-            digests.extend_from_slice(digest.as_bytes());
+            digests.extend_from_slice(digest);
         }
     });
 }
@@ -117,9 +132,9 @@ pub(super) fn flush(context: &mut WriteContext<'_>) {
 }
 
 /// Removes a digest. Returns true if it was there.
-fn take(digests: &mut Vec<u8>, digest: &str) -> bool {
+fn take(digests: &mut Vec<u8>, digest: &Digest) -> bool {
     let mut each = digests.chunks_exact(DIGEST_LENGTH);
-    let place = each.position(|other| other == digest.as_bytes());
+    let place = each.position(|other| other == digest);
     if let Some(place) = place {
         digests.drain(place * DIGEST_LENGTH..(place + 1) * DIGEST_LENGTH);
     }

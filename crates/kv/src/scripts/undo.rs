@@ -8,11 +8,15 @@ use std::collections::BTreeSet;
 use crate::database::Database;
 use crate::keyspace::{Entry, Key};
 
+/// A journal with fewer changes is searched without an index. A key among those may be noted once more
+/// later. That is harmless, because its oldest entry is put back last.
+const SEARCHED_CHANGES_MAX: usize = 8;
+
 /// The values that the undo of a script puts back.
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     changes: Vec<Change>,
-    /// The keys that were noted since the last change of a whole database.
+    /// An index of [`Journal::recent_keys`] beyond [`SEARCHED_CHANGES_MAX`].
     noted: BTreeSet<(u8, Key)>,
 }
 
@@ -34,10 +38,22 @@ impl Journal {
     /// Notes a key that is about to change.
     pub(crate) fn note(&mut self, number: u8, database: &Database, key: &[u8]) {
         let name = Key::new(key);
-        if self.noted.insert((number, name.clone())) {
+        let is_new = match self.changes.len() < SEARCHED_CHANGES_MAX {
+            true => !self.recent_keys().any(|noted| noted == (number, key)),
+            false => self.noted.insert((number, name.clone())),
+        };
+        if is_new {
             let entry = database.raw(key).cloned();
             self.changes.push(Change::Key(number, name, entry));
         }
+    }
+
+    /// The keys that were noted since the last change of a whole database.
+    fn recent_keys(&self) -> impl Iterator<Item = (u8, &[u8])> {
+        self.changes.iter().rev().map_while(|change| match change {
+            Change::Key(number, key, _) => Some((*number, &key[..])),
+            _ => None,
+        })
     }
 
     /// Notes a database that was emptied. It lives as long as the journal.
