@@ -4,10 +4,8 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use crate::command::Handler;
 use crate::context::{ReadContext, ReadEnv};
 use crate::store::Store;
-use crate::table;
 
 /// A read that has found nothing and waits. It takes nothing away, so only its node knows of it.
 #[derive(Clone, Debug)]
@@ -38,15 +36,11 @@ impl Store {
     /// Executes a read that waits again. Returns false if it goes on waiting: then the reply means nothing.
     pub fn read_again(&self, wait: &ReadWait, out: &mut Encoder<'_>) -> bool {
         let args: Vec<&[u8]> = wait.args.iter().map(Vec::as_slice).collect();
-        let Some(Handler::Read(handler)) = table::lookup(args[0]).map(|spec| spec.handler) else {
-            return true;
-        };
         let env = ReadEnv {
             wall_ms: self.time_ms(),
             seed: 0,
         };
-        handler(&ReadContext::new(self, wait.database, env), &args, out);
-        self.take_read_wait().is_none()
+        crate::types::stream::read_again(&ReadContext::new(self, wait.database, env), &args, out)
     }
 }
 

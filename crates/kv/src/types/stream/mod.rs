@@ -19,6 +19,7 @@ mod trim;
 mod value;
 mod xgroup;
 
+pub(crate) use read::read_again;
 pub(crate) use read::waits;
 pub(crate) use rows::ROWS;
 pub(crate) use value::Stream;

@@ -133,6 +133,19 @@ pub(super) fn xread(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
     }
 }
 
+/// Repeats the XREAD of a client that waits. Returns false if it goes on waiting. A key that has got another
+/// type is no error now.
+pub(crate) fn read_again(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) -> bool {
+    Request::parse(args).is_ok_and(|request| {
+        let after: Vec<StreamId> = request
+            .ids
+            .iter()
+            .flat_map(|id| StreamId::parse(id, 0))
+            .collect();
+        read(context, &request, &after, out)
+    })
+}
+
 /// The wait of a request that has found nothing behind some ids.
 fn wait_of(
     context: &ReadContext<'_>,

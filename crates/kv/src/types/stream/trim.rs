@@ -172,7 +172,13 @@ fn whole_blocks(stream: &Stream, count: usize) -> usize {
     if count == stream.len() {
         return count;
     }
-    let mut whole = count - count % BLOCK_ENTRIES_MAX;
+    // An exact trim may have removed a part of the first block.
+    let removed = stream
+        .counters()
+        .entries_added
+        .saturating_sub(stream.len() as u64);
+    let offset = (removed % BLOCK_ENTRIES_MAX as u64) as usize;
+    let mut whole = count.saturating_sub((offset + count) % BLOCK_ENTRIES_MAX);
     let mut bytes = 0;
     for (place, (_, fields)) in (whole..=count).zip(stream.range(whole..count + 1)) {
         let length = fields.packed.len();
