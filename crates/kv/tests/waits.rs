@@ -270,6 +270,22 @@ fn moves_wake_those_who_wait_for_their_destination() {
 }
 
 #[test]
+fn an_element_moves_back_if_its_client_is_gone() {
+    let mut replica = Replica::new();
+    replica.run("RPUSH active old");
+    for client in ["a", "b", "c"] {
+        replica.wait_at(OWN + 1, client, "BLMOVE jobs active LEFT RIGHT 0");
+    }
+    replica.run("RPUSH jobs 1 2 3 4");
+    // An element that somebody else has taken must not come back.
+    assert_eq!(replica.run("LREM active 1 2"), ":1|");
+    replica.reload();
+    replica.note(OWN, WaitNote::Gone(OWN + 1, 1));
+    assert_eq!(replica.run("LRANGE jobs 0 -1"), "*3|$1|1|$1|3|$1|4|");
+    assert_eq!(replica.run("LRANGE active 0 -1"), "*1|$3|old|");
+}
+
+#[test]
 fn moves_in_a_circle_end() {
     let mut replica = Replica::new();
     replica.wait("a", "BRPOPLPUSH one two 0");

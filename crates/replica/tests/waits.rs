@@ -298,7 +298,13 @@ fn a_snapshot_in_the_place_of_the_log_brings_the_elements() {
     );
     let patient = wait(&mut world, lost, &["BLPOP", "third", "0"]);
     let pusher = world.client(leader);
+    world.call(pusher, &["XGROUP", "CREATE", "s", "g", "$", "MKSTREAM"]);
+    let read: Vec<&str> = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >"
+        .split(' ')
+        .collect();
+    let consumer = wait(&mut world, lost, &read);
     world.isolate(lost);
+    world.call(pusher, &["XADD", "s", "*", "f", "v"]);
     world.call(pusher, &["RPUSH", "jobs", "1"]);
     world.call(pusher, &["RPUSH", "other", "2"]);
     let now = world.now;
@@ -309,11 +315,23 @@ fn a_snapshot_in_the_place_of_the_log_brings_the_elements() {
     world.heal();
     world.run_ms(100);
     assert_eq!(world.replies(waiting), ["[jobs 1]"]);
-    let reply = world.replies(mover);
+    assert_eq!(world.replies(mover), ["2"]);
+    let reply = world.replies(consumer);
     assert!(reply[0].starts_with("-UNCERTAIN"), "{reply:?}");
     world.call(pusher, &["RPUSH", "third", "3"]);
     world.settle();
     assert_eq!(world.replies(patient), ["[third 3]"]);
+}
+
+#[test]
+fn a_read_goes_on_waiting_while_its_key_has_another_type() {
+    let mut world = World::ready(1);
+    let reader = wait(&mut world, 1, &["XREAD", "BLOCK", "0", "STREAMS", "s", "$"]);
+    let writer = world.client(1);
+    world.call(writer, &["SET", "s", "text"]);
+    world.call(writer, &["DEL", "s"]);
+    world.call(writer, &["XADD", "s", "1", "f", "v"]);
+    assert_eq!(world.replies(reader), ["[[s [[1-0 [f v]]]]]"]);
 }
 
 #[test]

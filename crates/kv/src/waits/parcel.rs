@@ -4,7 +4,7 @@ use resp::Encoder;
 
 use super::Fields;
 use crate::context::WriteContext;
-use crate::types::list::Popped;
+use crate::types::list::{Moved, Popped};
 use crate::types::zset::PoppedMembers;
 
 /// The elements, by the type of their key.
@@ -12,17 +12,20 @@ use crate::types::zset::PoppedMembers;
 pub(crate) enum Parcel {
     List(Popped),
     SortedSet(PoppedMembers),
+    Moved(Moved),
 }
 
 /// The numbers of types in a record. Never changed, never used again.
 const LIST: u8 = 1;
 const SORTED_SET: u8 = 2;
+const MOVED: u8 = 3;
 
 impl Parcel {
     /// Replies the elements.
     pub(crate) fn reply(&self, out: &mut Encoder<'_>) {
         match self {
             Parcel::List(popped) => popped.reply(out),
+            Parcel::Moved(moved) => moved.reply(out),
             Parcel::SortedSet(popped) => popped.reply(out),
         }
     }
@@ -32,6 +35,7 @@ impl Parcel {
     pub(super) fn give_back(&self, context: &mut WriteContext<'_>) {
         match self {
             Parcel::List(popped) => popped.give_back(context),
+            Parcel::Moved(moved) => moved.give_back(context),
             Parcel::SortedSet(popped) => popped.give_back(context),
         }
     }
@@ -41,6 +45,10 @@ impl Parcel {
             Parcel::List(popped) => {
                 out.push(LIST);
                 popped.encode(out);
+            }
+            Parcel::Moved(moved) => {
+                out.push(MOVED);
+                moved.encode(out);
             }
             Parcel::SortedSet(popped) => {
                 out.push(SORTED_SET);
@@ -53,6 +61,7 @@ impl Parcel {
         match fields.u8()? {
             LIST => Popped::decode(fields).map(Parcel::List),
             SORTED_SET => PoppedMembers::decode(fields).map(Parcel::SortedSet),
+            MOVED => Moved::decode(fields).map(Parcel::Moved),
             _ => None,
         }
     }

@@ -5,6 +5,7 @@ use std::ops::Range;
 use resp::Encoder;
 
 use super::commands::{at_end, remove};
+use super::moved::move_and_hand_out;
 use super::moves::{move_element, parse_lmpop};
 use super::value::{End, List};
 use crate::context::WriteContext;
@@ -124,6 +125,9 @@ fn move_or_wait(
         Err(error) => return out.error(error),
     };
     match lookup(context, args[1], out).map(|list| list.is_some()) {
+        Ok(true) if context.is_serving() => {
+            move_and_hand_out(context, (args[1], from), (args[2], to), out)
+        }
         Ok(true) => move_element(context, (args[1], from), (args[2], to), out),
         Ok(false) => {
             if !context.wait(1..2, until_ms) {
