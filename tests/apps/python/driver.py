@@ -1,0 +1,40 @@
+"""Runs one role of an application: `python -m driver MODULE ROLE`."""
+
+import importlib
+import os
+import sys
+import time
+
+import redis
+
+URL = os.environ["REDIS_URL"]
+JOBS = int(os.environ["JOBS"])
+
+
+def connect(**options):
+    return redis.Redis.from_url(URL, socket_timeout=600, **options)
+
+
+def record(kind, job):
+    with open(os.environ["JOURNAL"], "a") as journal:
+        journal.write(f"{kind} {job} {os.environ['PORT']}\n")
+
+
+def perform(job):
+    record("begin", job)
+    time.sleep(0.005)
+    record("end", job)
+    return job
+
+
+def main(name, role):
+    module = importlib.import_module(name)
+    if role != "client":
+        return getattr(module, role)()
+    record("ready", 0)
+    for line in sys.stdin:
+        module.submit(int(line))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,14 @@
+"""Huey: a list of jobs and a hash of results."""
+
+from huey import RedisHuey
+
+from driver import connect, perform
+
+huey = RedisHuey(connection_pool=connect().connection_pool)
+task = huey.task()(perform)
+
+
+def submit(job):
+    result = task(job)
+    if job % 10 == 0:
+        assert result.get(blocking=True) == job

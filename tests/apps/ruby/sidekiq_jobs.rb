@@ -1,0 +1,23 @@
+# Sidekiq. It takes the address of its node from REDIS_URL.
+require "sidekiq"
+
+Redis.silence_deprecations = true
+
+def record(kind, job)
+  File.write(ENV.fetch("JOURNAL"), "#{kind} #{job} #{ENV.fetch("PORT")}\n", mode: "a")
+end
+
+class Task
+  include Sidekiq::Worker
+
+  def perform(job)
+    record("begin", job)
+    sleep 0.005
+    record("end", job)
+  end
+end
+
+unless Sidekiq.server?
+  record("ready", 0)
+  $stdin.each_line { |line| Task.perform_async(Integer(line)) }
+end
