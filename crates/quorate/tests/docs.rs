@@ -1,5 +1,7 @@
-//! The README is tested: its table of commands is the command table, and every command it shows
-//! runs.
+//! Tests the manual: its list of commands matches the command table, and its `sh` blocks run.
+//!
+//! A page marks steps that it describes only in prose, such as the loss of a node, with
+//! `<!-- test: … -->`.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -18,143 +20,211 @@ fn root() -> PathBuf {
         .expect("the repository")
 }
 
-fn readme() -> String {
-    std::fs::read_to_string(root().join("README.md")).expect("README.md")
+fn read(path: &str) -> String {
+    std::fs::read_to_string(root().join(path)).expect(path)
 }
 
 #[test]
-fn the_readme_lists_the_commands_of_the_table() {
+fn the_manual_lists_the_commands_of_the_table() {
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for spec in kv::all().filter(|spec| spec.refusal.is_none()) {
-        groups
-            .entry(spec.group.redis_name())
-            .or_default()
-            .push(spec.name.to_uppercase());
+    let mut refused = String::new();
+    for spec in kv::all() {
+        let name = spec.name.to_uppercase();
+        match spec.refusal {
+            Some(reason) => refused.push_str(&format!("| {name} | {reason} |\n")),
+            None => groups
+                .entry(spec.group.redis_name())
+                .or_default()
+                .push(name),
+        }
     }
-    let mut table = String::from("| family | commands |\n|---|---|\n");
+    let mut tables = String::from("## Supported\n\n| family | commands |\n|---|---|\n");
     for (group, commands) in groups {
-        table.push_str(&format!("| {group} | {} |\n", commands.join(" ")));
+        tables.push_str(&format!("| {group} | {} |\n", commands.join(" ")));
     }
-    let text = readme();
+    tables.push_str("\n## Refused\n\n| command | reason |\n|---|---|\n");
+    tables.push_str(&refused);
+
+    let text = read("docs/commands.md");
     let start = text.find(BEGIN).expect("the mark") + BEGIN.len();
     let end = text.find(END).expect("the end mark");
     if std::env::var_os("QUORATE_REWRITE").is_some() {
-        let text = format!("{}{table}{}", &text[..start], &text[end..]);
-        std::fs::write(root().join("README.md"), text).expect("written");
+        let text = format!("{}{tables}{}", &text[..start], &text[end..]);
+        std::fs::write(root().join("docs/commands.md"), text).expect("written");
         return;
     }
-    assert_eq!(&text[start..end], table, "QUORATE_REWRITE=1 writes it anew");
+    assert_eq!(
+        &text[start..end],
+        tables,
+        "QUORATE_REWRITE=1 updates the page"
+    );
 }
 
 #[test]
-fn every_command_that_the_readme_shows_runs() {
-    let ports = free_ports();
+fn every_command_that_the_manual_shows_runs() {
+    // The README starts `quorate dev`, and the other pages use that cluster.
+    follow(&[
+        "README.md",
+        "docs/backup.md",
+        "docs/coming-from-redis.md",
+        "docs/commands.md",
+        "docs/production.md",
+        "docs/scripts.md",
+        "docs/sizes.md",
+        "docs/troubleshooting.md",
+        "docs/upgrading.md",
+    ]);
+    follow(&["docs/cluster.md"]);
+}
+
+/// Follows the pages from top to bottom, in one new directory.
+fn follow(pages: &[&str]) {
     let dir = tempfile::tempdir().expect("a folder");
-    let commands = shell_lines(&readme());
-    let (serves, others): (Vec<_>, Vec<_>) = commands
-        .into_iter()
-        .partition(|command| command.starts_with("quorate serve --node-id"));
-    let ci = std::fs::read_to_string(root().join(".ci/run")).expect(".ci/run");
-
-    let redis = Redis::start(dir.path());
-    let dev = Running::start(
-        dir.path(),
-        &format!("quorate dev --ephemeral --port {ports}"),
-    );
-    dev.wait_for("Ctrl-C stops");
-    let mut joined = Vec::new();
-    for command in &others {
-        if command.starts_with("quorate serve --join") {
-            joined.push(Running::start(dir.path(), &moved(command, ports)));
-            await_voter(dir.path(), ports, 4);
-            continue;
+    let mut terminal = Terminal {
+        dir: dir.path(),
+        redis: Redis::start(dir.path()),
+        base_port: free_ports(),
+        servers: Vec::new(),
+        starting: Vec::new(),
+    };
+    for page in pages {
+        let text = read(page);
+        assert!(text.contains("```sh\n"), "{page} shows no commands");
+        let mut is_shell = false;
+        for line in text.lines() {
+            if let Some(language) = line.strip_prefix("```") {
+                is_shell = language == "sh";
+                terminal.await_servers();
+            } else if let Some(step) = line.strip_prefix("<!-- test: ") {
+                terminal.hidden_step(step.trim_end_matches(" -->"));
+            } else if is_shell {
+                terminal.enter(line);
+            }
         }
-        match command.split_whitespace().next() {
-            // What this test does with the binary that cargo has built for it.
-            Some("cargo") if command == "cargo run --release -- dev" => {}
-            Some("cargo" | "tests/real/run") => {
-                assert!(ci.contains(command), "CI does not run {command:?}");
+    }
+}
+
+/// Runs the manual's commands, and owns the servers that they start.
+struct Terminal<'a> {
+    dir: &'a Path,
+    redis: Option<Redis>,
+    /// The port that stands in for 7001.
+    base_port: u16,
+    /// Running servers with their command lines.
+    servers: Vec<(String, Running)>,
+    /// Client addresses of the servers that the current block has started.
+    starting: Vec<String>,
+}
+
+impl Terminal<'_> {
+    fn enter(&mut self, shown: &str) {
+        let command = self.with_free_ports(shown);
+        let words: Vec<&str> = command.split_whitespace().collect();
+        match words[..] {
+            // Cargo has already built this crate's binary for the test.
+            ["cargo", "install", "--locked", "--path", "crates/quorate"] => {}
+            ["cargo" | "tests/real/run" | "tests/upgrade/run", ..] => {
+                assert!(read(".ci/run").contains(shown), "CI does not run {shown:?}");
             }
-            // Minutes of a quiet machine; CI runs its short form.
-            Some("bench/run") => assert!(ci.contains("bench/run --smoke")),
-            Some(tool @ ("redis-cli" | "curl")) if !is_installed(tool) => {
-                eprintln!("skipped, {tool} is not installed: {command}");
+            // The full benchmark needs minutes on a quiet machine.
+            ["bench/run", ..] => assert!(read(".ci/run").contains("bench/run --smoke")),
+            [tool @ ("redis-cli" | "curl"), ..] if !is_installed(tool) => {
+                eprintln!("skipped, {tool} is not installed: {shown}");
             }
-            _ if command.contains("import") || command.contains("6379") => match &redis {
-                Some(redis) => {
-                    let command = command.replace("6379", &redis.port.to_string());
-                    run(dir.path(), &moved(&command, ports));
+            _ if self.redis.is_none() && (shown.contains("import") || shown.contains("6379")) => {
+                eprintln!("skipped, Redis is not installed: {shown}");
+            }
+            ["quorate", "dev"] => {
+                let dev = Running::start(self.dir, &format!("{command} --port {}", self.base_port));
+                dev.wait_for("Ctrl-C stops");
+                self.servers.push((command, dev));
+            }
+            [
+                "quorate",
+                "serve",
+                "--help" | "--print-config" | "--check",
+                ..,
+            ] => run(self.dir, &command),
+            ["quorate", "serve", ..] => {
+                let bind = words.iter().position(|word| *word == "--bind");
+                self.starting
+                    .push(words[bind.expect("--bind") + 1].to_owned());
+                let server = Running::start(self.dir, &command);
+                self.servers.push((command, server));
+            }
+            _ => run(self.dir, &command),
+        }
+    }
+
+    fn hidden_step(&mut self, step: &str) {
+        match step.rsplit_once(' ') {
+            Some(("stop", data_dir)) => self
+                .servers
+                .retain(|(command, _)| !command.contains(data_dir)),
+            Some(("delete", data_dir)) => {
+                std::fs::remove_dir_all(self.dir.join(data_dir)).expect("deleted")
+            }
+            Some(("await voters", ids)) => {
+                let cluster = format!("--cluster 127.0.0.1:{}", self.base_port);
+                let info = format!("quorate cli {cluster} info raft | tr -d '\\r'");
+                self.await_success(&format!("{info} | grep -x raft_voters:{ids}"));
+                self.await_success(&format!("{info} | grep -x raft_learners:"));
+                // A write commits only after the last membership change has.
+                run(self.dir, &format!("quorate cli {cluster} incr changes"));
+                self.await_success(&format!("quorate status {cluster}"));
+            }
+            _ => panic!("unknown step {step:?}"),
+        }
+    }
+
+    /// Waits until each newly started server answers a read.
+    fn await_servers(&mut self) {
+        for address in std::mem::take(&mut self.starting) {
+            self.await_success(&format!("quorate cli --cluster {address} exists greeting"));
+        }
+    }
+
+    fn await_success(&self, command: &str) {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !succeeds(self.dir, command) {
+            assert!(Instant::now() < deadline, "never succeeded: {command}");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Replaces the manual's ports with those of this test.
+    fn with_free_ports(&self, command: &str) -> String {
+        let is_separator = |letter: char| !letter.is_ascii_alphanumeric();
+        let replace = |piece: &str| {
+            let word = piece.trim_end_matches(is_separator);
+            let port = match (word.parse::<u16>(), &self.redis) {
+                (Ok(shown @ (7001..=7005 | 8001..=8005 | 9001..=9005)), _) => {
+                    self.base_port + (shown - 7001)
                 }
-                None => eprintln!("skipped, Redis is not installed: {command}"),
-            },
-            _ => run(dir.path(), &moved(command, ports)),
-        }
-    }
-    drop(joined);
-    drop(dev);
-
-    let nodes: Vec<_> = serves
-        .iter()
-        .map(|serve| Running::start(dir.path(), &moved(serve, ports)))
-        .collect();
-    assert_eq!(nodes.len(), 3, "the README shows how to start three nodes");
-    let status = format!("quorate status --cluster 127.0.0.1:{ports}");
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !succeeds(dir.path(), &status) {
-        assert!(Instant::now() < deadline, "the three nodes have no leader");
+                (Ok(6379), Some(redis)) => redis.port,
+                _ => return piece.to_owned(),
+            };
+            format!("{port}{}", &piece[word.len()..])
+        };
+        command.split_inclusive(is_separator).map(replace).collect()
     }
 }
 
-/// Waits until a node that joins the cluster at this port votes.
-fn await_voter(dir: &Path, port: u16, id: u64) {
-    let info = format!("quorate cli --cluster 127.0.0.1:{port} info raft");
-    let voters = format!("{info} | grep '^raft_voters:.*{id}'");
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !succeeds(dir, &voters) {
-        assert!(Instant::now() < deadline, "node {id} does not vote");
-    }
-}
-
-/// The lines of the README's `sh` blocks.
-fn shell_lines(text: &str) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut is_shell = false;
-    for line in text.lines() {
-        match line.strip_prefix("```") {
-            Some(language) => is_shell = language == "sh",
-            None if is_shell && !line.trim().is_empty() => lines.push(line.to_owned()),
-            None => {}
-        }
-    }
-    assert!(lines.len() > 8, "the README shows commands: {lines:?}");
-    lines
-}
-
-/// The command with the README's ports replaced by free ones.
-fn moved(command: &str, base: u16) -> String {
-    let mut moved = command.to_owned();
-    for node in 1..=4 {
-        for (shown, port) in [(7000, base), (8000, base + 1000), (9000, base + 2000)] {
-            moved = moved.replace(&(shown + node).to_string(), &(port + node - 1).to_string());
-        }
-    }
-    moved
-}
-
-/// The first of four ports, above each of which a thousand and two thousand are free too. All are below
-/// those that the system gives to outgoing connections, which keep theirs for a minute after their end.
+/// Returns the first of five free ports. The ports 1,000 and 2,000 above them are free too.
+///
+/// All lie below the ephemeral range, where closed connections hold their ports for a minute.
 fn free_ports() -> u16 {
     const PORTS: std::ops::Range<u16> = 12_000..30_000;
     let begin = PORTS.start + (std::process::id() % 17_000) as u16;
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     (begin..PORTS.end)
         .chain(PORTS.start..begin)
-        .step_by(4)
-        .find(|base| (0..4).all(|node| (0..3).all(|above| is_free(base + node + above * 1000))))
+        .step_by(5)
+        .find(|base| (0..5).all(|node| (0..3).all(|above| is_free(base + node + above * 1000))))
         .expect("free ports")
 }
 
-/// `sh` with the built binary's folder in front of the path.
+/// Prepares a shell that finds the built binary first.
 fn shell(dir: &Path, command: &str) -> Command {
     let binary = Path::new(env!("CARGO_BIN_EXE_quorate"));
     let path = std::env::var("PATH").unwrap_or_default();
@@ -190,14 +260,14 @@ fn succeeds(dir: &Path, command: &str) -> bool {
         .success()
 }
 
-/// The Redis that the README imports from.
+/// The Redis that the manual imports from.
 struct Redis {
     port: u16,
     _process: Running,
 }
 
 impl Redis {
-    /// `None` where there is no Redis.
+    /// Returns `None` if Redis is not installed.
     fn start(dir: &Path) -> Option<Redis> {
         if !is_installed("redis-server") || !is_installed("redis-cli") {
             return None;
@@ -205,7 +275,10 @@ impl Redis {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         drop(listener);
-        let process = Running::start(dir, &format!("redis-server --port {port} --save ''"));
+        let process = Running::start(
+            dir,
+            &format!("redis-server --bind 127.0.0.1 --port {port} --save ''"),
+        );
         process.wait_for("Ready to accept connections");
         run(
             dir,
@@ -225,7 +298,7 @@ fn is_installed(tool: &str) -> bool {
     found.is_ok_and(|output| output.status.success())
 }
 
-/// A command that goes on until it is told to stop.
+/// A background process that stops when dropped.
 struct Running {
     child: Child,
 }
@@ -256,7 +329,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // A polite end, so that `dev` stops its children.
+        // SIGTERM lets `dev` stop its children.
         let pid = self.child.id().to_string();
         let _ = Command::new("kill").args(["-TERM", &pid]).status();
         let _ = self.child.wait();
