@@ -3,10 +3,14 @@
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, IoSlice};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
 
 use crate::{File, Lock, Vfs};
+
+/// New files and directories are for their owner only.
+const FILE_MODE: u32 = 0o600;
+const DIRECTORY_MODE: u32 = 0o700;
 
 /// Zeros are written in pieces of this size where a file system cannot allocate.
 const ZERO_CHUNK_BYTES: usize = 1 << 20;
@@ -35,6 +39,7 @@ impl Vfs for StdVfs {
             .read(true)
             .write(true)
             .create_new(true)
+            .mode(FILE_MODE)
             .open(path)?;
         Ok(Box::new(StdFile { file }))
     }
@@ -67,7 +72,10 @@ impl Vfs for StdVfs {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        fs::create_dir_all(dir)
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(DIRECTORY_MODE)
+            .create(dir)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
@@ -84,6 +92,7 @@ impl Vfs for StdVfs {
             .write(true)
             .create(true)
             .truncate(false)
+            .mode(FILE_MODE)
             .open(path)?;
         match file.try_lock() {
             Ok(()) => Ok(Box::new(StdLock { _file: file })),
@@ -103,6 +112,19 @@ struct StdFile {
 }
 
 impl StdFile {
+    /// Turns copy-on-write off for an empty file on Btrfs, where each overwrite would need new space.
+    #[cfg(target_os = "linux")]
+    fn overwrite_in_place(&self) {
+        use rustix::fs::{IFlags, fstatfs, ioctl_getflags, ioctl_setflags};
+        const BTRFS_MAGIC: u32 = 0x9123_683e;
+        if fstatfs(&self.file).is_ok_and(|stat| stat.f_type as u32 == BTRFS_MAGIC)
+            && let Ok(flags) = ioctl_getflags(&self.file)
+        {
+            // Without the flag a write may find no space, which callers handle.
+            let _ = ioctl_setflags(&self.file, flags | IFlags::NOCOW);
+        }
+    }
+
     /// What [`File::allocate`] does where the file system cannot: writes the missing zeros. A failure
     /// half-way leaves a longer file whose new bytes are zeros, which the caller removes.
     fn write_zeros_to(&mut self, len: u64) -> io::Result<()> {
@@ -149,8 +171,9 @@ impl File for StdFile {
     #[cfg(target_os = "linux")]
     fn allocate(&mut self, len: u64) -> io::Result<()> {
         use rustix::fs::{FallocateFlags, fallocate};
-        use rustix::io::Errno;
-        match fallocate(&self.file, FallocateFlags::empty(), 0, len) {
+        use rustix::io::{Errno, retry_on_intr};
+        self.overwrite_in_place();
+        match retry_on_intr(|| fallocate(&self.file, FallocateFlags::empty(), 0, len)) {
             Ok(()) => Ok(()),
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.write_zeros_to(len),
             Err(error) => Err(error.into()),

@@ -25,8 +25,10 @@ use crate::{Identity, KnownPeers, OpenError, Options, Recovery, Wal};
 const LOCK_NAME: &str = "LOCK";
 const IDENTITY_NAME: &str = "IDENTITY";
 const IDENTITY_NEW_NAME: &str = "IDENTITY.new";
-const WAL_NAME: &str = "wal";
-const SNAPSHOTS_NAME: &str = "snapshots";
+/// The name of the log's directory.
+pub const WAL_NAME: &str = "wal";
+/// The name of the snapshots' directory.
+pub const SNAPSHOTS_NAME: &str = "snapshots";
 
 /// The first bytes of IDENTITY.
 pub const IDENTITY_MAGIC: [u8; 8] = *b"QUORATID";

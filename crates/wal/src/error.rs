@@ -119,7 +119,10 @@ pub enum WalError {
     #[error("the disk is full: no space for another segment")]
     Full,
     /// Caller: the record can never be written. Nothing of the call was.
-    #[error("a record of {bytes} bytes does not fit in a segment, which has room for {bytes_max}")]
+    #[error(
+        "a record of {bytes} bytes does not fit in a segment, which has room for {bytes_max}: \
+         give all nodes the same max-entry-size and wal-segment-size"
+    )]
     TooLarge {
         /// What the record takes.
         bytes: u64,

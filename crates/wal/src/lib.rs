@@ -93,6 +93,7 @@ mod reserve;
 mod rotate;
 mod scrub;
 mod segment;
+mod space_wait;
 mod verify;
 
 pub use crate::charter::Charter;

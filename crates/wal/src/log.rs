@@ -21,6 +21,7 @@ use crate::reserve::{PrepareError, Reserve};
 use crate::rotate::create_first;
 use crate::scrub::Cursor;
 use crate::segment::writer::{Batch, Content, Writer};
+use crate::space_wait::SpaceWait;
 use crate::{Identity, OpenError, Record, RecordKind, Recovery, WalError};
 
 /// Entries with bodies of at most so many bytes may take the last room on a full disk: those that
@@ -105,6 +106,7 @@ pub struct Wal {
     pub(crate) batch: Batch,
     pub(crate) readback: Readback,
     pub(crate) scrub: Option<Cursor>,
+    pub(crate) space_wait: SpaceWait,
     /// Set by the first failed write or sync, and never cleared.
     pub(crate) is_latched: bool,
 }
@@ -163,10 +165,17 @@ impl Wal {
             groups: examination.groups,
             batch: Batch::default(),
             scrub: None,
+            space_wait: SpaceWait::never(),
             is_latched: false,
         };
         wal.complete_carries(&examination.carried)?;
         Ok((wal, recovery))
+    }
+
+    /// Sets the function that waits when a write finds no space inside its segment, as on a copy-on-write file
+    /// system. The write is repeated while `wait` returns true. Otherwise it fails and latches the log.
+    pub fn wait_for_space_with(&mut self, wait: impl FnMut() -> bool + Send + 'static) {
+        self.space_wait = SpaceWait(Box::new(wait));
     }
 
     /// Adds records behind the last one, in order; they are readable at once and durable after the next
@@ -324,6 +333,15 @@ impl Wal {
         (self.writer.segment, self.writer.end)
     }
 
+    /// Returns the bytes of entries that fit into the current segment and still leave room for votes.
+    pub fn room_for_entries(&self) -> u64 {
+        self.writer.room().saturating_sub(self.last_room_bytes())
+    }
+
+    fn last_room_bytes(&self) -> u64 {
+        LAST_ROOM_BYTES_MAX.min(self.options.segment_bytes / 8)
+    }
+
     /// Whether a write or a sync has failed.
     pub fn is_latched(&self) -> bool {
         self.is_latched
@@ -377,7 +395,7 @@ impl Wal {
             .sum();
         let leaves_room = records.iter().any(is_large_entry);
         let left_free = match leaves_room {
-            true => LAST_ROOM_BYTES_MAX.min(self.options.segment_bytes / 8),
+            true => self.last_room_bytes(),
             false => 0,
         };
         let carried = if total <= room {
@@ -507,8 +525,8 @@ impl Wal {
             return Ok(());
         }
         let (segment, offset) = self.position();
-        self.writer
-            .write(&self.batch)
+        self.space_wait
+            .write(|| self.writer.write(&self.batch))
             .map_err(|source| WalError::Write {
                 segment,
                 offset,

@@ -119,9 +119,10 @@ impl Wal {
             let piece = FREED_BYTES_MAX.min(self.options.segment_bytes / 8);
             if bytes > piece && self.shorten(segment, bytes - piece)? {
                 self.segments.obsolete[0].1 = bytes - piece;
-            } else {
-                self.unlink(segment)?;
+            } else if self.unlink(segment)? {
                 self.segments.obsolete.pop_front();
+            } else {
+                return Ok(false);
             }
             return Ok(true);
         }
@@ -151,7 +152,7 @@ impl Wal {
         Ok(true)
     }
 
-    /// Frees the end of a segment's file. `false` if the file is not there.
+    /// Frees the end of a segment's file. Returns false if the file is missing, or if cutting it needs space.
     fn shorten(&mut self, segment: u64, bytes: u64) -> Result<bool, WalError> {
         let path = self.dir.join(segment_name(segment));
         match self
@@ -161,19 +162,22 @@ impl Wal {
         {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) if vfs::is_no_space(&error) => Ok(false),
             Err(source) => Err(WalError::Remove { segment, source }),
         }
     }
 
-    /// Removes a segment's file, durably.
-    fn unlink(&mut self, segment: u64) -> Result<(), WalError> {
+    /// Removes a segment's file, durably. Returns false if even that needs space.
+    fn unlink(&mut self, segment: u64) -> Result<bool, WalError> {
         self.readback.forget(segment);
         let failed = |source| WalError::Remove { segment, source };
         match self.vfs.remove(&self.dir.join(segment_name(segment))) {
+            Err(error) if vfs::is_no_space(&error) => return Ok(false),
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
             _ => {}
         }
-        self.vfs.sync_dir(&self.dir).map_err(failed)
+        self.vfs.sync_dir(&self.dir).map_err(failed)?;
+        Ok(true)
     }
 
     /// The oldest segment that is needed once all that was appended is durable, as `OLDEST` or the header

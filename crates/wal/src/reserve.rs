@@ -94,7 +94,14 @@ impl Reserve {
         debug_assert!(self.filling.is_none(), "one segment is prepared at a time");
         let segment = self.next;
         let path = self.dir.join(preparing_name(segment));
-        let allocated = self.vfs.create(&path).and_then(|mut file| {
+        let created = match self.vfs.create(&path) {
+            // An earlier attempt had no space even to remove its file.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                self.vfs.remove(&path).and_then(|()| self.vfs.create(&path))
+            }
+            created => created,
+        };
+        let allocated = created.and_then(|mut file| {
             file.allocate(segment_bytes)?;
             Ok(file)
         });
@@ -184,6 +191,7 @@ impl Reserve {
         match self.vfs.remove(&self.dir.join(preparing_name(segment))) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) if vfs::is_no_space(&error) => return PrepareError::NoSpace,
             Err(source) => return PrepareError::Io { segment, source },
         }
         match self.vfs.sync_dir(&self.dir) {

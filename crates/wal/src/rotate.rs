@@ -15,6 +15,7 @@ use crate::log::Wal;
 use crate::recovery::{Carries, failed};
 use crate::reserve::{PrepareError, Reserve};
 use crate::segment::writer::{Content, Writer};
+use crate::space_wait::SpaceWait;
 use crate::{Identity, OpenError, WalError};
 
 impl Wal {
@@ -41,7 +42,13 @@ impl Wal {
             previous_end: self.writer.end,
             previous_chain: self.writer.chain,
         };
-        let writer = begin_segment(spare.file, &header, spare.zeroed, self.options.sync)?;
+        let writer = begin_segment(
+            spare.file,
+            &header,
+            spare.zeroed,
+            self.options.sync,
+            &mut self.space_wait,
+        )?;
         let old = std::mem::replace(&mut self.writer, writer);
         self.segments.close(&old, header.oldest);
         self.readback.keep(segment, old.file);
@@ -141,7 +148,14 @@ pub(crate) fn create_first(
         previous_end: 0,
         previous_chain: 0,
     };
-    begin_segment(spare.file, &header, spare.zeroed, true).map_err(|error| {
+    begin_segment(
+        spare.file,
+        &header,
+        spare.zeroed,
+        true,
+        &mut SpaceWait::never(),
+    )
+    .map_err(|error| {
         let source = std::io::Error::other(error);
         failed("begin", &dir.join(segment_name(header.segment)))(source)
     })
@@ -153,10 +167,12 @@ fn begin_segment(
     header: &SegmentHeader,
     zeroed: u64,
     sync: bool,
+    space_wait: &mut SpaceWait,
 ) -> Result<Writer, WalError> {
     let segment = header.segment;
     let (bytes, chain) = header.encode();
-    file.write_all_at(0, &bytes)
+    space_wait
+        .write(|| file.write_all_at(0, &bytes))
         .map_err(|source| WalError::Write {
             segment,
             offset: 0,

@@ -282,3 +282,35 @@ fn a_disk_that_fails_while_a_segment_is_prepared_latches() {
         check_entries(&log, 1, BODY);
     }
 }
+
+/// On a copy-on-write file system any write, cut or removal may find no space.
+#[test]
+fn no_lack_of_space_outside_of_a_sync_ends_a_log_whose_owner_waits() {
+    use OperationKind::{Allocate, Create, Remove, Rename, Truncate, Write};
+    for kind in [Write, Create, Allocate, Rename, Truncate, Remove] {
+        for nth in 1..60 {
+            let disk = MemVfs::new(nth);
+            let (mut log, _) = open(&disk).unwrap();
+            log.wait_for_space_with(|| true);
+            disk.inject(kind, nth, Fault::Short);
+            disk.inject(kind, nth + u64::from(kind == Write), Fault::NoSpace);
+            if kind == Allocate {
+                disk.inject(Remove, 1, Fault::NoSpace);
+            }
+            for index in 1..=40 {
+                while let Err(error) = log.append(&[entry(index, BODY)]) {
+                    assert!(matches!(error, WalError::Full), "{kind:?} {nth}: {error}");
+                }
+                log.sync().unwrap();
+                log.prepare_next().unwrap();
+            }
+            check_entries(&log, 40, BODY);
+            let base = wal::Record::base(GROUP, entry(39, BODY).term, 39, 0);
+            log.append(&[base]).unwrap();
+            while log.remove_obsolete().unwrap() {}
+            disk.crash(Crash::LoseUnsynced);
+            let (log, _) = open(&disk).unwrap();
+            assert_eq!(log.read(GROUP, 40, 40, BODY).unwrap(), [entry(40, BODY)]);
+        }
+    }
+}

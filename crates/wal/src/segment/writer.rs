@@ -77,7 +77,14 @@ impl Writer {
     pub(crate) fn zero_ahead(&mut self) -> io::Result<()> {
         let from = self.zero_from();
         let len = ZERO_PIECE_BYTES.min(self.segment_bytes - from);
-        write_zeros(self.file.as_mut(), from, len)?;
+        match write_zeros(self.file.as_mut(), from, len) {
+            // The zeros only save time, so a full copy-on-write file system does without them.
+            Err(error) if vfs::is_no_space(&error) => {
+                self.zeroed = self.segment_bytes;
+                return Ok(());
+            }
+            written => written?,
+        }
         self.file.sync_data()?;
         self.zeroed = from + len;
         Ok(())
