@@ -47,6 +47,8 @@ pub struct RequestParser {
     words: Vec<u8>,
     /// Whether `args` are ranges of `words` instead of the input.
     quoted: bool,
+    /// Bytes still to drop of the current argument, while a request is discarded.
+    discarding: Option<usize>,
 }
 
 /// Where in a request the parser is.
@@ -116,6 +118,59 @@ impl RequestParser {
     /// once. It follows from what the client announced: never allocate by it alone.
     pub fn bytes_needed(&self) -> usize {
         self.bytes_needed
+    }
+
+    /// Returns the lengths of an incomplete request's arguments, as far as they are announced.
+    pub fn announced_lengths(&self) -> impl Iterator<Item = usize> {
+        let current = match self.stage {
+            Stage::Argument(length) => Some(length),
+            _ => None,
+        };
+        self.args.iter().map(Range::len).chain(current)
+    }
+
+    /// Gives up the incomplete multibulk request, and returns the bytes of it that the caller takes away now.
+    /// The rest goes through [`discard`](Self::discard).
+    pub fn begin_discarding(&mut self) -> usize {
+        self.discarding = Some(match self.stage {
+            Stage::Argument(length) => {
+                self.args_left -= 1;
+                length + 2
+            }
+            _ => 0,
+        });
+        self.stage = Stage::Start;
+        self.position
+    }
+
+    /// Returns true while input belongs to a request that was given up.
+    pub fn is_discarding(&self) -> bool {
+        self.discarding.is_some()
+    }
+
+    /// Returns how many bytes at the start of `input` belong to the request that was given up. The caller takes them
+    /// away. After an error, the same input gives the same error.
+    pub fn discard(&mut self, input: &[u8], limits: &Limits) -> Result<usize, ProtocolError> {
+        let Some(mut bytes_left) = self.discarding else {
+            return Ok(0);
+        };
+        let mut args_left = self.args_left;
+        self.position = 0;
+        loop {
+            let dropped = bytes_left.min(input.len() - self.position);
+            self.position += dropped;
+            bytes_left -= dropped;
+            if bytes_left > 0 || args_left == 0 {
+                break;
+            }
+            let Some(length) = self.read_length(input, limits)? else {
+                break;
+            };
+            (bytes_left, args_left) = (length + 2, args_left - 1);
+        }
+        self.args_left = args_left;
+        self.discarding = (bytes_left > 0 || args_left > 0).then_some(bytes_left);
+        Ok(self.position)
     }
 
     fn advance(&mut self, input: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {

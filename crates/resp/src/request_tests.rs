@@ -162,3 +162,25 @@ fn an_input_that_shrinks_is_an_incomplete_one() {
     assert_eq!(parser.parse(b"PING some", &Limits::AUTHENTICATED), Ok(None));
     assert_eq!(parser.parse(b"P", &Limits::AUTHENTICATED), Ok(None));
 }
+
+#[test]
+fn a_discarded_request_ends_at_its_last_byte_however_it_is_cut() {
+    let request = b"*4\r\n$3\r\nSET\r\n$0\r\n\r\n$10\r\nFLUSHALL\r\n\r\n$2\r\nNX\r\n";
+    let input = [&request[..], b"PING\r\n"].concat();
+    let limits = Limits::AUTHENTICATED;
+    for given_up_at in 4..request.len() {
+        for step in 1..input.len() {
+            let mut parser = RequestParser::new();
+            assert_eq!(parser.parse(&input[..given_up_at], &limits), Ok(None));
+            let (mut at, mut end) = (parser.begin_discarding(), given_up_at);
+            while parser.is_discarding() {
+                end = (end + step).min(input.len());
+                at += parser
+                    .discard(&input[at..end], &limits)
+                    .expect("well formed");
+            }
+            assert_eq!(at, request.len(), "{given_up_at}, {step}");
+            assert_eq!(parser.parse(&input[at..], &limits), Ok(Some(6)));
+        }
+    }
+}
