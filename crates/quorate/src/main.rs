@@ -15,6 +15,7 @@
 
 mod admin;
 mod backup;
+mod cert;
 mod cli;
 mod client;
 mod cluster;
@@ -72,6 +73,8 @@ enum Command {
     Demote(members::TakeArguments),
     /// Hand the leadership to a node.
     Transfer(members::NodeArguments),
+    /// Make a certificate authority and certificates for the nodes.
+    Cert(cert::CertArguments),
     /// Import the keys of a Redis, from its RDB file or while it runs.
     Import(import::ImportArguments),
     /// Write the state of a running cluster to a file, and check such files.
@@ -114,6 +117,7 @@ fn main() -> ExitCode {
         Command::Promote(arguments) => members::promote(&arguments),
         Command::Demote(arguments) => members::demote(&arguments),
         Command::Transfer(arguments) => members::transfer(&arguments),
+        Command::Cert(arguments) => cert::run(&arguments),
         Command::Import(arguments) => import::run(&arguments),
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Restore(arguments) => restore::run(&arguments),

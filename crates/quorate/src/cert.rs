@@ -1,0 +1,188 @@
+//! `quorate cert`: a certificate authority and certificates for nodes, in one command.
+
+use std::{
+    collections::BTreeSet,
+    fmt::Display,
+    fs,
+    io::Write as _,
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::{Duration, SystemTime},
+};
+
+use clap::Args;
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
+use rustls::{
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
+    sign::CertifiedKey,
+};
+use server::config::Members;
+
+use crate::failure::Failure;
+
+const DAY: Duration = Duration::from_secs(24 * 3_600);
+
+const AUTHORITY_DAYS: u32 = 3_650;
+
+/// Names in every node's certificate, for tools on the node's own machine.
+const LOCAL_HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
+
+/// The arguments of `quorate cert`.
+#[derive(Debug, Args)]
+pub(crate) struct CertArguments {
+    /// Directory of the files. An authority in it (ca.crt, ca.key) is used again.
+    #[arg(long, value_name = "DIR", default_value = "quorate-certs")]
+    dir: PathBuf,
+    /// The nodes, as in the setting `cluster`: each gets node-ID.crt and node-ID.key. Without it, all nodes share
+    /// node.crt and node.key.
+    #[arg(long, value_name = "ID=HOST:PORT,...")]
+    cluster: Option<Members>,
+    /// Another name or IP address for every certificate, such as a load balancer or *.example.com.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = host)]
+    host: Vec<String>,
+    /// Days for which a node's certificate is valid.
+    #[arg(long, value_name = "COUNT", default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=i64::from(AUTHORITY_DAYS)))]
+    days: u32,
+    /// Replace the certificates and keys of the nodes. Without it, those that exist are kept.
+    #[arg(long)]
+    renew: bool,
+}
+
+/// The paths of a certificate and its key.
+struct Pair {
+    cert: PathBuf,
+    key: PathBuf,
+}
+
+/// Writes the files that are missing.
+pub(crate) fn run(arguments: &CertArguments) -> Result<ExitCode, Failure> {
+    let dir = &arguments.dir;
+    fs::create_dir_all(dir).map_err(unusable(dir))?;
+    let authority = Pair::named(dir, "ca");
+    if !authority.cert.exists() && !authority.key.exists() {
+        create_authority(&authority)?;
+    }
+    let members = arguments.cluster.iter().flat_map(Members::iter);
+    let mut nodes: Vec<_> = members
+        .map(|(id, address)| (format!("node-{id}"), Some(address.host.as_str())))
+        .collect();
+    if nodes.is_empty() {
+        nodes.push(("node".to_owned(), None));
+    }
+    for (name, own_host) in nodes {
+        let pair = Pair::named(dir, &name);
+        if pair.cert.exists() && !arguments.renew {
+            eprintln!("kept {}; --renew replaces it", pair.cert.display());
+            continue;
+        }
+        let hosts = arguments.host.iter().map(String::as_str);
+        let hosts: BTreeSet<_> = hosts.chain(own_host).chain(LOCAL_HOSTS).collect();
+        let hosts = hosts.into_iter().map(str::to_owned).collect();
+        let mut params = parameters(&format!("Quorate {name}"), hosts, arguments.days)?;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ];
+        let key = KeyPair::generate().map_err(not_made)?;
+        let cert = params.signed_by(&key, &read_authority(&authority)?);
+        pair.write(&cert.map_err(not_made)?.pem(), &key)?;
+    }
+    eprintln!(
+        "give each node its own two files as peer-tls-cert and peer-tls-key, and ca.crt as peer-tls-ca; \
+         no node needs ca.key"
+    );
+    Ok(ExitCode::SUCCESS)
+}
+
+fn create_authority(pair: &Pair) -> Result<(), Failure> {
+    // During a rotation two authorities are trusted, and some clients tell them apart by name alone.
+    let name = format!("Quorate authority {}", since_1970().as_millis());
+    let mut params = parameters(&name, Vec::new(), AUTHORITY_DAYS)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let key = KeyPair::generate().map_err(not_made)?;
+    pair.write(&params.self_signed(&key).map_err(not_made)?.pem(), &key)
+}
+
+fn read_authority(pair: &Pair) -> Result<Issuer<'static, KeyPair>, Failure> {
+    let cert = CertificateDer::from_pem_file(&pair.cert).map_err(unusable(&pair.cert))?;
+    let key = PrivateKeyDer::from_pem_file(&pair.key).map_err(unusable(&pair.key))?;
+    let signer = KeyPair::try_from(&key).map_err(unusable(&pair.key))?;
+    let provider = rustls::crypto::ring::default_provider();
+    // Refuses a key that belongs to another certificate.
+    CertifiedKey::from_der(vec![cert.clone()], key, &provider).map_err(unusable(&pair.key))?;
+    Issuer::from_ca_cert_der(&cert, signer).map_err(unusable(&pair.cert))
+}
+
+fn parameters(name: &str, hosts: Vec<String>, days: u32) -> Result<CertificateParams, Failure> {
+    let mut params = CertificateParams::new(hosts).map_err(not_made)?;
+    params.distinguished_name.push(DnType::CommonName, name);
+    let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970();
+    // A machine whose clock lags must accept it, too.
+    params.not_before = now - DAY / 24;
+    params.not_after = params.not_before + DAY * days;
+    Ok(params)
+}
+
+impl Pair {
+    fn named(dir: &Path, name: &str) -> Pair {
+        Pair {
+            cert: dir.join(format!("{name}.crt")),
+            key: dir.join(format!("{name}.key")),
+        }
+    }
+
+    /// Writes the certificate last, because its presence says that the pair is complete.
+    fn write(&self, cert: &str, key: &KeyPair) -> Result<(), Failure> {
+        replace(&self.key, &key.serialize_pem(), 0o600).map_err(unusable(&self.key))?;
+        replace(&self.cert, cert, 0o644).map_err(unusable(&self.cert))?;
+        eprintln!("wrote {} and {}", self.cert.display(), self.key.display());
+        Ok(())
+    }
+}
+
+/// Replaces a file in one step, so that a running node never reads half of it.
+fn replace(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
+    let new = path.with_extension("new");
+    if new.exists() {
+        fs::remove_file(&new)?;
+    }
+    let mut file = fs::File::options()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(&new)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(new, path)
+}
+
+fn host(text: &str) -> Result<String, &'static str> {
+    match ServerName::try_from(text.strip_prefix("*.").unwrap_or(text)) {
+        Ok(_) => Ok(text.to_owned()),
+        Err(_) => Err("write a host name or an IP address, without a port"),
+    }
+}
+
+fn since_1970() -> Duration {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
+fn unusable<E: Display>(path: &Path) -> impl FnOnce(E) -> Failure {
+    move |error| {
+        Failure::running(format!(
+            "{}: {error}; mend it, or choose another --dir",
+            path.display()
+        ))
+    }
+}
+
+fn not_made(error: rcgen::Error) -> Failure {
+    Failure::running(format!("cannot make a certificate: {error}"))
+}
