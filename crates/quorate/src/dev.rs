@@ -8,6 +8,7 @@
 
 mod node;
 mod plan;
+mod ports;
 mod watch;
 
 use std::{
@@ -46,8 +47,8 @@ pub(crate) struct DevArguments {
     /// Number of nodes.
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// First port: clients are served on BASE, BASE+1, …; peers on BASE+1000, …; metrics on
-    /// BASE+2000, ….
+    /// First port: clients are served on BASE, BASE+1, …; metrics on BASE+2000, … if those
+    /// are free. Other ports are chosen.
     #[arg(long, value_name = "BASE", default_value_t = 7001)]
     port: u16,
     /// Directory of data and logs [default: quorate-dev].
@@ -96,7 +97,8 @@ fn run_plan(plan: &Plan, restarts: bool, stop: &AtomicBool) -> Result<ExitCode, 
     }
     let outcome = match wait_for_leader(&mut nodes, &plan.login, stop)? {
         Start::Leader(leader) => {
-            plan.print_table(&nodes, leader)?;
+            let processes: Vec<u32> = nodes.iter().map(Node::process_id).collect();
+            plan.print_table(&processes, leader)?;
             Watch::new(nodes, plan.login.clone(), leader, restarts).run(stop)
         }
         Start::Stopped => Ok(nodes),

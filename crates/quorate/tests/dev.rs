@@ -86,13 +86,13 @@ fn table(running: &Running) -> Vec<(u64, u32, String)> {
 fn a_port_in_use_is_one_line_and_exit_code_2_and_touches_nothing() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let base = free_base(0);
-    let taken = TcpListener::bind(("127.0.0.1", base + 1001)).expect("free a moment ago");
+    let taken = TcpListener::bind(("127.0.0.1", base + 1)).expect("free a moment ago");
     let run = output(dev(base, &[]).current_dir(directory.path()));
     assert_eq!(run.code, 2, "{run:?}");
     let expected = format!(
-        "quorate: port {} (peers of node 2) is in use: stop what uses it, or choose other ports with \
+        "quorate: port {} (clients of node 2) is in use: stop what uses it, or choose other ports with \
          --port BASE\n",
-        base + 1001
+        base + 1
     );
     assert_eq!(
         (run.stderr.as_str(), run.stdout.as_str()),
@@ -268,4 +268,23 @@ fn a_directory_of_other_nodes_or_ports_is_refused_in_one_line() {
     );
     assert_eq!((run.code, run.stderr), (2, expected));
     assert!(!data.join("node-2").exists(), "nothing was touched");
+}
+
+#[test]
+fn two_clusters_run_a_thousand_ports_apart_and_find_their_data_again() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let base = free_base(7);
+    for expected in [":1\r\n", ":2\r\n"] {
+        let clusters = [base, base + 1000].map(|port| {
+            let mut command = dev(port, &["--nodes", "2", "--data-dir", &port.to_string()]);
+            let mut cluster = Running::start(command.current_dir(directory.path()));
+            cluster.wait_for("Ctrl-C stops all nodes");
+            assert_eq!(ask(port, "INCR starts").as_deref(), Some(expected));
+            cluster
+        });
+        for mut cluster in clusters {
+            signal(cluster.child.id(), "INT");
+            assert_eq!(cluster.wait(), 0, "{:#?}", cluster.lines());
+        }
+    }
 }

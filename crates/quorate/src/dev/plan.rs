@@ -1,18 +1,24 @@
 //! What will be started, decided and checked before anything is.
 
-use std::{io::Write, net::TcpListener, path::PathBuf, time::Duration};
+use std::{
+    io::Write,
+    net::TcpListener,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use clap::{Args, FromArgMatches};
 use server::config::{Address, Config};
 use vfs::StdVfs;
 
-use super::{DEV_DATA_DIRECTORY, DevArguments, node::Node};
+use super::{
+    DEV_DATA_DIRECTORY, DevArguments,
+    ports::{HOST, Ports},
+};
 use crate::{failure::Failure, login::Login, serve::ServeArguments, status::aligned};
 
 /// Where data is kept if nothing else was said.
 const DEFAULT_DIRECTORY: &str = "quorate-dev";
-/// Distance of the peers' ports from the clients', and of the metrics' from these.
-const PORT_STRIDE: u16 = 1000;
 /// Settings that differ from node to node, and so are not for the flags of all nodes.
 const OWN_SETTINGS: &[&str] = &[
     "node-id",
@@ -62,14 +68,13 @@ impl Plan {
     /// Decides everything, and checks what can be checked without touching anything.
     pub(super) fn make(arguments: &DevArguments) -> Result<Self, Failure> {
         let common = parse_serve_flags(&arguments.serve_flags)?;
-        let last =
-            u32::from(arguments.port) + 2 * u32::from(PORT_STRIDE) + u32::from(arguments.nodes) - 1;
+        let last = u32::from(arguments.port) + u32::from(arguments.nodes) - 1;
         if arguments.port == 0 || last > u32::from(u16::MAX) {
             return Err(Failure::usage(format!(
                 "--port {}: this needs ports up to {last}, and the largest is {}: choose a base from 1 to {}",
                 arguments.port,
                 u16::MAX,
-                u16::MAX - 2 * PORT_STRIDE - (arguments.nodes - 1)
+                u16::MAX - (arguments.nodes - 1)
             )));
         }
         let directory = match (&arguments.data_dir, arguments.ephemeral) {
@@ -79,43 +84,7 @@ impl Plan {
             }
             (None, false) => PathBuf::from(DEFAULT_DIRECTORY),
         };
-        let address = |offset: u16| Address::new("127.0.0.1", arguments.port + offset);
-        let members: Vec<String> = (0..arguments.nodes)
-            .map(|number| format!("{}={}", number + 1, address(PORT_STRIDE + number)))
-            .collect();
-        let nodes: Vec<NodePlan> = (0..arguments.nodes)
-            .map(|number| {
-                let id = u64::from(number) + 1;
-                let [client, peer, admin] =
-                    [0, PORT_STRIDE, 2 * PORT_STRIDE].map(|stride| address(stride + number));
-                let directory = directory.join(format!("node-{id}"));
-                let mut flags = vec![
-                    ("node-id", id.to_string()),
-                    ("bind", client.to_string()),
-                    ("admin-bind", admin.to_string()),
-                    (
-                        "data-dir",
-                        directory
-                            .join(DEV_DATA_DIRECTORY)
-                            .to_string_lossy()
-                            .into_owned(),
-                    ),
-                ];
-                if arguments.nodes > 1 {
-                    flags.push(("cluster", members.join(",")));
-                    flags.push(("peer-bind", peer.to_string()));
-                }
-                let arguments = common.with_flags(flags);
-                NodePlan {
-                    id,
-                    client,
-                    peer,
-                    admin,
-                    directory,
-                    arguments,
-                }
-            })
-            .collect();
+        let nodes = plan_nodes(arguments, &common, &directory)?;
         let config = check_configurations(&nodes)?;
         if config.has_client_tls() {
             return Err(Failure::usage(
@@ -156,9 +125,12 @@ impl Plan {
                         std::io::ErrorKind::AddrInUse => "is in use".to_owned(),
                         _ => format!("cannot be used ({error})"),
                     };
+                    let advice = match what {
+                        "peers" => "start another cluster with another --data-dir",
+                        _ => "choose other ports with --port BASE",
+                    };
                     return Err(Failure::usage(format!(
-                        "port {} ({what} of node {}) {reason}: stop what uses it, or choose other ports \
-                         with --port BASE",
+                        "port {} ({what} of node {}) {reason}: stop what uses it, or {advice}",
                         address.port, node.id
                     )));
                 }
@@ -233,10 +205,10 @@ impl Plan {
     }
 
     /// Shows the nodes, and what to do now.
-    pub(super) fn print_table(&self, nodes: &[Node], leader: u64) -> Result<(), Failure> {
+    pub(super) fn print_table(&self, processes: &[u32], leader: u64) -> Result<(), Failure> {
         let header = ["NODE", "CLIENTS", "PEERS", "METRICS", "PID", "ROLE"];
         let mut lines = vec![header.map(str::to_owned).to_vec()];
-        for (plan, node) in self.nodes.iter().zip(nodes) {
+        for (plan, process) in self.nodes.iter().zip(processes) {
             let peer = if self.nodes.len() == 1 {
                 "-".into()
             } else {
@@ -247,7 +219,7 @@ impl Plan {
                 plan.client.to_string(),
                 peer,
                 format!("http://{}/metrics", plan.admin),
-                node.process_id().to_string(),
+                process.to_string(),
                 if plan.id == leader {
                     "leader".into()
                 } else {
@@ -267,10 +239,10 @@ impl Plan {
         } else {
             ""
         };
-        let leader_process = nodes
-            .iter()
-            .find(|node| node.id() == leader)
-            .map_or(0, Node::process_id);
+        let leader_process = (1..)
+            .zip(processes)
+            .find(|(id, _)| *id == leader)
+            .map_or(0, |(_, process)| *process);
         let text = format!(
             "\n{}\nlogs: {}/node-*/log\n\n  redis-cli -p {port}{login}\n  quorate cli --cluster {list}{login}\n  \
              quorate status --cluster {list}{login}\n  kill -9 {leader_process}   # the leader\n\n\
@@ -283,6 +255,51 @@ impl Plan {
         output.flush()?;
         Ok(())
     }
+}
+
+/// Chooses the ports, the directory and the flags of each node.
+fn plan_nodes(
+    arguments: &DevArguments,
+    common: &ServeArguments,
+    directory: &Path,
+) -> Result<Vec<NodePlan>, Failure> {
+    let clients = arguments.port..=arguments.port + (arguments.nodes - 1);
+    let directory_of = |id: u64| directory.join(format!("node-{id}"));
+    let data_of = |id| directory_of(id).join(DEV_DATA_DIRECTORY);
+    let data_dirs: Vec<_> = (1..=arguments.nodes.into()).map(data_of).collect();
+    let mut ports = Ports::beside(clients.clone());
+    let mut peers = Vec::new();
+    for (id, client) in (1..).zip(clients.clone()) {
+        peers.push((id, Address::new(HOST, ports.peer(id, client, &data_dirs)?)));
+    }
+    let members: Vec<_> = peers
+        .iter()
+        .map(|(id, peer)| format!("{id}={peer}"))
+        .collect();
+    let mut nodes = Vec::new();
+    for ((id, peer), client) in peers.into_iter().zip(clients) {
+        let admin = Address::new(HOST, ports.metrics(client)?);
+        let client = Address::new(HOST, client);
+        let mut flags = vec![
+            ("node-id", id.to_string()),
+            ("bind", client.to_string()),
+            ("admin-bind", admin.to_string()),
+            ("data-dir", data_of(id).to_string_lossy().into_owned()),
+        ];
+        if arguments.nodes > 1 {
+            flags.push(("cluster", members.join(",")));
+            flags.push(("peer-bind", peer.to_string()));
+        }
+        nodes.push(NodePlan {
+            id,
+            client,
+            peer,
+            admin,
+            directory: directory_of(id),
+            arguments: common.with_flags(flags),
+        });
+    }
+    Ok(nodes)
 }
 
 /// Reads flags of `serve` that were given to all nodes.

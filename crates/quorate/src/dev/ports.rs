@@ -1,0 +1,76 @@
+//! The ports of a dev cluster. Only those for clients are fixed, so that several clusters fit on one machine.
+
+use std::{collections::BTreeSet, net::TcpListener, ops::Range, path::Path};
+
+use server::config::Address;
+use vfs::StdVfs;
+
+use crate::failure::Failure;
+
+pub(super) const HOST: &str = "127.0.0.1";
+
+/// Distance of the preferred metrics port from the client port.
+const METRICS_DISTANCE: u16 = 2000;
+
+/// Distance of the peer port in data of the first release, which has no CHARTER.
+const FIRST_PEER_DISTANCE: u16 = 1000;
+
+/// Ports that are chosen freely. Linux gives higher ones to outgoing connections.
+const SPARE: Range<u16> = 20_537..32_768;
+
+/// Hands out each port once.
+pub(super) struct Ports {
+    given: BTreeSet<u16>,
+}
+
+impl Ports {
+    pub(super) fn beside(clients: impl Iterator<Item = u16>) -> Ports {
+        Ports {
+            given: clients.collect(),
+        }
+    }
+
+    /// Returns the peer port of node `id`: the one in the data directory of any node, or a free one.
+    pub(super) fn peer(
+        &mut self,
+        id: u64,
+        client: u16,
+        data_dirs: &[impl AsRef<Path>],
+    ) -> Result<u16, Failure> {
+        let recorded = data_dirs
+            .iter()
+            .find_map(|dir| recorded_peer(dir.as_ref(), id, client));
+        self.given.extend(recorded);
+        recorded.map_or_else(|| self.free(None, client), Ok)
+    }
+
+    /// Returns the usual metrics port, or a free one if that is taken.
+    pub(super) fn metrics(&mut self, client: u16) -> Result<u16, Failure> {
+        self.free(client.checked_add(METRICS_DISTANCE), client)
+    }
+
+    fn free(&mut self, preferred: Option<u16>, client: u16) -> Result<u16, Failure> {
+        // Clusters that start at the same moment search from different places.
+        let start = SPARE.start + client % (SPARE.end - SPARE.start);
+        let mut ports = preferred
+            .into_iter()
+            .chain(start..SPARE.end)
+            .chain(SPARE.start..start);
+        ports
+            .find(|port| self.given.insert(*port) && TcpListener::bind((HOST, *port)).is_ok())
+            .ok_or_else(|| {
+                Failure::usage(format!(
+                    "no port of {HOST} is free: is the loopback interface up?"
+                ))
+            })
+    }
+}
+
+fn recorded_peer(data_dir: &Path, id: u64, client: u16) -> Option<u16> {
+    let Some(charter) = server::read_charter(data_dir).ok()? else {
+        wal::data_dir::read_identity(&StdVfs::new(), data_dir).ok()??;
+        return client.checked_add(FIRST_PEER_DISTANCE);
+    };
+    let (_, address) = charter.members.iter().find(|(member, _)| *member == id)?;
+    Some(address.parse::<Address>().ok()?.port)
+}
