@@ -11,6 +11,8 @@ pub(crate) enum Failure {
     Running(String),
     /// There is no use in trying again: the node was removed from its cluster. Exit code 3.
     Removed(String),
+    /// The same start may succeed later. The exit code is the setting `retry-exit-code`.
+    TooEarly(String, u8),
     /// Nobody reads what is written any more (`quorate wal dump | head`). Not worth a word.
     OutputClosed,
 }
@@ -24,6 +26,17 @@ impl Failure {
     /// A failure while running.
     pub(crate) fn running(line: impl Display) -> Self {
         Self::Running(line.to_string())
+    }
+
+    /// The failure of a node with this configuration.
+    pub(crate) fn of_node(error: &server::ServeError, config: &server::Config) -> Self {
+        let line = error.to_string();
+        match error.exit_code() {
+            2 if error.may_pass() => Self::TooEarly(line, config.retry_exit_code as u8),
+            2 => Self::Usage(line),
+            3 => Self::Removed(line),
+            _ => Self::Running(line),
+        }
     }
 
     /// Says it, and tells the exit code.
@@ -40,6 +53,10 @@ impl Failure {
             Self::Removed(line) => {
                 eprintln!("quorate: {line}");
                 ExitCode::from(3)
+            }
+            Self::TooEarly(line, code) => {
+                eprintln!("quorate: {line}");
+                ExitCode::from(code)
             }
             Self::OutputClosed => ExitCode::SUCCESS,
         }

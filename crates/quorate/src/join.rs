@@ -94,9 +94,7 @@ impl JoinArguments {
             Ok(server::Start::Join) => Ok((Prepared::Serve, true)),
             Ok(server::Start::Stop) => Ok((Prepared::Stop, false)),
             Ok(_) => Ok((Prepared::Serve, false)),
-            Err(error) if error.exit_code() == 2 => Err(Failure::usage(error)),
-            Err(error) if error.exit_code() == 3 => Err(Failure::Removed(error.to_string())),
-            Err(error) => Err(Failure::running(error)),
+            Err(error) => Err(Failure::of_node(&error, config)),
         }
     }
 

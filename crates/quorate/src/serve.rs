@@ -73,6 +73,12 @@ impl ServeArguments {
         }
     }
 
+    /// Reads all sources, and returns every mistake in them.
+    fn load_all(&self) -> Result<Config, Vec<ConfigError>> {
+        let variable = |name: &str| std::env::var(name).ok();
+        Config::load_all(self.config_file().as_deref(), variable, &self.flags)
+    }
+
     fn config_file(&self) -> Option<PathBuf> {
         let of_environment = || std::env::var_os("QUORATE_CONFIG").map(PathBuf::from);
         self.config.clone().or_else(of_environment)
@@ -173,33 +179,43 @@ impl FromArgMatches for ServeArguments {
 
 /// Runs a node until it is told to stop.
 pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
+    if arguments.check && !arguments.print_config {
+        return check(arguments);
+    }
+    let mut arguments = arguments.clone();
     let mut config = arguments.load_for_serving()?;
     if arguments.print_config {
         std::io::stdout().write_all(config.to_toml().as_bytes())?;
         return Ok(ExitCode::SUCCESS);
     }
-    if arguments.check {
-        server::check(&config).map_err(Failure::usage)?;
-        println!("the configuration is good");
-        return Ok(ExitCode::SUCCESS);
-    }
+    server::check_ownership(&config.data_dir).map_err(Failure::usage)?;
     if let Prepared::Stop = arguments.join.prepare(&config)? {
         return Ok(ExitCode::SUCCESS);
     }
     if let Some(peer_bind) = arguments.join.peer_bind(&config)? {
-        let arguments = arguments.with_flags(vec![("peer-bind", peer_bind)]);
+        arguments = arguments.with_flags(vec![("peer-bind", peer_bind)]);
         config = arguments.load_for_serving()?;
     }
     if arguments.exit_with_parent {
         let deadline = config.shutdown_timeout + ORPHAN_GRACE;
         std::thread::spawn(move || stop_when_input_ends(deadline));
     }
-    match server::serve(config) {
+    match server::serve(&config, Box::new(move || arguments.load_all())) {
         Ok(()) => Ok(ExitCode::SUCCESS),
-        Err(error) if error.exit_code() == 2 => Err(Failure::usage(error)),
-        Err(error) if error.exit_code() == 3 => Err(Failure::Removed(error.to_string())),
-        Err(error) => Err(Failure::running(error)),
+        Err(error) => Err(Failure::of_node(&error, &config)),
     }
+}
+
+/// Names each mistake in a line of its own, and starts nothing.
+fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
+    fn all(errors: Vec<impl ToString>) -> Failure {
+        let lines: Vec<_> = errors.iter().map(ToString::to_string).collect();
+        Failure::Usage(lines.join("\nquorate: "))
+    }
+    arguments.load_all().map_err(all)?;
+    server::check(&arguments.load_for_serving()?).map_err(all)?;
+    println!("the configuration is good");
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Waits until the parent has closed its end of standard input, which the kernel does for it however

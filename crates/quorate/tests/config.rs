@@ -172,7 +172,7 @@ fn a_bad_variable_is_refused_by_its_name() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let output = serve(directory.path(), &[("QUORATE_MAX_ENTRY_SIZE", "16m")], &[]);
     let expected = "QUORATE_MAX_ENTRY_SIZE: max-entry-size = \"16m\" is not a size with one meaning, \
-                    1000 or 1024 each: write 16MiB";
+                    1000 or 1024 each: write 16MiB or 16000000B";
     assert_refused(directory.path(), &output, expected);
 }
 

@@ -6,6 +6,7 @@ use std::{
     collections::BTreeMap,
     io::{BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
+    os::unix::fs::PermissionsExt as _,
     os::unix::net::{UnixDatagram, UnixStream},
     path::Path,
     process::Command,
@@ -86,7 +87,7 @@ fn a_port_in_use_is_refused_and_nothing_is_created() {
 }
 
 #[test]
-fn a_check_names_the_first_mistake_and_starts_nothing() {
+fn a_check_names_a_mistake_and_starts_nothing() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let port = free_port();
     let check = |flags: &[&str]| output(serve(directory.path(), port, flags).arg("--check"));
@@ -209,4 +210,134 @@ fn clients_of_the_machine_may_use_a_unix_socket() {
     assert!(line.contains(" addr=quorate.sock:0 "), "{line}");
     stop(node);
     assert!(!path.exists());
+}
+
+fn ask(port: u16, command: &[&str]) -> String {
+    let address = format!("127.0.0.1:{port}");
+    let run = output(quorate().args(["cli", "--cluster", &address]).args(command));
+    run.stdout + &run.stderr
+}
+
+#[test]
+fn a_check_names_each_mistake_with_its_line() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    std::fs::write(
+        directory.path().join("q.toml"),
+        "tick = 5\nbnid = 1\nlog-level = 'loud'\n",
+    )
+    .expect("written");
+    let run = output(&mut serve(
+        directory.path(),
+        0,
+        &["--config", "q.toml", "--check"],
+    ));
+    assert_eq!((run.code, run.stderr.lines().count()), (2, 3), "{run:?}");
+    for (number, line) in (1..).zip(run.stderr.lines()) {
+        assert!(
+            line.starts_with(&format!("quorate: q.toml:{number}: ")),
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn a_start_that_may_succeed_later_can_have_its_own_exit_code() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let flags = [
+        "--tls-cert",
+        "c.pem",
+        "--tls-key",
+        "c.pem",
+        "--retry-exit-code",
+        "75",
+    ];
+    let code = |flags: &[&str]| output(&mut serve(directory.path(), 0, flags)).code;
+    assert_eq!((code(&flags[..4]), code(&flags)), (2, 75));
+    std::fs::write(directory.path().join("c.pem"), "no certificate").expect("written");
+    assert_eq!(code(&flags), 2);
+}
+
+#[test]
+fn data_files_are_for_their_owner_only_also_those_of_an_earlier_release() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    for _ in 0..2 {
+        let port = free_port();
+        let node = start(directory.path(), port);
+        assert_eq!(ask(port, &["save"]), "OK\n");
+        stop(node);
+        for path in contents(directory.path()).into_keys() {
+            let mode = path.metadata().expect("a file").permissions().mode();
+            assert_eq!(mode & 0o777, 0o600, "{path:?}");
+            if !path.iter().any(|part| part == "reserve") {
+                std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o644))
+                    .expect("ours");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_directory_of_another_owner_is_refused_with_the_command_that_helps() {
+    use std::os::unix::process::CommandExt as _;
+    if !rustix::process::geteuid().is_root() {
+        return eprintln!("skipped: only root can run a node as another user");
+    }
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path();
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).expect("ours");
+    // The other user may not reach the build directory.
+    let copy = Command::new("install")
+        .arg(env!("CARGO_BIN_EXE_quorate"))
+        .arg(path)
+        .status();
+    assert!(copy.expect("install runs").success());
+    let mut command = Command::new(path.join("quorate"));
+    command.args(["serve", "--bind", "127.0.0.1:0", "--data-dir", "."]);
+    assert_refused(
+        &output(command.current_dir(path).uid(65534).gid(65534)),
+        "quorate: cannot use the data directory: . belongs to user 0, and this process of user 65534 is \
+         denied access; run `chown -R 65534:65534 .`",
+    );
+}
+
+#[test]
+fn a_node_serves_although_its_own_log_has_no_space() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let port = free_port();
+    let mut shell = Command::new("sh");
+    shell.args([
+        "-c",
+        "exec \"$0\" serve --bind $1 2>/dev/full",
+        env!("CARGO_BIN_EXE_quorate"),
+    ]);
+    let node = Running::start(
+        shell
+            .arg(format!("127.0.0.1:{port}"))
+            .current_dir(directory.path()),
+    );
+    wait_until("the node serves", || is_serving(port));
+    stop(node);
+}
+
+#[test]
+fn sighup_takes_new_settings_names_those_that_need_a_restart_and_ignores_a_bad_file() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let write = |name, text| std::fs::write(directory.path().join(name), text).expect("written");
+    write("q.toml", "log-level = 'warn'");
+    let port = free_port();
+    let flags = ["--config", "q.toml"];
+    let mut node = Running::start(&mut serve(directory.path(), port, &flags));
+    let process = rustix::process::Pid::from_child(&node.child);
+    let hang_up =
+        || rustix::process::kill_process(process, rustix::process::Signal::HUP).expect("our child");
+    wait_until("the node serves", || is_serving(port));
+
+    write("q.toml", "log-level = 'loud'");
+    hang_up();
+    node.wait_for("the old settings stay in force: q.toml:1");
+
+    write("q.toml", "log-level = 'info'\ntick = '5ms'");
+    hang_up();
+    node.wait_for("tick has changed and needs a restart");
+    node.wait_for("the settings were read again");
 }

@@ -1,5 +1,6 @@
 //! `quorate cli` and `quorate status` through TLS, with certificates made for the test.
 
+mod harness;
 mod support;
 
 use std::{
@@ -243,4 +244,101 @@ fn a_missing_authority_is_one_line_and_exit_code_2() {
         "{run:?}"
     );
     assert_eq!(run.stderr.lines().count(), 1);
+}
+
+/// Runs `quorate cert` into `directory`.
+fn make_certificates(directory: &Path, flags: &[&str]) -> support::Output {
+    output(quorate().args(["cert", "--dir"]).arg(directory).args(flags))
+}
+
+#[test]
+fn cert_keeps_what_exists_and_refuses_a_foreign_key() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = |name| directory.path().join(name);
+    let make = |flags: &[&str]| make_certificates(directory.path(), flags).code;
+    let read = || ["ca.crt", "node-1.crt"].map(|name| fs::read(path(name)).expect("written"));
+    assert_eq!(make(&["--host", "a:1"]), 2);
+    assert_eq!(make(&["--cluster", "1=a:1", "--host", "*.example.com"]), 0);
+    let first = read();
+    assert_eq!(make(&["--cluster", "1=a:1,2=[::1]:1"]), 0);
+    assert_eq!(read(), first);
+    for key in ["ca.key", "node-2.key"] {
+        assert_eq!(
+            path(key).metadata().expect("written").permissions().mode() & 0o777,
+            0o600
+        );
+    }
+    assert_eq!(make(&["--cluster", "1=a:1", "--renew"]), 0);
+    assert!(read()[0] == first[0] && read()[1] != first[1]);
+    fs::copy(path("node-1.key"), path("ca.key")).expect("copied");
+    assert_eq!(make(&[]), 1);
+}
+
+/// Sends SIGHUP and waits until the node has logged `words` so many times.
+fn hang_up(node: &harness::Node, words: &str, times: usize) {
+    let process = node.process_id().to_string();
+    let sent = Command::new("kill").args(["-s", "HUP", &process]).status();
+    assert!(sent.expect("kill runs").success());
+    wait_until(words, || node.log().matches(words).count() >= times);
+}
+
+#[test]
+fn the_authority_changes_in_three_steps_and_an_expired_certificate_is_not_taken() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let read = |name: &str| fs::read_to_string(path(name)).expect("written");
+    let put = |name: &str, text: String| {
+        fs::write(path("next"), text).expect("written");
+        fs::rename(path("next"), path(name)).expect("renamed");
+    };
+    for name in ["old", "new"] {
+        assert_eq!(make_certificates(path(name).as_ref(), &[]).code, 0);
+    }
+    put("ca", read("old/ca.crt"));
+    put("node", read("old/node.crt") + &read("old/node.key"));
+    let plan = harness::Plan::of(3)
+        .set("peer-tls-ca", &path("ca"))
+        .set("peer-tls-cert", &path("node"))
+        .set("peer-tls-key", &path("node"));
+    let mut cluster = harness::Cluster::start(&plan);
+    let mut connection = cluster.node(1).connect();
+    let steps = [
+        ("ca", read("old/ca.crt") + &read("new/ca.crt")),
+        ("node", read("new/node.crt") + &read("new/node.key")),
+        ("ca", read("new/ca.crt")),
+    ];
+    for (step, (name, text)) in (1..).zip(steps) {
+        // Node 3 restarts, so that there are handshakes between nodes before and after each step.
+        put(name, text);
+        cluster.node_mut(3).kill();
+        cluster.node_mut(3).start();
+        cluster.await_ready(&[3]);
+        for id in [1, 2] {
+            hang_up(cluster.node(id), "new certificates are used", step);
+        }
+        connection.call(&["INCR", "steps"]);
+    }
+    assert_eq!(harness::text(&cluster.ask_all(&["GET", "steps"])), "3");
+
+    let stale = cluster.node_mut(3);
+    stale.kill();
+    stale.set("peer-tls-cert", &path("old/node.crt"));
+    stale.set("peer-tls-key", &path("old/node.key"));
+    stale.start();
+    wait_until("the old authority is refused", || {
+        cluster
+            .node(1)
+            .log()
+            .contains("an authority that is not in this node's peer-tls-ca")
+    });
+
+    let mut expired = CertificateParams::default();
+    expired.not_after = rcgen::date_time_ymd(2001, 1, 1);
+    let key = KeyPair::generate().expect("a key");
+    put(
+        "node",
+        expired.self_signed(&key).expect("a certificate").pem() + &key.serialize_pem(),
+    );
+    hang_up(cluster.node(1), "node: has expired", 1);
 }

@@ -270,8 +270,13 @@ impl Compaction {
     /// that is sent a snapshot under a full load would find the log cut beyond it when it has
     /// installed it, and be sent the next one, for ever. That costs [`Compaction::held_bytes_max`]
     /// at most: one that is slower than the load is not waited for.
-    pub(crate) fn cut_to(&mut self, config: &Config, needed: Option<LogIndex>) -> LogIndex {
-        let mut cut_to = self.place_before(config.log_tail_bytes);
+    pub(crate) fn cut_to(
+        &mut self,
+        config: &Config,
+        tail_bytes: u64,
+        needed: Option<LogIndex>,
+    ) -> LogIndex {
+        let mut cut_to = self.place_before(tail_bytes);
         if let Some(needed) = needed
             && needed < cut_to
         {
@@ -375,7 +380,9 @@ mod tests {
     #[test]
     fn a_tail_is_kept_behind_the_cut() {
         let config = config();
-        let cut = after(&config, 1000).cut_to(&config, None).0;
+        let cut = after(&config, 1000)
+            .cut_to(&config, config.log_tail_bytes, None)
+            .0;
         assert!((980..=985).contains(&cut), "{cut}");
     }
 
@@ -384,7 +391,7 @@ mod tests {
         let config = config();
         let cut_for = |needed| {
             after(&config, 1000)
-                .cut_to(&config, Some(LogIndex(needed)))
+                .cut_to(&config, config.log_tail_bytes, Some(LogIndex(needed)))
                 .0
         };
         // Twice 10 000 bytes and the tail are 208 entries.
@@ -397,7 +404,7 @@ mod tests {
     fn marks_are_kept_only_where_the_log_is() {
         let config = config();
         let mut compaction = after(&config, 1000);
-        let cut = compaction.cut_to(&config, Some(LogIndex(900)));
+        let cut = compaction.cut_to(&config, config.log_tail_bytes, Some(LogIndex(900)));
         assert_eq!(compaction.places.entry_before(u64::MAX, cut), None);
         let meta = SnapshotMeta {
             last: EntryId {
@@ -426,7 +433,7 @@ mod tests {
         // There is no other state to be written, but the log can be cut.
         compaction.end_unchanged(NOW);
         assert!(!compaction.is_due(&config, NOW));
-        assert!(compaction.cut_to(&config, None) >= LogIndex(99));
+        assert!(compaction.cut_to(&config, config.log_tail_bytes, None) >= LogIndex(99));
     }
 
     #[test]

@@ -128,6 +128,8 @@ pub struct NodeInfo {
     pub started_wall_ms: u64,
     /// The addresses clients may connect to.
     pub bind: String,
+    /// True if the node listens on all addresses and no setting names its host.
+    pub lacks_client_host: bool,
     /// The cluster's name.
     pub cluster_name: String,
 }

@@ -11,6 +11,7 @@
 //! client whose queue is full is not read.
 
 mod levels;
+mod limits;
 mod multi;
 mod settings;
 mod unblock;
@@ -30,10 +31,8 @@ use crate::node::Node;
 use crate::plan::{Mark, Plan};
 
 use levels::Level;
+use limits::Partial;
 use multi::leaves_queue;
-
-/// The most bytes of one request that is still incomplete.
-const REQUEST_BYTES_MAX: usize = 1 << 30;
 
 type Request<'a> = SmallVec<[&'a [u8]; 8]>;
 
@@ -88,6 +87,12 @@ impl Node<'_> {
             let started = self.start_requests(client, &mut parser, fresh);
             stored.extend_from_slice(&fresh[started.bytes..]);
             self.store_input(client, parser, stored, 0, started.stalled);
+        } else if stored.try_reserve(fresh.len()).is_err() {
+            match session.runs_in_flight {
+                0 => self.refuse_connection(client, limits::NO_MEMORY),
+                // An error would be taken for the reply to a command in flight.
+                _ => self.gateway.close(client),
+            }
         } else {
             stored.extend_from_slice(fresh);
             let started = self.start_requests(client, &mut parser, &stored[start..]);
@@ -111,9 +116,6 @@ impl Node<'_> {
         session.input.put_back(parser, input, start, stalled);
         if session.input.resume() {
             self.gateway.resumed.push(client);
-        }
-        if session.input.pending().len() > REQUEST_BYTES_MAX {
-            self.refuse_connection(client, "ERR Protocol error: request too large");
         }
     }
 
@@ -142,9 +144,20 @@ impl Node<'_> {
                 true => Limits::AUTHENTICATED,
                 false => Limits::UNAUTHENTICATED,
             };
-            let length = match parser.parse(&input[at..], &limits) {
+            let parsed = match parser.is_discarding() {
+                true => Ok(None),
+                false => parser.parse(&input[at..], &limits),
+            };
+            let length = match parsed {
                 Ok(Some(length)) => length,
-                Ok(None) => break false,
+                Ok(None) => match self.judge_partial(client, &mut run, parser, &input[at..]) {
+                    Partial::Skip(bytes) => {
+                        at += bytes;
+                        continue;
+                    }
+                    Partial::Incomplete => break false,
+                    Partial::Stalled => break true,
+                },
                 Err(error) => {
                     if self.protocol_error(client, &mut run, &error) {
                         at = input.len();
@@ -356,6 +369,12 @@ impl Node<'_> {
         if session.in_subscriber_mode() && !commands::allowed_in_subscriber_mode(spec) {
             return Some(commands::subscriber_mode_error(spec));
         }
+        if self.group.is_behind_on_full_disk()
+            && matches!(kind(spec.id), Kind::Read | Kind::Write)
+            && self.session(client).multi.is_none()
+        {
+            return Some(limits::BEHIND_ON_FULL_DISK.to_owned());
+        }
         if self.gateway.busy.is_some() && !spec.flags.contains(CommandFlags::ALLOW_BUSY) {
             return self.gateway.busy_error().map(str::to_owned);
         }
@@ -531,28 +550,34 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> Taken {
         let bytes = encoded_length(args.iter().copied());
-        if let Some(taken) = self.refuse_write(client, run, bytes) {
+        if let Some(taken) = self.refuse_write(client, run, Some(spec), bytes) {
             return taken;
         }
         let db = self.session(client).db;
         self.target_log(run);
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.write(client);
+        // An option behind a large value must not make the buffer double.
+        gathering.records().reserve(bytes);
         push_command(gathering.records(), spec.id, db, args.iter().copied());
         Taken::Yes
     }
 
     /// Refuses a write that cannot be put into the log now; closes the batch if it is full.
-    fn refuse_write(&mut self, client: ClientId, run: &mut Run, bytes: usize) -> Option<Taken> {
+    fn refuse_write(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        command: Option<&CommandSpec>,
+        bytes: usize,
+    ) -> Option<Taken> {
         if !self.may_write(client, run) {
             return Some(Taken::No);
         }
-        let limit = self.gateway.config.entry_bytes_max;
-        if bytes + HEADER_LENGTH > limit {
-            let text = errors::too_large(bytes + HEADER_LENGTH, limit);
+        if let Some(text) = self.size_error(bytes + HEADER_LENGTH) {
             return Some(self.reply_error(client, run, text.as_bytes()));
         }
-        if self.group.consensus.disk_full || self.gateway.outbox.target_disk_full() {
+        if self.lacks_space_for(command, bytes) {
             return Some(self.reply_error(client, run, errors::disk_full().as_bytes()));
         }
         let now_us = self.gateway.now.mono_us;

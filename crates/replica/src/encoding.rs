@@ -31,7 +31,12 @@ pub(crate) struct MalformedCommand {
 
 /// How many bytes a command will take.
 pub(crate) fn encoded_length<'a>(args: impl Iterator<Item = &'a [u8]>) -> usize {
-    7 + args.map(|arg| 4 + arg.len()).sum::<usize>()
+    length_of_arguments(args.map(<[u8]>::len))
+}
+
+/// Returns the bytes that a command with arguments of these lengths takes.
+pub(crate) fn length_of_arguments(lengths: impl Iterator<Item = usize>) -> usize {
+    7 + lengths.map(|length| 4 + length).sum::<usize>()
 }
 
 /// Appends a command. Lengths fit in 32 bits because a request's do (see [`resp::Limits`]).

@@ -81,8 +81,8 @@ pub(crate) const BUSY_FUNCTION: &str =
 
 /// The reply to a write that is refused for lack of space.
 pub(crate) fn disk_full() -> &'static str {
-    "DISKFULL the disk of the leader or of this node is full, nothing was written; free space in \
-     its data directory, writes resume by themselves"
+    "DISKFULL the disk of the leader, of this node or of a majority is full, nothing was written; free \
+     space in the data directory, writes resume by themselves"
 }
 
 /// The reply to a command that does not fit into an entry of the log.

@@ -5,6 +5,7 @@
 
 mod checks;
 mod clocks;
+mod disks;
 mod levels;
 mod members;
 mod membership;
@@ -16,8 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 use buggify::Point;
 use bytes::Bytes;
 use raft::{
-    Entry, EntryKind, Envelope, Heartbeat, LogIndex, Message, NodeId, Raft, ReadToken, Recovered,
-    WriteId,
+    Entry, EntryKind, Envelope, LogIndex, Message, NodeId, Raft, ReadToken, Recovered, WriteId,
 };
 
 use crate::admission::Refused;
@@ -33,11 +33,15 @@ use crate::output::{Output, Write};
 use crate::snapshot::LoadedSnapshot;
 use crate::storage;
 
+use self::disks::Disks;
 use self::levels::Raise;
 pub(crate) use self::members::{Consensus, Member};
 use self::membership::Changes;
 pub(crate) use self::membership::{Answer, Begun, Goal};
 pub use self::start::StartError;
+
+/// A forwarded batch may be twice this node's `max-entry-size`, but at most this much more: it must fit a frame.
+const FORWARD_SLACK_BYTES_MAX: usize = 32 << 20;
 
 /// Raft and the state machine that it drives.
 #[derive(Debug)]
@@ -64,6 +68,8 @@ pub(crate) struct Group {
     pub(crate) compaction: Compaction,
     /// The members' state hashes.
     pub(crate) consistency: Consistency,
+    /// The members' full disks.
+    pub(crate) disks: Disks,
     /// Messages that leave at the next drain.
     pub(crate) messages: Vec<(NodeId, PeerMessage)>,
     /// Messages that wait for a write to become durable, oldest first.
@@ -130,6 +136,7 @@ impl Group {
             log_clock: LogClock::new(config.node, now),
             compaction: Compaction::default(),
             consistency: Consistency::default(),
+            disks: Disks::default(),
             messages: Vec::new(),
             held: VecDeque::new(),
             sending: BTreeMap::new(),
@@ -232,13 +239,16 @@ impl Group {
         if header.sequence > 1 && self.machine.has_applied(&header) {
             return;
         }
-        let oversized = forward.batch.len() > self.config.entry_bytes_max.saturating_mul(2);
+        let limit = self.config.entry_bytes_max;
+        let oversized = forward.batch.len() > limit + limit.min(FORWARD_SLACK_BYTES_MAX);
         let has_no_time = self.raft.is_leader() && self.stamp_ms().is_none();
         let reason = if oversized {
             Refusal::Malformed
         } else if has_no_time || buggify::point(Point::ForwardRefusedBusy) {
             Refusal::Busy
-        } else if self.consensus.disk_full || buggify::point(Point::ForwardRefusedFull) {
+        } else if !self.admit_batch(from, forward.batch.len())
+            || buggify::point(Point::ForwardRefusedFull)
+        {
             Refusal::DiskFull
         } else {
             let time_ms = self.stamp_ms().unwrap_or(0);
@@ -307,27 +317,6 @@ impl Group {
         let is_due = is_due || buggify::point(Point::TimeEntryUnasked);
         if is_due && let Ok(id) = self.raft.propose(EntryKind::Noop, Bytes::new(), time_ms) {
             self.time_entry = Some(id.index);
-        }
-    }
-
-    /// What of a message may be taken while the disk is short of space: of an append with entries that
-    /// may not fit, only that the leader lives. It sends them again, at most one append for each of
-    /// its heartbeats, until they are taken.
-    fn admit_to_disk(&self, message: Message) -> Message {
-        match message {
-            Message::AppendEntries(append)
-                if self.consensus.disk_full
-                    && !append.entries.iter().all(storage::always_finds_room) =>
-            {
-                Message::Heartbeat(Heartbeat {
-                    term: append.term,
-                    // How far the logs agree is not examined here.
-                    commit: LogIndex(0),
-                    round: append.round,
-                    session: append.session,
-                })
-            }
-            message => message,
         }
     }
 

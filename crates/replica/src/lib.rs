@@ -118,7 +118,9 @@ pub use features::{FeatureLevelError, FeatureLevels};
 pub use group::StartError;
 pub use kv::is_panic_caught;
 pub use log_clock::{ClockRequest, ClockResponse};
-pub use message::{AskCopies, Copies, Forward, ForwardRefused, PeerMessage, Refusal, Stopping};
+pub use message::{
+    AskCopies, Copies, DiskState, Forward, ForwardRefused, PeerMessage, Refusal, Stopping,
+};
 pub use metrics::Metrics;
 pub use output::{Output, Shutdown, Write};
 pub use replica::Replica;

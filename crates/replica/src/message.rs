@@ -21,6 +21,8 @@ pub enum PeerMessage {
     ClockRequest(ClockRequest),
     /// The answer.
     ClockResponse(ClockResponse),
+    /// The sender's disk is full, or has space again.
+    DiskState(DiskState),
     /// The sender stops soon.
     Stopping(Stopping),
     /// Clients of a follower wait for copies of their writes.
@@ -43,6 +45,15 @@ pub struct Copies {
     /// Members that answer the leader, itself included, and the last entry on the disk of each: at most
     /// [`AskCopies::until`].
     pub held: Vec<(NodeId, LogIndex)>,
+}
+
+/// The state of a member's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskState {
+    /// The log cannot allocate its next segment.
+    pub is_full: bool,
+    /// The member lacks committed entries and has no room for them.
+    pub is_behind: bool,
 }
 
 /// A node stops soon: leadership is not handed to it.

@@ -109,6 +109,7 @@ impl Replica {
         self.group
             .propose_time(self.gateway.pause_in_force().is_some());
         self.group.refresh_members();
+        self.group.tick_disks();
         self.group.pursue_wishes();
         self.group
             .raise_level(self.gateway.settings.feature_level_max);
@@ -156,6 +157,7 @@ impl Replica {
             }
             PeerMessage::Forward(forward) => self.group.forwarded(from, forward),
             PeerMessage::StateHash(told) => self.group.state_told(from, told),
+            PeerMessage::DiskState(state) => self.group.disk_told(from, state),
             PeerMessage::Stopping(stopping) => self.peer_stops(from, stopping),
             PeerMessage::AskCopies(asked) => self.asked_for_copies(from, asked),
             PeerMessage::Copies(copies) => self.copies_told(from, copies),
@@ -180,12 +182,26 @@ impl Replica {
         self.group.raft.entries_read(request, entries);
     }
 
-    /// The log's disk has run short of space, or has space again. While it is short nothing is taken
-    /// that would only wait for space in front of what needs little, such as votes: neither of clients
-    /// nor, as a follower, of the leader, and no time entries are proposed.
+    /// Reports that the log's disk is short of space, or has space again. While it is short, only entries that fit
+    /// into [`disk_room`](Self::disk_room) are taken: others would wait in front of votes.
     pub fn disk_space(&mut self, now: Now, low: bool) {
         self.set_now(now);
-        self.group.consensus.disk_full = low;
+        self.group.set_disk_full(low);
+    }
+
+    /// Reports the bytes of entries that the log still takes on a disk that is short of space.
+    pub fn disk_room(&mut self, bytes: u64) {
+        self.group.disks.room_bytes = bytes;
+    }
+
+    /// Reports how many clients the limit of open files allows.
+    pub fn set_clients_possible(&mut self, count: usize) {
+        self.gateway.settings.clients_possible = count;
+    }
+
+    /// Returns true if a snapshot is asked for or being written.
+    pub fn is_taking_snapshot(&self) -> bool {
+        self.group.compaction.is_running()
     }
 
     /// A client connected. `None`: there are too many, disconnect it.
@@ -331,6 +347,7 @@ impl Replica {
     /// committed, and does not stop.
     pub fn is_ready(&self) -> bool {
         !self.draining
+            && !self.group.is_behind_on_full_disk()
             && self.group.machine.is_bootstrapped()
             && self.group.raft.leader().is_some()
             && self.group.consensus.applied >= self.group.raft.commit()

@@ -16,6 +16,8 @@ pub(crate) struct Settings {
     pub(crate) requirepass: Option<Bytes>,
     /// `maxclients`: the most client connections.
     pub(crate) clients_max: usize,
+    /// The most clients that the limit of open files allows.
+    pub(crate) clients_possible: usize,
     /// `busy-reply-threshold`: a command may run for so many milliseconds before others are refused; 0: for as long as
     /// it takes.
     pub(crate) busy_reply_threshold_ms: u64,
@@ -45,6 +47,7 @@ impl Settings {
         Settings {
             requirepass: password(config.requirepass.as_deref().unwrap_or_default().as_bytes()),
             clients_max: config.clients_max,
+            clients_possible: usize::MAX,
             busy_reply_threshold_ms: 5_000,
             idle_seconds_max: 0,
             slowlog_slower_than_us: 10_000,

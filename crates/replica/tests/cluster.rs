@@ -518,3 +518,104 @@ fn a_cluster_whose_disks_are_all_full_elects_a_leader_and_serves_reads() {
     assert_eq!(world.show(client, &["GET", "e"]), "nil");
     assert_eq!(world.show(client, &["SET", "d", "2"]), "OK");
 }
+
+fn fill_disk(world: &mut World, id: u64, room_bytes: u64) {
+    world.replica(id).disk_room(room_bytes);
+    set_disk_space(world, id, true);
+}
+
+#[test]
+fn a_leader_with_a_full_disk_hands_over_and_serves_while_its_room_lasts() {
+    let mut world = World::ready(3);
+    let full = world.leader();
+    fill_disk(&mut world, full, 10_000);
+    world.run_ms(500);
+    let leader = world.leader();
+    assert_ne!(leader, full);
+    let (near, far) = (world.client(full), world.client(leader));
+    assert_eq!(world.show(near, &["SET", "k", "v"]), "OK");
+    assert_eq!(world.show(near, &["GET", "k"]), "v");
+
+    assert_eq!(world.show(far, &["SET", "k", &"x".repeat(20_000)]), "OK");
+    world.run_ms(200);
+    assert!(!world.replica(full).is_ready());
+    let reply = world.show(near, &["GET", "k"]);
+    assert!(
+        reply.starts_with("-DISKFULL this node is behind"),
+        "{reply}"
+    );
+    set_disk_space(&mut world, full, false);
+    assert_eq!(world.show(near, &["STRLEN", "k"]), "20000");
+}
+
+#[test]
+fn without_a_majority_with_space_only_deletions_are_taken_and_the_leader_stays() {
+    for spared in 0..=3 {
+        let mut world = World::ready(3);
+        let leader = world.leader();
+        let term = world.replica(leader).raft().term();
+        let client = world.client(leader);
+        assert_eq!(
+            world.show(client, &["MSET", "1", "", "2", "", "3", "", "4", ""]),
+            "OK"
+        );
+        for id in (1..=3).filter(|id| *id != spared) {
+            fill_disk(&mut world, id, 10_000);
+        }
+        world.run_ms(2_000);
+        for id in 1..=3 {
+            let client = world.client(id);
+            let reply = world.show(client, &["SET", "k", "v"]);
+            assert!(reply.starts_with("-DISKFULL"), "{reply}");
+            assert_eq!(world.show(client, &["DEL", &id.to_string()]), "1");
+        }
+        assert_eq!(world.show(client, &["FLUSHALL"]), "OK");
+        assert_eq!(world.show(client, &["DBSIZE"]), "0");
+        assert_eq!(world.replica(leader).raft().term(), term);
+    }
+}
+
+#[test]
+fn a_request_that_announces_too_much_is_refused_at_once_in_its_place_and_not_kept() {
+    let mut world = World::ready(1);
+    let (client, other) = (world.client(1), world.client(1));
+    world.send(client, &[&["INCR", "n"], &["MULTI"]]);
+    world.receive(client, b"*4\r\n$3\r\nSET\r\n$1\r\nk\r\n$400000000\r\n");
+    world.settle();
+    let replies = world.replies(client);
+    assert_eq!(replies[..2], ["1", "OK"]);
+    assert!(
+        replies[2].contains("more than max-entry-size"),
+        "{replies:?}"
+    );
+    let piece = b"FLUSHALL\r\n".repeat(100_000);
+    for _ in 0..400 {
+        world.receive(client, &piece);
+    }
+    let clients = world.show(other, &["CLIENT", "LIST"]);
+    assert!(
+        clients
+            .lines()
+            .next()
+            .is_some_and(|line| line.contains(" qbuf=0 ")),
+        "{clients}"
+    );
+    world.receive(client, b"\r\n$2\r\nNX\r\n");
+    assert!(world.show(client, &["EXEC"]).starts_with("-EXECABORT"));
+    assert_eq!(world.show(client, &["GET", "n"]), "1");
+}
+
+#[test]
+fn a_node_on_all_addresses_names_the_one_that_the_client_dialled() {
+    let mut world = World::ready_with(1, |config| config.info.lacks_client_host = true);
+    let info = replica::ClientInfo {
+        local_addr: "192.0.2.7:7001".into(),
+        ..Default::default()
+    };
+    let now = world.now;
+    let id = world.replica(1).client_connected(now, info).expect("room");
+    for view in ["SLOTS", "SHARDS", "NODES"] {
+        let reply = world.show(common::Client { node: 1, id }, &["CLUSTER", view]);
+        assert!(reply.contains("192.0.2.7"), "{reply}");
+    }
+}

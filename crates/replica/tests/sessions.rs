@@ -87,13 +87,15 @@ fn a_refused_batch_is_answered_behind_those_before_it() {
     assert!(replies[1].starts_with("-DISKFULL"), "{replies:?}");
     let now = world.now;
     world.replica(leader).disk_space(now, false);
+    world.settle();
     assert_eq!(world.show(client, &["INCR", "b"]), "1");
     assert_eq!(world.show(client, &["INCR", "a"]), "2");
 }
 
 #[test]
 fn while_the_leaders_disk_is_full_nothing_piles_up_at_a_gateway() {
-    let mut world = World::ready(3);
+    // Of two nodes, the other is no majority: the leader stays.
+    let mut world = World::ready(2);
     let (leader, follower) = (world.leader(), world.follower());
     let client = world.client(follower);
     let now = world.now;

@@ -108,6 +108,7 @@ async fn accept_all(listener: TcpListener, sources: Arc<Sources>) {
             return;
         };
         let socket = match listener.accept().await {
+            Ok((socket, _)) if !crate::descriptors::admits_client(&socket) => continue,
             Ok((socket, _)) => socket,
             Err(error) => {
                 debug!(%error, "a connection to the admin port failed");

@@ -17,6 +17,7 @@
 //! containers beside a service of that name.
 
 mod check;
+mod derive;
 mod error;
 mod print;
 mod source;
@@ -43,6 +44,7 @@ pub use self::{
 
 settings! {
     /// Id of this node, 1 or more. It is one of the ids in `cluster`, and never given to another node.
+    /// `hostname`: the number that ends the host name, plus one (quorate-0 is node 1).
     "node-id" node_id: u64, "ID", "1";
 
     /// Name of the cluster. Together with the list of first members it makes the cluster's id, which
@@ -69,7 +71,7 @@ settings! {
     "admin-bind" admin_bind: Option<Address>, "HOST:PORT", "";
 
     /// Address at which clients reach this node, told to them by CLUSTER and INFO. Not set: the first
-    /// of `bind`.
+    /// of `bind`; for 0.0.0.0, the host of this node's peer address, or the address that the client dialled.
     "advertise-client" advertise_client: Option<Address>, "HOST:PORT", "";
 
     /// Address at which other nodes reach this node, if it is not `peer-bind` (behind a proxy or NAT).
@@ -127,7 +129,13 @@ settings! {
     /// Time a stopping node takes to hand its leadership over and to finish what is in flight.
     "shutdown-timeout" shutdown_timeout: Duration, "DURATION", "10s";
 
-    /// Largest entry of the log, and so the largest command that writes.
+    /// Exit code of a start that may succeed later, because an address or a certificate is not there
+    /// yet. With 75 a supervisor can tell it from a mistake, which has code 2.
+    "retry-exit-code" retry_exit_code: u32, "CODE", "2";
+
+    /// Largest entry of the log, and so the largest command that writes: up to 512MiB, the same on
+    /// all nodes. Above 32MiB the defaults of `election-timeout`, `request-timeout` and
+    /// `wal-segment-size` grow with it.
     "max-entry-size" max_entry_size: ByteSize, "SIZE", "16MiB";
 
     /// Size at which a batch of commands is closed.
@@ -244,30 +252,62 @@ impl Config {
         environment: impl Fn(&str) -> Option<String>,
         flags: &[(&str, String)],
     ) -> Result<Config, ConfigError> {
+        Config::load_all(file, environment, flags).map_err(|mut errors| errors.swap_remove(0))
+    }
+
+    /// Does what [`Config::load_any`] does, but goes on after a mistake.
+    ///
+    /// # Errors
+    /// Every value that cannot be read. If all can be read, the contradictions between them.
+    pub fn load_all(
+        file: Option<&Path>,
+        environment: impl Fn(&str) -> Option<String>,
+        flags: &[(&str, String)],
+    ) -> Result<Config, Vec<ConfigError>> {
         let mut config = Config::default();
+        let mut errors = Vec::new();
         if let Some(path) = file {
-            for (setting, value, line) in source::read_file(path)? {
-                let origin = Origin::File {
-                    path: path.to_owned(),
-                    line,
-                };
-                config.set(setting, &value, origin)?;
+            for entry in source::read_file(path).map_err(|error| vec![error])? {
+                let set = entry.and_then(|(setting, value, line)| {
+                    let path = path.to_owned();
+                    config.set(setting, &value, Origin::File { path, line })
+                });
+                errors.extend(set.err());
             }
         }
         for setting in Config::settings() {
             let variable = setting.variable();
             // A compose file writes `X: ${X:-}`, which makes an empty variable of one that is not set.
             if let Some(value) = environment(&variable).filter(|value| !value.is_empty()) {
-                config.set(setting, &value, Origin::Environment { variable })?;
+                let set = config.set(setting, &value, Origin::Environment { variable });
+                errors.extend(set.err());
             }
         }
         for (key, value) in flags {
             let setting = Setting::by_key(key).expect("flags are made from the table of settings");
-            config.set(setting, value, Origin::Flag { key: setting.key })?;
+            let set = config.set(setting, value, Origin::Flag { key: setting.key });
+            errors.extend(set.err());
         }
-        config.read_password_file()?;
-        check::check(&config)?;
-        Ok(config)
+        errors.extend(config.read_password_file().err());
+        if errors.is_empty() {
+            derive::fit_large_entries(&mut config);
+            errors = check::check(&config);
+        }
+        if errors.is_empty() {
+            Ok(config)
+        } else {
+            Err(errors)
+        }
+    }
+
+    /// Returns the names of the settings whose values differ from those of `other`.
+    pub(crate) fn differences(&self, other: &Config) -> Vec<&'static str> {
+        let differs = |setting: &&Setting| match setting.is_secret() {
+            true => self.requirepass_file.is_none() && self.requirepass != other.requirepass,
+            false => (setting.read)(self) != (setting.read)(other),
+        };
+        let settings = Config::settings().iter().filter(differs);
+        settings.map(|setting| setting.key).collect()
     }
 
     /// The configuration as a TOML file, each line with where its value came from. Reading it back
@@ -357,11 +397,20 @@ impl Config {
         if !first.is_wildcard() {
             return first.clone();
         }
-        let host = self
-            .cluster
-            .get(self.node_id)
-            .map_or("127.0.0.1", |peer| &peer.host);
-        Address::new(host, first.port)
+        let peers = [
+            self.cluster.get(self.node_id),
+            self.advertise_peer.as_ref(),
+            self.peer_bind.as_ref(),
+        ];
+        let peer = peers.into_iter().flatten().find(|peer| !peer.is_wildcard());
+        Address::new(peer.map_or("127.0.0.1", |peer| &peer.host), first.port)
+    }
+
+    /// Returns true if other machines reach the client port, but no setting says by which address.
+    pub(crate) fn lacks_client_host(&self) -> bool {
+        self.advertise_client.is_none()
+            && self.bind[0].is_wildcard()
+            && self.client_address().is_loopback()
     }
 
     /// Whether client connections speak TLS.
@@ -375,7 +424,13 @@ impl Config {
     }
 
     fn set(&mut self, setting: &Setting, text: &str, origin: Origin) -> Result<(), ConfigError> {
-        (setting.write)(self, text).map_err(|expected| Problem::BadValue {
+        let written = match (setting.key, text.trim()) {
+            ("node-id", derive::FROM_HOST_NAME) => {
+                derive::node_id_of_host().map(|id| self.node_id = id)
+            }
+            _ => (setting.write)(self, text),
+        };
+        written.map_err(|expected| Problem::BadValue {
             key: setting.key,
             value: if setting.is_secret() {
                 "(hidden)".into()

@@ -20,19 +20,23 @@
 //! reads, and the write is carried out when there is space. Because one that is held holds back what
 //! is behind it, votes among them, the replica hears that space is short before it is used up, and at
 //! a start before anything else; what it hands over then is small, and the log keeps room for it.
+//! On a copy-on-write file system even a write into an allocated segment may find no space. The thread then
+//! reports a full disk and waits inside that write.
 //!
 //! # Damage
 //! In its spare time the thread reads the log again, at a limited rate. Bytes that are not what was
 //! written are a failure like any other: the node stops before anybody relies on them, while its
 //! peers still have what they were.
 
+mod ballast;
+mod guarded;
 mod spare;
 #[cfg(test)]
 mod tests;
 
 use std::collections::VecDeque;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -46,6 +50,7 @@ use tracing::{error, info, warn};
 use wal::format::record_bytes;
 use wal::{Record, RecordKind, Space, Wal, WalError};
 
+pub(crate) use crate::disk::guarded::GuardedVfs;
 use crate::disk::spare::{SpareTime, Step};
 use crate::metrics::DiskMetrics;
 
@@ -67,6 +72,8 @@ pub(crate) enum Completion {
         /// Whether it is short.
         is_low: bool,
     },
+    /// Bytes of entries that the log still takes while the disk is short of space.
+    Room(u64),
     /// The log is unusable. Only seen where [`OnFailure::Report`] was asked for.
     Failed(DiskError),
 }
@@ -119,6 +126,8 @@ pub enum OnFailure {
 #[derive(Debug)]
 pub(crate) struct Log {
     pub(crate) wal: Wal,
+    /// The disk under it.
+    pub(crate) vfs: GuardedVfs,
     /// Where it is, for messages.
     pub(crate) dir: PathBuf,
     /// The group whose entries are read back.
@@ -131,6 +140,7 @@ pub(crate) struct Log {
 #[derive(Debug)]
 pub(crate) struct Disk {
     shared: Arc<Shared>,
+    vfs: GuardedVfs,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -142,6 +152,8 @@ struct Shared {
     completions: Mutex<Vec<Completion>>,
     /// Raised while the reactor is in, or about to enter, its poll.
     is_reactor_asleep: AtomicBool,
+    /// Raised while the reactor was last told that the disk is short of space.
+    is_low: AtomicBool,
     /// What the log takes on disk, for INFO.
     log_bytes: AtomicU64,
     /// How often the log was synced.
@@ -172,7 +184,6 @@ struct DiskThread {
     reads: Vec<ReadEntries>,
     /// Kept so that a turn does not allocate it anew.
     records: Vec<Record>,
-    is_low: bool,
     spare: SpareTime,
 }
 
@@ -207,6 +218,7 @@ impl Disk {
             filled: Condvar::new(),
             completions: Mutex::new(Vec::new()),
             is_reactor_asleep: AtomicBool::new(false),
+            is_low: AtomicBool::new(false),
             log_bytes: AtomicU64::new(0),
             syncs: Arc::default(),
             waker,
@@ -222,9 +234,13 @@ impl Disk {
             writes: VecDeque::new(),
             reads: Vec::new(),
             records: Vec::new(),
-            is_low: false,
             spare: SpareTime::new(log.scrub_bytes_per_second, Instant::now()),
         };
+        log.vfs.begin_serving();
+        let (waiter, dir) = (Arc::clone(&shared), disk_thread.dir.clone());
+        disk_thread
+            .wal
+            .wait_for_space_with(move || waiter.wait_for_space(&dir));
         // The first completion of all, so that nothing is taken that would not fit.
         let is_low = disk_thread.wal.space() == Space::Low;
         disk_thread.say_space(is_low);
@@ -233,6 +249,7 @@ impl Disk {
             .spawn(move || disk_thread.run())?;
         Ok(Disk {
             shared,
+            vfs: log.vfs,
             thread: Some(thread),
         })
     }
@@ -274,6 +291,11 @@ impl Disk {
         self.shared.log_bytes.load(Ordering::Relaxed)
     }
 
+    /// Announces a snapshot of a state of this size, which may need the reserved space.
+    pub(crate) fn expect_snapshot(&self, state_bytes: u64) {
+        self.vfs.expect_snapshot(state_bytes);
+    }
+
     /// Counts the syncs of the log, for those who use the same disk and are not to hold them up.
     pub(crate) fn syncs(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.shared.syncs)
@@ -286,6 +308,7 @@ impl Disk {
 
     fn close_and_join(&mut self) {
         lock(&self.shared.inbox).is_closed = true;
+        self.vfs.end_serving();
         self.shared.filled.notify_one();
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
@@ -299,6 +322,40 @@ impl Drop for Disk {
     fn drop(&mut self) {
         if self.thread.is_some() {
             self.close_and_join();
+        }
+    }
+}
+
+impl Shared {
+    /// Tells the reactor and the operator about the disk's space. Returns false if they know already.
+    fn set_low(&self, is_low: bool, dir: &Path) -> bool {
+        if self.is_low.swap(is_low, Ordering::Relaxed) == is_low {
+            return false;
+        }
+        let dir = dir.display();
+        if is_low {
+            error!(dir = %dir, "the disk is full: free space on it; writes need a majority of nodes with space");
+        } else {
+            info!(dir = %dir, "the disk has space again: writes are accepted");
+        }
+        self.complete(Completion::Space { is_low });
+        true
+    }
+
+    /// Pauses a write that found no space. Returns false if the node stops.
+    fn wait_for_space(&self, dir: &Path) -> bool {
+        self.complete(Completion::Room(0));
+        self.set_low(true, dir);
+        thread::sleep(SPACE_POLL);
+        !lock(&self.inbox).is_closed
+    }
+
+    fn complete(&self, completion: Completion) {
+        lock(&self.completions).push(completion);
+        if self.is_reactor_asleep.swap(false, Ordering::SeqCst)
+            && let Err(error) = self.waker.wake()
+        {
+            error!(%error, "the reactor cannot be woken");
         }
     }
 }
@@ -317,12 +374,15 @@ impl DiskThread {
                     let progress = self.write_all()?;
                     self.read_all()?;
                     // While space is short, every chance to get some is taken.
-                    if self.is_low {
+                    if self.is_low() {
                         self.spare.must_remove();
                     }
                     self.late_steps()?;
                     let is_low =
                         matches!(progress, Progress::Held) || self.wal.space() == Space::Low;
+                    if self.wal.is_latched() {
+                        return Err(self.wal_error(WalError::Latched));
+                    }
                     self.say_space(is_low);
                 }
                 Work::Spare => self.spare_step()?,
@@ -350,7 +410,7 @@ impl DiskThread {
                 return Work::Spare;
             }
             inbox.is_thread_asleep = true;
-            let poll_in = self.is_low.then_some(SPACE_POLL);
+            let poll_in = self.is_low().then_some(SPACE_POLL);
             let Some(wake_in) = spare_in.into_iter().chain(poll_in).min() else {
                 let waited = self.shared.filled.wait(inbox);
                 inbox = waited.unwrap_or_else(PoisonError::into_inner);
@@ -360,7 +420,7 @@ impl DiskThread {
             let waited = self.shared.filled.wait_timeout(inbox, wake_in);
             let (woken, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
             inbox = woken;
-            if timeout.timed_out() && self.is_low {
+            if timeout.timed_out() && self.is_low() {
                 inbox.is_thread_asleep = false;
                 return Work::Requests;
             }
@@ -496,27 +556,25 @@ impl DiskThread {
 
     /// Says when space runs short, before it is needed, and when there is enough again.
     fn say_space(&mut self, is_low: bool) {
-        if is_low == self.is_low {
-            return;
-        }
-        self.is_low = is_low;
-        self.spare.may_remove();
-        let dir = self.dir.display();
         if is_low {
-            error!(dir = %dir, "the disk is full: writes are refused, reads go on");
-        } else {
-            info!(dir = %dir, "the disk has space again: writes are accepted");
+            // A write that is held stands before all others.
+            let room = match self.writes.is_empty() {
+                true => self.wal.room_for_entries(),
+                false => 0,
+            };
+            self.complete(Completion::Room(room));
         }
-        self.complete(Completion::Space { is_low });
+        if self.shared.set_low(is_low, &self.dir) {
+            self.spare.may_remove();
+        }
+    }
+
+    fn is_low(&self) -> bool {
+        self.shared.is_low.load(Ordering::Relaxed)
     }
 
     fn complete(&self, completion: Completion) {
-        lock(&self.shared.completions).push(completion);
-        if self.shared.is_reactor_asleep.swap(false, Ordering::SeqCst)
-            && let Err(error) = self.shared.waker.wake()
-        {
-            error!(%error, "the reactor cannot be woken");
-        }
+        self.shared.complete(completion);
     }
 
     fn wal_error(&self, source: WalError) -> DiskError {

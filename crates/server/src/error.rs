@@ -48,6 +48,21 @@ pub enum ServeError {
     /// The data directory is of another cluster or node, in use, too new, damaged, or unreadable.
     #[error("{0}")]
     DataDir(#[from] wal::DataDirError),
+    /// This process lacks the rights to its data directory.
+    #[error(
+        "cannot use the data directory: {} belongs to user {owner}, and this process of user {user} is denied \
+         access; run `{remedy}`", path.display()
+    )]
+    NotPermitted {
+        /// The file or directory.
+        path: PathBuf,
+        /// The id of its owner.
+        owner: u32,
+        /// The id of this process's user.
+        user: u32,
+        /// The command that gives the rights.
+        remedy: String,
+    },
     /// The snapshots in the data directory cannot be used, or do not meet the log.
     #[error("{0}")]
     Snapshot(#[from] SnapshotStartError),
@@ -119,6 +134,7 @@ impl ServeError {
             ServeError::Bind { .. }
             | ServeError::Tls { .. }
             | ServeError::DataDir(_)
+            | ServeError::NotPermitted { .. }
             | ServeError::NotFounded(_)
             | ServeError::NotJoined { .. }
             | ServeError::NoPeerPort { .. }
@@ -132,6 +148,15 @@ impl ServeError {
             ServeError::System { .. } | ServeError::Disk(_) | ServeError::Replicated(_) => {
                 EXIT_FAILURE
             }
+        }
+    }
+
+    /// Returns true if the same start may succeed later: an address or a certificate is not there yet.
+    pub fn may_pass(&self) -> bool {
+        match self {
+            ServeError::Bind { source, .. } => source.kind() == io::ErrorKind::AddrNotAvailable,
+            ServeError::Tls { path, .. } => matches!(path.try_exists(), Ok(false)),
+            _ => false,
         }
     }
 

@@ -263,7 +263,9 @@ impl Shell {
         thread::spawn(move || {
             let client = tls.as_ref().map(|tls| &tls.client);
             let answer = Talk::dial(&address, client).and_then(|mut talk| talk.ask(question));
-            let answer = answer.map_err(|error| error.to_string());
+            let answer = answer.map_err(|error| {
+                crate::tls::failure_reason(&error).unwrap_or_else(|| error.to_string())
+            });
             // Nobody listens any more when the decision is made.
             let _ = sender.send(Event::Asked(address, answer));
         });

@@ -6,14 +6,10 @@
 use std::fs;
 
 use replica::HostStats;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The unit of CPU times in /proc/self/stat: `USER_HZ`, which Linux fixes at 100 for user space on
 /// every architecture, in microseconds.
 const CPU_TICK_US: u64 = 10_000;
-
-/// Descriptors beside the clients': files, peers, listeners, admin requests.
-const DESCRIPTORS_RESERVED: u64 = 128;
 
 /// The figures of this moment, without those the reactor knows itself.
 pub(crate) fn stats() -> HostStats {
@@ -37,29 +33,6 @@ pub(crate) fn system_memory_bytes() -> u64 {
 pub(crate) fn os_name() -> String {
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     format!("Linux {} {}", release.trim(), std::env::consts::ARCH)
-}
-
-/// Raises the limit of open files so that `clients_max` connections fit, as Redis does, and returns
-/// how many do.
-pub(crate) fn raise_descriptor_limit(clients_max: usize) -> usize {
-    let wanted = clients_max as u64 + DESCRIPTORS_RESERVED;
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current.is_none_or(|current| current >= wanted) {
-        return clients_max;
-    }
-    let reachable = limit.maximum.map_or(wanted, |maximum| maximum.min(wanted));
-    let raised = Rlimit {
-        current: Some(reachable),
-        maximum: limit.maximum,
-    };
-    let in_force = match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => reachable,
-        Err(_) => limit.current.unwrap_or(wanted),
-    };
-    let clients = in_force.saturating_sub(DESCRIPTORS_RESERVED).max(1);
-    usize::try_from(clients)
-        .unwrap_or(usize::MAX)
-        .min(clients_max)
 }
 
 /// A line `Name:   1234 kB`, in bytes.

@@ -34,6 +34,7 @@ pub mod peer;
 
 mod admin;
 mod clock;
+mod descriptors;
 mod disk;
 mod error;
 mod founding;
@@ -42,8 +43,10 @@ mod identity;
 mod listener;
 mod logging;
 mod metrics;
+mod ownership;
 mod reactor;
 mod rebirth;
+mod reload;
 mod server;
 mod signals;
 mod snapshots;
@@ -57,21 +60,28 @@ pub use disk::{DiskError, OnFailure};
 pub use error::ServeError;
 pub use founding::{Start, Wishes, found, has_data, prepare};
 pub use identity::{begin_charter, read_charter, write_charter};
+pub use ownership::check_ownership;
 pub use reactor::Stopper;
 pub use rebirth::{RebirthError, Remains};
+pub use reload::Loader;
 pub use server::{Options, Server, check};
 pub use snapshots::SnapshotStartError;
 pub use tls::server_verifier;
 
-/// Runs a node until SIGTERM, SIGINT or a SHUTDOWN command stops it. SIGHUP renews its certificates.
+/// Runs a node until SIGTERM, SIGINT or a SHUTDOWN command stops it. SIGHUP renews its certificates,
+/// and reads its settings again through `loader`.
 ///
 /// Sets up the process: its log on standard error, its signals, and a panic hook that ends it.
 ///
 /// # Errors
 /// Every reason why the node did not start, or could not go on. The text is one line for the person
 /// who started it; [`ServeError::exit_code`] is the process's exit code.
-pub fn serve(config: Config) -> Result<(), ServeError> {
-    logging::init(&config);
+pub fn serve(config: &Config, loader: Loader) -> Result<(), ServeError> {
+    logging::init(config);
     signals::outlive_hangups().map_err(ServeError::system("handle signals"))?;
-    Server::start(&config, Options::default())?.run()
+    let options = Options {
+        loader: Some(loader),
+        ..Options::default()
+    };
+    Server::start(config, options)?.run()
 }

@@ -6,6 +6,7 @@
 
 mod local;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::net::{SocketAddr, TcpListener as StdListener};
@@ -92,7 +93,19 @@ pub(crate) fn bind(
         address: address.to_string(),
         source,
     };
-    let resolved = address.resolve().map_err(fail)?;
+    let resolved = address
+        .resolve()
+        .map_err(|error| fail(io::Error::new(io::ErrorKind::AddrNotAvailable, error)))?;
+    bind_each(resolved, bind_one).map_err(fail)
+}
+
+fn bind_each(
+    mut resolved: Vec<SocketAddr>,
+    bind_one: impl Fn(SocketAddr) -> io::Result<StdListener>,
+) -> io::Result<Vec<StdListener>> {
+    // Without IPv6, the resolver may give 127.0.0.1 for both of localhost's lines in /etc/hosts.
+    let mut seen = BTreeSet::new();
+    resolved.retain(|address| seen.insert(*address));
     let mut listeners = Vec::new();
     let mut failure = None;
     for socket_addr in resolved {
@@ -100,13 +113,13 @@ pub(crate) fn bind(
             Ok(listener) => listeners.push(listener),
             // A name such as localhost may stand for an address family that the machine lacks.
             Err(error) if is_of_missing_family(&error) => failure = Some(error),
-            Err(error) => return Err(fail(error)),
+            Err(error) => return Err(error),
         }
     }
     match (listeners.is_empty(), failure) {
         (false, _) => Ok(listeners),
-        (true, Some(error)) => Err(fail(error)),
-        (true, None) => Err(fail(io::ErrorKind::AddrNotAvailable.into())),
+        (true, Some(error)) => Err(error),
+        (true, None) => Err(io::ErrorKind::AddrNotAvailable.into()),
     }
 }
 
@@ -205,6 +218,7 @@ impl Listener {
     }
 
     fn accept(&self) -> Accepted {
+        let mut failures = 0;
         loop {
             let accepted = match &self.socket {
                 ListenerSocket::Tcp(listener) => listener
@@ -215,8 +229,10 @@ impl Listener {
             match accepted {
                 Ok((socket, origin)) => return Accepted::Connection(socket, origin),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Accepted::Empty,
-                // Not the listener's trouble: the next one is asked for.
-                Err(error) if is_of_one_connection(&error) => {}
+                // Not the listener's trouble: the next one is asked for. A filter may give such an error for ever.
+                Err(error) if is_of_one_connection(&error) && failures < ACCEPTS_PER_TURN => {
+                    failures += 1
+                }
                 Err(error) => return Accepted::Refused(error),
             }
         }
@@ -282,6 +298,30 @@ mod tests {
         assert!(text.contains(&port.to_string()), "{text}");
         assert!(text.contains("bind"), "{text}");
         assert_eq!(error.exit_code(), 2);
+    }
+
+    #[test]
+    fn localhost_is_bound_once_on_a_machine_without_ipv6() {
+        let resolved =
+            ["[::1]:0", "127.0.0.1:0", "127.0.0.1:0"].map(|it| it.parse().expect("an address"));
+        let without_ipv6 = |address: SocketAddr| match address.is_ipv6() {
+            true => Err(Errno::AFNOSUPPORT.into()),
+            false => bind_one(address),
+        };
+        let bound = bind_each(resolved.to_vec(), without_ipv6).expect("IPv4 is there");
+        assert_eq!(bound.len(), 1);
+        bind_each(resolved[..1].to_vec(), without_ipv6).expect_err("nothing is left");
+    }
+
+    #[test]
+    fn a_listener_that_may_not_accept_rests_and_complains_once() {
+        // A socket that does not listen refuses every accept.
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+        let mut listener = Listener::new(ListenerSocket::Tcp(TcpListener::from_std(socket.into())));
+        let pause_us = ACCEPT_PAUSE.as_micros() as u64;
+        assert!(listener.accept_all(0, |_, _| {}).is_some());
+        assert!(!listener.is_due(pause_us - 1) && listener.is_due(pause_us));
+        assert!(listener.accept_all(pause_us, |_, _| {}).is_none());
     }
 
     #[test]

@@ -5,28 +5,44 @@
 //! process.
 
 use std::panic;
-use std::sync::Once;
+use std::sync::{Once, OnceLock};
 
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::time::SystemTime;
+use tracing_subscriber::prelude::*;
+use tracing_subscriber::{EnvFilter, Registry, reload};
 
-use crate::config::{Config, LogFormat};
+use crate::config::{Config, LogFormat, LogLevel};
+
+static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 
 /// Sets up the process-wide subscriber and the panic hook. A subscriber that is already there
 /// stays: a process that embeds a node has its own.
 pub(crate) fn init(config: &Config) {
-    let filter = EnvFilter::new(config.log_level.word());
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+    let (filter, handle) = reload::Layer::new(EnvFilter::new(config.log_level.word()));
+    let lines = tracing_subscriber::fmt::layer()
         .with_timer(SystemTime)
         .with_target(false)
+        // The report of a lost line would panic if standard error is a file on a full disk.
+        .log_internal_errors(false)
         .with_writer(std::io::stderr);
-    let _already_set = match config.log_format {
-        LogFormat::Text => builder.with_ansi(stderr_is_terminal()).try_init(),
-        LogFormat::Json => builder.json().flatten_event(true).try_init(),
+    let lines = match config.log_format {
+        LogFormat::Text => lines.with_ansi(stderr_is_terminal()).boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
+    let subscriber = tracing_subscriber::registry().with(filter).with(lines);
+    if subscriber.try_init().is_ok() {
+        FILTER.get_or_init(|| handle);
+    }
     static HOOK: Once = Once::new();
     HOOK.call_once(abort_on_panic);
+}
+
+/// Changes the least severity of lines, if the subscriber is ours.
+pub(crate) fn set_level(level: LogLevel) {
+    if let Some(filter) = FILTER.get() {
+        // This fails only when the subscriber is gone.
+        let _ = filter.reload(EnvFilter::new(level.word()));
+    }
 }
 
 /// A panic anywhere ends the process: a reactor without its disk thread, or a disk thread without

@@ -107,9 +107,14 @@ impl DiskMetrics {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CertificateMetrics {
     expiry: Family<[(&'static str, &'static str); 1], Gauge>,
+    renewal_failed: Gauge,
 }
 
 impl CertificateMetrics {
+    pub(crate) fn set_renewal_failed(&self, has_failed: bool) {
+        self.renewal_failed.set(has_failed.into());
+    }
+
     /// `port` is "clients" or "peers".
     pub(crate) fn set_expiry(&self, port: &'static str, ends_at: SystemTime) {
         let since_1970 = ends_at.duration_since(SystemTime::UNIX_EPOCH);
@@ -216,6 +221,11 @@ pub(crate) fn registry(
         "When the certificate shown at a port ends, in seconds since 1970",
         Unit::Seconds,
         certificates.expiry.clone(),
+    );
+    registry.register(
+        "tls_reload_failed",
+        "1 while new certificate files cannot be used and the old ones stay in force",
+        certificates.renewal_failed.clone(),
     );
     registry.register_collector(Box::new(SnapshotCollector(Arc::clone(published))));
     registry

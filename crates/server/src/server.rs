@@ -27,9 +27,8 @@ use wal::{DataDir, KnownPeers};
 use crate::admin::Admin;
 use crate::clock::{Clock, wall_ms};
 use crate::config::{Address, Config, Origin};
-use crate::disk::{Disk, OnFailure};
+use crate::disk::{Disk, GuardedVfs, OnFailure};
 use crate::error::ServeError;
-use crate::host;
 use crate::identity::Identity;
 use crate::listener::{self, Listener, LocalListener};
 use crate::metrics::{self, CertificateMetrics, DiskMetrics, Published};
@@ -39,11 +38,13 @@ use crate::peer::handshake::{
 };
 use crate::peer::{PeerSettings, PeerTls, Peers};
 use crate::reactor::{Clients, OutputLimits, Parts, Reactor, Stopper};
+use crate::reload::{Loader, Reload};
 use crate::signals::Signals;
 use crate::snapshots::{SnapshotSettings, Snapshots};
 use crate::supervisor::{self, Loading};
-use crate::tls::{NodeTls, Renewal};
+use crate::tls::{self, NodeTls, Renewal};
 use crate::tokens::Source;
+use crate::{descriptors, host, ownership};
 
 use self::recover::{Storage, choose_vfs, open_storage};
 
@@ -66,6 +67,9 @@ const SPARE_SEGMENTS: u64 = 4;
 /// Batches of this gateway that are not applied may hold this many entries' worth of bytes.
 const UNAPPLIED_ENTRIES: usize = 4;
 
+/// The most that they hold beside one entry, where entries may be very large.
+const UNAPPLIED_EXTRA_BYTES: usize = 96 << 20;
+
 /// What a process that runs a node may choose beside its configuration. The default is what
 /// [`serve`](crate::serve) uses.
 pub struct Options {
@@ -81,6 +85,8 @@ pub struct Options {
     /// Bound sockets to serve peers on, instead of binding `peer-bind`. So that a test can know the
     /// ports of a cluster before it starts the first node.
     pub peer_listeners: Option<Vec<TcpListener>>,
+    /// Reads the configuration again on SIGHUP.
+    pub loader: Option<Loader>,
 }
 
 impl Default for Options {
@@ -91,6 +97,7 @@ impl Default for Options {
             on_failure: OnFailure::Exit,
             client_listeners: None,
             peer_listeners: None,
+            loader: None,
         }
     }
 }
@@ -144,6 +151,7 @@ impl Server {
     pub fn start(config: &Config, mut options: Options) -> Result<Server, ServeError> {
         let started = Instant::now();
         let loading = Loading::begin();
+        descriptors::raise_limit();
         let bound = Bound::new(config, &mut options)?;
         // Whoever restarts nodes that do not answer must not do so while a long log is read.
         let disk_metrics = DiskMetrics::new();
@@ -157,14 +165,20 @@ impl Server {
         )?;
         let client_addrs = addresses(&bound.clients)?;
         let admin_addrs = addresses(&bound.admin)?;
+        let has_real_files = options.vfs.is_none();
         let vfs = options
             .vfs
             .take()
             .unwrap_or_else(|| choose_vfs(config.test_vfs));
-        let identity = Identity::of(config, vfs.as_ref())?;
+        let vfs = GuardedVfs::new(vfs, &config.data_dir);
+        let identity = Identity::of(config, &vfs)?;
         let cluster = ClusterId(identity.cluster);
-        let mut data_dir =
-            DataDir::open(Arc::clone(&vfs), &config.data_dir, cluster.0, identity.node)?;
+        let mut data_dir = DataDir::open(
+            Arc::new(vfs.clone()),
+            &config.data_dir,
+            cluster.0,
+            identity.node,
+        )?;
         let drawn = Drawn::new()?;
         let directory = data_dir.directory_id(drawn.directory)?;
         let known = data_dir
@@ -183,7 +197,10 @@ impl Server {
 
         identity.prove(config, founders)?;
         if identity.is_unwritten {
-            identity.charter().write(vfs.as_ref(), &config.data_dir)?;
+            identity.charter().write(&vfs, &config.data_dir)?;
+        }
+        if has_real_files {
+            ownership::make_private(&config.data_dir);
         }
         let conf = conf_found(&identity, &recovered, &snapshots);
         check_peer_port(config, &identity, &conf)?;
@@ -281,6 +298,11 @@ impl Server {
             snapshots,
             renewal: Renewal::start(config, certificate_metrics)
                 .map_err(ServeError::system("start the thread for certificates"))?,
+            reload: options
+                .loader
+                .map(|loader| Reload::start(config.clone(), loader))
+                .transpose()
+                .map_err(ServeError::system("start the thread for settings"))?,
             signals,
             stopper: stopper.clone(),
             published,
@@ -337,7 +359,10 @@ impl Server {
 
 impl Bound {
     fn new(config: &Config, options: &mut Options) -> Result<Bound, ServeError> {
-        let tls = NodeTls::load(config)?;
+        Bound::with_tls(config, options, NodeTls::load(config)?)
+    }
+
+    fn with_tls(config: &Config, options: &mut Options, tls: NodeTls) -> Result<Bound, ServeError> {
         let clients = match options.client_listeners.take() {
             Some(listeners) => nonblocking(listeners)?,
             None => bind_all("bind", &config.bind)?,
@@ -476,8 +501,9 @@ fn replica_config(
     client_addrs: &[SocketAddr],
 ) -> replica::Config {
     let announced = announced_address(config, client_addrs);
+    let entry_bytes = config.max_entry_size.bytes();
     let clients_max = config.max_clients as usize;
-    let clients_possible = host::raise_descriptor_limit(clients_max);
+    let clients_possible = descriptors::clients_possible().min(clients_max);
     if clients_possible < clients_max {
         warn!(
             clients = clients_possible,
@@ -503,9 +529,10 @@ fn replica_config(
         seed: drawn.seed,
         cluster_secret: drawn.cluster_secret,
         request_timeout_ms: millis(config.request_timeout),
-        entry_bytes_max: config.max_entry_size.bytes(),
+        entry_bytes_max: entry_bytes,
         batch_bytes_max: config.max_batch_size.bytes(),
-        unapplied_bytes_max: config.max_entry_size.bytes() * UNAPPLIED_ENTRIES,
+        unapplied_bytes_max: (entry_bytes * UNAPPLIED_ENTRIES)
+            .min(entry_bytes + UNAPPLIED_EXTRA_BYTES),
         snapshot_log_bytes_min: config.snapshot_log_size_min.0,
         snapshot_log_bytes_max: config.snapshot_log_size_max.0,
         snapshot_state_percent: config.snapshot_log_percent.into(),
@@ -542,6 +569,7 @@ fn node_info(config: &Config, identity: &Identity, drawn: &Drawn, tcp_port: u16)
         data_dir: path_text(std::path::absolute(&config.data_dir)),
         started_wall_ms: wall_ms(),
         bind: join(&config.bind),
+        lacks_client_host: config.lacks_client_host(),
         cluster_name: identity.cluster_name.clone(),
     }
 }
@@ -674,9 +702,24 @@ pub(crate) fn check_ports(config: &Config) -> Result<(), ServeError> {
 /// it: certificates, ports, and the rights and the owner of the data directory.
 ///
 /// # Errors
-/// The first reason.
-pub fn check(config: &Config) -> Result<(), ServeError> {
-    check_ports(config)?;
+/// Every reason that was found.
+pub fn check(config: &Config) -> Result<(), Vec<ServeError>> {
+    let checks = [
+        tls::client_port(config).map(drop),
+        tls::peer_port(config).map(drop),
+        Bound::with_tls(config, &mut Options::default(), NodeTls::default()).map(drop),
+        check_data_dir(config),
+    ];
+    let errors: Vec<_> = checks.into_iter().filter_map(Result::err).collect();
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(errors)
+    }
+}
+
+fn check_data_dir(config: &Config) -> Result<(), ServeError> {
+    ownership::check_ownership(&config.data_dir)?;
     Identity::of(config, &vfs::StdVfs)?;
     let existing = config.data_dir.ancestors().find(|path| path.exists());
     let directory = existing.filter(|path| !path.as_os_str().is_empty());

@@ -5,7 +5,7 @@
 //! within the handler, so that it works even if the reactor is stuck.
 //!
 //! SIGHUP comes from `systemctl reload`, from log rotation, and when a terminal is closed. It asks for nothing but to
-//! read the certificates again.
+//! read the settings and certificates again.
 
 use std::io;
 use std::io::Read as _;

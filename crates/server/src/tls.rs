@@ -22,7 +22,7 @@ use crate::config::{Config, TlsClientAuth};
 use crate::error::ServeError;
 use crate::peer::PeerTls;
 
-pub(crate) use self::failures::TlsFailures;
+pub(crate) use self::failures::{TlsFailures, reason as failure_reason};
 pub use self::pinned::server_verifier;
 pub(crate) use self::renewal::{NodeTls, Renewal};
 

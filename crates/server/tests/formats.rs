@@ -447,6 +447,13 @@ fn of_protocol_4() -> Vec<(&'static str, Frame)> {
     vec![
         ("stopping", stopping(false)),
         ("stopping-clients-wait", stopping(true)),
+        (
+            "disk-full",
+            other(PeerMessage::DiskState(replica::DiskState {
+                is_full: true,
+                is_behind: false,
+            })),
+        ),
         ("ask-copies", other(PeerMessage::AskCopies(asked))),
         ("copies", other(PeerMessage::Copies(copies))),
         ("clock-request", other(PeerMessage::ClockRequest(request))),

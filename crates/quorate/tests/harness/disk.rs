@@ -24,6 +24,36 @@ impl SmallDisk {
         })
     }
 
+    /// Mounts a Btrfs image. Returns `None` without `mkfs.btrfs` or a kernel that mounts it.
+    pub fn mount_btrfs(path: &Path) -> Option<SmallDisk> {
+        let image = path.with_extension("image");
+        fs::create_dir_all(path).expect("a directory");
+        fs::File::create(&image)
+            .and_then(|file| file.set_len(128 << 20))
+            .expect("an image");
+        let run = |command: &mut Command| command.output().ok().filter(|it| it.status.success());
+        run(Command::new("mkfs.btrfs").arg(&image))?;
+        run(Command::new("mount")
+            .args(["-o", "loop"])
+            .arg(&image)
+            .arg(path))?;
+        Some(SmallDisk {
+            path: path.to_owned(),
+        })
+    }
+
+    /// Writes until the disk refuses, whatever it reports as free.
+    pub fn fill_to_the_last_byte(&self) {
+        let filler = fs::File::options()
+            .append(true)
+            .create(true)
+            .open(self.path.join("filler"));
+        let mut filler = filler.expect("a file");
+        for bytes in [vec![1; 1 << 20], vec![1; 4096]] {
+            while std::io::Write::write_all(&mut filler, &bytes).is_ok() {}
+        }
+    }
+
     /// Takes all space but this.
     pub fn fill(&self, bytes_left: u64) {
         let filler = fs::File::create(self.path.join("filler")).expect("a file");

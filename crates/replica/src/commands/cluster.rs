@@ -123,20 +123,37 @@ fn info(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'
     text(out, lines.as_bytes());
 }
 
+/// Returns the host and port at which `client` reaches a member. A node that does not know its own host names
+/// the address that the client dialled, as Redis does.
+fn endpoint<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> (&'a str, u16) {
+    let config = &node.gateway.config;
+    let (host, port) = host_and_port(client_addr(node, id));
+    let is_guess = config.info.lacks_client_host && host == host_and_port(&config.client_addr).0;
+    let session = node.gateway.sessions.find(client).filter(|_| is_guess);
+    let dialled = session.map(|session| host_and_port(&session.info.local_addr));
+    // A unix socket has no port.
+    (
+        dialled
+            .filter(|(_, port)| *port != 0)
+            .map_or(host, |(host, _)| host),
+        port,
+    )
+}
+
 /// `CLUSTER NODES`
-fn nodes(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+fn nodes(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let mut lines = String::new();
     for (id, member) in &node.group.members {
-        lines.push_str(&node_line(node, *id, member));
+        lines.push_str(&node_line(node, client, *id, member));
         lines.push('\n');
     }
     text(out, lines.as_bytes());
 }
 
 /// `<id> <ip:port@peer-port> <flags> <master> <ping-sent> <pong-received> <epoch> <link> <slots>`
-fn node_line(node: &Node, id: NodeId, member: &Member) -> String {
+fn node_line(node: &Node, client: ClientId, id: NodeId, member: &Member) -> String {
     let owner = slot_owner(node);
-    let (host, port) = host_and_port(client_addr(node, id));
+    let (host, port) = endpoint(node, client, id);
     let (_, peer_port) = host_and_port(&member.peer_addr);
     let mut flags = Vec::new();
     if id == node.gateway.config.node {
@@ -168,7 +185,7 @@ fn node_line(node: &Node, id: NodeId, member: &Member) -> String {
 }
 
 /// `CLUSTER SLOTS`: one range, the owner and the replicas that can be reached.
-fn slots(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+fn slots(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let owner = slot_owner(node);
     let shown: Vec<NodeId> = owner_first(node)
         .into_iter()
@@ -182,7 +199,7 @@ fn slots(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<
     out.integer(0);
     out.integer(i64::from(kv::SLOT_COUNT) - 1);
     for id in shown {
-        let (host, port) = host_and_port(client_addr(node, id));
+        let (host, port) = endpoint(node, client, id);
         out.array(4);
         out.bulk(host.as_bytes());
         out.integer(i64::from(port));
@@ -192,7 +209,7 @@ fn slots(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<
 }
 
 /// `CLUSTER SHARDS`
-fn shards(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+fn shards(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let members = owner_first(node);
     let owner = slot_owner(node);
     out.array(1);
@@ -204,7 +221,7 @@ fn shards(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder
     key(out, "nodes");
     out.array(members.len());
     for (id, member) in members {
-        let (host, port) = host_and_port(client_addr(node, id));
+        let (host, port) = endpoint(node, client, id);
         let offset = match id == node.gateway.config.node {
             true => node.group.consensus.applied.0,
             false => member.matched,
@@ -242,7 +259,7 @@ fn myshardid(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Enco
 }
 
 /// `CLUSTER REPLICAS node-id`: their lines of CLUSTER NODES.
-fn replicas(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn replicas(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let owner = slot_owner(node);
     let asked = node
         .group
@@ -261,7 +278,7 @@ fn replicas(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encode
                 .collect();
             out.array(replicas.len());
             for (id, member) in replicas {
-                out.bulk(node_line(node, *id, member).as_bytes());
+                out.bulk(node_line(node, client, *id, member).as_bytes());
             }
         }
     }

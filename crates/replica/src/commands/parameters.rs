@@ -278,7 +278,16 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         "maxclients",
         |node| number(node.gateway.settings.clients_max),
         |settings, text| {
-            settings.clients_max = bounded(text, 1, i64::from(u32::MAX))? as usize;
+            let (wanted, possible) = (
+                bounded(text, 1, i64::from(u32::MAX))? as usize,
+                settings.clients_possible,
+            );
+            if wanted > possible {
+                let text =
+                    "The operating system is not able to handle the specified number of clients";
+                return Err(format!("{text}, try with {possible}").into());
+            }
+            settings.clients_max = wanted;
             Ok(())
         },
     ),

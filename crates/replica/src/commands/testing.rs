@@ -214,6 +214,7 @@ pub(crate) fn config(count: u64) -> Config {
             data_dir: "/var/lib/quorate".to_owned(),
             started_wall_ms: STARTED.wall_ms,
             bind: "10.0.0.1:7000".to_owned(),
+            lacks_client_host: false,
             cluster_name: "quorate".to_owned(),
         },
     }

@@ -158,7 +158,7 @@ impl Node<'_> {
             return Taken::Yes;
         };
         let bytes = multi.commands.len() + transaction::overhead(&session.watches);
-        match self.refuse_write(client, run, bytes) {
+        match self.refuse_write(client, run, None, bytes) {
             Some(Taken::No) => {
                 self.session(client).multi = Some(multi);
                 return Taken::No;

@@ -25,7 +25,7 @@ impl Node<'_> {
         let (wait, reply) = commands::unblocked_wait(self, args)?;
         let args = WaitNote::Unblock(wait, reply).to_args();
         let args = args.iter().map(Vec::as_slice);
-        if let Some(taken) = self.refuse_write(client, run, encoded_length(args.clone())) {
+        if let Some(taken) = self.refuse_write(client, run, None, encoded_length(args.clone())) {
             return Some(taken);
         }
         self.target_log(run);

@@ -56,7 +56,12 @@ impl Group {
     /// Cuts the log behind the newest snapshot.
     pub(crate) fn cut_log(&mut self, meta: SnapshotMeta) {
         let needed = self.needed_by_followers();
-        let cut_to = self.compaction.cut_to(&self.config, needed);
+        // A full disk cannot afford the tail that spares absent followers a snapshot.
+        let tail_bytes = match self.consensus.disk_full {
+            true => 0,
+            false => self.config.log_tail_bytes,
+        };
+        let cut_to = self.compaction.cut_to(&self.config, tail_bytes, needed);
         self.raft.snapshot_taken(meta, cut_to);
         self.consensus.first = self.raft.status().first;
     }
@@ -71,8 +76,9 @@ impl Group {
         let needed = status.peers.iter().filter_map(|peer| {
             let sent = self.sending.get(&peer.id).copied();
             // One that is behind the beginning of the log is helped by a snapshot only.
-            let is_on_its_way =
-                peer.quiet_ticks < patience && peer.match_index.next() >= status.first;
+            let is_on_its_way = peer.quiet_ticks < patience
+                && peer.match_index.next() >= status.first
+                && !(self.consensus.disk_full && self.is_peer_behind_on_full_disk(peer.id));
             sent.or(is_on_its_way.then_some(peer.match_index))
         });
         needed.min()

@@ -11,14 +11,27 @@ const HEARTBEATS_PER_ELECTION_MIN: u32 = 3;
 /// What a record of the log needs around its entry, generously.
 const RECORD_OVERHEAD: u64 = 64 << 10;
 
-/// Refuses a configuration that contradicts itself.
-pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
-    check_ranges(config)?;
-    check_order(config)?;
-    check_cluster(config)?;
-    check_addresses(config)?;
-    check_tls(config)?;
-    check_protection(config)
+/// The upper end of `max-entry-size`.
+pub(super) const ENTRY_SIZE_MAX: ByteSize = ByteSize(512 << 20);
+
+/// Returns the ways in which a configuration contradicts itself.
+pub(super) fn check(config: &Config) -> Vec<ConfigError> {
+    let checks = [
+        check_ranges(config).and_then(|()| check_order(config)),
+        within(
+            config,
+            "retry-exit-code",
+            config.retry_exit_code,
+            1,
+            125,
+            u32::to_string,
+        ),
+        check_cluster(config),
+        check_addresses(config),
+        check_tls(config),
+        check_protection(config),
+    ];
+    checks.into_iter().filter_map(Result::err).collect()
 }
 
 fn check_ranges(config: &Config) -> Result<(), ConfigError> {
@@ -55,7 +68,12 @@ fn check_ranges(config: &Config) -> Result<(), ConfigError> {
     let mib = |count: u64| ByteSize(count << 20);
     for (key, value, minimum, maximum) in [
         // The upper end leaves an entry and its envelope well below the limit of a peer's frame.
-        ("max-entry-size", config.max_entry_size, kib(16), mib(32)),
+        (
+            "max-entry-size",
+            config.max_entry_size,
+            kib(16),
+            ENTRY_SIZE_MAX,
+        ),
         ("max-batch-size", config.max_batch_size, kib(1), mib(32)),
         (
             "wal-segment-size",

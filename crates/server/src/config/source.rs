@@ -45,10 +45,11 @@ impl fmt::Display for Origin {
     }
 }
 
-/// Reads a configuration file: settings, their values as text, and the line of each.
-pub(super) fn read_file(
-    path: &Path,
-) -> Result<Vec<(&'static Setting, String, usize)>, ConfigError> {
+/// A setting of a file, its value as text, and its line.
+type FileValue = (&'static Setting, String, usize);
+
+/// Reads a configuration file. Returns each value or mistake, in the order of the lines.
+pub(super) fn read_file(path: &Path) -> Result<Vec<Result<FileValue, ConfigError>>, ConfigError> {
     let unreadable = |reason: String| Problem::Unreadable {
         path: path.to_owned(),
         reason,
@@ -60,8 +61,9 @@ pub(super) fn read_file(
         line: error.span().map_or(1, |span| line_of(&text, span.start)),
         reason: error.message().lines().collect::<Vec<_>>().join("; "),
     })?;
-    let mut values = Vec::new();
-    for (key, value) in table.get_ref() {
+    let mut entries: Vec<_> = table.get_ref().iter().collect();
+    entries.sort_by_key(|(key, _)| key.span().start);
+    let values = entries.into_iter().map(|(key, value)| {
         let line = line_of(&text, key.span().start);
         let setting = Setting::by_key(key.get_ref()).ok_or_else(|| Problem::UnknownKey {
             path: path.to_owned(),
@@ -81,9 +83,9 @@ pub(super) fn read_file(
                 setting.key, setting.value_name
             ),
         })?;
-        values.push((setting, text, line));
-    }
-    Ok(values)
+        Ok((setting, text, line))
+    });
+    Ok(values.collect())
 }
 
 /// The text of a file without the mark that some editors put before it.

@@ -218,7 +218,7 @@ fn each_bad_value_is_one_line_with_its_place() {
         (
             "max-entry-size",
             "16m",
-            "not a size with one meaning, 1000 or 1024 each: write 16MiB",
+            "not a size with one meaning, 1000 or 1024 each: write 16MiB or 16000000B",
         ),
         (
             "max-entry-size",
@@ -331,7 +331,7 @@ fn each_contradiction_is_one_line_that_says_what_to_do() {
         ),
         (
             &[("max-entry-size", "1GiB")],
-            "--max-entry-size: max-entry-size = 1GiB is out of range: choose from 16KiB to 32MiB",
+            "--max-entry-size: max-entry-size = 1GiB is out of range: choose from 16KiB to 512MiB",
         ),
         (
             &[("max-entry-size", "512KiB")],
@@ -476,7 +476,7 @@ fn sizes_durations_and_words_are_read_as_people_type_them() {
     assert_eq!(size("2TiB"), Ok(2 << 40));
     assert_eq!(size("12b"), Ok(12));
     let refusal = size("64m").expect_err("two meanings");
-    assert!(refusal.ends_with("write 64MiB"), "{refusal}");
+    assert!(refusal.ends_with("write 64MiB or 64000000B"), "{refusal}");
     for text in [
         "",
         "MiB",
@@ -536,4 +536,71 @@ fn an_empty_variable_is_one_that_is_not_set() {
     let environment = |name: &str| (name == "QUORATE_MAX_CLIENTS").then(String::new);
     let config = Config::load(None, environment, &[]).expect("good");
     assert_eq!(config.max_clients, Config::default().max_clients);
+}
+
+#[test]
+fn the_largest_entries_need_no_other_setting() {
+    let config = with_flags(&[("max-entry-size", "512MiB")]).expect("enough");
+    assert_eq!(config.election_timeout, Duration::from_secs(8));
+    let config = with_flags(&[("max-entry-size", "512MiB"), ("election-timeout", "1s")]);
+    assert_eq!(
+        config.expect("enough").election_timeout,
+        Duration::from_secs(1)
+    );
+}
+
+#[test]
+fn a_node_id_follows_the_ordinal_of_the_host_name() {
+    assert_eq!(derive::node_id_of("quorate-0"), Ok(1));
+    assert_eq!(derive::node_id_of("db-2-quorate-11.peers-3.svc"), Ok(12));
+    for host in ["", "quorate", "quorate-", "3f2a91c04417"] {
+        derive::node_id_of(host).expect_err(host);
+    }
+    let config = with_flags(&[("node-id", "hostname")]);
+    assert_eq!(
+        config.ok().map(|it| it.node_id),
+        derive::node_id_of_host().ok()
+    );
+}
+
+#[test]
+fn a_number_that_helm_has_rewritten_is_explained() {
+    for key in ["max-entry-size", "max-clients"] {
+        let line = refusal(with_flags(&[(key, "8.388608e+06")]));
+        assert!(line.ends_with("put it in quotes there"), "{line}");
+    }
+}
+
+#[test]
+fn a_node_on_all_addresses_tells_clients_the_host_that_its_peers_use() {
+    let open = [("bind", "0.0.0.0:7001"), ("protected-mode", "no")];
+    assert!(with_flags(&open).expect("good").lacks_client_host());
+    for key in ["peer-bind", "advertise-peer"] {
+        let config = with_flags(&[open[0], open[1], (key, "db4:8001")]).expect("good");
+        assert_eq!(config.client_address().to_string(), "db4:7001");
+        assert!(!config.lacks_client_host());
+    }
+}
+
+#[test]
+fn the_page_of_settings_is_current() {
+    const MARK: &str =
+        "<!-- generated: QUORATE_REWRITE=1 cargo test -p server --lib the_page_of_settings -->\n";
+    let mut table = String::from("\n| setting | value | default | meaning |\n|---|---|---|---|\n");
+    for setting in Config::settings().iter().filter(|it| !it.is_hidden) {
+        let key = format!("`{}`", setting.key);
+        let value = format!("`{}`", setting.value_name);
+        let cells = [&key, &value, setting.default, &setting.help()];
+        table += &format!(
+            "| {} |\n",
+            cells.map(|cell| cell.replace('|', "\\|")).join(" | ")
+        );
+    }
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/settings.md");
+    let page = std::fs::read_to_string(path).expect("the page");
+    let (prose, written) = page.split_once(MARK).expect("the mark");
+    match std::env::var_os("QUORATE_REWRITE") {
+        Some(_) => std::fs::write(path, [prose, MARK, &table].concat()).expect("written"),
+        None => assert_eq!(written, table, "QUORATE_REWRITE=1 writes it anew"),
+    }
 }

@@ -160,6 +160,14 @@ impl Members {
     }
 }
 
+impl FromStr for Members {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        Self::parse(text)
+    }
+}
+
 impl Value for Members {
     fn parse(text: &str) -> Result<Self, String> {
         let mut members = BTreeMap::new();
@@ -232,13 +240,18 @@ impl fmt::Display for ByteSize {
 
 impl Value for ByteSize {
     fn parse(text: &str) -> Result<Self, String> {
+        refuse_exponent(text)?;
         let (number, unit) = split_unit(text);
         // MiB, Mi (Kubernetes) and MB (redis.conf) are one unit.
         let letters = unit.to_ascii_lowercase();
         if matches!(letters.as_str(), "k" | "m" | "g" | "t") {
             let unit = letters.to_ascii_uppercase();
+            let power = "kmgt".find(&letters).map_or(0, |at| at as u32 + 1);
+            let decimal = times(number, 1000_u64.pow(power))
+                .map(|bytes| format!(" or {bytes}B"))
+                .unwrap_or_default();
             return Err(format!(
-                "not a size with one meaning, 1000 or 1024 each: write {number}{unit}iB"
+                "not a size with one meaning, 1000 or 1024 each: write {number}{unit}iB{decimal}"
             ));
         }
         let is_meant = |name: &str| {
@@ -311,6 +324,14 @@ pub fn duration_text(duration: Duration) -> String {
     let exact = |unit: &&(&str, u64)| total >= unit.1 && total.is_multiple_of(unit.1);
     let (name, millis) = DURATION_UNITS.iter().find(exact).unwrap_or(&("ms", 1));
     format!("{}{name}", total / millis)
+}
+
+/// Helm writes 8388608 as 8.388608e+06.
+fn refuse_exponent(text: &str) -> Result<(), String> {
+    match text.contains("e+") && text.trim().parse::<f64>().is_ok() {
+        true => Err("not a whole number: if it comes from YAML, put it in quotes there".into()),
+        false => Ok(()),
+    }
 }
 
 /// The number that a text begins with, and the rest without the spaces between.
@@ -443,6 +464,7 @@ impl Value for u64 {
 
 impl Value for u32 {
     fn parse(text: &str) -> Result<Self, String> {
+        refuse_exponent(text)?;
         text.trim()
             .parse()
             .map_err(|_| "not a count: write a whole number".into())

@@ -22,6 +22,8 @@ fn open(vfs: &MemVfs) -> Log {
     let opened = Wal::open(Arc::new(vfs.clone()), Path::new("/wal"), identity, options);
     Log {
         wal: opened.expect("a log").0,
+        // These disks are smaller than the ballast.
+        vfs: GuardedVfs::new(Arc::new(MemVfs::new(1)), Path::new("/")),
         dir: "/wal".into(),
         group: GroupId(1),
         scrub_bytes_per_second: 0,
@@ -66,7 +68,10 @@ fn a_start_on_a_full_disk_says_so_before_anything_else() {
     let (_poll, mut disk) = start(&vfs);
     let mut done = Vec::new();
     disk.completions(&mut done);
-    assert!(matches!(done[..], [Completion::Space { is_low: true }]));
+    assert!(matches!(
+        done[..],
+        [Completion::Room(_), Completion::Space { is_low: true }, ..]
+    ));
 }
 
 #[test]

@@ -22,14 +22,14 @@ use replica::{
 use thiserror::Error;
 use wal::PeerRun;
 
-use super::frame::{FRAME_BYTES_MAX, begin_frame, finish_frame};
+use super::frame::{begin_frame, finish_frame};
 use super::handshake::{Hello, MAGIC, Purpose, RefusalReason, Refused, TEXT_BYTES_MAX};
 use super::wire::{self, Body, GreetingBody};
 
 /// The most entries of one message. An entry without content has 2 bytes in a frame and some 130 as
 /// the structs it is read into, so that a frame of them would be gigabytes. An honest sender counts
-/// [`Entry::OVERHEAD_BYTES`] for each, and never sends more than fits in a frame by that count.
-pub const ENTRIES_MAX: usize = FRAME_BYTES_MAX / Entry::OVERHEAD_BYTES;
+/// [`Entry::OVERHEAD_BYTES`] for each, and never sends more than 64 MiB of them at once.
+pub const ENTRIES_MAX: usize = (64 << 20) / Entry::OVERHEAD_BYTES;
 
 /// Which cluster and group a connection's messages belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -164,6 +164,10 @@ pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError
             hash: told.hash,
             is_answer: told.is_answer,
         }),
+        Body::DiskState(it) => PeerMessage::DiskState(replica::DiskState {
+            is_full: it.is_full,
+            is_behind: it.is_behind,
+        }),
         Body::Stopping(it) => PeerMessage::Stopping(Stopping {
             has_waiting_clients: it.has_waiting_clients,
         }),
@@ -288,6 +292,10 @@ fn message_body(message: &PeerMessage) -> Body {
             hash: told.hash,
             is_answer: told.is_answer,
         }),
+        PeerMessage::DiskState(it) => Body::DiskState(wire::DiskState {
+            is_full: it.is_full,
+            is_behind: it.is_behind,
+        }),
         PeerMessage::Stopping(stopping) => Body::Stopping(wire::Stopping {
             has_waiting_clients: stopping.has_waiting_clients,
         }),
@@ -405,6 +413,7 @@ fn raft_from_wire(body: Body) -> Result<Message, DecodeError> {
         | Body::Forward(_)
         | Body::ForwardRefused(_)
         | Body::StateHash(_)
+        | Body::DiskState(_)
         | Body::Stopping(_)
         | Body::AskCopies(_)
         | Body::Copies(_)

@@ -17,9 +17,9 @@
 use bytes::{Bytes, BytesMut};
 use thiserror::Error;
 
-/// The largest body a frame may have. Entries are at most `max-entry-size` (16 MiB by default), and
-/// an append carries about 1 MiB of them or one larger one, so honest frames stay far below.
-pub const FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The largest body a frame may have. Entries are at most `max-entry-size` (up to 512 MiB), and
+/// an append carries about 1 MiB of them or one larger one, so honest frames stay below.
+pub const FRAME_BYTES_MAX: usize = 576 * 1024 * 1024;
 
 /// Bytes before the body.
 pub const FRAME_HEADER_BYTES: usize = 8;

@@ -84,6 +84,14 @@ impl Inbound {
         }
     }
 
+    /// Returns the deadline of its greeting, if that has not come yet.
+    pub(super) fn greeting_due_us(&self) -> Option<u64> {
+        match self.phase {
+            Phase::Greeting { until_us } => Some(until_us),
+            Phase::Up { .. } | Phase::Snapshot | Phase::Ending => None,
+        }
+    }
+
     /// Who speaks, for the rule against two processes with one id.
     pub(super) fn live(&self) -> Option<LivePeer> {
         match self.phase {

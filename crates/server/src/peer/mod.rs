@@ -44,6 +44,7 @@ use replica::{Disconnect, Membership, PeerInfo, PeerMessage};
 use tracing::{debug, error, info, warn};
 use wal::{KnownPeers, PeerRun};
 
+use crate::descriptors;
 use crate::tls::TlsFailures;
 use crate::tokens::Source;
 use crate::transport::Transport;
@@ -62,6 +63,9 @@ pub(crate) use self::stream::Detached;
 
 /// The same refusal is logged again only after this long; dialling goes on meanwhile.
 const REFUSAL_LOG_INTERVAL_US: u64 = 30_000_000;
+
+/// The most connections at the peer port that have not said who they are.
+const STRANGERS_MAX: usize = 32;
 
 /// Both sides of TLS between nodes. Each shows its certificate to the other.
 #[derive(Debug, Clone)]
@@ -346,6 +350,12 @@ impl Peers {
 
     /// Takes in a connection from the peer port.
     pub(crate) fn accept(&mut self, socket: TcpStream, address: SocketAddr, now_us: u64) {
+        let is_admitted = descriptors::admits_peer(&socket);
+        self.limit_strangers(if is_admitted { STRANGERS_MAX } else { 0 });
+        if !is_admitted {
+            debug!(%address, "no descriptor is left for a connection at the peer port");
+            return;
+        }
         let free = self.inbound.iter().position(Option::is_none);
         let index = free.unwrap_or(self.inbound.len());
         if index >= Source::INBOUND_MAX {
@@ -524,6 +534,19 @@ impl Peers {
             }
         });
         peers.collect()
+    }
+
+    /// Closes the oldest connection without a greeting if there are `count_max` of them. A member greets at once, so
+    /// idle connections cannot keep it out.
+    fn limit_strangers(&mut self, count_max: usize) {
+        let slots = self.inbound.iter().enumerate();
+        let strangers =
+            slots.filter_map(|(index, slot)| Some((slot.as_ref()?.greeting_due_us()?, index)));
+        if strangers.clone().count() >= count_max
+            && let Some((_, oldest)) = strangers.min()
+        {
+            self.forget_inbound(oldest);
+        }
     }
 
     fn wrap(&self, socket: TcpStream, index: usize) -> io::Result<Stream> {

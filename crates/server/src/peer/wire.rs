@@ -149,7 +149,7 @@ pub(crate) struct Frame {
     pub(crate) group: u64,
     #[prost(
         oneof = "Body",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 32, 33, 34, 35, 36, 37, 38, 39, 48, 49, 50"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 32, 33, 34, 35, 36, 37, 38, 39, 47, 48, 49, 50"
     )]
     pub(crate) body: Option<Body>,
 }
@@ -187,6 +187,8 @@ pub(crate) enum Body {
     StateHash(StateHash),
     #[prost(message, tag = "35")]
     Stopping(Stopping),
+    #[prost(message, tag = "47")]
+    DiskState(DiskState),
     #[prost(message, tag = "36")]
     AskCopies(AskCopies),
     #[prost(message, tag = "37")]
@@ -357,6 +359,15 @@ pub(crate) struct StateHash {
     pub(crate) hash: u64,
     #[prost(bool, tag = "4")]
     pub(crate) is_answer: bool,
+}
+
+/// From protocol 4 on.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct DiskState {
+    #[prost(bool, tag = "1")]
+    pub(crate) is_full: bool,
+    #[prost(bool, tag = "2")]
+    pub(crate) is_behind: bool,
 }
 
 /// From protocol 4 on.

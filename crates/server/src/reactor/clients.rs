@@ -16,6 +16,7 @@ use mio::net::TcpStream;
 use replica::{ClientId, ClientInfo, Now, Replica};
 use tracing::{debug, info, warn};
 
+use crate::descriptors;
 use crate::listener::{Origin, set_client_options};
 use crate::tls::TlsFailures;
 use crate::tokens::Source;
@@ -295,7 +296,9 @@ impl Clients {
             },
             tls: tls.is_some(),
         };
-        let Some(id) = replica.client_connected(now, info) else {
+        let admitted =
+            descriptors::admits_client(&socket).then(|| replica.client_connected(now, info));
+        let Some(id) = admitted.flatten() else {
             if tls.is_none() {
                 // What the socket does not take at once is not worth keeping it for.
                 let _ = socket.write(TOO_MANY_CLIENTS);

@@ -25,12 +25,14 @@ use tracing::{error, info, warn};
 pub(crate) use self::clients::{Clients, OutputLimits};
 use self::snapshots::Desk;
 use crate::clock::Clock;
+use crate::descriptors;
 use crate::disk::{Completion, Disk, OnFailure};
 use crate::error::{EXIT_FAILURE, ServeError};
 use crate::host;
 use crate::listener::{Listener, Origin};
 use crate::metrics::{Published, Snapshot};
 use crate::peer::{PeerEvent, Peers};
+use crate::reload::Reload;
 use crate::signals::Signals;
 use crate::snapshots::Snapshots;
 use crate::supervisor;
@@ -97,6 +99,7 @@ pub(crate) struct Parts {
     pub(crate) disk: Disk,
     pub(crate) snapshots: Snapshots,
     pub(crate) renewal: Renewal,
+    pub(crate) reload: Option<Reload>,
     pub(crate) signals: Option<Signals>,
     pub(crate) stopper: Stopper,
     pub(crate) published: Arc<Published>,
@@ -230,6 +233,7 @@ impl Reactor {
                     if asked.reload {
                         info!("asked by SIGHUP to read the certificates again");
                         parts.renewal.ask();
+                        parts.reload.iter().for_each(Reload::ask);
                     }
                     if asked.stop && !parts.stopper.is_wanted() {
                         info!("asked to stop by a signal; a second one ends the process at once");
@@ -324,6 +328,7 @@ impl Reactor {
                     replica.entries_read(now, request, entries);
                 }
                 Completion::Space { is_low } => self.disk_space(now, is_low),
+                Completion::Room(bytes) => replica.disk_room(bytes),
                 Completion::Failed(failure) => return Err(ServeError::Disk(failure)),
             }
         }
@@ -349,6 +354,12 @@ impl Reactor {
         if let Some(tls) = parts.renewal.take() {
             parts.clients.set_tls(tls.clients);
             parts.peers.set_tls(tls.peers);
+        }
+        if let Some(config) = parts.reload.as_ref().and_then(Reload::take) {
+            parts.snapshots.set_rates(
+                config.snapshot_bytes_per_second.0,
+                config.snapshot_send_bytes_per_second.0,
+            );
         }
         parts.peers.tick(now.mono_us);
         parts
@@ -426,6 +437,7 @@ impl Reactor {
         self.next_publish_us = now.mono_us + PUBLISH_INTERVAL_US;
         self.judge_urgency();
         let mut metrics = self.parts.replica.metrics();
+        self.reclaim_space(now, metrics.applied_index);
         self.judge_readiness(now, &mut metrics);
         if now.mono_us >= self.next_host_us {
             self.next_host_us = now.mono_us + HOST_STATS_INTERVAL_US;
@@ -438,6 +450,9 @@ impl Reactor {
                 ..host::stats()
             };
             self.parts.replica.set_host_stats(self.host);
+            self.parts
+                .replica
+                .set_clients_possible(descriptors::clients_possible());
         }
         self.parts.published.publish(Snapshot {
             replica: metrics,

@@ -7,6 +7,12 @@ use replica::Now;
 use super::{Parts, Reactor};
 use crate::snapshots::Completion;
 
+/// The least time between two snapshots that a full disk asks for.
+const RECLAIM_INTERVAL_US: u64 = 1_000_000;
+
+/// The same while the state does not change: somebody may have freed a little space.
+const RECLAIM_IDLE_INTERVAL_US: u64 = 10_000_000;
+
 /// What is between the replica and the threads.
 #[derive(Debug, Default)]
 pub(super) struct Desk {
@@ -15,6 +21,9 @@ pub(super) struct Desk {
     /// Followers that need a newer snapshot than there is: one is being taken.
     waiting: Vec<SendSnapshot>,
     is_disk_low: bool,
+    /// The applied index at the last snapshot that a full disk asked for.
+    reclaimed_index: u64,
+    reclaimed_us: u64,
 }
 
 impl Reactor {
@@ -71,6 +80,8 @@ impl Reactor {
     /// Hands over what the replica wants done.
     pub(super) fn carry_out_snapshots(&mut self, now: Now) {
         if let Some(snapshot) = self.output.snapshot.take() {
+            let state_bytes = self.parts.replica.metrics().data_bytes;
+            self.parts.disk.expect_snapshot(state_bytes);
             self.parts.snapshots.write(snapshot);
         }
         for send in std::mem::take(&mut self.output.send_snapshots) {
@@ -88,6 +99,23 @@ impl Reactor {
         self.judge_urgency();
         if is_low {
             self.parts.replica.request_snapshot(now);
+        }
+    }
+
+    /// Asks for another snapshot on a full disk: after deletions it may fit.
+    pub(super) fn reclaim_space(&mut self, now: Now, applied_index: u64) {
+        let (desk, replica) = (&mut self.desk, &mut self.parts.replica);
+        let interval_us = match applied_index == desk.reclaimed_index {
+            true => RECLAIM_IDLE_INTERVAL_US,
+            false => RECLAIM_INTERVAL_US,
+        };
+        if desk.is_disk_low
+            && now.mono_us >= desk.reclaimed_us + interval_us
+            && !replica.is_taking_snapshot()
+        {
+            desk.reclaimed_index = applied_index;
+            desk.reclaimed_us = now.mono_us;
+            replica.request_snapshot(now);
         }
     }
 

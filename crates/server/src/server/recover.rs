@@ -14,7 +14,7 @@ use wal::{DataDir, Recovery};
 
 use super::GROUP;
 use crate::config::{Config, TestVfs};
-use crate::disk::Log;
+use crate::disk::{GuardedVfs, Log};
 use crate::error::ServeError;
 use crate::peer::codec::Scope;
 use crate::snapshots;
@@ -53,14 +53,14 @@ pub(super) fn choose_vfs(choice: TestVfs) -> Arc<dyn Vfs> {
 pub(super) fn open_storage(
     config: &Config,
     cluster: ClusterId,
-    vfs: &Arc<dyn Vfs>,
+    vfs: &GuardedVfs,
     data_dir: &mut DataDir,
 ) -> Result<Storage, ServeError> {
     let scope = Scope {
         cluster,
         group: GROUP,
     };
-    let snapshots = snapshots::open(Arc::clone(vfs), &data_dir.snapshots_path(), scope)?;
+    let snapshots = snapshots::open(Arc::new(vfs.clone()), &data_dir.snapshots_path(), scope)?;
     let dir = data_dir.wal_path();
     let options = wal::Options {
         segment_bytes: config.wal_segment_size.0,
@@ -83,6 +83,7 @@ pub(super) fn open_storage(
     let is_new = recovery.is_new && snapshots.choice.state.is_none();
     let log = Log {
         wal,
+        vfs: vfs.clone(),
         dir,
         group: GROUP,
         scrub_bytes_per_second: config.scrub_bytes_per_second.0,

@@ -229,7 +229,7 @@ impl Snapshots {
         outbox.measure(&directory);
         let (stop, is_urgent) = (Stop::default(), Arc::new(AtomicBool::new(false)));
         let scrubbed_bytes = Arc::<AtomicU64>::default();
-        let writing = Writing {
+        let mut writing = Writing {
             directory: directory.clone(),
             scope: settings.scope,
             bytes_per_second: settings.bytes_per_second,
@@ -286,6 +286,15 @@ impl Snapshots {
     /// freed elsewhere, and older files are removed.
     pub(crate) fn installed(&mut self, retired: Retired, last: EntryId) {
         self.ask(Job::Replaced(Box::new(retired), last));
+    }
+
+    /// Sets the bytes per second at which later snapshots are written and sent.
+    pub(crate) fn set_rates(&mut self, write: u64, send: u64) {
+        self.settings.send_bytes_per_second = send;
+        if let Some(jobs) = &self.jobs {
+            // The thread ends only after `jobs` is dropped.
+            let _ = jobs.send(Job::SetRate(write));
+        }
     }
 
     /// While the disk runs short of space, or the log outgrows its bound, snapshots are written as

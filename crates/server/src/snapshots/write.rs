@@ -36,6 +36,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) enum Job {
     /// Write it.
     Write(Box<Snapshot>),
+    /// Write later snapshots at this many bytes per second.
+    SetRate(u64),
     /// A received snapshot, which ends with this entry, has replaced this state: drop it, which takes time,
     /// since it has as many pieces as there are keys; and remove files that are older.
     Replaced(Box<Retired>, EntryId),
@@ -66,7 +68,7 @@ impl Writing {
     }
 
     /// Does what is asked for, until nobody is there to ask; meanwhile, reads the files again.
-    pub(super) fn serve(&self, todo: &Receiver<Job>, mut scrub: Scrub) {
+    pub(super) fn serve(&mut self, todo: &Receiver<Job>, mut scrub: Scrub) {
         loop {
             let job = match scrub.wait(Instant::now()) {
                 Some(wait) => todo.recv_timeout(wait),
@@ -93,12 +95,13 @@ impl Writing {
         }
     }
 
-    fn carry_out(&self, job: Job) {
+    fn carry_out(&mut self, job: Job) {
         match job {
             Job::Replaced(state, by) => {
                 drop(state);
                 self.remove_replaced(by);
             }
+            Job::SetRate(rate) => self.bytes_per_second = rate,
             Job::Write(snapshot) => self.write_and_tell(*snapshot),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 
+use rustls::CertificateError;
 use tracing::warn;
 
 /// The same words about the same machine come again after this time.
@@ -45,7 +46,7 @@ impl TlsFailures {
 }
 
 /// The reason for the end of a connection, if it lies with TLS.
-fn reason(error: &io::Error) -> Option<String> {
+pub(crate) fn reason(error: &io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match error {
         rustls::Error::InvalidMessage(_) => "the other side does not speak TLS".to_owned(),
@@ -53,6 +54,19 @@ fn reason(error: &io::Error) -> Option<String> {
             format!("the other side refuses the certificate of this node ({alert:?})")
         }
         rustls::Error::NoCertificatesPresented => "the other side shows no certificate".to_owned(),
+        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
+            "its certificate is from an authority that is not in this node's peer-tls-ca (for clients: tls-ca)".to_owned()
+        }
+        // The library's text holds the present time, so each attempt would count as a new reason.
+        rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { .. }) => {
+            "its certificate has expired: renew it".to_owned()
+        }
+        rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { .. }) => {
+            "its certificate is not valid yet: compare the clocks".to_owned()
+        }
+        rustls::Error::InvalidCertificate(names @ CertificateError::NotValidForNameContext { .. }) => {
+            format!("its peer-tls-cert lacks the host of its peer address: {names}")
+        }
         other => other.to_string(),
     })
 }

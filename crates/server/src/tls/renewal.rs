@@ -27,7 +27,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 const LOOKS_PATIENT: u32 = 6;
 
 /// TLS of both ports, as the files say; `None` where a port does without.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct NodeTls {
     /// The client port.
     pub(crate) clients: Option<Arc<rustls::ServerConfig>>,
@@ -75,6 +75,7 @@ impl Renewal {
             config: config.clone(),
             contents: contents(config),
             misfits: 0,
+            ends: ends(config),
             expiry: Expiry::default(),
             metrics,
             renewed: Arc::clone(&renewed),
@@ -114,6 +115,8 @@ struct Watch {
     contents: Vec<Option<Vec<u8>>>,
     /// Looks in a row at which the files did not fit together.
     misfits: u32,
+    /// The ends of the certificates in use.
+    ends: Vec<End>,
     expiry: Expiry,
     metrics: CertificateMetrics,
     renewed: Arc<Renewed>,
@@ -139,12 +142,19 @@ impl Watch {
                 info!("the certificates are the same as before");
             }
             self.misfits = 0;
+            self.metrics.set_renewal_failed(false);
             return;
         }
-        match NodeTls::load(&self.config) {
+        let ends = ends(&self.config);
+        match self
+            .refuse_expired(&ends)
+            .and_then(|()| NodeTls::load(&self.config))
+        {
             Ok(tls) => {
                 info!("new certificates are used from now on");
                 self.contents = contents;
+                self.ends = ends;
+                self.metrics.set_renewal_failed(false);
                 self.misfits = 0;
                 *self
                     .renewed
@@ -156,28 +166,57 @@ impl Watch {
             Err(reason) => {
                 self.misfits += 1;
                 if is_asked || self.misfits == LOOKS_PATIENT {
+                    self.metrics.set_renewal_failed(true);
                     error!("new certificates cannot be used, the old ones stay in force: {reason}");
                 }
             }
         }
     }
 
+    /// Refuses a new certificate that has expired. One that is in use already does not hold up the other files.
+    fn refuse_expired(&self, ends: &[End]) -> Result<(), ServeError> {
+        let mut new = ends.iter().filter(|end| !self.ends.contains(end));
+        match new.find(|end| end.at <= SystemTime::now()) {
+            Some(end) => Err(super::refuse(end.setting, &end.path, &"has expired")),
+            None => Ok(()),
+        }
+    }
+
     fn look_at_expiry(&mut self) {
-        let files = [
-            ("clients", &self.config.tls_cert),
-            ("peers", &self.config.peer_tls_cert),
-        ];
-        for (port, path) in files {
-            let Some(path) = path else { continue };
-            let Some(ends_at) = expiry::of_file(path) else {
-                continue;
-            };
-            self.metrics.set_expiry(port, ends_at);
-            if let Some(words) = self.expiry.judge(port, ends_at, SystemTime::now()) {
-                warn!(file = %path.display(), "{words}");
+        for end in &self.ends {
+            self.metrics.set_expiry(end.port, end.at);
+            if let Some(words) = self.expiry.judge(end.port, end.at, SystemTime::now()) {
+                warn!(file = %end.path.display(), "{words}");
             }
         }
     }
+}
+
+/// The end of a port's certificate.
+#[derive(PartialEq)]
+struct End {
+    port: &'static str,
+    setting: &'static str,
+    path: PathBuf,
+    at: SystemTime,
+}
+
+fn ends(config: &Config) -> Vec<End> {
+    let files = [
+        ("clients", "tls-cert", &config.tls_cert),
+        ("peers", "peer-tls-cert", &config.peer_tls_cert),
+    ];
+    let ends = files.into_iter().filter_map(|(port, setting, path)| {
+        let path = path.clone()?;
+        let at = expiry::of_file(&path)?;
+        Some(End {
+            port,
+            setting,
+            path,
+            at,
+        })
+    });
+    ends.collect()
 }
 
 /// The contents of all files that matter. One that cannot be read has none.

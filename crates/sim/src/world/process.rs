@@ -518,6 +518,12 @@ impl World {
         // A step in spare time. On a full disk there is nothing else to do.
         while process.wal.remove_obsolete()? && is_low {}
         is_low |= process.wal.space() == Space::Low;
+        let room = if process.is_held {
+            0
+        } else {
+            process.wal.room_for_entries()
+        };
+        process.replica.disk_room(room);
         if is_low != process.disk_is_low {
             process.disk_is_low = is_low;
             self.input(node, |replica, now| replica.disk_space(now, is_low));

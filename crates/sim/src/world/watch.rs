@@ -219,6 +219,7 @@ pub(super) fn message_text(message: &PeerMessage) -> String {
             refused.term.0, refused.sequence, refused.reason
         ),
         PeerMessage::StateHash(told) => format!("StateHash {} {:016x}", told.index, told.hash),
+        PeerMessage::DiskState(state) => format!("{state:?}"),
         PeerMessage::Stopping(stopping) => match stopping.has_waiting_clients {
             true => "Stopping, clients wait".to_owned(),
             false => "Stopping".to_owned(),

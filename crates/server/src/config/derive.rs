@@ -1,0 +1,51 @@
+//! Values that follow from the machine or from other settings.
+
+use std::time::Duration;
+
+use super::{ByteSize, Config, Origin};
+
+/// The value of `node-id` that takes the id from the host name.
+pub(super) const FROM_HOST_NAME: &str = "hostname";
+
+/// The largest entry that the default timeouts and segments are made for.
+const USUAL_ENTRY_BYTES_MAX: u64 = 32 << 20;
+
+/// Returns this machine's node id by its host name.
+pub(super) fn node_id_of_host() -> Result<u64, String> {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
+    node_id_of(
+        name.map_err(|error| format!("cannot read the host name: {error}"))?
+            .trim(),
+    )
+}
+
+/// Returns the number that ends the first label, plus one: a StatefulSet counts from 0, and ids from 1.
+pub(super) fn node_id_of(host: &str) -> Result<u64, String> {
+    let label = host.split('.').next().unwrap_or(host);
+    let ordinal = label
+        .rsplit_once('-')
+        .and_then(|(_, number)| number.parse::<u32>().ok());
+    ordinal.map(|ordinal| u64::from(ordinal) + 1).ok_or_else(|| {
+        format!("the host name {host:?} does not end in a number as quorate-0 does: write the id itself")
+    })
+}
+
+/// Raises the defaults that very large entries need. A segment must hold an entry, and heartbeats wait behind one.
+pub(super) fn fit_large_entries(config: &mut Config) {
+    let entry_bytes = config.max_entry_size.0.min(super::check::ENTRY_SIZE_MAX.0);
+    let factor = entry_bytes.div_ceil(USUAL_ENTRY_BYTES_MAX) as u32;
+    if factor <= 1 {
+        return;
+    }
+    let scaled = |key, value: Duration| match config.origin(key) {
+        Origin::Default => value * factor,
+        _ => value,
+    };
+    (config.election_timeout, config.request_timeout) = (
+        scaled("election-timeout", config.election_timeout),
+        scaled("request-timeout", config.request_timeout),
+    );
+    if *config.origin("wal-segment-size") == Origin::Default {
+        config.wal_segment_size = ByteSize(u64::from(factor + 1) * USUAL_ENTRY_BYTES_MAX);
+    }
+}

@@ -1,0 +1,323 @@
+//! The node's view of its disk, guarded against a passing lack of space or descriptors.
+//!
+//! A write that finds no space is repeated with space from the ballast. The log waits when it cannot open a file for
+//! lack of descriptors or kernel memory. Both are safe to repeat, because the failed call changed nothing.
+//! A failed sync is never repeated.
+
+use std::ffi::OsString;
+use std::io::{self, IoSlice};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use rustix::io::Errno;
+use snapshot::format::WRITING_SUFFIX;
+use tracing::{info, warn};
+use vfs::{File, Lock, Vfs};
+use wal::data_dir::{SNAPSHOTS_NAME, WAL_NAME};
+use wal::oldest::OLDEST_NEW_NAME;
+
+use super::ballast::{Ballast, PIECE_BYTES, PIECES};
+
+/// Pieces of ballast that log records leave for a snapshot, which lets the log be cut.
+const KEPT_BY_LOG: usize = 5;
+
+/// Pieces that snapshots leave for the small files that a start and a handshake write.
+const KEPT_BY_SNAPSHOTS: usize = 2;
+
+/// The longest segment that may use the ballast: enough for votes and the first entry of a term.
+const SHORT_SEGMENT_BYTES: u64 = 16 << 10;
+
+const OPEN_PAUSE: Duration = Duration::from_millis(20);
+
+const OPEN_SHORTAGES: &[Errno] = &[Errno::MFILE, Errno::NFILE, Errno::NOMEM];
+
+/// A sync of a directory opens it first. Only these errors cannot come from the sync itself.
+const SYNC_DIR_SHORTAGES: &[Errno] = &[Errno::MFILE, Errno::NFILE];
+
+/// A disk with a ballast.
+#[derive(Clone)]
+pub(crate) struct GuardedVfs(Arc<Guard>);
+
+struct Guard {
+    inner: Arc<dyn Vfs>,
+    ballast: Ballast,
+    log_dir: PathBuf,
+    snapshots_dir: PathBuf,
+    /// False while the node starts or stops: then nothing waits, and any write may use all the ballast.
+    is_serving: AtomicBool,
+    /// True if this node's next snapshot is small enough for the ballast.
+    does_snapshot_fit: AtomicBool,
+}
+
+struct GuardedFile {
+    inner: Box<dyn File>,
+    guard: Arc<Guard>,
+    pieces_kept: usize,
+}
+
+impl GuardedVfs {
+    /// Wraps a disk without touching it.
+    pub(crate) fn new(inner: Arc<dyn Vfs>, data_dir: &Path) -> GuardedVfs {
+        GuardedVfs(Arc::new(Guard {
+            ballast: Ballast::new(Arc::clone(&inner), data_dir),
+            inner,
+            log_dir: data_dir.join(WAL_NAME),
+            snapshots_dir: data_dir.join(SNAPSHOTS_NAME),
+            is_serving: AtomicBool::new(false),
+            does_snapshot_fit: AtomicBool::new(false),
+        }))
+    }
+
+    /// Writes the ballast, after the data directory was accepted.
+    pub(super) fn begin_serving(&self) {
+        if let Err(error) = self.0.ballast.refill() {
+            warn!(%error, "the reserve for a full disk is incomplete");
+        }
+        self.0.is_serving.store(true, Ordering::Relaxed);
+    }
+
+    /// Notes the size of the state that the next snapshot holds. A snapshot that cannot fit gets no ballast, because
+    /// other programs may take the space when it fails.
+    pub(super) fn expect_snapshot(&self, state_bytes: u64) {
+        let fits = state_bytes <= ((KEPT_BY_LOG - KEPT_BY_SNAPSHOTS) * PIECE_BYTES) as u64;
+        self.0.does_snapshot_fit.store(fits, Ordering::Relaxed);
+    }
+
+    /// Ends all waiting, so that the disk thread can end.
+    pub(super) fn end_serving(&self) {
+        self.0.is_serving.store(false, Ordering::Relaxed);
+    }
+
+    /// Runs `open`. For a file of the log, repeats it until it fails with none of `shortages`.
+    fn outwait<T>(
+        &self,
+        path: &Path,
+        shortages: &[Errno],
+        mut open: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
+        let must_wait = |error: &io::Error| {
+            Errno::from_io_error(error).is_some_and(|errno| shortages.contains(&errno))
+                && path.starts_with(&self.0.log_dir)
+                && self.0.is_serving()
+        };
+        match open() {
+            Err(error) if must_wait(&error) => warn!(
+                path = %path.display(), %error,
+                "the log cannot open a file, and writes wait: raise the limit of open files \
+                 (LimitNOFILE, ulimit -n, fs.file-max) or free memory"
+            ),
+            result => return result,
+        }
+        loop {
+            std::thread::sleep(OPEN_PAUSE);
+            let result = open();
+            if !result.as_ref().is_err_and(must_wait) {
+                return result.inspect(|_| info!("the log can open files again"));
+            }
+        }
+    }
+
+    fn pieces_kept(&self, path: &Path) -> usize {
+        if path.starts_with(&self.0.snapshots_dir) {
+            let is_own = path.to_string_lossy().ends_with(WRITING_SUFFIX);
+            match is_own && !self.0.does_snapshot_fit.load(Ordering::Relaxed) {
+                true => PIECES,
+                false => KEPT_BY_SNAPSHOTS,
+            }
+        } else if path.starts_with(&self.0.log_dir) && !path.ends_with(OLDEST_NEW_NAME) {
+            KEPT_BY_LOG
+        } else {
+            0
+        }
+    }
+
+    fn wrap(&self, path: &Path, inner: Box<dyn File>) -> Box<dyn File> {
+        Box::new(GuardedFile {
+            inner,
+            guard: Arc::clone(&self.0),
+            pieces_kept: self.pieces_kept(path),
+        })
+    }
+}
+
+impl Guard {
+    fn is_serving(&self) -> bool {
+        self.is_serving.load(Ordering::Relaxed)
+    }
+
+    fn with_space<T>(
+        &self,
+        pieces_kept: usize,
+        operation: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
+        let pieces_kept = if self.is_serving() { pieces_kept } else { 0 };
+        self.ballast.spend_on(pieces_kept, operation)
+    }
+}
+
+impl std::fmt::Debug for GuardedVfs {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("GuardedVfs").finish_non_exhaustive()
+    }
+}
+
+impl Vfs for GuardedVfs {
+    fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        let kept = self.pieces_kept(path);
+        let create = || self.0.with_space(kept, || self.0.inner.create(path));
+        Ok(self.wrap(path, self.outwait(path, OPEN_SHORTAGES, create)?))
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        let file = self.outwait(path, OPEN_SHORTAGES, || self.0.inner.open(path))?;
+        Ok(self.wrap(path, file))
+    }
+
+    fn open_read(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.outwait(path, OPEN_SHORTAGES, || self.0.inner.open_read(path))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let kept = self.pieces_kept(from);
+        self.0.with_space(kept, || self.0.inner.rename(from, to))
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.0.inner.remove(path)
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<OsString>> {
+        self.0.inner.list(dir)
+    }
+
+    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        self.0.inner.create_dir_all(dir)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        self.outwait(dir, SYNC_DIR_SHORTAGES, || self.0.inner.sync_dir(dir))
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.0.inner.exists(path)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
+        self.0.inner.lock(path)
+    }
+
+    fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
+        self.0.inner.free_bytes(dir)
+    }
+}
+
+impl File for GuardedFile {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        self.inner.read_at(offset, buffer)
+    }
+
+    fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<usize> {
+        let write = || self.inner.write_at(offset, bytes);
+        self.guard.with_space(self.pieces_kept, write)
+    }
+
+    fn write_vectored_at(&mut self, offset: u64, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
+        let write = || self.inner.write_vectored_at(offset, buffers);
+        self.guard.with_space(self.pieces_kept, write)
+    }
+
+    fn sync_data(&mut self) -> io::Result<()> {
+        self.inner.sync_data()
+    }
+
+    /// The ballast gets free space before a new segment does. So the disk counts as full until both fit.
+    fn allocate(&mut self, len: u64) -> io::Result<()> {
+        if len <= SHORT_SEGMENT_BYTES {
+            let allocate = || self.inner.allocate(len);
+            return self.guard.with_space(self.pieces_kept, allocate);
+        }
+        if self.guard.is_serving()
+            && let Err(error) = self.guard.ballast.refill()
+            && vfs::is_no_space(&error)
+        {
+            return Err(error);
+        }
+        self.inner.allocate(len)
+    }
+
+    fn truncate(&mut self, len: u64) -> io::Result<()> {
+        self.inner.truncate(len)
+    }
+
+    fn forget_cached(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.inner.forget_cached(offset, len)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.inner.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use vfs::{Fault, MemVfs, OperationKind};
+
+    use super::*;
+
+    fn full_disk() -> (MemVfs, GuardedVfs) {
+        let disk = MemVfs::new(1);
+        for dir in ["/data/wal", "/data/snapshots"] {
+            disk.create_dir_all(dir.as_ref()).expect("room");
+        }
+        let guarded = GuardedVfs::new(Arc::new(disk.clone()), "/data".as_ref());
+        guarded.begin_serving();
+        disk.set_capacity(Some(disk.used_bytes()));
+        (disk, guarded)
+    }
+
+    fn pieces(disk: &MemVfs) -> usize {
+        disk.list("/data/reserve".as_ref()).expect("listed").len()
+    }
+
+    #[test]
+    fn each_kind_of_file_leaves_ballast_for_the_more_urgent_kinds() {
+        let (disk, guarded) = full_disk();
+        guarded.expect_snapshot(0);
+        for (path, kept) in [
+            ("/data/wal/1.wal", KEPT_BY_LOG),
+            ("/data/snapshots/1.writing", KEPT_BY_SNAPSHOTS),
+            ("/data/IDENTITY.new", 0),
+        ] {
+            let mut file = guarded.create(path.as_ref()).expect("created");
+            file.write_all_at(0, b"x").expect("space from the ballast");
+            let too_much = vec![1; 2 * PIECES * PIECE_BYTES];
+            file.write_all_at(0, &too_much).expect_err("no space");
+            assert_eq!(pieces(&disk), kept, "{path}");
+            disk.set_capacity(Some(disk.used_bytes()));
+        }
+        disk.set_capacity(None);
+        let mut segment = guarded.create("/data/wal/2".as_ref()).expect("created");
+        segment.allocate(1 << 20).expect("room");
+        assert_eq!(pieces(&disk), PIECES);
+    }
+
+    #[test]
+    fn a_snapshot_that_cannot_fit_leaves_the_ballast_alone() {
+        let (disk, guarded) = full_disk();
+        guarded.expect_snapshot(1 << 30);
+        let file = guarded.create("/data/snapshots/1.writing".as_ref());
+        file.and_then(|mut file| file.write_all_at(0, b"x"))
+            .expect_err("no space");
+        assert_eq!(pieces(&disk), PIECES);
+    }
+
+    #[test]
+    fn a_sync_that_finds_no_space_is_not_repeated() {
+        let (disk, guarded) = full_disk();
+        let mut file = guarded.create("/data/wal/1".as_ref()).expect("created");
+        disk.inject(OperationKind::Sync, 1, Fault::NoSpace);
+        file.sync_data().expect_err("the failure is final");
+    }
+}
