@@ -64,6 +64,7 @@ mod extended;
 pub mod glob;
 pub mod number;
 pub mod tree;
+pub mod users;
 
 pub use command::{
     AclCategories, ArgumentsLevel, CommandFlags, CommandId, CommandSpec, Deprecation, Group,

@@ -23,6 +23,7 @@ use crate::scripts::undo::Journal;
 use crate::scripts::{self, Scripts};
 use crate::snapshot::{Encoding, Frozen};
 use crate::task::steps;
+use crate::users::{Acting, Users};
 use crate::waits::Waits;
 
 /// The number of databases, Redis's default.
@@ -88,6 +89,9 @@ pub struct Store {
     paused_env: Cell<Option<ReadEnv>>,
     /// Finds the clients that wait, which are entries of the system's database.
     pub(crate) waits: Waits,
+    /// The users of the system's database, parsed.
+    pub(crate) users: Users,
+    pub(crate) acting: Acting,
     /// The cluster's secret.
     secret: [u8; 16],
 }
@@ -111,6 +115,8 @@ impl Store {
             work: Work::default(),
             paused_env: Cell::new(None),
             waits: Waits::default(),
+            users: Users::default(),
+            acting: Acting::default(),
             secret: [0; 16],
         }
     }
@@ -287,6 +293,8 @@ impl Store {
         time_ms: u64,
     ) -> Self {
         Store {
+            users: Users::of(&databases[usize::from(SYSTEM_DATABASE)]),
+            acting: Acting::default(),
             waits: Waits::of(&databases[usize::from(SYSTEM_DATABASE)]),
             databases,
             time_ms,

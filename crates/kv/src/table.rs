@@ -224,6 +224,7 @@ const fn is_before(left: &str, right: &str) -> bool {
 
 const fn index_by_id() -> [Option<&'static CommandSpec>; ID_LIMIT] {
     let mut index = [None; ID_LIMIT];
+    enter(&mut index, &crate::users::CHANGE);
     let mut place = 0;
     while place < SORTED.len() {
         let spec = SORTED[place];

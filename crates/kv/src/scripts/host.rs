@@ -61,6 +61,7 @@ impl<T: Target> Commands<T> {
         if !spec.accepts_argument_count(args.len()) {
             return Err("ERR Wrong number of args calling Redis command from script".into());
         }
+        self.target.store().authorize_in_script(spec, args)?;
         if spec.waits(args) {
             let name = String::from_utf8_lossy(args[0]);
             return Err(format!(
@@ -136,7 +137,8 @@ impl<T: Target> Host for Commands<T> {
     }
 
     fn may_call(&mut self, args: &[&[u8]]) -> Option<bool> {
-        table::lookup_request(args).map(|_| true)
+        let spec = table::lookup_request(args)?;
+        Some(self.target.store().check_acting(spec, args).is_ok())
     }
 
     /// Every replica would write the line. Scripts that log are written for one server's log.

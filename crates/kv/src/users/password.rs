@@ -1,0 +1,48 @@
+//! Digests of passwords and files.
+
+use std::fmt;
+
+use sha2::Digest as _;
+use subtle::ConstantTimeEq;
+
+/// A SHA-256 digest. It is compared in constant time, and displayed in hexadecimal digits as ACL LIST shows it.
+#[derive(Clone, Copy, Debug, Eq)]
+pub struct Sha256([u8; Sha256::BYTES]);
+
+impl Sha256 {
+    pub(super) const BYTES: usize = 32;
+
+    /// Hashes a text.
+    pub fn of(text: &[u8]) -> Sha256 {
+        Sha256(sha2::Sha256::digest(text).into())
+    }
+
+    pub(super) fn from_bytes(bytes: &[u8]) -> Option<Sha256> {
+        bytes.try_into().ok().map(Sha256)
+    }
+
+    /// Reads exactly 64 digits in lower case.
+    pub(super) fn from_hex(text: &[u8]) -> Option<Sha256> {
+        let digit = |byte: &u8| b"0123456789abcdef".iter().position(|digit| digit == byte);
+        let byte = |pair: &[u8]| u8::try_from(digit(&pair[0])? << 4 | digit(pair.get(1)?)?).ok();
+        Sha256::from_bytes(&text.chunks(2).map(byte).collect::<Option<Vec<u8>>>()?)
+    }
+
+    pub(super) fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl PartialEq for Sha256 {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.ct_eq(&other.0).into()
+    }
+}
+
+impl fmt::Display for Sha256 {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0
+            .iter()
+            .try_for_each(|byte| write!(formatter, "{byte:02x}"))
+    }
+}
