@@ -1,152 +1,99 @@
-//! `quorate cli`: a prompt, commands from a pipe, or one command.
+//! `quorate cli`: a prompt, commands from a pipe, one command, or a tool such as `--scan`.
 //!
-//! The three differ only in where lines come from and in whom the replies are written for; what is
-//! done with a line is in [`session`]. Every Redis command goes to the cluster as it was typed. A few
+//! All of them talk to the cluster through a [`session`]. Every Redis command is sent as it was typed. A few
 //! plain words are there for people who do not know Redis: see [mod@line].
 
+mod arguments;
+mod bulk;
+mod execute;
+mod figures;
 mod hints;
 mod line;
+mod output;
+mod password;
 mod prompt;
+mod scan;
 mod session;
 mod subscription;
 mod text;
 
 use std::{
-    ffi::OsString,
     io::{BufRead, BufReader, IsTerminal, Write},
-    os::unix::ffi::OsStringExt,
     process::ExitCode,
+    time::Duration,
 };
 
-use clap::{ArgAction, Args};
-use resp::RenderMode;
-use server::config::Address;
-
+pub(crate) use self::arguments::CliArguments;
 use self::{
+    execute::execute,
     line::Line,
-    session::{Session, Style},
+    scan::{Measure, Scan},
+    session::{PIPELINE_BYTES_MAX, Session},
 };
-use crate::{
-    cluster::Cluster,
-    failure::Failure,
-    login::{Login, LoginArguments},
-};
+use crate::failure::Failure;
 
-/// Commands in a pipe that are sent before their replies are waited for, and their bytes. The bound
-/// on bytes keeps both ends from waiting for the other to read.
+/// Lines of a pipe that are sent before their replies are waited for.
 const PIPELINE_COMMANDS_MAX: usize = 512;
-const PIPELINE_BYTES_MAX: usize = 64 << 10;
 
-/// What `quorate cli` is told.
-#[derive(Debug, Args)]
-#[command(
-    disable_help_flag = true,
-    after_help = "Without COMMAND: a prompt on a terminal, else commands from standard input, one a line.\n\
-                  The exit code is 1 if a command was answered by an error."
-)]
-pub(crate) struct CliArguments {
-    /// Nodes to talk to; the others are learned from them [default: 127.0.0.1:6379].
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
-    cluster: Vec<Address>,
-    /// Host of one node, as in redis-cli.
-    #[arg(
-        short = 'h',
-        long,
-        value_name = "HOST",
-        default_value = "127.0.0.1",
-        conflicts_with = "cluster"
-    )]
-    host: String,
-    /// Port of one node, as in redis-cli.
-    #[arg(
-        short,
-        long,
-        value_name = "PORT",
-        default_value_t = 6379,
-        conflicts_with = "cluster"
-    )]
-    port: u16,
-    #[command(flatten)]
-    login: LoginArguments,
-    /// Numbered database.
-    #[arg(short = 'n', long = "db", value_name = "NUMBER", default_value_t = 0)]
-    database: u32,
-    /// Speak RESP3.
-    #[arg(short = '3', long)]
-    resp3: bool,
-    /// Write replies as plain bytes also on a terminal.
-    #[arg(long, conflicts_with = "no_raw")]
-    raw: bool,
-    /// Write replies as for a terminal also in a pipe.
-    #[arg(long)]
-    no_raw: bool,
-    /// Print help.
-    #[arg(long, action = ArgAction::Help)]
-    help: Option<bool>,
-    /// One command with its arguments.
-    #[arg(
-        trailing_var_arg = true,
-        allow_hyphen_values = true,
-        value_name = "COMMAND ARG"
-    )]
-    command: Vec<OsString>,
-}
-
-impl CliArguments {
-    fn login(&self) -> Result<Login, Failure> {
-        Ok(Login {
-            is_resp3: self.resp3,
-            database: self.database,
-            ..self.login.login()?
-        })
-    }
-
-    fn addresses(&self) -> Vec<Address> {
-        if self.cluster.is_empty() {
-            vec![Address::new(&self.host, self.port)]
-        } else {
-            self.cluster.clone()
-        }
-    }
-
-    fn style(&self) -> Style {
-        let is_terminal = std::io::stdout().is_terminal();
-        let is_for_people = (is_terminal && !self.raw) || self.no_raw;
-        Style {
-            mode: if is_for_people {
-                RenderMode::Terminal
-            } else {
-                RenderMode::Raw
-            },
-            has_colours: is_terminal && !self.raw && std::env::var_os("NO_COLOR").is_none(),
-            has_failures_apart: !self.command.is_empty(),
-        }
-    }
-}
-
-/// Runs the commands that are typed, piped or given.
+/// Runs a tool, or the commands that are typed, piped or given.
 pub(crate) fn run(arguments: &CliArguments) -> Result<ExitCode, Failure> {
-    let cluster = Cluster::new(arguments.addresses(), arguments.login()?);
-    let mut session = Session::new(cluster, arguments.style());
-    if !arguments.command.is_empty() {
-        let args = arguments
-            .command
-            .iter()
-            .cloned()
-            .map(OsString::into_vec)
-            .collect();
-        session.execute(Line::of_args(args))?;
+    if arguments.version {
+        writeln!(std::io::stdout(), "quorate {}", env!("CARGO_PKG_VERSION"))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    arguments.check()?;
+    let reply_timeout = Some(arguments.pipe_timeout).filter(|timeout| !timeout.is_zero());
+    let session = &mut Session::new(arguments.cluster()?, arguments.style(), reply_timeout);
+    let command = arguments.command()?;
+    let keys = Scan::new(arguments.pattern()?, arguments.count);
+    let interval = |seconds| arguments.interval.unwrap_or(Duration::from_secs(seconds));
+    if !command.is_empty() {
+        repeat(
+            session,
+            &Line::of_args(command),
+            arguments.repeat,
+            interval(0),
+        )?;
+    } else if arguments.scan {
+        scan::list(session, keys, interval(0))?;
+    } else if arguments.bigkeys {
+        scan::biggest(session, keys, Measure::Elements, interval(0))?;
+    } else if arguments.memkeys || arguments.memkeys_samples.is_some() {
+        let measure = Measure::Memory(arguments.memkeys_samples);
+        scan::biggest(session, keys, measure, interval(0))?;
+    } else if arguments.stat {
+        figures::stat(session, interval(1))?;
+    } else if arguments.latency {
+        figures::latency(session, interval(1), false)?;
+    } else if arguments.latency_history {
+        figures::latency(session, interval(15), true)?;
+    } else if arguments.pipe {
+        bulk::run(session, interval(0))?;
     } else if std::io::stdin().is_terminal() {
-        prompt::run(&mut session)?;
+        prompt::run(session)?;
         return Ok(ExitCode::SUCCESS);
     } else {
-        run_pipe(&mut session)?;
+        run_pipe(session)?;
     }
     Ok(if session.has_failed() {
         ExitCode::FAILURE
     } else {
         ExitCode::SUCCESS
     })
+}
+
+/// Executes a line `count` times, or for ever if that is negative. Stops at Ctrl-C, and when no node answers.
+fn repeat(session: &mut Session, line: &Line, count: i64, pause: Duration) -> Result<(), Failure> {
+    for round in 0..u64::try_from(count).unwrap_or(u64::MAX) {
+        if round > 0 {
+            if session.has_ended() {
+                break;
+            }
+            std::thread::sleep(pause);
+        }
+        execute(session, line.clone())?;
+    }
+    Ok(())
 }
 
 /// Reads lines from standard input until it ends. Commands go out together as long as more input is
@@ -185,7 +132,7 @@ fn run_pipe(session: &mut Session) -> Result<(), Failure> {
             Line::Quit => break,
             other => {
                 session.execute_all(std::mem::take(&mut commands))?;
-                session.execute(other)?;
+                execute(session, other)?;
             }
         }
         // Whoever writes line by line and waits for the answers must get them.

@@ -7,6 +7,7 @@
 use std::{
     io::{self, Read, Write},
     net::{SocketAddr, TcpStream},
+    os::{fd::OwnedFd, unix::net::UnixStream},
     sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
@@ -89,7 +90,8 @@ impl ClientError {
     /// Whether who asks, or how, is at fault: it is so at every node, and will be in a second.
     pub(crate) fn is_of_the_login(&self) -> bool {
         match self {
-            Self::Refused { .. } | Self::NeedsPassword { .. } | Self::NeedsTls { .. } => true,
+            Self::Refused { reason, .. } => !reason.starts_with("LOADING"),
+            Self::NeedsPassword { .. } | Self::NeedsTls { .. } => true,
             // One that dies in the middle of it looks the same.
             Self::NotTls { .. }
             | Self::Unreachable { .. }
@@ -123,7 +125,6 @@ impl Connection {
             reason: plain_reason(&error),
         };
         let stream = connect(address, timeout).map_err(unreachable)?;
-        stream.set_nodelay(true).map_err(unreachable)?;
         stream
             .set_write_timeout(Some(timeout))
             .map_err(unreachable)?;
@@ -131,8 +132,8 @@ impl Connection {
         stream
             .set_read_timeout(Some(timeout))
             .map_err(unreachable)?;
-        let stream =
-            Transport::new(stream, login.tls.as_ref(), &address.host).map_err(unreachable)?;
+        let name = login.tls_name.as_ref().unwrap_or(&address.host);
+        let stream = Transport::new(stream, login.tls.as_ref(), name).map_err(unreachable)?;
         let mut connection = Self {
             address: address.clone(),
             stream,
@@ -142,6 +143,13 @@ impl Connection {
         };
         connection.log_in(login, timeout)?;
         Ok(connection)
+    }
+
+    /// Sets the time for which the node may leave a request unread.
+    pub(crate) fn set_send_timeout(&mut self, timeout: Duration) -> Result<(), ClientError> {
+        self.send_timeout = timeout;
+        let set = self.stream.socket().set_write_timeout(Some(timeout));
+        set.map_err(|error| self.lost(&error))
     }
 
     /// Sends requests that [`encode_request`] wrote.
@@ -315,14 +323,18 @@ impl Connection {
     }
 }
 
-/// Tries each socket address behind a name, sharing the time between them.
+/// Tries each socket address behind a name, sharing the time between them. A path is a unix socket.
 fn connect(address: &Address, timeout: Duration) -> io::Result<TcpStream> {
+    if address.host.starts_with('/') {
+        // Reads, writes, peeks and time-outs are the same calls for both kinds of socket.
+        return Ok(OwnedFd::from(UnixStream::connect(&address.host)?).into());
+    }
     let candidates: Vec<SocketAddr> = address.resolve()?;
     let share = timeout / u32::try_from(candidates.len().max(1)).unwrap_or(1);
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for candidate in candidates {
         match TcpStream::connect_timeout(&candidate, share.max(Duration::from_millis(1))) {
-            Ok(stream) => return Ok(stream),
+            Ok(stream) => return stream.set_nodelay(true).map(|()| stream),
             Err(error) => failure = error,
         }
     }

@@ -4,7 +4,10 @@
 //! lives: first the one that was used last, then the addresses that were given, then those that a
 //! node told (CLUSTER NODES), and again, until the patience is over.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::mpsc::{Receiver, channel},
+    time::{Duration, Instant},
+};
 
 use resp::Value;
 use server::config::Address;
@@ -14,8 +17,12 @@ use crate::{
     login::Login,
 };
 
-/// How long a single attempt to connect may take, and the answer to a greeting.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for one try of all addresses. A dead cluster is reported within two seconds.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1800);
+/// The time that a node has for its answer before the others are tried beside it.
+const HEAD_START: Duration = Duration::from_millis(200);
+/// The time for which a node that has answered may leave requests unread, as it does during an election.
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait before all addresses are tried again.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
@@ -28,7 +35,13 @@ pub(crate) struct Cluster {
     /// Who we are to every node.
     login: Login,
     connection: Option<Connection>,
+    connect_timeout: Duration,
+    /// A node has answered before. Until then there is no failover to wait for.
+    was_reached: bool,
 }
+
+/// A connection to a node that answers, and the addresses that it names.
+type Greeting = Result<(Connection, Vec<Address>), ClientError>;
 
 impl Cluster {
     /// A cluster of which these addresses are known. `addresses` is not empty.
@@ -39,7 +52,14 @@ impl Cluster {
             last: 0,
             login,
             connection: None,
+            connect_timeout: CONNECT_TIMEOUT,
+            was_reached: false,
         }
+    }
+
+    /// Sets the time for one try of all addresses.
+    pub(crate) fn set_connect_timeout(&mut self, timeout: Duration) {
+        self.connect_timeout = timeout;
     }
 
     /// The connection, made if there is none. Tries all addresses until `patience` is over, once at
@@ -98,34 +118,74 @@ impl Cluster {
 
     fn find_node(&mut self, patience: Duration) -> Result<Connection, ClientError> {
         let started = Instant::now();
-        let mut first_failure = None;
+        let patience = match self.was_reached {
+            true => patience,
+            false => patience.min(self.connect_timeout),
+        };
         loop {
-            for step in 0..self.addresses.len() {
-                let position = (self.last + step) % self.addresses.len();
-                match self.greet(&self.addresses[position]) {
-                    Ok((connection, named)) => {
-                        self.last = position;
-                        self.add_addresses(named);
-                        return Ok(connection);
-                    }
-                    // A wrong password is wrong at every node, and will be in a second.
-                    Err(error) if error.is_of_the_login() => return Err(error),
-                    Err(error) => first_failure = first_failure.or(Some(error)),
+            match self.try_all() {
+                Ok((connection, named)) => {
+                    self.was_reached = true;
+                    self.add_addresses(named);
+                    return Ok(connection);
                 }
+                // A wrong password is wrong at every node, and will be in a second.
+                Err(error) if error.is_of_the_login() => return Err(error),
+                Err(error) if started.elapsed() + ROUND_PAUSE >= patience => return Err(error),
+                Err(_) => std::thread::sleep(ROUND_PAUSE),
             }
-            if started.elapsed() + ROUND_PAUSE >= patience {
-                return Err(first_failure.expect("at least one address was tried"));
-            }
-            std::thread::sleep(ROUND_PAUSE);
         }
     }
 
-    /// Connects to a node and asks it for the addresses of the others, which shows that it answers at
-    /// all: one that is stopped takes connections too. A server without CLUSTER names nobody.
-    fn greet(&self, address: &Address) -> Result<(Connection, Vec<Address>), ClientError> {
-        let mut connection = Connection::open(address, &self.login, CONNECT_TIMEOUT)?;
-        let nodes = connection.call(&["CLUSTER", "NODES"], CONNECT_TIMEOUT)?;
-        Ok((connection, addresses_of(&nodes)))
+    /// Returns the first node in order that answers, or the first failure. Silent nodes share one deadline.
+    fn try_all(&mut self) -> Greeting {
+        let (started, within) = (Instant::now(), self.connect_timeout);
+        let order: Vec<usize> = (self.last..self.addresses.len())
+            .chain(0..self.last)
+            .collect();
+        let (mut attempts, mut first_failure) = (Vec::new(), None);
+        for (step, &position) in order.iter().enumerate() {
+            if attempts.len() == step {
+                attempts.push(self.greet(position));
+            }
+            let left = || within.saturating_sub(started.elapsed());
+            let answer = attempts[step].recv_timeout(HEAD_START.min(left() / 2));
+            let answer = answer.or_else(|_| {
+                let others = order[attempts.len()..].iter();
+                attempts.extend(others.map(|&other| self.greet(other)));
+                attempts[step].recv_timeout(left())
+            });
+            let address = self.addresses[position].clone();
+            match answer.unwrap_or(Err(ClientError::TimedOut { address, within })) {
+                Err(error) if !error.is_of_the_login() => {
+                    first_failure = first_failure.or(Some(error))
+                }
+                greeting => {
+                    self.last = position;
+                    return greeting;
+                }
+            }
+        }
+        Err(first_failure.expect("at least one address was tried"))
+    }
+
+    /// Connects to a node in a thread, and asks it for the addresses of the others. That shows that it answers: a
+    /// stopped process takes connections too. A server without CLUSTER names nobody.
+    fn greet(&self, position: usize) -> Receiver<Greeting> {
+        let (address, login) = (self.addresses[position].clone(), self.login.clone());
+        let timeout = self.connect_timeout;
+        let (sender, receiver) = channel();
+        std::thread::spawn(move || {
+            let greeting =
+                Connection::open(&address, &login, timeout).and_then(|mut connection| {
+                    let nodes = connection.call(&["CLUSTER", "NODES"], timeout)?;
+                    connection.set_send_timeout(SEND_TIMEOUT)?;
+                    Ok((connection, addresses_of(&nodes)))
+                });
+            // Nobody listens if another node was chosen.
+            let _ = sender.send(greeting);
+        });
+        receiver
     }
 
     fn add_addresses(&mut self, named: Vec<Address>) {

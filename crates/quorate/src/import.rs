@@ -9,7 +9,7 @@ mod record;
 mod tally;
 mod target;
 mod upload;
-mod url;
+pub(crate) mod url;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -12,6 +12,8 @@ use crate::{failure::Failure, transport};
 pub(crate) struct Login {
     /// TLS, if the node speaks it.
     pub(crate) tls: Option<Arc<ClientConfig>>,
+    /// The name in the nodes' certificates, if it is not their host.
+    pub(crate) tls_name: Option<String>,
     /// User, if not the default one.
     pub(crate) user: Option<Vec<u8>>,
     /// Password, if one is needed.
@@ -26,17 +28,20 @@ pub(crate) struct Login {
 #[derive(Debug, Default, Clone, Args)]
 pub(crate) struct LoginArguments {
     /// Password; also taken from REDISCLI_AUTH, where others on this machine cannot see it.
-    #[arg(short = 'a', long, value_name = "PASSWORD")]
+    #[arg(short = 'a', long, value_name = "PASSWORD", allow_hyphen_values = true)]
     pass: Option<String>,
     /// User name.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     /// Speak TLS.
-    #[arg(long, requires = "cacert")]
+    #[arg(long)]
     tls: bool,
-    /// Authorities (PEM) one of which must have signed the node's certificate.
-    #[arg(long, value_name = "FILE", requires = "tls")]
+    /// Authorities (PEM) one of which must have signed the node's certificate [default: the system's].
+    #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
+    /// Name that the node's certificate must have, if it is not the host.
+    #[arg(long, value_name = "NAME")]
+    sni: Option<String>,
     /// Certificate (PEM) to show to the node.
     #[arg(long, value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
@@ -45,24 +50,49 @@ pub(crate) struct LoginArguments {
     key: Option<PathBuf>,
 }
 
+/// The places where Debian, Red Hat and Alpine keep the authorities that they trust.
+const SYSTEM_AUTHORITIES: [&str; 3] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/cert.pem",
+];
+
 impl LoginArguments {
-    /// What the flags and the environment say.
+    /// The login that the flags and the environment give.
     pub(crate) fn login(&self) -> Result<Login, Failure> {
-        let from_environment = || std::env::var("REDISCLI_AUTH").ok();
-        let identity = self.cert.as_deref().zip(self.key.as_deref());
-        let tls = match &self.cacert {
-            Some(cacert) => Some(transport::client_tls(cacert, identity)?),
-            None => None,
-        };
+        self.login_with(false, None)
+    }
+
+    /// The same with the scheme and the password of a URI, which wins over the environment.
+    pub(crate) fn login_with(
+        &self,
+        is_tls: bool,
+        password: Option<Vec<u8>>,
+    ) -> Result<Login, Failure> {
+        let of_environment = || std::env::var("REDISCLI_AUTH").ok().map(String::into_bytes);
+        let of_flag = self.pass.clone().map(String::into_bytes);
+        let wants_tls = is_tls || self.tls || self.cacert.is_some();
         Ok(Login {
-            tls,
+            tls: wants_tls.then(|| self.client_tls()).transpose()?,
+            tls_name: self.sni.clone(),
             user: self.user.clone().map(String::into_bytes),
-            password: self
-                .pass
-                .clone()
-                .or_else(from_environment)
-                .map(String::into_bytes),
+            password: of_flag.or(password).or_else(of_environment),
             ..Login::default()
         })
+    }
+
+    fn client_tls(&self) -> Result<Arc<ClientConfig>, Failure> {
+        let of_system = || {
+            SYSTEM_AUTHORITIES
+                .iter()
+                .map(PathBuf::from)
+                .find(|path| path.exists())
+        };
+        let Some(cacert) = self.cacert.clone().or_else(of_system) else {
+            return Err(Failure::usage(
+                "this system lists no authorities for TLS: add --cacert FILE",
+            ));
+        };
+        transport::client_tls(&cacert, self.cert.as_deref().zip(self.key.as_deref()))
     }
 }

@@ -13,6 +13,7 @@ use server::config::Address;
 
 use crate::{
     admin::{Admin, Members},
+    cluster::CONNECT_TIMEOUT,
     failure::Failure,
     login::LoginArguments,
 };
@@ -39,7 +40,14 @@ pub(crate) struct ClusterArguments {
 
 impl ClusterArguments {
     fn admin(&self) -> Result<Admin, Failure> {
-        Ok(Admin::new(self.cluster.clone(), self.login.login()?))
+        // `Admin` waits long for a leader. A cluster of which no node answers is reported at once.
+        let login = self.login.login()?;
+        match crate::cluster::Cluster::new(self.cluster.clone(), login.clone())
+            .connect(CONNECT_TIMEOUT)
+        {
+            Err(error) if !error.is_of_the_login() => Err(Failure::running(error)),
+            _ => Ok(Admin::new(self.cluster.clone(), login)),
+        }
     }
 }
 

@@ -1,6 +1,8 @@
 //! `quorate cli` in a pipe and with one command, and `quorate status`, against servers that answer as
 //! they are told.
 
+#[path = "cli/options.rs"]
+mod options;
 mod support;
 
 use std::{
@@ -217,7 +219,7 @@ fn a_node_that_takes_connections_and_answers_nothing_is_passed_over() {
     assert_eq!((run.code, run.stdout.as_str()), (0, "OK\n"), "{run:?}");
 
     let run = output(quorate().args(["cli", "-p", &silent.to_string(), "get", "key"]));
-    let expected = format!("quorate: no answer from 127.0.0.1:{silent} within 2 s\n");
+    let expected = format!("quorate: no answer from 127.0.0.1:{silent} within 1.8 s\n");
     assert_eq!((run.code, run.stderr), (1, expected));
     let address = format!("127.0.0.1:{silent}");
     let run = output(quorate().args(["status", "--cluster", &address]));

@@ -45,7 +45,12 @@ pub(super) const PLAIN_WORDS: &[PlainWord] = &[
 /// A command with its arguments, the name first. Invariant: not empty.
 pub(super) type Command = Vec<Vec<u8>>;
 
-/// What a line asks for.
+/// Makes a command of words.
+pub(super) fn command(words: &[&[u8]]) -> Command {
+    words.iter().map(|word| word.to_vec()).collect()
+}
+
+/// The meaning of a line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Line {
     /// Nothing.
@@ -94,7 +99,9 @@ impl Line {
                     .map(|arg| String::from_utf8_lossy(arg).into_owned())
                     .collect(),
             ),
-            ("subscribe" | "psubscribe" | "ssubscribe", 2..) => Self::Subscription(args),
+            ("subscribe" | "psubscribe" | "ssubscribe", 2..) | ("monitor", 1) => {
+                Self::Subscription(args)
+            }
             _ => Self::Command(args),
         }
     }

@@ -7,7 +7,7 @@ use rustyline::{
     highlight::Highlighter, hint::Hinter, history::FileHistory, validate::Validator,
 };
 
-use super::{hints, line::Line, session::Session, text::Colours};
+use super::{execute::execute, hints, line::Line, session::Session, text::Colours};
 use crate::failure::Failure;
 
 /// Where lines are kept between sessions; empty for nowhere. Default: a file in the home directory.
@@ -53,7 +53,7 @@ pub(super) fn run(session: &mut Session) -> Result<(), Failure> {
                 if line == Line::Quit {
                     return Ok(());
                 }
-                session.execute(line)?;
+                execute(session, line)?;
             }
             // Ctrl-C drops the line that was begun; Ctrl-D leaves.
             Err(ReadlineError::Interrupted) => {}

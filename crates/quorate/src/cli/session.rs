@@ -1,4 +1,4 @@
-//! What happens to lines: commands go to the cluster, replies to standard output, in order.
+//! The conversation with a cluster: commands go to the cluster, replies to standard output, in order.
 //!
 //! When a connection breaks, the commands that wait for their replies are of three kinds. Those that
 //! change nothing are sent again through another node. A transaction that was begun on the connection
@@ -15,22 +15,20 @@ use std::{
 };
 
 use kv::CommandFlags;
-use resp::{RenderMode, Value, encode_request};
+use resp::{Value, encode_request};
 use signal_hook::{consts::SIGINT, flag};
 
 use super::{
-    line::{Command, Line, prefix_pattern},
-    subscription,
-    text::{self, Colours},
+    line::{self, Command},
+    output::{Format, Style},
+    text::Colours,
 };
 use crate::{client::ClientError, cluster::Cluster, failure::Failure};
 
-/// How long a node is looked for when the one in use is gone: longer than a cluster is without a
-/// leader, shorter than a person waits.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// How long a reply is waited for, of a command that does not wait itself. A node answers within its
-/// `request-timeout`; one that does not is stopped or cut off.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Bytes of requests that are sent before their replies are read. More could make both ends wait for the other.
+pub(super) const PIPELINE_BYTES_MAX: usize = 64 << 10;
+/// The time to look for a node when the one in use is gone. Any node will do, so no election is waited for.
+const PATIENCE: Duration = Duration::from_millis(1500);
 /// How often in a row connections may break before a reply, until what can be repeated is given up.
 const FRUITLESS_EXCHANGES_MAX: u32 = 10;
 /// A reply that took this long is followed by the time it took, on a terminal.
@@ -52,22 +50,15 @@ const HARMLESS: &[&str] = &[
     "readwrite",
 ];
 
-/// For whom replies are written.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Style {
-    /// As for people or as for programs.
-    pub(super) mode: RenderMode,
-    /// Whether escape sequences are welcome.
-    pub(super) has_colours: bool,
-    /// Whether a failure to get a reply goes to standard error instead of the place of the reply:
-    /// where there is but one command, its place says nothing.
-    pub(super) has_failures_apart: bool,
-}
-
 /// A conversation with a cluster.
 pub(super) struct Session {
     cluster: Cluster,
     style: Style,
+    /// The time to wait for the reply of a command that does not wait itself. A node answers within its
+    /// `request-timeout`, unless it is stopped or cut off.
+    reply_timeout: Option<Duration>,
+    /// Ctrl-C was pressed while a reply was awaited.
+    was_interrupted: bool,
     /// Whether any command was answered by an error.
     has_failed: bool,
     /// Whether a node was reached before.
@@ -83,8 +74,8 @@ pub(super) struct Session {
     fruitless_exchanges: u32,
 }
 
-/// What became of a command.
-enum Answer {
+/// The outcome of a command.
+pub(super) enum Answer {
     /// It was answered.
     Reply(Value),
     /// It was not, and this is all that is known.
@@ -93,7 +84,7 @@ enum Answer {
 
 impl Session {
     /// A conversation that has not begun.
-    pub(super) fn new(cluster: Cluster, style: Style) -> Self {
+    pub(super) fn new(cluster: Cluster, style: Style, reply_timeout: Option<Duration>) -> Self {
         let interrupted = Arc::new(AtomicBool::new(false));
         let dies_of_interrupt = Arc::new(AtomicBool::new(true));
         // Without handlers Ctrl-C ends the process everywhere, which is no worse than that.
@@ -102,6 +93,8 @@ impl Session {
         Self {
             cluster,
             style,
+            reply_timeout,
+            was_interrupted: false,
             has_failed: false,
             was_connected: false,
             patience: Duration::ZERO,
@@ -117,9 +110,19 @@ impl Session {
         self.has_failed
     }
 
-    /// How replies are written.
-    pub(super) fn style(&self) -> Style {
-        self.style
+    /// Makes the exit code 1.
+    pub(super) fn note_failure(&mut self) {
+        self.has_failed = true;
+    }
+
+    /// Returns true if Ctrl-C was pressed, or no node could be reached.
+    pub(super) fn has_ended(&self) -> bool {
+        self.was_interrupted || self.patience.is_zero()
+    }
+
+    /// The look of the output.
+    pub(super) fn style(&self) -> &Style {
+        &self.style
     }
 
     /// The colours of this conversation.
@@ -180,23 +183,39 @@ impl Session {
         self.dies_of_interrupt.store(false, Ordering::Relaxed);
         let result = work(self, &interrupted);
         self.dies_of_interrupt.store(true, Ordering::Relaxed);
-        interrupted.store(false, Ordering::Relaxed);
+        self.was_interrupted |= interrupted.swap(false, Ordering::Relaxed);
         result
     }
 
-    /// Does what a line asks for.
-    pub(super) fn execute(&mut self, line: Line) -> Result<(), Failure> {
-        match line {
-            Line::Empty | Line::Quit => Ok(()),
-            Line::Wrong(reason) => self.print_failure(&reason),
-            Line::Command(command) => self.execute_all(vec![command]),
-            Line::Subscription(command) => subscription::run(self, &command),
-            Line::List(prefix) => self.list(&prefix),
-            Line::Help(words) => {
-                std::io::stdout().write_all(text::help(&words, self.colours()).as_bytes())?;
-                Ok(())
-            }
+    /// Sends one command for a tool. An error reply is an error here.
+    pub(super) fn ask(&mut self, words: &[&[u8]]) -> Result<Value, String> {
+        self.ask_all(&[line::command(words)]).swap_remove(0)
+    }
+
+    /// As [`Session::ask`], for commands that are sent together.
+    pub(super) fn ask_all(&mut self, commands: &[Command]) -> Vec<Result<Value, String>> {
+        let outcome = |answer| match answer {
+            Answer::Reply(Value::Error(text)) => Err(String::from_utf8_lossy(&text).into_owned()),
+            Answer::Reply(value) => Ok(value),
+            Answer::Failed(reason) => Err(reason),
+        };
+        self.answers(commands).into_iter().map(outcome).collect()
+    }
+
+    /// Sends commands together and returns an answer for each. After Ctrl-C the last is a failure.
+    pub(super) fn answers(&mut self, commands: &[Command]) -> Vec<Answer> {
+        let mut answers: Vec<Option<Answer>> = Vec::new();
+        answers.resize_with(commands.len(), || None);
+        self.was_interrupted = false;
+        while answers.iter().any(Option::is_none) {
+            self.exchange(commands, &mut answers);
         }
+        if self.was_interrupted
+            && let Some(last) = answers.last_mut()
+        {
+            *last = Some(Answer::Failed(ClientError::Interrupted.to_string()));
+        }
+        answers.into_iter().flatten().collect()
     }
 
     /// Sends commands together and writes their replies as they come.
@@ -217,7 +236,7 @@ impl Session {
             }
         }
         let took = started.elapsed();
-        if took >= SLOW && self.style.mode == RenderMode::Terminal {
+        if took >= SLOW && self.style.format == Format::Terminal {
             writeln!(std::io::stdout(), "({:.2}s)", took.as_secs_f64())?;
         }
         std::io::stdout().flush()?;
@@ -282,8 +301,7 @@ impl Session {
 
     /// Waits for the reply of a command, writing pushed messages that come before it.
     fn receive(&mut self, command: &Command) -> Result<Value, ClientError> {
-        let timeout = (!is_blocking(command)).then_some(REPLY_TIMEOUT);
-        let style = self.style;
+        let timeout = self.reply_timeout.filter(|_| !is_blocking(command));
         self.interruptible(|session, interrupted| {
             loop {
                 let address = session.cluster.address().clone();
@@ -295,10 +313,10 @@ impl Session {
                 };
                 match connection.receive(timeout, Some(interrupted))? {
                     Value::Push(elements) if !expects_push(command) => {
-                        let mut out = Vec::new();
-                        Value::Push(elements).render(&mut out, style.mode);
-                        // A closed output ends the process when the reply itself is written.
-                        let _ = std::io::stdout().write_all(&out);
+                        if session.style.shows_pushes {
+                            // A closed output ends the process when the reply itself is written.
+                            let _ = session.print_value(&Value::Push(elements));
+                        }
                     }
                     value => return Ok(value),
                 }
@@ -348,55 +366,10 @@ impl Session {
         }
     }
 
-    /// Writes the keys that begin with a prefix, as SCAN finds them. A key may come twice, as ever.
-    fn list(&mut self, prefix: &[u8]) -> Result<(), Failure> {
-        let pattern = prefix_pattern(prefix);
-        let mut cursor = b"0".to_vec();
-        let mut count = 0;
-        loop {
-            let scan: Command = [
-                b"SCAN",
-                cursor.as_slice(),
-                b"MATCH",
-                &pattern,
-                b"COUNT",
-                b"1000",
-            ]
-            .map(<[u8]>::to_vec)
-            .into();
-            let mut answers = [None];
-            while answers[0].is_none() {
-                self.exchange(std::slice::from_ref(&scan), &mut answers);
-            }
-            let reply = match answers {
-                [Some(Answer::Reply(reply))] if reply.as_error().is_none() => reply,
-                [Some(answer)] => return self.print(&scan, answer),
-                [None] => continue,
-            };
-            let (next, keys) = match reply.as_slice() {
-                Some([next, keys]) => (next.as_bytes(), keys.as_slice().unwrap_or_default()),
-                _ => (None, &[] as &[Value]),
-            };
-            let mut out = Vec::new();
-            for key in keys {
-                key.render(&mut out, self.style.mode);
-            }
-            count += keys.len();
-            std::io::stdout().write_all(&out)?;
-            match next {
-                Some(next) if next != b"0" => cursor = next.to_vec(),
-                _ => break,
-            }
-        }
-        if count == 0 && self.style.mode == RenderMode::Terminal {
-            writeln!(std::io::stdout(), "(no keys)")?;
-        }
-        Ok(())
-    }
-
     fn print(&mut self, command: &Command, answer: Answer) -> Result<(), Failure> {
+        let is_plain = matches!(self.style.format, Format::Terminal | Format::Raw);
         match answer {
-            Answer::Reply(Value::Bulk(text)) if replies_text(command) => {
+            Answer::Reply(Value::Bulk(text)) if is_plain && replies_text(command) => {
                 std::io::stdout().write_all(&text)?;
                 Ok(())
             }
@@ -408,8 +381,7 @@ impl Session {
     /// Writes a reply to standard output.
     pub(super) fn print_value(&mut self, value: &Value) -> Result<(), Failure> {
         self.has_failed |= value.as_error().is_some();
-        let mut out = Vec::new();
-        value.render(&mut out, self.style.mode);
+        let out = self.style.render(value);
         let colours = self.colours();
         let painted = match value {
             Value::Error(_) => colours.error(&out),

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use resp::{RenderMode, encode_request};
+use resp::encode_request;
 
-use super::{line::Command, session::Session};
+use super::{line::Command, output::Format, session::Session};
 use crate::{client::ClientError, failure::Failure};
 
 /// Subscribes, and writes messages until Ctrl-C. When the node dies it subscribes at another, and
 /// says so, since messages published in between are not seen.
 pub(super) fn run(session: &mut Session, command: &Command) -> Result<(), Failure> {
-    if session.style().mode == RenderMode::Terminal {
+    if session.style().format == Format::Terminal {
         session.notice("reading messages, Ctrl-C to stop");
     }
     let ended = session.interruptible(|session, interrupted| {
@@ -52,7 +52,7 @@ pub(super) fn run(session: &mut Session, command: &Command) -> Result<(), Failur
     });
     // A connection that has subscriptions takes no other commands in RESP2.
     session.cluster_mut().close();
-    if session.style().mode == RenderMode::Terminal {
+    if session.style().format == Format::Terminal {
         // For the next prompt to say where it leads; if this fails, the next command tries again.
         let _ = session.cluster_mut().connect(Duration::ZERO);
     }

@@ -1,0 +1,403 @@
+//! The options of `quorate cli`. They are those of redis-cli, so that its scripts run unchanged.
+
+use std::{
+    ffi::OsString,
+    io::{IsTerminal, Read},
+    os::unix::ffi::OsStringExt,
+    path::PathBuf,
+    time::Duration,
+};
+
+use clap::{ArgAction, ArgGroup, Args};
+use server::config::Address;
+
+use super::{
+    output::{Format, Style},
+    password,
+};
+use crate::{
+    cluster::Cluster,
+    failure::Failure,
+    import::url::RedisUrl,
+    login::{Login, LoginArguments},
+};
+
+/// The arguments of `quorate cli`.
+#[derive(Debug, Args)]
+#[command(
+    disable_help_flag = true,
+    args_override_self = true,
+    group = ArgGroup::new("tool").conflicts_with_all(["command", "eval"]),
+    after_help = "Without COMMAND: a prompt on a terminal, else commands from standard input, one a line.\n\
+                  The exit code is 1 if a command was answered by an error or not at all, and 2 if an option is wrong."
+)]
+pub(crate) struct CliArguments {
+    /// Nodes to talk to; the others are learned from them [default: QUORATE_CLUSTER_ADDRESSES, or 127.0.0.1:6379].
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = node)]
+    cluster: Vec<Address>,
+    /// Host of one node.
+    #[arg(short = 'h', long, value_name = "HOST", conflicts_with = "cluster")]
+    host: Option<String>,
+    /// Port of one node.
+    #[arg(short, long, value_name = "PORT", conflicts_with = "cluster")]
+    port: Option<u16>,
+    /// Unix socket of one node.
+    #[arg(short, long, value_name = "PATH", conflicts_with = "cluster")]
+    socket: Option<PathBuf>,
+    /// One node and the login, as `redis://USER:PASSWORD@HOST:PORT/DB`; rediss for TLS.
+    #[arg(short, long, value_name = "URI", conflicts_with = "cluster")]
+    uri: Option<String>,
+    #[command(flatten)]
+    login: LoginArguments,
+    /// Read the password from standard input, without showing it.
+    #[arg(long)]
+    askpass: bool,
+    /// Time to wait for a connection; 0 for no limit.
+    #[arg(short, long, value_name = "SECONDS", value_parser = seconds)]
+    timeout: Option<Duration>,
+    /// Numbered database.
+    #[arg(short = 'n', long = "db", value_name = "NUMBER")]
+    database: Option<u32>,
+    /// Speak RESP2, also with --json.
+    #[arg(short = '2', long, conflicts_with = "resp3")]
+    resp2: bool,
+    /// Speak RESP3.
+    #[arg(short = '3', long)]
+    resp3: bool,
+
+    /// Run the command so many times; -1 for ever.
+    #[arg(
+        short,
+        long,
+        value_name = "COUNT",
+        default_value_t = 1,
+        allow_negative_numbers = true
+    )]
+    pub(super) repeat: i64,
+    /// Pause between repetitions, pages of --scan, 100 pages of --bigkeys, batches of --pipe and lines of --stat.
+    #[arg(short, long, value_name = "SECONDS", value_parser = seconds)]
+    pub(super) interval: Option<Duration>,
+    /// Read the command's last argument from standard input.
+    #[arg(short = 'x', conflicts_with = "input_tag")]
+    input_last: bool,
+    /// Replace the argument TAG by standard input.
+    #[arg(short = 'X', value_name = "TAG")]
+    input_tag: Option<String>,
+    /// Read each argument as a quoted string.
+    #[arg(long)]
+    quoted_input: bool,
+    /// Run a Lua script; a comma separates its keys from its other arguments.
+    #[arg(long, value_name = "FILE")]
+    eval: Option<PathBuf>,
+
+    /// Write replies as plain bytes also on a terminal.
+    #[arg(long, overrides_with_all = ["no_raw", "csv", "json", "quoted_json"])]
+    raw: bool,
+    /// Write replies as for a terminal also in a pipe.
+    #[arg(long, overrides_with_all = ["csv", "json", "quoted_json"])]
+    no_raw: bool,
+    /// Write replies as comma-separated values.
+    #[arg(long, overrides_with_all = ["json", "quoted_json"])]
+    csv: bool,
+    /// Write replies as JSON.
+    #[arg(long, overrides_with = "quoted_json")]
+    json: bool,
+    /// Write replies as JSON, with escapes for bytes that are not ASCII.
+    #[arg(long)]
+    quoted_json: bool,
+    /// Text between the elements of a raw reply [default: a line feed].
+    #[arg(short = 'd', value_name = "TEXT")]
+    element_delimiter: Option<String>,
+    /// Text behind a raw reply [default: a line feed].
+    #[arg(short = 'D', value_name = "TEXT")]
+    reply_delimiter: Option<String>,
+    /// Write the messages that RESP3 pushes between replies [default: yes].
+    #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+    show_pushes: Option<bool>,
+
+    /// List keys with SCAN.
+    #[arg(long, group = "tool")]
+    pub(super) scan: bool,
+    /// Find the key of each type with the most elements.
+    #[arg(long, group = "tool")]
+    pub(super) bigkeys: bool,
+    /// Find the key of each type that takes the most memory.
+    #[arg(long, group = "tool")]
+    pub(super) memkeys: bool,
+    /// As --memkeys, looking at so many elements of each key.
+    #[arg(long, value_name = "COUNT", conflicts_with = "command")]
+    pub(super) memkeys_samples: Option<u32>,
+    /// Keys that --scan, --bigkeys and --memkeys look at.
+    #[arg(long, value_name = "GLOB", default_value = "*")]
+    pattern: OsString,
+    /// As --pattern, read as a quoted string.
+    #[arg(long, value_name = "GLOB")]
+    quoted_pattern: Option<String>,
+    /// Keys in one page of SCAN.
+    #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(super) count: u32,
+    /// Write a line of the node's figures each second.
+    #[arg(long, group = "tool")]
+    pub(super) stat: bool,
+    /// Measure the time of PING; in a pipe for one second, or for -i.
+    #[arg(long, group = "tool")]
+    pub(super) latency: bool,
+    /// As --latency, with a line for every 15 seconds, or for -i.
+    #[arg(long, group = "tool")]
+    pub(super) latency_history: bool,
+    /// Send the requests on standard input, in Redis's protocol, and count the replies.
+    #[arg(long, group = "tool")]
+    pub(super) pipe: bool,
+    /// Time to wait for a reply; 0 for no limit.
+    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
+    pub(super) pipe_timeout: Duration,
+
+    #[command(flatten)]
+    foreign: ForeignArguments,
+    /// Print help.
+    #[arg(long, action = ArgAction::Help)]
+    help: Option<bool>,
+    /// Print the version.
+    #[arg(short, long)]
+    pub(super) version: bool,
+    /// One command with its arguments.
+    #[arg(trailing_var_arg = true, value_name = "COMMAND ARG")]
+    command: Vec<OsString>,
+}
+
+/// Options of redis-cli that have nothing to do here, or are answered with advice.
+#[derive(Debug, Args)]
+struct ForeignArguments {
+    /// Every node serves every key, an error always sets the exit code, and there are no such warnings.
+    #[arg(
+        short = 'c',
+        short_alias = 'e',
+        long = "no-auth-warning",
+        alias = "verbose",
+        hide = true
+    )]
+    _ignored: bool,
+    #[arg(long, alias = "functions-rdb", hide = true)]
+    rdb: Option<OsString>,
+    #[arg(long, alias = "slave", hide = true)]
+    replica: bool,
+    #[arg(long, hide = true)]
+    hotkeys: bool,
+    #[arg(long, alias = "ldb-sync-mode", hide = true)]
+    ldb: bool,
+    #[arg(long, hide = true)]
+    insecure: bool,
+}
+
+impl CliArguments {
+    /// Refuses the tools of redis-cli that Quorate does not have.
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        let ForeignArguments {
+            rdb,
+            replica,
+            hotkeys,
+            ldb,
+            insecure,
+            ..
+        } = &self.foreign;
+        let advice = [
+            (
+                rdb.is_some(),
+                "--rdb: a node writes no RDB file; use `quorate backup`",
+            ),
+            (
+                *replica,
+                "--replica: only members get the log; use `quorate serve --join`",
+            ),
+            (
+                *hotkeys,
+                "--hotkeys: no node counts the reads of a key; try --bigkeys",
+            ),
+            (
+                *insecure,
+                "--insecure: certificates are always checked; trust one by --cacert and --sni",
+            ),
+            (
+                *ldb,
+                "--ldb: scripts cannot be debugged here; nothing was run",
+            ),
+        ];
+        let refused = advice.into_iter().find(|(is_given, _)| *is_given);
+        refused.map_or(Ok(()), |(_, advice)| Err(Failure::usage(advice)))
+    }
+
+    /// The cluster and the login. An option wins over the same part of the URI.
+    pub(super) fn cluster(&self) -> Result<Cluster, Failure> {
+        let uri = self.uri.as_deref();
+        let secure = uri.and_then(|uri| uri.strip_prefix("rediss://"));
+        let plain = secure.map(|rest| format!("redis://{rest}"));
+        // Parsed here because clap's error would repeat the password.
+        let uri = plain
+            .as_deref()
+            .or(uri)
+            .map(str::parse::<RedisUrl>)
+            .transpose();
+        let uri = uri.map_err(|error| Failure::usage(format!("-u: {error}")))?;
+        let uri = uri.as_ref();
+        let mut login = Login {
+            is_resp3: self.resp3 || ((self.json || self.quoted_json) && !self.resp2),
+            database: self.database.or_else(|| uri?.database).unwrap_or(0),
+            ..self
+                .login
+                .login_with(secure.is_some(), uri.and_then(|uri| uri.password.clone()))?
+        };
+        login.user = login.user.or_else(|| uri?.user.clone());
+        if self.askpass {
+            login.password = Some(password::ask().map_err(unreadable_input)?);
+        }
+        let mut cluster = Cluster::new(self.addresses(uri.map(|uri| &uri.address))?, login);
+        if let Some(timeout) = self.timeout {
+            cluster.set_connect_timeout(if timeout.is_zero() {
+                SECONDS_MAX
+            } else {
+                timeout
+            });
+        }
+        Ok(cluster)
+    }
+
+    fn addresses(&self, of_uri: Option<&Address>) -> Result<Vec<Address>, Failure> {
+        const VARIABLE: &str = "QUORATE_CLUSTER_ADDRESSES";
+        if !self.cluster.is_empty() {
+            return Ok(self.cluster.clone());
+        }
+        if let Some(path) = &self.socket {
+            let path = std::path::absolute(path)
+                .map_err(|error| Failure::usage(format!("-s: {error}")))?;
+            return Ok(vec![Address::new(&path.to_string_lossy(), 0)]);
+        }
+        let host = self.host.as_deref().or(of_uri.map(|uri| uri.host.as_str()));
+        let port = self.port.or(of_uri.map(|uri| uri.port));
+        let listed = std::env::var(VARIABLE).unwrap_or_default();
+        if host.is_none() && port.is_none() && !listed.is_empty() {
+            let addresses: Result<_, String> =
+                listed.split(',').map(|one| one.trim().parse()).collect();
+            return addresses.map_err(|error| Failure::usage(format!("{VARIABLE}: {error}")));
+        }
+        Ok(vec![Address::new(
+            host.unwrap_or("127.0.0.1"),
+            port.unwrap_or(6379),
+        )])
+    }
+
+    /// The command on the command line; empty if there is none.
+    pub(super) fn command(&self) -> Result<Vec<Vec<u8>>, Failure> {
+        let mut args: Vec<Vec<u8>> = self
+            .command
+            .iter()
+            .cloned()
+            .map(OsString::into_vec)
+            .collect();
+        if self.quoted_input {
+            args = args
+                .iter()
+                .map(|arg| unquote(arg))
+                .collect::<Result<_, _>>()?;
+        }
+        if let Some(path) = &self.eval {
+            let unreadable = |error| Failure::usage(format!("--eval: {}: {error}", path.display()));
+            let script = std::fs::read(path).map_err(unreadable)?;
+            let comma = args.iter().position(|arg| arg == b",");
+            let key_count = comma.unwrap_or(args.len());
+            if let Some(comma) = comma {
+                args.remove(comma);
+            }
+            args.splice(..0, [b"EVAL".into(), script, key_count.to_string().into()]);
+        }
+        if let Some(tag) = &self.input_tag {
+            let missing = || Failure::usage(format!("-X: no argument of the command is {tag}"));
+            let arg = args
+                .iter_mut()
+                .find(|arg| *arg == tag.as_bytes())
+                .ok_or_else(missing)?;
+            *arg = whole_input()?;
+        } else if self.input_last && !args.is_empty() {
+            args.push(whole_input()?);
+        }
+        Ok(args)
+    }
+
+    /// The pattern of keys to scan.
+    pub(super) fn pattern(&self) -> Result<Vec<u8>, Failure> {
+        match &self.quoted_pattern {
+            Some(quoted) => unquote(quoted.as_bytes()),
+            None => Ok(self.pattern.clone().into_vec()),
+        }
+    }
+
+    pub(super) fn style(&self) -> Style {
+        let is_terminal = std::io::stdout().is_terminal();
+        let format = match () {
+            () if self.csv => Format::Csv,
+            () if self.json => Format::Json,
+            () if self.quoted_json => Format::QuotedJson,
+            () if self.no_raw || (is_terminal && !self.raw) => Format::Terminal,
+            () => Format::Raw,
+        };
+        let delimiter = |given: &Option<String>| given.as_deref().unwrap_or("\n").into();
+        Style {
+            format,
+            element_delimiter: delimiter(&self.element_delimiter),
+            reply_delimiter: delimiter(&self.reply_delimiter),
+            shows_pushes: self.show_pushes.unwrap_or(true),
+            has_colours: is_terminal
+                && format == Format::Terminal
+                && std::env::var_os("NO_COLOR").is_none(),
+            has_failures_apart: !self.command.is_empty() || self.eval.is_some() || self.scan,
+        }
+    }
+}
+
+/// The longest time that an option may give: a year.
+const SECONDS_MAX: Duration = Duration::from_secs(365 * 86_400);
+
+fn seconds(text: &str) -> Result<Duration, &'static str> {
+    let time = text
+        .parse()
+        .ok()
+        .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    time.filter(|time| *time <= SECONDS_MAX)
+        .ok_or("write seconds, such as 2 or 0.1")
+}
+
+/// Reads an address. In redis-cli `--cluster` is followed by a task, which another command does here.
+fn node(text: &str) -> Result<Address, String> {
+    let command = match text {
+        "create" => "serve --cluster",
+        "check" | "info" => "status",
+        "del-node" => "remove-node",
+        "add-node" | "import" | "backup" | "help" => text,
+        "reshard" | "rebalance" | "fix" => {
+            return Err("every node holds all keys, so there are no slots to move".into());
+        }
+        _ => return text.parse(),
+    };
+    Err(format!("use `quorate {command}` for that"))
+}
+
+fn unquote(text: &[u8]) -> Result<Vec<u8>, Failure> {
+    match resp::split_args(text).as_deref() {
+        Ok([word]) => Ok(word.clone()),
+        _ => Err(Failure::usage(format!(
+            "{} is not one quoted string",
+            text.escape_ascii()
+        ))),
+    }
+}
+
+fn whole_input() -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    std::io::stdin()
+        .read_to_end(&mut bytes)
+        .map_err(unreadable_input)?;
+    Ok(bytes)
+}
+
+pub(super) fn unreadable_input(error: impl std::fmt::Display) -> Failure {
+    Failure::running(format!("cannot read standard input: {error}"))
+}
