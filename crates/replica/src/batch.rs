@@ -4,18 +4,26 @@
 //! record is a command (see [`crate::encoding`]) or a transaction: `u16 0xFFFF | u32 count of
 //! watched keys | (u8 database, u32 length, key, u64 version)* | u32 count of writes | command*`.
 //!
+//! Before a record may stand its [`Caller`], as a command of id 0xFFFD with one argument. Without it the caller is
+//! the default user. The release before skips that command, as every command that it does not know.
+//!
 //! Only writes are in it. The reads of the same runs stay at the gateway and are run there between
 //! the writes (see [`crate::plan`]), so that other replicas do no work for them.
 
+use kv::CommandId;
+use kv::users::Caller;
 use raft::NodeId;
 
-use crate::encoding::{Command, MalformedCommand, Reader};
+use crate::encoding::{Command, MalformedCommand, Reader, push_command};
 use crate::session::Watch;
 
 const VERSION: u8 = 1;
 
 /// Stands where a command's id would: what follows is a transaction. No command has this id.
 const TRANSACTION: u16 = 0xFFFF;
+
+/// The id of the command that names the caller of the next record.
+const CALLER: u16 = 0xFFFD;
 
 /// Bytes of the header.
 pub(crate) const HEADER_LENGTH: usize = 25;
@@ -59,6 +67,7 @@ pub(crate) enum Record<'a> {
 #[derive(Debug)]
 pub(crate) struct BatchReader<'a> {
     reader: Reader<'a>,
+    caller: &'a [u8],
 }
 
 impl<'a> BatchReader<'a> {
@@ -73,13 +82,20 @@ impl<'a> BatchReader<'a> {
             incarnation: reader.u64()?,
             sequence: reader.u64()?,
         };
-        Ok((header, BatchReader { reader }))
+        Ok((
+            header,
+            BatchReader {
+                reader,
+                caller: &[],
+            },
+        ))
     }
 
     /// Reads records that have no header before them.
     pub(crate) fn at_record(bytes: &'a [u8]) -> Self {
         BatchReader {
             reader: Reader::new(bytes),
+            caller: &[],
         }
     }
 
@@ -98,6 +114,7 @@ impl<'a> BatchReader<'a> {
         if self.reader.is_at_end() {
             return Ok(None);
         }
+        self.read_caller()?;
         let mut peek = self.reader.clone();
         if peek.u16()? != TRANSACTION {
             return Ok(Some(Record::Command(self.reader.command()?)));
@@ -116,7 +133,33 @@ impl<'a> BatchReader<'a> {
 
     /// The next record, which must be a command: one of a transaction's.
     pub(crate) fn next_command(&mut self) -> Result<Command<'a>, MalformedCommand> {
+        self.read_caller()?;
         self.reader.command()
+    }
+
+    /// The encoded caller of the record that was read last; empty if it names none.
+    pub(crate) fn caller(&self) -> &'a [u8] {
+        self.caller
+    }
+
+    fn read_caller(&mut self) -> Result<(), MalformedCommand> {
+        self.caller = match self.reader.clone().u16()? {
+            CALLER => self.reader.command()?.args.pop().unwrap_or_default(),
+            _ => &[],
+        };
+        Ok(())
+    }
+}
+
+/// Appends the caller of the next record, unless it is the default.
+pub(crate) fn push_caller(out: &mut Vec<u8>, caller: &Caller) {
+    if *caller != Caller::DEFAULT {
+        push_command(
+            out,
+            CommandId(CALLER),
+            0,
+            [&caller.encode()[..]].into_iter(),
+        );
     }
 }
 
@@ -136,10 +179,8 @@ pub(crate) fn push_transaction(out: &mut Vec<u8>, watches: &[Watch], writes: u32
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::encoding::push_command;
     use crate::random::Random;
     use bytes::Bytes;
-    use kv::CommandId;
 
     const HEADER: BatchHeader = BatchHeader {
         gateway: NodeId(3),

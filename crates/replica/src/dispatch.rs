@@ -10,11 +10,14 @@
 //! A request that has to wait is not taken from the input: the raw bytes are the queue, and a
 //! client whose queue is full is not read.
 
+mod access;
 mod levels;
 mod limits;
 mod multi;
 mod settings;
 mod unblock;
+
+use std::ops::ControlFlow;
 
 use buggify::{Canary, Point};
 use kv::{CommandFlags, CommandSpec, error_text};
@@ -278,7 +281,12 @@ impl Node<'_> {
                 return taken;
             }
         };
+        let change = match self.admit(client, run, spec, args) {
+            ControlFlow::Continue(change) => change,
+            ControlFlow::Break(taken) => return taken,
+        };
         let write = settings::as_write(spec, args);
+        let write = change.as_ref().map(access::as_write).or(write);
         let (spec, args) = match &write {
             Some((spec, args)) => (*spec, &args[..]),
             None => (spec, args),
@@ -555,6 +563,7 @@ impl Node<'_> {
         }
         let db = self.session(client).db;
         self.target_log(run);
+        self.gateway.name_caller(client);
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.write(client);
         // An option behind a large value must not make the buffer double.

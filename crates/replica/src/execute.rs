@@ -1,12 +1,15 @@
 //! Runs plans and batches against the state machine. This is where replies are made.
 
+mod access;
+
 use buggify::Canary;
+use kv::users::{CHANGE, Context};
 use kv::{CommandSpec, ReadEnv, ReadOutcome, WAIT_NOTE, WriteOutcome};
 use raft::LogIndex;
 use resp::{Encoder, Protocol};
 
 use crate::batch::{BatchReader, Record};
-use crate::commands::{Schedule, run_session_command};
+use crate::commands::{Schedule, log_denial, run_session_command};
 use crate::config::ClientId;
 use crate::effects::{apply_wait_note, delivery, end_transaction};
 use crate::encoding::{Command, MalformedCommand, Reader};
@@ -50,8 +53,12 @@ pub(crate) fn apply(
         let command = match writes_left {
             0 => match batch.next()? {
                 None => return Ok(None),
-                Some(Record::Command(command)) => command,
+                Some(Record::Command(command)) => {
+                    group.machine.store.begin_record(batch.caller());
+                    command
+                }
                 Some(Record::Transaction { watches, writes }) => {
+                    group.machine.store.begin_record(batch.caller());
                     if watches_hold(group, &watches) {
                         writes_left = writes;
                         if writes > 0 {
@@ -67,7 +74,8 @@ pub(crate) fn apply(
             },
             _ => batch.next_command()?,
         };
-        if write(gateway, group, &command, &mut out) == WriteOutcome::Paused {
+        let is_allowed = access::authorize_write(&group.machine.store, &command).is_ok();
+        if is_allowed && write(gateway, group, &command, &mut out) == WriteOutcome::Paused {
             return Ok(Some(PausedBatch { at, writes_left }));
         }
         gateway.note_began(None, false);
@@ -184,6 +192,8 @@ struct Runner<'a> {
     group: &'a mut Group,
     plan: &'a Plan,
     point: Point,
+    /// Tells the commands of a transaction from others.
+    context: Context,
     /// The writes of the plan. Gone if they turn out to be malformed.
     batch: Option<BatchReader<'a>>,
     /// The next step.
@@ -225,6 +235,7 @@ impl<'a> Runner<'a> {
             group,
             plan,
             point,
+            context: Context::Request,
             batch,
             step: 0,
             byte: 0,
@@ -650,7 +661,7 @@ impl<'a> Runner<'a> {
         let at = self.batch.as_ref().map_or(0, BatchReader::position);
         match self.batch.as_mut().map(BatchReader::next_command) {
             Some(Ok(command)) => {
-                if self.run_write(&command) == WriteOutcome::Paused {
+                if self.may_write(&command) && self.run_write(&command) == WriteOutcome::Paused {
                     if let Some(batch) = &mut self.batch {
                         batch.go_to(at);
                     }
@@ -686,6 +697,9 @@ impl<'a> Runner<'a> {
     fn count(&mut self, command: &Command<'_>, length: usize) {
         let Some(client) = self.client else { return };
         let duration_us = self.gateway.now.mono_us.saturating_sub(self.arrived_us);
+        for denial in self.group.machine.store.take_script_denials() {
+            log_denial(self.gateway, client, &denial, Context::Script);
+        }
         let reply = &self.out[length..];
         if command.id == WAIT_NOTE {
             // Of the notes only CLIENT UNBLOCK has a client.
@@ -694,8 +708,13 @@ impl<'a> Runner<'a> {
             }
             return;
         }
-        self.gateway
-            .note_call(client, command.id, &command.args, reply, duration_us);
+        self.gateway.note_call(
+            client,
+            access::counted_id(command),
+            &command.args,
+            reply,
+            duration_us,
+        );
     }
 
     fn read(&mut self, encoded_length: usize) -> ReadOutcome {
@@ -710,7 +729,7 @@ impl<'a> Runner<'a> {
             self.encoder().error(failure.of_read());
             return ReadOutcome::Done;
         }
-        let Some(spec) = kv::by_id(command.id) else {
+        let Some(spec) = kv::by_id(command.id).filter(|_| self.may_run(&command)) else {
             return ReadOutcome::Done;
         };
         let length = self.out.len();
@@ -756,6 +775,9 @@ impl<'a> Runner<'a> {
             self.encoder().error(failure.of_read());
             return false;
         }
+        if !self.may_run(&command) {
+            return false;
+        }
         let length = self.out.len();
         let mut out = Encoder::new(&mut self.out, self.protocol);
         run_session_command(
@@ -795,7 +817,10 @@ impl<'a> Runner<'a> {
         while transaction.steps_left > 0 {
             let step = self.plan.steps[self.step];
             self.step += 1;
-            match self.unit(step) {
+            self.context = Context::Transaction;
+            let outcome = self.unit(step);
+            self.context = Context::Request;
+            match outcome {
                 ReadOutcome::Done => transaction.steps_left -= 1,
                 ReadOutcome::DueByClock => return ReadOutcome::DueByClock,
                 ReadOutcome::Paused => {
@@ -834,6 +859,7 @@ impl<'a> Runner<'a> {
             None => self.batch.as_mut().map(BatchReader::next),
             Some(watches) => Some(BatchReader::at_record(watches).next()),
         };
+        self.begin_record();
         let (holds, writes) = match record {
             Some(Ok(Some(Record::Transaction { watches, writes }))) => {
                 (watches_hold(self.group, &watches), writes)
@@ -879,6 +905,9 @@ fn write(
     };
     let (store, mut delivery) = delivery(gateway, group);
     let outcome = store.write(spec, command.db, &command.args, &mut delivery, out);
+    if spec.id == CHANGE.id {
+        access::note_change(&mut Node::new(gateway, group), command);
+    }
     // These change keys without naming them.
     let is_of_databases = matches!(spec.name, "flushall" | "flushdb" | "swapdb");
     group.compaction.changes += u64::from(is_of_databases);

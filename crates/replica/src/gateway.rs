@@ -25,6 +25,7 @@ use crate::session::{Session, Sessions};
 use crate::settings::Settings;
 use crate::slowlog::Slowlog;
 use crate::stats::Stats;
+use crate::users::Access;
 use crate::waits::LocalWaits;
 use crate::witness::Witness;
 
@@ -45,6 +46,7 @@ pub(crate) struct Gateway {
     /// The time of the input that is being handled.
     pub(crate) now: Now,
     pub(crate) started: Now,
+    pub(crate) access: Access,
     pub(crate) sessions: Sessions,
     pub(crate) pubsub: PubSub,
 
@@ -118,6 +120,7 @@ impl Gateway {
             output_limits: OutputLimits::new(config.output_bytes_max),
             now,
             started: now,
+            access: Access::default(),
             sessions: Sessions::default(),
             pubsub: PubSub::default(),
             outbox: Outbox::new(config.node, config.incarnation, patience_us),
@@ -254,15 +257,13 @@ impl Gateway {
     }
 
     pub(crate) fn close_unauthenticated(&mut self) {
-        if !self.settings.requires_authentication() {
-            return;
-        }
         let now_us = self.now.mono_us;
         let late: Vec<ClientId> = self
             .sessions
             .iter()
             .filter(|(_, session)| {
                 !session.authenticated
+                    && !session.closing
                     && now_us.saturating_sub(session.connected_us) > AUTHENTICATION_DEADLINE_US
             })
             .map(|(client, _)| client)

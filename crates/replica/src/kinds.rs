@@ -31,6 +31,7 @@ pub(crate) enum Kind {
 
 static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
     let mut kinds = Vec::new();
+    set(&mut kinds, &kv::users::CHANGE, None);
     for spec in kv::all() {
         set(&mut kinds, spec, None);
         for subcommand in spec.subcommands {

@@ -83,6 +83,7 @@ mod head;
 mod kinds;
 mod log_clock;
 mod log_places;
+mod logins;
 mod machine;
 mod membership;
 mod message;
@@ -104,6 +105,7 @@ mod slowlog;
 mod snapshot;
 mod stats;
 mod transaction;
+mod users;
 mod waits;
 mod witness;
 
@@ -117,6 +119,7 @@ pub use consistency::StateHash;
 pub use features::{FeatureLevelError, FeatureLevels};
 pub use group::StartError;
 pub use kv::is_panic_caught;
+pub use kv::users::UsersFile;
 pub use log_clock::{ClockRequest, ClockResponse};
 pub use message::{
     AskCopies, Copies, DiskState, Forward, ForwardRefused, PeerMessage, Refusal, Stopping,
@@ -125,5 +128,7 @@ pub use metrics::Metrics;
 pub use output::{Output, Shutdown, Write};
 pub use replica::Replica;
 pub use snapshot::{LoadedSnapshot, Retired, Snapshot, SnapshotError, SnapshotLoader};
+pub use stats::ACL_REASONS;
 pub use storage::StorageError;
+pub use users::sources::UserNews;
 pub use witness::{AFTER_ENTRY, Witness};

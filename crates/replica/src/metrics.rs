@@ -54,6 +54,8 @@ pub struct Metrics {
     pub clients_total: u64,
     /// Clients refused for lack of room.
     pub clients_rejected: u64,
+    /// Refused logins and commands, by [`ACL_REASONS`](crate::ACL_REASONS).
+    pub acl_denied: [u64; 4],
     /// Commands run for clients.
     pub commands: u64,
     /// Entries applied.
@@ -143,6 +145,7 @@ impl Metrics {
             clients: gateway.sessions.count() as u64,
             clients_total: gateway.sessions.total(),
             clients_rejected: stats.rejected_connections,
+            acl_denied: stats.acl_log.totals,
             commands: stats.commands_processed,
             entries_applied: stats.entries_applied,
             batches_applied: stats.batches_applied,

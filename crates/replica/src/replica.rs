@@ -5,6 +5,7 @@ mod requests;
 mod snapshots;
 mod stop;
 mod unfinished;
+mod users;
 
 use buggify::Point;
 use raft::{Entry, NodeId, Raft, ReadRequestId, Recovered, WriteId};
@@ -115,6 +116,7 @@ impl Replica {
             .raise_level(self.gateway.settings.feature_level_max);
         self.tick_changes();
         self.tick_waits();
+        self.tick_users();
         commands::wake_sleepers(&mut self.gateway);
         self.node().end_due_reads();
         commands::resume_paused(&mut self.node());
@@ -211,12 +213,9 @@ impl Replica {
             self.gateway.stats.rejected_connections += 1;
             return None;
         }
-        let authenticated = !self.gateway.settings.requires_authentication();
-        Some(
-            self.gateway
-                .sessions
-                .insert(info, now.mono_us, authenticated),
-        )
+        let client = self.gateway.sessions.insert(info, now.mono_us, false);
+        self.node().reset_login(client);
+        Some(client)
     }
 
     /// Bytes of a client. Whole requests are started where they stand; only an incomplete rest, or
@@ -315,6 +314,8 @@ impl Replica {
             self.run_runnable();
             self.hand_over();
             self.drain_raft(output);
+            let applied = self.group.consensus.applied;
+            self.node().confirm_logins(applied);
             self.run_reads();
             self.refresh_copies();
             let gateway = &mut self.gateway;
@@ -425,6 +426,8 @@ impl Replica {
             &mut self.group.messages,
         );
         self.gateway.stats.batches_resent += resent;
+        let rounds = &mut self.gateway.access.rounds;
+        rounds.ask(|token| self.group.raft.read_index(token).is_ok());
         self.gateway
             .reads
             .ask(&mut self.group.raft, now.mono_us, timeout_us);
@@ -437,7 +440,14 @@ impl Replica {
         self.note_consensus();
     }
 
-    fn handle_progress(&mut self, progress: Progress) {
+    fn handle_progress(&mut self, mut progress: Progress) {
+        let rounds = &mut self.gateway.access.rounds;
+        progress
+            .reads
+            .retain(|&(token, index)| !rounds.answer(token, Some(index)));
+        progress
+            .reads_failed
+            .retain(|&token| !rounds.answer(token, None));
         if progress.has_new_role {
             self.note_consensus();
         }

@@ -12,6 +12,7 @@ use resp::Protocol;
 use crate::config::{ClientId, ClientInfo};
 use crate::copies::Wait;
 use crate::plan::Plan;
+use crate::users::login::Login;
 
 use self::buffers::{InputBuffer, OutputBuffer};
 
@@ -40,6 +41,7 @@ pub(crate) struct Session {
     pub(crate) client_library_version: Bytes,
     /// Whether it may run commands: true from the start where no password is required.
     pub(crate) authenticated: bool,
+    pub(crate) login: Login,
     /// CLIENT NO-EVICT.
     pub(crate) no_evict: bool,
     /// CLIENT NO-TOUCH.
@@ -175,6 +177,7 @@ impl Session {
             client_library_name: Bytes::new(),
             client_library_version: Bytes::new(),
             authenticated,
+            login: Login::default(),
             no_evict: false,
             no_touch: false,
             reply_mode: ReplyMode::On,

@@ -59,11 +59,6 @@ impl Settings {
             feature_level_max: config.feature_level_max,
         }
     }
-
-    /// Whether a new connection has to authenticate before it may do anything.
-    pub(crate) fn requires_authentication(&self) -> bool {
-        self.requirepass.is_some()
-    }
 }
 
 /// The password that a configured text means: an empty one is none.

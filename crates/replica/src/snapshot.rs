@@ -120,6 +120,22 @@ impl From<LoadError> for SnapshotError {
     }
 }
 
+impl LoadedSnapshot {
+    /// The same state without users and passwords, to be written again.
+    pub fn without_users(mut self) -> Snapshot {
+        self.machine.store.remove_users();
+        let head = self.machine.head(self.meta.clone());
+        Snapshot {
+            meta: self.meta,
+            head: head
+                .expect("a snapshot has a bootstrap record")
+                .encode()
+                .into(),
+            frozen: self.machine.store.freeze(),
+        }
+    }
+}
+
 impl SnapshotLoader {
     /// Begins with a snapshot's head.
     ///

@@ -4,6 +4,7 @@ mod acl_log;
 mod latency;
 mod rate;
 
+pub use acl_log::ACL_REASONS;
 pub(crate) use acl_log::{AclLog, AclLogEntry};
 pub(crate) use latency::{LatencyEvent, LatencyMonitor};
 pub(crate) use rate::Rate;

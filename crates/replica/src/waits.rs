@@ -23,7 +23,7 @@ use crate::session::SessionWait;
 const GONE_AGAIN_US: u64 = 1_000_000;
 
 /// No client, for steps that answer nobody.
-const NOBODY: ClientId = ClientId {
+pub(crate) const NOBODY: ClientId = ClientId {
     slot: u32::MAX,
     generation: 0,
 };

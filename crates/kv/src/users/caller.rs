@@ -136,10 +136,11 @@ impl Store {
             return Err(Denial::new(Reason::Login, spec.full_name().as_bytes()));
         };
         self.acting.user.set(user);
+        self.acting.script_denials.borrow_mut().clear();
         self.check_acting(spec, args)
     }
 
-    /// Takes the refusals that scripts have met since the last call.
+    /// Takes the refusals that the script of the last command has met.
     #[inline]
     pub fn take_script_denials(&self) -> Vec<Denial> {
         self.acting.script_denials.take()

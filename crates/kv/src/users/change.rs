@@ -53,6 +53,11 @@ pub enum NodeChange<'a> {
 }
 
 impl NodeChange<'_> {
+    /// Returns true if these are the arguments of a [`NodeChange::Reset`].
+    pub fn is_reset(args: &[&[u8]]) -> bool {
+        matches!(args, [b"node", b"reset", ..])
+    }
+
     /// The arguments of [`CHANGE`].
     pub fn to_args(&self) -> Vec<Vec<u8>> {
         let bytes = |digest: &Sha256| digest.as_bytes().to_vec();

@@ -1,22 +1,23 @@
-//! ACL, as far as one user goes: `default`, who may do everything once authenticated.
+//! The subcommands of ACL that a gateway answers itself. Dispatch turns those that change users into writes.
 
+use std::sync::Arc;
+
+use kv::users::{DEFAULT_NAME, User};
 use kv::{AclCategories, CommandSpec};
 use resp::Encoder;
 
 use crate::config::ClientId;
 use crate::node::Node;
 
-use super::password::{DEFAULT_USER, hex_digest};
+use super::password::hex_digest;
 use super::reply::{NOT_AN_INTEGER, error_about, integer, is, key, wrong_arguments};
 use super::{SessionCommand, command, in_place};
 
 /// The most bits of ACL GENPASS, as in Redis.
 const PASSWORD_BITS_MAX: i64 = 4_096;
 
-/// The reply to ACL SAVE and LOAD, as in Redis without an ACL file.
-const NO_ACL_FILE: &str = "ERR This Redis instance is not configured to use an ACL file. You may \
-    want to specify users via the ACL SETUSER command and then issue a CONFIG REWRITE (assuming \
-    you have a Redis configuration file set) in order to store users in the Redis configuration.";
+/// The entries that ACL LOG shows without a count, as in Redis.
+const LOG_ENTRIES_SHOWN: usize = 10;
 
 pub(super) fn find(name: &str) -> Option<SessionCommand> {
     Some(match name {
@@ -27,9 +28,9 @@ pub(super) fn find(name: &str) -> Option<SessionCommand> {
         "getuser" => in_place(getuser),
         "help" => in_place(command::help),
         "list" => in_place(list),
-        "load" | "save" => in_place(no_file),
+        "load" => in_place(load),
         "log" => in_place(log),
-        "setuser" => in_place(setuser),
+        "save" => in_place(save),
         "users" => in_place(users),
         "whoami" => in_place(whoami),
         _ => return None,
@@ -37,78 +38,55 @@ pub(super) fn find(name: &str) -> Option<SessionCommand> {
 }
 
 /// `ACL WHOAMI`
-fn whoami(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.bulk(DEFAULT_USER.as_bytes());
+fn whoami(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    out.bulk(node.session(client).login.name());
 }
 
 /// `ACL USERS`
-fn users(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.array(1);
-    out.bulk(DEFAULT_USER.as_bytes());
+fn users(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    each_user(node, out, |user| user.name().into());
 }
 
 /// `ACL LIST`
 fn list(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let password = match &node.gateway.settings.requirepass {
-        Some(password) => format!("#{}", hex_digest(&[password])),
-        None => "nopass".to_owned(),
-    };
-    out.array(1);
-    out.bulk(format!("user {DEFAULT_USER} on {password} ~* &* +@all").as_bytes());
+    each_user(node, out, User::describe);
+}
+
+fn each_user(node: &Node, out: &mut Encoder<'_>, text: fn(&User) -> Vec<u8>) {
+    let mut users: Vec<Arc<User>> = node.group.machine.store.users().iter().cloned().collect();
+    if let Err(place) = users.binary_search_by(|user| user.name().cmp(DEFAULT_NAME)) {
+        users.insert(place, node.default_user());
+    }
+    out.array(users.len());
+    for user in users {
+        out.bulk(&text(&user));
+    }
 }
 
 /// `ACL GETUSER username`
 fn getuser(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if args[2] != DEFAULT_USER.as_bytes() {
-        return out.null();
+    match node.user(args[2]) {
+        Some(user) => user.reply(out),
+        None => out.null(),
     }
-    let password = node
-        .gateway
-        .settings
-        .requirepass
-        .as_ref()
-        .map(|password| hex_digest(&[password]));
-    out.map(6);
-    key(out, "flags");
-    out.set(if password.is_some() { 1 } else { 2 });
-    out.bulk(b"on");
-    if password.is_none() {
-        out.bulk(b"nopass");
-    }
-    key(out, "passwords");
-    out.array(usize::from(password.is_some()));
-    if let Some(password) = password {
-        out.bulk(password.as_bytes());
-    }
-    key(out, "commands");
-    out.bulk(b"+@all");
-    key(out, "keys");
-    out.bulk(b"~*");
-    key(out, "channels");
-    out.bulk(b"&*");
-    key(out, "selectors");
-    out.array(0);
 }
 
-/// `ACL SETUSER username [rule ...]`
-fn setuser(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.error(
-        "ERR ACL SETUSER is not supported in this release: there is one user, 'default'; set its \
-         password by CONFIG SET requirepass",
-    );
-}
-
-/// `ACL DELUSER username [username ...]`
+/// `ACL DELUSER username [username ...]` at feature level 1, where there is only the default user.
 fn deluser(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    match args[2..].contains(&DEFAULT_USER.as_bytes()) {
+    match args[2..].contains(&DEFAULT_NAME) {
         true => out.error("ERR The 'default' user cannot be removed"),
         false => out.integer(0),
     }
 }
 
-/// `ACL SAVE`, `ACL LOAD`
-fn no_file(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.error(NO_ACL_FILE);
+/// `ACL LOAD` at a node without a file.
+fn load(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    out.error("ERR This Redis instance is not configured to use an ACL file. Set acl-file, or use ACL SETUSER.");
+}
+
+/// `ACL SAVE`: the users are durable already.
+fn save(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    out.ok();
 }
 
 /// `ACL CAT [category]`
@@ -170,26 +148,29 @@ fn genpass(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder
 }
 
 /// `ACL DRYRUN username command [arg ...]`
-fn dryrun(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if args[2] != DEFAULT_USER.as_bytes() {
+fn dryrun(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let Some(user) = node.user(args[2]) else {
         return error_about(out, "ERR User '", args[2], "' not found");
-    }
+    };
     match kv::lookup_request(&args[3..]) {
         None => error_about(out, "ERR Command '", args[3], "' not found"),
         Some(spec) if !spec.accepts_argument_count(args.len() - 3) => {
             out.error(kv::error_text::wrong_number_of_arguments(spec));
         }
-        Some(_) => out.ok(),
+        Some(spec) => match user.check(spec, &args[3..]) {
+            Ok(()) => out.ok(),
+            Err(denial) => out.bulk(&denial.explanation()),
+        },
     }
 }
 
-/// `ACL LOG [count | RESET]`: failed authentications, since nothing else is ever refused.
+/// `ACL LOG [count | RESET]`: the refusals of this node's clients.
 fn log(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     if args.len() > 3 {
         return wrong_arguments(out, args);
     }
     let count = match args.get(2) {
-        None => usize::MAX,
+        None => LOG_ENTRIES_SHOWN,
         Some(reset) if is(reset, "reset") => {
             node.gateway.stats.acl_log.clear();
             return out.ok();
@@ -206,11 +187,11 @@ fn log(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
         key(out, "count");
         out.integer(entry.count as i64);
         key(out, "reason");
-        out.bulk(b"auth");
+        out.bulk(entry.reason.as_bytes());
         key(out, "context");
-        out.bulk(b"toplevel");
+        out.bulk(entry.context.as_bytes());
         key(out, "object");
-        out.bulk(entry.command.as_bytes());
+        out.bulk(&entry.object);
         key(out, "username");
         out.bulk(&entry.username);
         key(out, "age-seconds");

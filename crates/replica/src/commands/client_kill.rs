@@ -7,13 +7,13 @@ use crate::node::Node;
 use crate::session::Session;
 
 use super::client_list::ClientType;
-use super::password::DEFAULT_USER;
 use super::reply::{SYNTAX, error_about, integer, is, switch};
 
 /// Which clients are meant: those that fit everything that was given.
 #[derive(Default)]
 struct Filter<'a> {
     id: Option<u64>,
+    user: Option<kv::users::UserId>,
     addr: Option<&'a [u8]>,
     local_addr: Option<&'a [u8]>,
     client_type: Option<ClientType>,
@@ -24,6 +24,7 @@ struct Filter<'a> {
 impl Filter<'_> {
     fn fits(&self, session: &Session) -> bool {
         self.id.is_none_or(|id| id == session.id)
+            && self.user.is_none_or(|user| user == session.login.user)
             && self
                 .addr
                 .is_none_or(|addr| addr == session.info.peer_addr.as_bytes())
@@ -49,7 +50,7 @@ pub(super) fn kill(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut 
             _ => out.ok(),
         };
     }
-    if let Some(filter) = parse(&args[2..], out) {
+    if let Some(filter) = parse(node, &args[2..], out) {
         out.integer(kill_fitting(node, client, &filter));
     }
 }
@@ -70,7 +71,7 @@ fn kill_fitting(node: &mut Node, caller: ClientId, filter: &Filter<'_>) -> i64 {
     fitting.len() as i64
 }
 
-fn parse<'a>(args: &[&'a [u8]], out: &mut Encoder<'_>) -> Option<Filter<'a>> {
+fn parse<'a>(node: &Node, args: &[&'a [u8]], out: &mut Encoder<'_>) -> Option<Filter<'a>> {
     let mut filter = Filter::default();
     for option in args.chunks(2) {
         let [name, value] = *option else {
@@ -96,7 +97,8 @@ fn parse<'a>(args: &[&'a [u8]], out: &mut Encoder<'_>) -> Option<Filter<'a>> {
             name if is(name, "addr") => filter.addr = Some(value),
             name if is(name, "laddr") => filter.local_addr = Some(value),
             name if is(name, "user") => {
-                if value != DEFAULT_USER.as_bytes() {
+                filter.user = node.user(value).map(|user| user.id());
+                if filter.user.is_none() {
                     error_about(out, "ERR No such user '", value, "'");
                     return None;
                 }

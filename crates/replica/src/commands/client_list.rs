@@ -111,13 +111,14 @@ pub(super) fn line(session: &Session, now: Now) -> String {
         + session.input.buffer.capacity()
         + session.output.buffer.capacity()
         + multi_bytes;
+    let user = String::from_utf8_lossy(session.login.name());
     let last_command = session
         .last_command
         .map_or("NULL".into(), CommandSpec::full_name);
     format!(
         "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} \
          multi={queued} qbuf={input} qbuf-free={} argv-mem=0 multi-mem={multi_bytes} rbs={} rbp=0 \
-         obl={output} oll=0 omem={output} tot-mem={total_bytes} events=r cmd={} user=default \
+         obl={output} oll=0 omem={output} tot-mem={total_bytes} events=r cmd={} user={user} \
          redir=-1 resp={} lib-name={} lib-ver={}",
         session.id,
         session.info.peer_addr,

@@ -10,7 +10,7 @@ use crate::node::Node;
 use crate::session::ReplyMode;
 
 use super::client::{BAD_NAME, is_printable};
-use super::password::{DEFAULT_USER, WRONGPASS, authenticate};
+use super::password::{WRONGPASS, authenticate};
 use super::reply::{NOT_AN_INTEGER, SYNTAX, error_about, integer, is, key};
 use super::server::{REDIS_VERSION, is_leader};
 
@@ -49,7 +49,7 @@ pub(super) fn quit(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut
 /// `RESET`: the connection as it was when it began, except for its id and for what CLIENT SETINFO
 /// told of it.
 pub(super) fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let authenticated = !node.gateway.settings.requires_authentication();
+    node.reset_login(client);
     let Gateway {
         sessions, pubsub, ..
     } = &mut *node.gateway;
@@ -62,7 +62,7 @@ pub(super) fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mu
     session.protocol = Protocol::Resp2;
     session.db = 0;
     session.name = Bytes::new();
-    session.authenticated = authenticated;
+    session.login.feed = None;
     session.no_evict = false;
     session.no_touch = false;
     if session.reply_mode != ReplyMode::Skipping {
@@ -74,14 +74,13 @@ pub(super) fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mu
 /// `AUTH [username] password`
 pub(super) fn auth(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (username, password) = match *args {
-        [_, password] if !node.gateway.settings.requires_authentication() => {
-            let _ = password;
+        [_, _] if node.default_user().takes_any_password() => {
             return out.error(
                 "ERR AUTH <password> called without any password configured for the default \
                  user. Are you sure your configuration is correct?",
             );
         }
-        [_, password] => (DEFAULT_USER.as_bytes(), password),
+        [_, password] => (kv::users::DEFAULT_NAME, password),
         [_, username, password] => (username, password),
         _ => return out.error(SYNTAX),
     };
@@ -128,7 +127,7 @@ pub(super) fn hello(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut
     {
         return out.error(WRONGPASS);
     }
-    let requires_authentication = node.gateway.settings.requires_authentication();
+    let requires_authentication = !node.default_user().accepts(None);
     let session = node.session(client);
     if requires_authentication && !session.authenticated {
         return out.error(HELLO_NOAUTH);

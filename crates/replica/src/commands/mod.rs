@@ -39,6 +39,7 @@ pub(crate) use admission::{
 };
 pub(crate) use client::{close_idle, resume_paused, unblocked_wait};
 pub(crate) use debug::wake_sleepers;
+pub(crate) use password::{is_wrong_login, log_denial};
 pub(crate) use persistence::SAVE_IN_PROGRESS;
 pub(crate) use wait::waits_for_copies;
 

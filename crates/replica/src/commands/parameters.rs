@@ -332,14 +332,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     }),
     settable(
         "requirepass",
-        |node| {
-            node.gateway
-                .settings
-                .requirepass
-                .as_deref()
-                .unwrap_or_default()
-                .to_vec()
-        },
+        |node| node.clear_requirepass(),
         |settings, text| {
             settings.requirepass = password(text);
             Ok(())

@@ -1,28 +1,23 @@
-//! The one user there is, and its password.
+//! Passwords of AUTH and HELLO, and entries of ACL LOG.
 
-use std::fmt::Write as _;
-
-use sha2::{Digest, Sha256};
-use subtle::ConstantTimeEq;
+use bytes::Bytes;
+use kv::users::{Context, DEFAULT_NAME, Denial, Reason, Sha256};
 
 use crate::config::ClientId;
+use crate::gateway::Gateway;
 use crate::node::Node;
 use crate::stats::AclLogEntry;
 
 use super::client_list;
-
-/// The name of the user that every connection is.
-pub(super) const DEFAULT_USER: &str = "default";
+use super::reply::is;
 
 /// The reply to a wrong name or password.
 pub(super) const WRONGPASS: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
-/// The most bytes of a user name that ACL LOG keeps: the name comes from someone unknown.
-const USERNAME_BYTES_MAX: usize = 128;
+/// The most bytes of a name, key or channel that ACL LOG keeps.
+const LOGGED_BYTES_MAX: usize = 512;
 
-/// Checks name and password and, if they are right, authenticates the session; if they are wrong,
-/// puts the attempt into ACL LOG. Without `requirepass` any password of the default user is right,
-/// as in Redis. `command` is the one that tried.
+/// Logs a client in if name and password are right. Otherwise puts the attempt of `command` into ACL LOG.
 pub(super) fn authenticate(
     node: &mut Node,
     client: ClientId,
@@ -30,67 +25,73 @@ pub(super) fn authenticate(
     password: &[u8],
     command: &'static str,
 ) -> bool {
-    let right = username == DEFAULT_USER.as_bytes()
-        && node
-            .gateway
-            .settings
-            .requirepass
-            .as_ref()
-            .is_none_or(|expected| is_equal(expected, password));
-    if right {
-        node.session(client).authenticated = true;
+    let password = Some(Sha256::of(password));
+    if let Some(user) = node.user(username).filter(|user| user.accepts(password)) {
+        node.log_in(client, &user, password);
         return true;
     }
-    let now = node.gateway.now;
-    let kept = &username[..username.len().min(USERNAME_BYTES_MAX)];
-    let attempt = AclLogEntry {
-        count: 1,
-        command,
-        username: bytes::Bytes::copy_from_slice(kept),
-        wall_ms: now.wall_ms,
-        client: client_list::line(node.session(client), now),
-    };
-    node.gateway
-        .stats
-        .acl_log
-        .record(attempt, node.gateway.settings.acl_log_entries_max);
+    let denial = Denial::new(Reason::Login, command.as_bytes());
+    log_entry(
+        node.gateway,
+        client,
+        &denial,
+        Context::Request,
+        Some(username),
+    );
     false
 }
 
-/// Compares in a time that tells nothing of the password, not even its length: digests have one.
-fn is_equal(expected: &[u8], given: &[u8]) -> bool {
-    Sha256::digest(expected)
-        .ct_eq(&Sha256::digest(given))
-        .into()
+/// Returns true if AUTH or HELLO would fail because of the users that are applied.
+pub(crate) fn is_wrong_login(node: &Node, args: &[&[u8]]) -> bool {
+    let (name, password) = match *args {
+        [auth, _] if is(auth, "auth") && node.default_user().takes_any_password() => return true,
+        [auth, password] if is(auth, "auth") => (DEFAULT_NAME, password),
+        _ => match args.windows(3).find(|words| is(words[0], "auth")) {
+            Some(words) => (words[1], words[2]),
+            None => return false,
+        },
+    };
+    let password = Some(Sha256::of(password));
+    !node.user(name).is_some_and(|user| user.accepts(password))
 }
 
-/// SHA-256 in hexadecimal digits, the form in which ACL LIST shows a password.
+/// Puts a refused command into ACL LOG.
+pub(crate) fn log_denial(
+    gateway: &mut Gateway,
+    client: ClientId,
+    denial: &Denial,
+    context: Context,
+) {
+    log_entry(gateway, client, denial, context, None);
+}
+
+fn log_entry(
+    gateway: &mut Gateway,
+    client: ClientId,
+    denial: &Denial,
+    context: Context,
+    username: Option<&[u8]>,
+) {
+    let Some(session) = gateway.sessions.find(client) else {
+        return;
+    };
+    let cut = |text: &[u8]| Bytes::copy_from_slice(&text[..text.len().min(LOGGED_BYTES_MAX)]);
+    let entry = AclLogEntry {
+        count: 1,
+        reason: denial.reason.name(),
+        context: context.name(),
+        object: cut(&denial.object),
+        username: cut(username.unwrap_or(session.login.name())),
+        wall_ms: gateway.now.wall_ms,
+        client: client_list::line(session, gateway.now),
+    };
+    gateway
+        .stats
+        .acl_log
+        .record(entry, gateway.settings.acl_log_entries_max);
+}
+
+/// The SHA-256 of the joined parts, in hexadecimal digits.
 pub(super) fn hex_digest(parts: &[&[u8]]) -> String {
-    let mut hasher = Sha256::new();
-    for part in parts {
-        hasher.update(part);
-    }
-    let mut text = String::with_capacity(64);
-    for byte in hasher.finalize() {
-        write!(text, "{byte:02x}").expect("a string takes all that is written to it");
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn passwords_are_equal_only_whole() {
-        assert!(is_equal(b"sekret", b"sekret"));
-        assert!(!is_equal(b"sekret", b"sekre"));
-        assert!(!is_equal(b"sekret", b""));
-    }
-
-    #[test]
-    fn the_digest_is_the_one_redis_shows() {
-        let expected = "bb757689c39373a6cac9ef6ba55616c6249d7500ca4d443f1130c4766453a412";
-        assert_eq!(hex_digest(&[b"sek", b"ret"]), expected);
-    }
+    Sha256::of(&parts.concat()).to_string()
 }

@@ -96,10 +96,12 @@ impl TestNode {
             local_addr: "10.0.0.1:7000".to_owned(),
             tls: false,
         };
-        let authenticated = !self.gateway.settings.requires_authentication();
-        self.gateway
+        let client = self
+            .gateway
             .sessions
-            .insert(info, self.gateway.now.mono_us, authenticated)
+            .insert(info, self.gateway.now.mono_us, false);
+        self.view().reset_login(client);
+        client
     }
 
     /// A client that speaks RESP3.

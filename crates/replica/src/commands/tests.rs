@@ -52,6 +52,8 @@ fn every_session_command_of_the_table_is_run_by_something() {
         .filter(|spec| spec.subcommands.is_empty() && spec.refusal.is_none())
         .filter(|spec| !TRANSACTIONS.contains(&spec.name) && find(spec).is_none())
         .map(|spec| spec.full_name())
+        // Dispatch always turns this one into a write.
+        .filter(|name| *name != kv::users::CHANGE.full_name())
         .collect();
     assert!(missing.is_empty(), "nothing runs {missing:?}");
 }
@@ -150,7 +152,12 @@ fn a_password_is_asked_of_new_connections() {
     );
     let log = node.gateway.stats.acl_log.entries();
     let seen: Vec<_> = log
-        .map(|entry| (entry.command, &entry.username[..]))
+        .map(|entry| {
+            (
+                str::from_utf8(&entry.object).expect("text"),
+                &entry.username[..],
+            )
+        })
         .collect();
     let expected: [(&str, &[u8]); 3] = [
         ("HELLO", b"default"),

@@ -171,6 +171,7 @@ impl Node<'_> {
         }
         self.target_log(run);
         let watches = std::mem::take(&mut self.session(client).watches);
+        self.gateway.name_caller(client);
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.logged_exec(client, multi.count);
         transaction::push_steps(&mut gathering.plan, client, &multi);

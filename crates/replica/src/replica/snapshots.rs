@@ -121,6 +121,7 @@ impl Replica {
         let incarnation = self.gateway.config.incarnation;
         let is_current = last.is_some_and(|last| last.incarnation == incarnation);
         self.gateway.waits.set_current(is_current);
+        self.node().users_changed();
         self.gateway.waits.note_loss();
         self.gateway.read_waits.note_changes();
         self.node().answer_reads();

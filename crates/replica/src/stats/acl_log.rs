@@ -1,4 +1,4 @@
-//! Failed authentications: what ACL LOG shows.
+//! Refused logins and commands, for ACL LOG and metrics.
 
 use std::collections::VecDeque;
 
@@ -8,19 +8,26 @@ use bytes::Bytes;
 /// with a count; Redis's ACL_LOG_GROUPING_MAX_TIME_DELTA.
 const GROUPING_MS: u64 = 60_000;
 
-/// The latest failed authentications, the latest in front.
+/// The reasons of refusals, as ACL LOG names them.
+pub const ACL_REASONS: [&str; 4] = ["auth", "command", "key", "channel"];
+
+/// The latest refusals, the latest in front.
 #[derive(Debug, Default)]
 pub(crate) struct AclLog {
     entries: VecDeque<AclLogEntry>,
+    /// All refusals of this process, by [`ACL_REASONS`].
+    pub(crate) totals: [u64; 4],
 }
 
-/// Failed authentications with one command and one user name.
+/// Refusals that differ only in time and client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AclLogEntry {
     /// How often.
     pub(crate) count: u64,
-    /// AUTH or HELLO.
-    pub(crate) command: &'static str,
+    pub(crate) reason: &'static str,
+    pub(crate) context: &'static str,
+    /// The command, key or channel, cut down.
+    pub(crate) object: Bytes,
     /// The user name given, cut down.
     pub(crate) username: Bytes,
     /// When it was last tried, in milliseconds since the Unix epoch.
@@ -30,10 +37,14 @@ pub(crate) struct AclLogEntry {
 }
 
 impl AclLog {
-    /// Adds a failed authentication.
+    /// Adds a refusal.
     pub(crate) fn record(&mut self, attempt: AclLogEntry, entries_max: usize) {
+        for (total, reason) in self.totals.iter_mut().zip(ACL_REASONS) {
+            *total += u64::from(reason == attempt.reason);
+        }
         let same = self.entries.iter().position(|entry| {
-            entry.command == attempt.command
+            (entry.reason, entry.context) == (attempt.reason, attempt.context)
+                && entry.object == attempt.object
                 && entry.username == attempt.username
                 && attempt.wall_ms.abs_diff(entry.wall_ms) <= GROUPING_MS
         });
@@ -66,7 +77,9 @@ mod tests {
     fn attempt(username: &'static str, wall_ms: u64) -> AclLogEntry {
         AclLogEntry {
             count: 1,
-            command: "AUTH",
+            reason: "auth",
+            context: "toplevel",
+            object: Bytes::from_static(b"AUTH"),
             username: Bytes::from_static(username.as_bytes()),
             wall_ms,
             client: String::new(),

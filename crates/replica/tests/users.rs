@@ -1,0 +1,374 @@
+//! Users in a cluster: the same on every node, also on one that lags, starts or joins.
+
+mod common;
+
+use common::{Client, World, show};
+use replica::{UserNews, UsersFile};
+
+const NOAUTH: &str = "-NOAUTH";
+const NO_KEY: &str = "-NOPERM this user has no permissions to access one of the keys";
+
+fn ask(world: &mut World, client: Client, line: &str) -> String {
+    world.show(client, &Vec::from_iter(line.split(' ')))
+}
+
+/// Asserts the beginning of each reply.
+#[track_caller]
+fn expect(world: &mut World, client: Client, lines: &[(&str, &str)]) {
+    for (line, beginning) in lines {
+        let reply = ask(world, client, line);
+        assert!(reply.starts_with(beginning), "{line}: {reply}");
+    }
+}
+
+/// The same on a new connection, which is returned.
+#[track_caller]
+fn visit(world: &mut World, node: u64, lines: &[(&str, &str)]) -> Client {
+    let client = world.client(node);
+    expect(world, client, lines);
+    client
+}
+
+/// Three nodes with the user ann. Returns the default user at the leader and ann at a follower.
+fn with_ann(rules: &str) -> (World, Client, Client) {
+    let mut world = World::ready(3);
+    let (leader, follower) = (world.leader(), world.follower());
+    let admin = visit(
+        &mut world,
+        leader,
+        &[(&format!("ACL SETUSER ann on >hunter2 {rules}"), "OK")],
+    );
+    let ann = visit(&mut world, follower, &[("AUTH ann hunter2", "OK")]);
+    world.run_ms(50);
+    (world, admin, ann)
+}
+
+fn assert_replicas_equal(world: &mut World) {
+    world.run_ms(200);
+    let hashes = [1, 2, 3].map(|id| world.replica(id).state_hash());
+    assert_eq!(hashes, [hashes[0]; 3]);
+}
+
+/// Heals the network and returns the replies that a client still gets.
+fn healed(world: &mut World, client: Client, count: usize) -> Vec<String> {
+    world.heal();
+    world
+        .pipeline_rest(client, count)
+        .iter()
+        .map(show)
+        .collect()
+}
+
+fn is_closed(world: &mut World, client: Client) -> bool {
+    world.node(client.node).closed.contains(&client.id)
+}
+
+#[test]
+fn a_gateway_that_lags_does_nothing_that_was_just_forbidden() {
+    let requests: [&[&[&str]]; 4] = [
+        &[&["SET", "k", "new"]],
+        &[&["GET", "k"]],
+        &[&["SUBSCRIBE", "news"]],
+        &[&["MULTI"], &["DEL", "k"], &["EXEC"]],
+    ];
+    for requests in requests {
+        let (mut world, admin, ann) = with_ann("~* &* +@all");
+        world.isolate(ann.node);
+        expect(
+            &mut world,
+            admin,
+            &[
+                ("ACL SETUSER ann resetkeys resetchannels", "OK"),
+                ("SET k old", "OK"),
+            ],
+        );
+        world.send(ann, requests);
+        let replies = healed(&mut world, ann, requests.len());
+        assert!(
+            replies[requests.len() - 1].contains("-NOPERM"),
+            "{replies:?}"
+        );
+        expect(&mut world, admin, &[("GET k", "old")]);
+        assert_replicas_equal(&mut world);
+    }
+}
+
+#[test]
+fn a_login_by_old_users_is_void_and_an_earlier_one_stays() {
+    let (mut world, admin, ann) = with_ann("~* +@all");
+    let idle = world.client(ann.node);
+    world.run_ms(50);
+    world.isolate(ann.node);
+    expect(
+        &mut world,
+        admin,
+        &[
+            ("ACL SETUSER ann resetpass >new", "OK"),
+            ("CONFIG SET requirepass x", "OK"),
+        ],
+    );
+    let late = visit(&mut world, ann.node, &[("AUTH ann hunter2", "OK")]);
+    let (writer, reader) = (world.client(ann.node), world.client(ann.node));
+    for client in [late, writer, ann, idle] {
+        world.send(client, &[&["INCR", "n"]]);
+    }
+    world.send(reader, &[&["GET", "n"]]);
+    for client in [late, writer, reader] {
+        assert!(healed(&mut world, client, 1)[0].starts_with(NOAUTH));
+        expect(&mut world, client, &[("PING", NOAUTH)]);
+    }
+    expect(&mut world, admin, &[("GET n", "2")]);
+    assert_replicas_equal(&mut world);
+}
+
+#[test]
+fn a_gateway_that_lags_refuses_nothing_that_was_just_allowed() {
+    let (mut world, admin, ann) = with_ann("+@all");
+    world.isolate(ann.node);
+    expect(
+        &mut world,
+        admin,
+        &[
+            ("ACL SETUSER ann ~k", "OK"),
+            ("ACL SETUSER bob on >b", "OK"),
+        ],
+    );
+    let bob = world.client(ann.node);
+    world.send(ann, &[&["SET", "k", "v"]]);
+    world.send(bob, &[&["AUTH", "bob", "b"]]);
+    assert_eq!(healed(&mut world, ann, 1), ["OK"]);
+    assert_eq!(healed(&mut world, bob, 1), ["OK"]);
+}
+
+#[test]
+fn scripts_and_functions_have_their_callers_rights_on_every_replica() {
+    let (mut world, admin, ann) = with_ann("~a +@all");
+    let library =
+        "#!lua name=l\nredis.register_function('f', function() return redis.call('set','b',1) end)";
+    assert_eq!(world.show(admin, &["FUNCTION", "LOAD", library]), "l");
+    let refused = "-ERR The user executing the script can't access";
+    expect(
+        &mut world,
+        ann,
+        &[
+            (
+                "EVAL for\ti=1,2e5\tdo\tend;redis.call('set','a',1);redis.call('set','b',1) 0",
+                refused,
+            ),
+            ("EVAL_RO redis.call('get','b') 0", refused),
+            ("FCALL f 0", refused),
+            (
+                "EVAL return{redis.acl_check_cmd('get','a'),redis.acl_check_cmd('get','b')} 0",
+                "[1 nil]",
+            ),
+            (
+                "ACL LOG",
+                "[[count 3 reason key context lua object b username ann",
+            ),
+            (
+                "EVAL redis.call('sort','a','get','*') 0",
+                "-ERR GET option of SORT denied",
+            ),
+            ("SORT_RO a BY *", "-ERR BY option of SORT denied"),
+            ("MGET a b", NO_KEY),
+        ],
+    );
+    expect(
+        &mut world,
+        admin,
+        &[("MGET a b", "[1 nil]"), ("FCALL f 0", "OK")],
+    );
+    assert_replicas_equal(&mut world);
+}
+
+#[test]
+fn lost_rights_close_the_connections_that_depend_on_them() {
+    let (mut world, admin, ann) = with_ann("~* &* +@all");
+    let requests: [&[&str]; 4] = [
+        &["SUBSCRIBE", "a"],
+        &["SUBSCRIBE", "b"],
+        &["BLPOP", "a", "0"],
+        &["BLPOP", "b", "0"],
+    ];
+    let clients = requests.map(|request| {
+        let client = visit(&mut world, ann.node, &[("AUTH ann hunter2", "OK")]);
+        world.send(client, &[request]);
+        world.run_ms(50);
+        world.replies(client);
+        client
+    });
+    let narrow = [
+        "ACL",
+        "SETUSER",
+        "ann",
+        "resetkeys",
+        "resetchannels",
+        "~a",
+        "&a",
+    ];
+    world.pipeline(
+        admin,
+        &[
+            &["MULTI"],
+            &narrow,
+            &["PUBLISH", "b", "m"],
+            &["RPUSH", "b", "e"],
+            &["EXEC"],
+        ],
+    );
+    world.run_ms(50);
+    assert_eq!(
+        clients.map(|client| is_closed(&mut world, client)),
+        [false, true, false, true]
+    );
+    assert!(
+        clients
+            .iter()
+            .all(|client| world.replies(*client).is_empty())
+    );
+    expect(&mut world, admin, &[("LRANGE b 0 -1", "[e]")]);
+
+    // A new user of the same name is another user.
+    world.isolate(ann.node);
+    expect(
+        &mut world,
+        admin,
+        &[
+            ("ACL DELUSER ann bob", "1"),
+            ("ACL SETUSER ann on >other ~* +@all", "OK"),
+        ],
+    );
+    world.send(ann, &[&["SET", "a", "v"]]);
+    world.heal();
+    assert_replicas_equal(&mut world);
+    assert!(is_closed(&mut world, ann));
+    expect(&mut world, admin, &[("EXISTS a", "0")]);
+}
+
+#[test]
+fn a_node_that_restarts_without_a_quorum_knows_the_users() {
+    for has_snapshot in [false, true] {
+        let (mut world, admin, ann) = with_ann("+ping +save");
+        expect(&mut world, admin, &[("ACL SETUSER default off", "OK")]);
+        world.run_ms(50);
+        if has_snapshot {
+            expect(&mut world, ann, &[("SAVE", "OK")]);
+        }
+        (1..=3).for_each(|id| world.crash(id));
+        world.start(ann.node);
+        let lines = [
+            ("PING", NOAUTH),
+            ("AUTH ann hunter2", "OK"),
+            ("PING", "PONG"),
+            ("INFO", "-NOPERM"),
+        ];
+        visit(&mut world, ann.node, &lines);
+    }
+}
+
+#[test]
+fn a_node_that_joins_is_not_open_before_it_has_the_users() {
+    let (mut world, admin, _) = with_ann("+ping");
+    expect(&mut world, admin, &[("CONFIG SET requirepass x", "OK")]);
+    let id = world.join();
+    visit(
+        &mut world,
+        id,
+        &[("SHUTDOWN", "-LOADING"), ("AUTH ann hunter2", "-LOADING")],
+    );
+    let early = world.client(id);
+    world.send(early, &[&["SET", "k", "v"]]);
+    expect(
+        &mut world,
+        admin,
+        &[("QUORATE ADD-NODE 127.0.0.1:8004", "4")],
+    );
+    assert!(healed(&mut world, early, 1)[0].starts_with(NOAUTH));
+    expect(&mut world, early, &[("AUTH x", "OK"), ("EXISTS k", "0")]);
+}
+
+#[test]
+fn requirepass_is_each_nodes_own_until_a_command_changes_the_default_user() {
+    let mut world = World::ready_with(3, |config| {
+        config.requirepass = (config.node.0 < 3).then(|| format!("p{}", config.node.0));
+    });
+    world.run_ms(100);
+    visit(&mut world, 3, &[("PING", NOAUTH)]);
+    visit(
+        &mut world,
+        2,
+        &[
+            ("AUTH p1", "-WRONGPASS"),
+            ("AUTH p2", "OK"),
+            ("SET k v", "OK"),
+        ],
+    );
+    let admin = visit(
+        &mut world,
+        1,
+        &[("AUTH p1", "OK"), ("ACL SETUSER default -keys", "OK")],
+    );
+    visit(
+        &mut world,
+        2,
+        &[
+            ("PING", NOAUTH),
+            ("AUTH p2", "-WRONGPASS"),
+            ("AUTH p1", "OK"),
+        ],
+    );
+    expect(
+        &mut world,
+        admin,
+        &[
+            ("CONFIG SET timeout soon requirepass x", "-ERR"),
+            ("CONFIG GET requirepass", "[requirepass p1]"),
+            ("CONFIG SET timeout 77 requirepass x", "OK"),
+            ("CONFIG GET requirepass", "[requirepass x]"),
+            ("CONFIG GET timeout", "[timeout 77]"),
+        ],
+    );
+    visit(
+        &mut world,
+        2,
+        &[
+            ("AUTH x", "OK"),
+            ("CONFIG GET requirepass", "[requirepass ]"),
+        ],
+    );
+}
+
+#[test]
+fn at_level_1_the_password_belongs_to_the_node() {
+    let mut world = World::ready_with(3, |config| config.feature_level_max = 1);
+    let lines = [
+        ("ACL SETUSER ann", "-ERR"),
+        ("ACL DELUSER ann", "0"),
+        ("CONFIG SET requirepass x", "OK"),
+    ];
+    visit(&mut world, 1, &lines);
+    visit(
+        &mut world,
+        1,
+        &[("SET k v", NOAUTH), ("AUTH x", "OK"), ("SET k v", "OK")],
+    );
+    visit(&mut world, 2, &[("GET k", "v")]);
+}
+
+#[test]
+fn an_old_copy_of_a_file_undoes_nothing_and_a_revert_does() {
+    let (mut world, admin, _) = with_ann("+ping");
+    let mut users_after = |node, text: &str| {
+        let file = Ok(UsersFile::parse(text.as_bytes()).expect("a good file"));
+        world
+            .replica(node)
+            .user_news(UserNews::File { file, request: 0 });
+        world.run_ms(100);
+        ask(&mut world, admin, "ACL USERS")
+    };
+    assert_eq!(users_after(1, "user old"), "[ann default old]");
+    assert_eq!(users_after(1, "user new"), "[ann default new]");
+    assert_eq!(users_after(2, "user old"), "[ann default new]");
+    assert_eq!(users_after(2, "user new"), "[ann default new]");
+    assert_eq!(users_after(1, "user old"), "[ann default old]");
+}
