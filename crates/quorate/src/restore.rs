@@ -34,6 +34,9 @@ pub(crate) struct RestoreArguments {
     /// The backup.
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Leave out the users and passwords of the backup; give it for every node or for none.
+    #[arg(long)]
+    without_users: bool,
     #[command(flatten)]
     serve: ServeArguments,
 }
@@ -50,13 +53,21 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
         .into_iter()
         .map(|(id, address)| (NodeId(id), address.to_string()))
         .collect();
-    let head = replica::adopt(&report.meta.head, &members).map_err(|error| about(file, error))?;
+    let stripped = arguments
+        .without_users
+        .then(|| without_users(vfs.as_ref(), file))
+        .transpose()?;
+    let head = stripped
+        .as_ref()
+        .map_or(&report.meta.head, |state| &state.head);
+    let head = replica::adopt(head, &members).map_err(|error| about(file, error))?;
     let meta = Meta {
-        cluster: cluster_of(&config, &report),
+        // Nodes with and without the users differ in their state, and must refuse each other.
+        cluster: cluster_of(&config, &report) ^ u64::from(arguments.without_users),
         head,
         ..report.meta
     };
-    if let Err(failure) = make_directory(&vfs, file, &config, &meta) {
+    if let Err(failure) = make_directory(&vfs, file, stripped, &config, &meta) {
         // What was made of it is gone already, or nothing that could be mistaken for a state.
         let _ = fs::remove_dir(config.data_dir.join(SNAPSHOTS_NAME));
         let _ = fs::remove_dir(&config.data_dir);
@@ -64,6 +75,31 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
     }
     writeln!(std::io::stdout(), "{}", outcome(&config, &meta, &members)?)?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Loads a backup and removes its users.
+fn without_users(vfs: &dyn Vfs, file: &Path) -> Result<replica::Snapshot, Failure> {
+    let unloadable = |error: replica::SnapshotError| about(file, error);
+    let (meta, _) = Reader::open(vfs, file).map_err(Failure::running)?;
+    let mut loader = replica::SnapshotLoader::new(&meta.head).map_err(unloadable)?;
+    each_block(vfs, file, |block| loader.block(block).map_err(unloadable))?;
+    Ok(loader.finish().map_err(unloadable)?.without_users())
+}
+
+/// Passes the blocks of a backup to `take`, and shows the progress.
+fn each_block(
+    vfs: &dyn Vfs,
+    file: &Path,
+    mut take: impl FnMut(&[u8]) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let (_, mut reader) = Reader::open(vfs, file).map_err(Failure::running)?;
+    let mut progress = Progress::new();
+    while let Some(block) = reader.next_block().map_err(Failure::running)? {
+        take(&block)?;
+        let (done, total) = (reader.offset(), reader.file_bytes());
+        progress.show(|| format!("{} of {}", bytes_text(done), bytes_text(total)));
+    }
+    Ok(())
 }
 
 /// The id of the cluster that these settings make of this backup.
@@ -90,10 +126,11 @@ fn check_directory(dir: &Path) -> Result<(), Failure> {
     }
 }
 
-/// First the state, then whose it is: a directory that says whose it is has its state.
+/// Writes the snapshot before the identity, so that a directory with an identity is complete.
 fn make_directory(
     vfs: &Arc<dyn Vfs>,
     file: &Path,
+    stripped: Option<replica::Snapshot>,
     config: &Config,
     meta: &Meta,
 ) -> Result<(), Failure> {
@@ -101,12 +138,14 @@ fn make_directory(
     let directory = Directory::open(Arc::clone(vfs), &dir.join(SNAPSHOTS_NAME));
     let directory = directory.map_err(Failure::running)?;
     let mut writer = Writer::create(&directory, meta).map_err(Failure::running)?;
-    let (_, mut reader) = Reader::open(vfs.as_ref(), file).map_err(Failure::running)?;
-    let mut progress = Progress::new();
-    while let Some(block) = reader.next_block().map_err(Failure::running)? {
-        writer.block(&block).map_err(Failure::running)?;
-        let (done, total) = (reader.offset(), reader.file_bytes());
-        progress.show(|| format!("{} of {}", bytes_text(done), bytes_text(total)));
+    match stripped {
+        Some(state) => state
+            .frozen
+            .blocks()
+            .try_for_each(|block| writer.block(&block).map_err(Failure::running))?,
+        None => each_block(vfs.as_ref(), file, |block| {
+            writer.block(block).map_err(Failure::running)
+        })?,
     }
     let found = writer.finish().map_err(Failure::running)?;
     verify(vfs.as_ref(), &found.path).map_err(Failure::running)?;

@@ -1,6 +1,8 @@
 //! `quorate serve` as a process: how it refuses what it must not start on, and how it stops.
 
 mod support;
+#[path = "serve/users.rs"]
+mod users;
 
 use std::{
     collections::BTreeMap,

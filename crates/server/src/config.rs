@@ -88,6 +88,9 @@ settings! {
     /// File whose first line is the password that clients must give.
     "requirepass-file" requirepass_file: Option<PathBuf>, "FILE", "";
 
+    /// File of users, in the format of Redis; a change of it is applied to the whole cluster.
+    "acl-file" acl_file: Option<PathBuf>, "FILE", "";
+
     /// Refuse addresses that other machines can reach, unless clients need a password or a
     /// certificate, and peers a certificate.
     "protected-mode" protected_mode: bool, "yes|no", "yes";

@@ -54,6 +54,7 @@ mod supervisor;
 mod tls;
 mod tokens;
 mod transport;
+mod user_files;
 
 pub use config::Config;
 pub use disk::{DiskError, OnFailure};

@@ -263,6 +263,7 @@ impl Collector for SnapshotCollector {
         for (name, help, value) in snapshot_counters(&snapshot.snapshots) {
             counter(&mut encoder, name, help, value)?;
         }
+        acl_denied(&mut encoder, snapshot.replica.acl_denied)?;
         role(&mut encoder, snapshot.replica.role)?;
         peers(&mut encoder, &snapshot.peers)
     }
@@ -555,6 +556,20 @@ fn counter(
 }
 
 /// One series a role, 1 for the one this node has: the usual form of an enumeration.
+fn acl_denied(encoder: &mut DescriptorEncoder<'_>, counts: [u64; 4]) -> Result<(), fmt::Error> {
+    let kind = ConstCounter::new(0u64).metric_type();
+    let mut family = encoder.encode_descriptor(
+        "acl_denied",
+        "Logins and commands that were refused",
+        None,
+        kind,
+    )?;
+    for (reason, count) in replica::ACL_REASONS.into_iter().zip(counts) {
+        ConstCounter::new(count).encode(family.encode_family(&[("reason", reason)])?)?;
+    }
+    Ok(())
+}
+
 fn role(encoder: &mut DescriptorEncoder<'_>, current: Role) -> Result<(), fmt::Error> {
     let kind = ConstGauge::new(0i64).metric_type();
     let mut family = encoder.encode_descriptor("raft_role", "Role of this node", None, kind)?;

@@ -44,6 +44,7 @@ use crate::snapshots::{SnapshotSettings, Snapshots};
 use crate::supervisor::{self, Loading};
 use crate::tls::{self, NodeTls, Renewal};
 use crate::tokens::Source;
+use crate::user_files::UserFiles;
 use crate::{descriptors, host, ownership};
 
 use self::recover::{Storage, choose_vfs, open_storage};
@@ -287,6 +288,8 @@ impl Server {
             client_listeners.push(listener);
         }
         let reactor = Reactor::new(Parts {
+            user_files: UserFiles::start(config, &mut replica)
+                .map_err(ServeError::system("start the thread for users"))?,
             clock,
             serves_clients_from_us,
             replica,

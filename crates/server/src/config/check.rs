@@ -397,11 +397,20 @@ fn check_tls(config: &Config) -> Result<(), ConfigError> {
 }
 
 fn check_protection(config: &Config) -> Result<(), ConfigError> {
+    let users = config
+        .acl_file
+        .as_deref()
+        .map(crate::user_files::read_users);
+    let users = users.transpose().map_err(|reason| Problem::UsersFile {
+        origin: config.origin("acl-file").clone(),
+        reason,
+    })?;
     if !config.protected_mode {
         return Ok(());
     }
-    let is_guarded =
-        config.requirepass.is_some() || config.tls_client_auth == TlsClientAuth::Required;
+    let is_guarded = config.requirepass.is_some()
+        || users.is_some_and(|users| users.requires_login())
+        || config.tls_client_auth == TlsClientAuth::Required;
     let open = config.bind.iter().find(|address| !address.is_loopback());
     if let (Some(address), false) = (open, is_guarded) {
         return Err(Problem::UnprotectedClients {

@@ -199,6 +199,14 @@ pub enum Problem {
         /// Where the password itself was given.
         direct: Origin,
     },
+    /// The file of users cannot be read, or is wrong.
+    #[error("{origin}: {reason}")]
+    UsersFile {
+        /// The place that names the file.
+        origin: Origin,
+        /// The file and its fault.
+        reason: String,
+    },
     /// The file of the password is of no use.
     #[error("{origin}: cannot take the password from {}: {reason}", path.display())]
     PasswordFile {

@@ -38,6 +38,7 @@ use crate::snapshots::Snapshots;
 use crate::supervisor;
 use crate::tls::Renewal;
 use crate::tokens::Source;
+use crate::user_files::UserFiles;
 
 /// Events taken from the system at a time.
 pub(crate) const EVENTS_MAX: usize = 1024;
@@ -91,6 +92,7 @@ pub(crate) struct Parts {
     pub(crate) serves_clients_from_us: u64,
     pub(crate) poll: Poll,
     pub(crate) clock: Clock,
+    pub(crate) user_files: UserFiles,
     pub(crate) replica: Replica,
     pub(crate) clients: Clients,
     pub(crate) client_listeners: Vec<Listener>,
@@ -361,6 +363,7 @@ impl Reactor {
                 config.snapshot_send_bytes_per_second.0,
             );
         }
+        parts.user_files.tick(&mut parts.replica);
         parts.peers.tick(now.mono_us);
         parts
             .clients

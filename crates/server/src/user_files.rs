@@ -1,0 +1,214 @@
+//! The files that decide who may log in: `acl-file`, `requirepass-file`, and `RESET-PASSWORD` in the data directory.
+//!
+//! A thread reads them each second, and at once for ACL LOAD. It compares contents, because times and inodes say
+//! nothing where Kubernetes swaps a link. Contents count once two looks agree, so a half-written file is not applied.
+
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+use std::{fs, thread};
+
+use replica::{Replica, UserNews, UsersFile};
+use tracing::{error, info};
+
+use crate::config::Config;
+
+/// The owner of a machine writes a new password of the default user into this file of the data directory.
+const RESET_NAME: &str = "RESET-PASSWORD";
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The time from a look that finds a change to the next.
+const SETTLE_TIME: Duration = Duration::from_millis(200);
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The thread that reads the files. It ends when this is dropped.
+#[derive(Debug)]
+pub(crate) struct UserFiles {
+    requests: Sender<u64>,
+    news: Receiver<UserNews>,
+    last_request: u64,
+}
+
+impl UserFiles {
+    /// Gives the replica its `acl-file` before any client connects, and starts the thread.
+    pub(crate) fn start(config: &Config, replica: &mut Replica) -> io::Result<UserFiles> {
+        let ((requests, requested), (sender, news)) = (channel(), channel());
+        let mut watch = Watch {
+            users: config.acl_file.clone().map(Watched::new),
+            password: config.requirepass_file.clone().map(Watched::new),
+            reset: Watched::new(config.data_dir.join(RESET_NAME)),
+            news: sender,
+        };
+        watch.load_users(0);
+        let mut files = UserFiles {
+            requests,
+            news,
+            last_request: 0,
+        };
+        files.tick(replica);
+        thread::Builder::new()
+            .name("user files".into())
+            .spawn(move || watch.run(&requested))?;
+        Ok(files)
+    }
+
+    /// Passes requests of ACL LOAD to the thread, and its news to the replica.
+    pub(crate) fn tick(&mut self, replica: &mut Replica) {
+        let request = replica.acl_file_request();
+        if std::mem::replace(&mut self.last_request, request) != request {
+            // The thread ends only with this.
+            let _ = self.requests.send(request);
+        }
+        for news in self.news.try_iter() {
+            replica.user_news(news);
+        }
+    }
+}
+
+/// Reads an `acl-file`. The error names it.
+pub(crate) fn read_users(path: &Path) -> Result<UsersFile, String> {
+    parse_users(path, read(path))
+}
+
+fn parse_users(path: &Path, contents: Contents) -> Result<UsersFile, String> {
+    let text = contents.map_err(|kind| kind.to_string());
+    let users = text.and_then(|text| UsersFile::parse(&text).map_err(|error| error.to_string()));
+    users.map_err(|reason| format!("cannot take the users from {}: {reason}", path.display()))
+}
+
+/// The state of the thread.
+struct Watch {
+    users: Option<Watched>,
+    password: Option<Watched>,
+    reset: Watched,
+    news: Sender<UserNews>,
+}
+
+impl Watch {
+    fn run(&mut self, requested: &Receiver<u64>) {
+        loop {
+            self.look_at_users();
+            self.look_at_password();
+            self.look_at_reset();
+            match requested.recv_timeout(LOOK_INTERVAL) {
+                Ok(request) => self.load_users(request),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+        }
+    }
+
+    fn load_users(&mut self, request: u64) {
+        if let Some(users) = &mut self.users {
+            users.seen = read(&users.path);
+            let file = parse_users(&users.path, users.seen.clone());
+            self.tell(UserNews::File { file, request });
+        }
+    }
+
+    fn look_at_users(&mut self) {
+        if let Some(users) = &mut self.users
+            && let Some(contents) = users.changed()
+        {
+            let file = parse_users(&users.path, contents);
+            self.tell(UserNews::File { file, request: 0 });
+        }
+    }
+
+    fn look_at_password(&mut self) {
+        let Some(file) = &mut self.password else {
+            return;
+        };
+        match file.changed().map(first_line) {
+            Some(Ok(password)) => self.tell(UserNews::Requirepass(password)),
+            Some(Err(error)) => error!(
+                "cannot take the password from {}: {error}; the old one stays",
+                file.path.display()
+            ),
+            None => {}
+        }
+    }
+
+    fn look_at_reset(&mut self) {
+        let Some(contents) = self.reset.changed().filter(|contents| *contents != ABSENT) else {
+            return;
+        };
+        let path = &self.reset.path;
+        let reset = first_line(contents).and_then(|password| {
+            let mut token = [0; 16];
+            getrandom::fill(&mut token).map_err(|error| io::Error::other(error.to_string()))?;
+            // A file that stays would reset the user again at each start.
+            fs::remove_file(path)?;
+            Ok(UserNews::Reset { token, password })
+        });
+        match reset {
+            Ok(reset) => {
+                info!(
+                    "took {}: the default user is reset as soon as there is a leader",
+                    path.display()
+                );
+                self.reset.seen = ABSENT;
+                self.tell(reset);
+            }
+            Err(error) => error!(
+                "cannot take the password from {}: {error}; no user was changed",
+                path.display()
+            ),
+        }
+    }
+
+    fn tell(&self, news: UserNews) {
+        // Nobody listens while the node stops.
+        let _ = self.news.send(news);
+    }
+}
+
+type Contents = Result<Vec<u8>, io::ErrorKind>;
+
+const ABSENT: Contents = Err(io::ErrorKind::NotFound);
+
+/// A file, and its contents when they were last reported.
+struct Watched {
+    path: PathBuf,
+    seen: Contents,
+}
+
+impl Watched {
+    fn new(path: PathBuf) -> Watched {
+        Watched { path, seen: ABSENT }
+    }
+
+    /// Returns the contents if they are new and have stopped changing.
+    fn changed(&mut self) -> Option<Contents> {
+        let contents = read(&self.path);
+        if contents == self.seen {
+            return None;
+        }
+        thread::sleep(SETTLE_TIME);
+        (contents == read(&self.path)).then(|| {
+            self.seen.clone_from(&contents);
+            contents
+        })
+    }
+}
+
+fn read(path: &Path) -> Contents {
+    // This needs no descriptor, so an absent file stays absent when descriptors run out. And a pipe is never opened.
+    if !fs::metadata(path).map_err(|error| error.kind())?.is_file() {
+        return Err(io::ErrorKind::InvalidInput);
+    }
+    let mut bytes = Vec::new();
+    let count =
+        fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    match count.map_err(|error| error.kind())? as u64 > FILE_BYTES_MAX {
+        true => Err(io::ErrorKind::FileTooLarge),
+        false => Ok(bytes),
+    }
+}
+
+fn first_line(contents: Contents) -> io::Result<Vec<u8>> {
+    let text = String::from_utf8(contents?).map_err(|_| io::Error::other("it is not UTF-8"))?;
+    let line = text.lines().next().filter(|line| !line.is_empty());
+    line.map(Vec::from)
+        .ok_or_else(|| io::Error::other("its first line is empty"))
+}
