@@ -15,6 +15,7 @@ mod harness;
 mod pair;
 mod replicas;
 mod silence;
+mod users;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,0 +1,72 @@
+//! Random rules of ACL SETUSER, and the requests that they allow.
+
+use resp::Value;
+
+use crate::compare::{show, show_command};
+use crate::generator::{Command, Random};
+use crate::harness::alone;
+use crate::pair::Servers;
+use crate::seed;
+
+const RULES: &str = "on,off,nopass,resetpass,>a,>b,#0,reset,clearselectors,skip-sanitize-payload,~a*,~b,%R~b,%W~?,%rw~c,\
+    allkeys,resetkeys,resetkeys,&a*,&b,allchannels,resetchannels,+@all,+@all,-@all,+@read,+@write,-@write,-@fast,\
+    +@pubsub,-@dangerous,+@nope,+GET,-get,+set,-sort,+config,-config|set,+config|get,+config|nope,+config|get|x,\
+    +select|1,-select,-select|1,+get|,(+get ~b),(%W~* +@write &b),( +@all ~a ),(on),(),what";
+
+const REQUESTS: &str = "GET a,GET b,SET a v,SET b v GET,MSET a 1 b 2,COPY b a,EXISTS b,LPUSH b e,LMOVE a b LEFT LEFT,\
+    BITFIELD b GET u8 0,SORT b STORE a,ZUNIONSTORE a 2 b c,EVAL s 1 b,XREAD STREAMS a b 0 0,\
+    XREADGROUP GROUP g c STREAMS b >,GEORADIUS a 0 0 1 m STORE b,OBJECT ENCODING c,PUBLISH ab m,SPUBLISH b m,\
+    SUBSCRIBE a b,PSUBSCRIBE a*,PSUBSCRIBE ab*,UNSUBSCRIBE z,CONFIG GET x,CONFIG SET x y,SELECT 1,SELECT 2,HELLO,INFO";
+
+fn words(line: &str) -> Command {
+    line.split(' ').map(Vec::from).collect()
+}
+
+/// Blanks the command rules in a reply to ACL GETUSER: Redis 7.0 computes another list with the same effect.
+fn without_commands(value: &mut Value) {
+    if let Value::Array(fields) = value {
+        if let Some(place) = fields
+            .iter()
+            .position(|field| field.as_bytes() == Some(b"commands"))
+        {
+            fields[place + 1] = Value::Null;
+        }
+        fields.iter_mut().for_each(without_commands);
+    }
+}
+
+#[test]
+fn users_have_the_rights_that_they_have_in_redis() {
+    let _alone = alone();
+    let Some(servers) = Servers::start() else {
+        return;
+    };
+    let (mut pair, mut random) = (servers.connect(), Random::new(seed()));
+    let rules = Vec::from_iter(RULES.split(','));
+    for round in 0..300 {
+        let user = format!("user{}", round / 15);
+        let mut commands = vec![words(&format!(
+            "ACL SETUSER {user} {}",
+            rules[random.below(rules.len())]
+        ))];
+        commands.push(words(&format!("ACL GETUSER {user}")));
+        commands.extend(
+            REQUESTS
+                .split(',')
+                .map(|request| words(&format!("ACL DRYRUN {user} {request}"))),
+        );
+        pair.send(&commands);
+        for command in &commands {
+            let (mut redis, mut quorate) = pair.receive(command);
+            without_commands(&mut redis.0);
+            without_commands(&mut quorate.0);
+            let (rule, request) = (show_command(&commands[0]), show_command(command));
+            assert!(
+                redis.0 == quorate.0,
+                "after {rule}: {request}\n{}\n{}",
+                show(&redis.1),
+                show(&quorate.1)
+            );
+        }
+    }
+}
