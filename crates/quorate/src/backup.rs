@@ -14,7 +14,6 @@ use std::{
 use clap::{Args, Subcommand};
 use replica::BACKUP_PIECE_BYTES_MAX;
 use resp::Value;
-use server::config::Address;
 use snapshot::{Report, format::finished_name, verify};
 use vfs::{File, StdVfs, Vfs, parent_of};
 
@@ -22,7 +21,7 @@ use crate::{
     client::{ClientError, Connection},
     cluster::Cluster,
     failure::Failure,
-    login::LoginArguments,
+    local::ClusterArguments,
     progress::{Progress, bytes_text, grouped, per_second},
 };
 
@@ -51,16 +50,8 @@ pub(crate) struct BackupArguments {
     /// The file to be written; or a directory, in which its name is its position in the log.
     #[arg(value_name = "DIR|FILE", required = true)]
     to: Option<PathBuf>,
-    /// Nodes, of which the first that answers is asked.
-    #[arg(
-        long,
-        value_name = "HOST:PORT,...",
-        value_delimiter = ',',
-        default_value = "127.0.0.1:6379"
-    )]
-    cluster: Vec<Address>,
     #[command(flatten)]
-    login: LoginArguments,
+    cluster: ClusterArguments,
 }
 
 /// What else there is to do with a backup.
@@ -96,7 +87,8 @@ pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
     if !is_directory {
         check_name(to)?;
     }
-    let mut cluster = Cluster::new(arguments.cluster.clone(), arguments.login.login()?);
+    let (addresses, login) = arguments.cluster.resolve()?;
+    let mut cluster = Cluster::new(addresses, login);
     let connection = cluster.connect(PATIENCE).map_err(Failure::running)?;
     let offer = obtain(connection)?;
     let file = match is_directory {

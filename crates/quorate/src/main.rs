@@ -21,8 +21,11 @@ mod client;
 mod cluster;
 mod dev;
 mod failure;
+mod generate;
+mod health;
 mod import;
 mod join;
+mod local;
 mod login;
 mod members;
 mod progress;
@@ -35,8 +38,8 @@ mod wal_tools;
 
 use std::process::ExitCode;
 
-use clap::error::ErrorKind;
-use clap::{Parser, Subcommand};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{CommandFactory, Parser, Subcommand};
 
 /// A key-value store that any Redis client can use and that never loses an acknowledged write.
 #[derive(Debug, Parser)]
@@ -59,8 +62,10 @@ enum Command {
     Dev(dev::DevArguments),
     /// Talk to a cluster: a prompt, commands from a pipe, or one command.
     Cli(cli::CliArguments),
-    /// Show the nodes of a cluster.
+    /// Show if a cluster serves, its nodes, and its problems.
     Status(status::StatusArguments),
+    /// Ask the node of this machine if it is ready, for health checks.
+    Health(health::HealthArguments),
     /// Add a node to a cluster: it votes as soon as it has caught up.
     AddNode(members::AddArguments),
     /// Remove a node from a cluster, for good.
@@ -86,6 +91,9 @@ enum Command {
     /// Look into the log of a node that is not running.
     #[command(subcommand)]
     Wal(wal_tools::WalCommand),
+    /// Make man pages, shell completions or a sample configuration.
+    #[command(subcommand)]
+    Generate(generate::GenerateCommand),
 }
 
 const _: () = assert!(
@@ -111,6 +119,7 @@ fn main() -> ExitCode {
         Command::Dev(arguments) => dev::run(&arguments),
         Command::Cli(arguments) => cli::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
+        Command::Health(arguments) => health::run(&arguments),
         Command::AddNode(arguments) => members::add(&arguments),
         Command::RemoveNode(arguments) => members::remove(&arguments),
         Command::ReplaceNode(arguments) => members::replace(&arguments),
@@ -123,6 +132,7 @@ fn main() -> ExitCode {
         Command::Restore(arguments) => restore::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
         Command::Wal(command) => wal_tools::run(&command),
+        Command::Generate(command) => generate::run(&command, Arguments::command()),
     };
     match outcome {
         Ok(code) => code,
@@ -158,6 +168,48 @@ fn refuse(error: &clap::Error) -> ExitCode {
     let reason = text.lines().take_while(|line| !line.trim().is_empty());
     let reason = reason.map(str::trim).collect::<Vec<_>>().join(" ");
     let reason = reason.strip_prefix("error: ").unwrap_or(&reason);
-    eprintln!("quorate: {reason}; see 'quorate help' or --help behind the subcommand");
+    match suggestion(error) {
+        Some(meant) => eprintln!("quorate: {reason}; did you mean '{meant}'?"),
+        None => eprintln!("quorate: {reason}; see 'quorate help' or --help behind the subcommand"),
+    }
     ExitCode::from(2)
+}
+
+/// Returns the subcommand, flag or value that a wrong command line probably meant.
+fn suggestion(error: &clap::Error) -> Option<&str> {
+    let context = |kind| match error.get(kind)? {
+        ContextValue::String(text) => Some(text.as_str()),
+        // The best match comes last.
+        ContextValue::Strings(texts) => texts.last().map(String::as_str),
+        _ => None,
+    };
+    let usage = error.get(ContextKind::Usage);
+    let is_serve = usage.is_some_and(|usage| usage.to_string().contains(" serve"));
+    match context(ContextKind::InvalidArg) {
+        // Flags of redis-server, whose spelling is nothing like ours.
+        Some("--port" | "-p") if is_serve => Some("--bind HOST:PORT"),
+        Some("--dir") if is_serve => Some("--data-dir"),
+        _ => context(ContextKind::SuggestedSubcommand)
+            .or_else(|| context(ContextKind::SuggestedArg))
+            .or_else(|| context(ContextKind::SuggestedValue)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn near_misses_get_a_suggestion() {
+        for (line, meant) in [
+            ("quorate sreve", Some("serve")),
+            ("quorate serve --port 7000", Some("--bind HOST:PORT")),
+            ("quorate status --wacth", Some("--watch")),
+            ("quorate status --wait redy", Some("ready")),
+            ("quorate status --xyz", None),
+        ] {
+            let error = Arguments::try_parse_from(line.split(' ')).expect_err(line);
+            assert_eq!(suggestion(&error), meant, "{line}");
+        }
+    }
 }

@@ -15,7 +15,7 @@ use crate::{
     admin::{Admin, Members},
     cluster::CONNECT_TIMEOUT,
     failure::Failure,
-    login::LoginArguments,
+    local::ClusterArguments,
 };
 
 /// How often progress is looked at.
@@ -23,30 +23,15 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// How often progress is told.
 const TELL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Whom to ask.
-#[derive(Debug, Args)]
-pub(crate) struct ClusterArguments {
-    /// Nodes to ask; the leader is learned from them.
-    #[arg(
-        long,
-        value_name = "HOST:PORT,...",
-        value_delimiter = ',',
-        default_value = "127.0.0.1:6379"
-    )]
-    cluster: Vec<Address>,
-    #[command(flatten)]
-    login: LoginArguments,
-}
-
 impl ClusterArguments {
     fn admin(&self) -> Result<Admin, Failure> {
         // `Admin` waits long for a leader. A cluster of which no node answers is reported at once.
-        let login = self.login.login()?;
-        match crate::cluster::Cluster::new(self.cluster.clone(), login.clone())
+        let (addresses, login) = self.resolve()?;
+        match crate::cluster::Cluster::new(addresses.clone(), login.clone())
             .connect(CONNECT_TIMEOUT)
         {
             Err(error) if !error.is_of_the_login() => Err(Failure::running(error)),
-            _ => Ok(Admin::new(self.cluster.clone(), login)),
+            _ => Ok(Admin::new(addresses, login)),
         }
     }
 }

@@ -128,7 +128,7 @@ pub use metrics::Metrics;
 pub use output::{Output, Shutdown, Write};
 pub use replica::Replica;
 pub use snapshot::{LoadedSnapshot, Retired, Snapshot, SnapshotError, SnapshotLoader};
-pub use stats::ACL_REASONS;
+pub use stats::{ACL_REASONS, Latencies, Traffic};
 pub use storage::StorageError;
 pub use users::sources::UserNews;
 pub use witness::{AFTER_ENTRY, Witness};

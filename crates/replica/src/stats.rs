@@ -3,11 +3,13 @@
 mod acl_log;
 mod latency;
 mod rate;
+mod traffic;
 
 pub use acl_log::ACL_REASONS;
 pub(crate) use acl_log::{AclLog, AclLogEntry};
 pub(crate) use latency::{LatencyEvent, LatencyMonitor};
 pub(crate) use rate::Rate;
+pub use traffic::{Latencies, Traffic};
 
 use std::collections::BTreeMap;
 
@@ -59,6 +61,8 @@ pub(crate) struct Stats {
     pub(crate) acl_log: AclLog,
     /// What CONFIG RESETSTAT found in figures that are counted elsewhere and never fall.
     pub(crate) base: Base,
+    /// The fields of `INFO status` that the shell provides.
+    pub(crate) status_fields: Vec<(String, String)>,
     /// Error replies by code. At most [`ERROR_CODES_MAX`].
     errors: BTreeMap<String, u64>,
     /// Per command, by id.

@@ -1,5 +1,6 @@
 //! The admin port: HTTP for monitoring, on a thread of its own.
 //!
+//! - `/` and `/status.json`: the state of the cluster as this node sees it;
 //! - `/metrics`: figures in the Prometheus (OpenMetrics) text format;
 //! - `/healthz`: 200 while the process runs, for "restart it if this fails";
 //! - `/readyz`: 200 while this node can serve reads, else 503 and the reason, for "send clients
@@ -18,7 +19,10 @@ use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::header::{
+    ACCEPT, ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue,
+    X_CONTENT_TYPE_OPTIONS,
+};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
@@ -31,9 +35,15 @@ use tokio::sync::{Semaphore, oneshot};
 use tracing::{debug, warn};
 
 use crate::metrics::Published;
+use crate::status::page;
 
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const PLAIN_METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const TEXT_TYPE: &str = "text/plain; charset=utf-8";
+
+/// The page may load its own style and script, fetch itself, and do nothing else.
+const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; \
+                      img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// Requests served at a time; more wait in the listener's backlog.
 const CONNECTIONS_MAX: usize = 64;
@@ -146,9 +156,30 @@ fn answer(sources: &Sources, request: &Request<Incoming>) -> Response<Full<Bytes
         return response;
     }
     match request.uri().path() {
+        "/" => {
+            let (status, own) = sources.published.status();
+            respond(
+                StatusCode::OK,
+                "text/html; charset=utf-8",
+                page::render(&status, own),
+            )
+        }
+        "/status.json" => {
+            let (status, _) = sources.published.status();
+            respond(
+                StatusCode::OK,
+                "application/json",
+                format!("{:#}\n", status.to_json()),
+            )
+        }
+        "/status.css" => respond(StatusCode::OK, "text/css", page::STYLE.into()),
+        "/status.js" => respond(StatusCode::OK, "text/javascript", page::SCRIPT.into()),
         "/metrics" => {
             let mut text = String::new();
             match encode(&mut text, &sources.registry) {
+                Ok(()) if wants_plain_text(request) => {
+                    respond(StatusCode::OK, PLAIN_METRICS_TYPE, plain_metrics(&text))
+                }
                 Ok(()) => respond(StatusCode::OK, METRICS_TYPE, text),
                 Err(error) => respond(
                     StatusCode::INTERNAL_SERVER_ERROR,
@@ -169,9 +200,33 @@ fn answer(sources: &Sources, request: &Request<Incoming>) -> Response<Full<Bytes
         _ => respond(
             StatusCode::NOT_FOUND,
             TEXT_TYPE,
-            "try /metrics, /healthz or /readyz\n".into(),
+            "try /, /status.json, /metrics, /healthz or /readyz\n".into(),
         ),
     }
+}
+
+fn wants_plain_text(request: &Request<Incoming>) -> bool {
+    let accepted = request
+        .headers()
+        .get(ACCEPT)
+        .and_then(|value| value.to_str().ok());
+    accepted.is_some_and(|types| types.contains("text/plain") && !types.contains("openmetrics"))
+}
+
+/// Converts OpenMetrics to the older text format, in which a counter's name includes `_total`.
+fn plain_metrics(open_metrics: &str) -> String {
+    let families = open_metrics.split("# HELP ").skip(1).map(|family| {
+        let name = family.split(' ').next().unwrap_or_default();
+        let family = format!("# HELP {family}");
+        let counter = format!("# TYPE {name} counter");
+        if !family.contains(&counter) {
+            return family;
+        }
+        family
+            .replace(&counter, &format!("# TYPE {name}_total counter"))
+            .replace(&format!("# HELP {name}"), &format!("# HELP {name}_total"))
+    });
+    families.collect()
 }
 
 fn respond(status: StatusCode, kind: &'static str, body: String) -> Response<Full<Bytes>> {
@@ -179,5 +234,8 @@ fn respond(status: StatusCode, kind: &'static str, body: String) -> Response<Ful
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }

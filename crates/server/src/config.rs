@@ -67,7 +67,7 @@ settings! {
     /// none, and needs one before other nodes can be added to it.
     "peer-bind" peer_bind: Option<Address>, "HOST:PORT", "";
 
-    /// Address to serve /metrics, /healthz and /readyz on. Not set: none.
+    /// Address to serve the status page, /metrics, /healthz and /readyz on. Not set: none.
     "admin-bind" admin_bind: Option<Address>, "HOST:PORT", "";
 
     /// Address at which clients reach this node, told to them by CLUSTER and INFO. Not set: the first

@@ -12,8 +12,8 @@
 //!   makes the reactor wait.
 //! - The **snapshot threads** (`snapshots`) write snapshots, send them to peers that are too far
 //!   behind, and take them from peers.
-//! - The **admin thread** (`admin`) serves /metrics, /healthz and /readyz from what the reactor
-//!   publishes.
+//! - The **admin thread** (`admin`) serves the status page, /metrics, /healthz and /readyz from
+//!   what the reactor publishes.
 //! - A **resolver thread** exists only where peers are given by name, a **certificate thread** only with TLS.
 //!
 //! # What is promised here
@@ -31,6 +31,7 @@
 
 pub mod config;
 pub mod peer;
+pub mod status;
 
 mod admin;
 mod clock;

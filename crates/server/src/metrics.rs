@@ -1,8 +1,12 @@
 //! What /metrics shows: histograms that the disk thread fills, and figures that the reactor
 //! publishes a few times a second as one snapshot.
 //!
-//! The reactor never formats anything and takes one uncontended lock per publication. The text is
+//! The reactor takes one uncontended lock per publication. The text is
 //! made on the admin thread, from the last snapshot, when somebody asks.
+
+mod cluster;
+mod process;
+mod traffic;
 
 use std::fmt;
 use std::sync::atomic::AtomicU64;
@@ -17,11 +21,12 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use raft::Role;
-use replica::HostStats;
+use replica::{HostStats, Traffic};
 use wal::Record;
 
 use crate::peer::PeerStatistics;
 use crate::snapshots::SnapshotStatistics;
+use crate::status::{NodeInfo, Row, Status};
 
 /// A snapshot older than this means that the reactor does not turn: the node cannot serve.
 const STALE_AFTER: Duration = Duration::from_secs(2);
@@ -47,6 +52,11 @@ pub(crate) struct Snapshot {
     pub(crate) turns: u64,
     /// The node is stopping: load balancers should look elsewhere.
     pub(crate) is_stopping: bool,
+    pub(crate) traffic: Traffic,
+    /// This node's description of itself.
+    pub(crate) own: Option<NodeInfo>,
+    /// All members as this node sees them.
+    pub(crate) rows: Vec<Row>,
 }
 
 /// Where reactor and admin thread meet.
@@ -121,6 +131,12 @@ impl CertificateMetrics {
         let seconds = since_1970.map_or(0, |duration| duration.as_secs() as i64);
         self.expiry.get_or_create(&[("port", port)]).set(seconds);
     }
+
+    /// Returns the earliest expiry in seconds since 1970.
+    pub(crate) fn first_expiry(&self) -> Option<u64> {
+        let expiry = |port| u64::try_from(self.expiry.get(&[("port", port)])?.get()).ok();
+        ["clients", "peers"].into_iter().filter_map(expiry).min()
+    }
 }
 
 impl Published {
@@ -153,6 +169,8 @@ impl Published {
             Some("stopping".into())
         } else if metrics.ready {
             None
+        } else if metrics.disk_full {
+            Some("the disk is full".into())
         } else if metrics.leader == 0 {
             Some(format!(
                 "no leader: {} of {} members are connected",
@@ -166,8 +184,23 @@ impl Published {
         }
     }
 
+    /// Returns the cluster's status and this node's id. Stale rows are withheld.
+    pub(crate) fn status(&self) -> (Status, Option<u64>) {
+        let guard = self.lock();
+        let Some((published, snapshot)) = guard.as_ref() else {
+            return (Status::unknown(format!("starting: {}", self.before)), None);
+        };
+        let status = match published.elapsed() {
+            age if age > STALE_AFTER => Status::unknown(format!("stuck for {} s", age.as_secs())),
+            _ => Status::new(snapshot.rows.clone()),
+        };
+        (status, snapshot.own.as_ref().map(|own| own.id))
+    }
+
     fn snapshot(&self) -> Option<Snapshot> {
-        self.lock().as_ref().map(|(_, snapshot)| snapshot.clone())
+        let (published, mut snapshot) = self.lock().clone()?;
+        snapshot.replica.ready &= published.elapsed() <= STALE_AFTER;
+        Some(snapshot)
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<(Instant, Snapshot)>> {
@@ -181,7 +214,9 @@ pub(crate) fn registry(
     disk: &DiskMetrics,
     certificates: &CertificateMetrics,
 ) -> Registry {
-    let mut registry = Registry::with_prefix("quorate");
+    let mut root = Registry::default();
+    root.register_collector(Box::new(process::ProcessCollector::new()));
+    let registry = root.sub_registry_with_prefix("quorate");
     registry.register_with_unit(
         "wal_sync_duration",
         "Time one sync of the log took",
@@ -228,7 +263,7 @@ pub(crate) fn registry(
         certificates.renewal_failed.clone(),
     );
     registry.register_collector(Box::new(SnapshotCollector(Arc::clone(published))));
-    registry
+    root
 }
 
 /// Writes the last snapshot out at every scrape.
@@ -251,7 +286,7 @@ impl Collector for SnapshotCollector {
         gauge(
             &mut encoder,
             "clock_off_milliseconds",
-            "How far this node's wall clock is ahead of the median of the members'",
+            "Deprecated: use quorate_clock_offset_seconds",
             snapshot.replica.clock_off_ms,
         )?;
         for (name, help, value) in snapshot_gauges(&snapshot.snapshots) {
@@ -264,6 +299,8 @@ impl Collector for SnapshotCollector {
             counter(&mut encoder, name, help, value)?;
         }
         acl_denied(&mut encoder, snapshot.replica.acl_denied)?;
+        cluster::encode(&mut encoder, &snapshot)?;
+        traffic::encode(&mut encoder, &snapshot.traffic)?;
         role(&mut encoder, snapshot.replica.role)?;
         peers(&mut encoder, &snapshot.peers)
     }
@@ -319,7 +356,7 @@ fn gauges(snapshot: &Snapshot) -> Vec<Figure> {
         ),
         (
             "unapplied_bytes",
-            "Bytes in those batches",
+            "Bytes in batches of this node not yet applied",
             replica.unapplied_bytes,
         ),
         (
@@ -350,12 +387,12 @@ fn gauges(snapshot: &Snapshot) -> Vec<Figure> {
         ),
         (
             "resident_memory_bytes",
-            "Memory of the process",
+            "Deprecated: use process_resident_memory_bytes",
             host.rss_bytes,
         ),
         (
             "resident_memory_peak_bytes",
-            "The most it has been",
+            "Peak of the resident memory",
             host.rss_peak_bytes,
         ),
     ]
@@ -375,7 +412,7 @@ fn snapshot_gauges(snapshots: &SnapshotStatistics) -> [Figure; 6] {
         ),
         (
             "snapshot_last_milliseconds",
-            "Time it took to write it",
+            "Deprecated: use quorate_snapshot_write_duration_seconds",
             snapshots.last_millis,
         ),
         (
@@ -508,7 +545,7 @@ fn counters(snapshot: &Snapshot) -> Vec<Figure> {
         ),
         (
             "keyspace_misses",
-            "Reads that did not",
+            "Reads that did not find their key",
             replica.keyspace_misses,
         ),
         (
@@ -523,16 +560,20 @@ fn counters(snapshot: &Snapshot) -> Vec<Figure> {
         ),
         (
             "cpu_user_microseconds",
-            "Processor time in user mode",
+            "Deprecated: use process_cpu_seconds_total",
             host.cpu_user_us,
         ),
         (
             "cpu_system_microseconds",
-            "Processor time in the kernel",
+            "Deprecated: use process_cpu_seconds_total",
             host.cpu_sys_us,
         ),
         ("reactor_turns", "Turns of the reactor", snapshot.turns),
     ]
+}
+
+fn seconds(microseconds: u64) -> f64 {
+    microseconds as f64 / 1e6
 }
 
 fn gauge(
@@ -597,7 +638,7 @@ fn peers(encoder: &mut DescriptorEncoder<'_>, peers: &[PeerStatistics]) -> Resul
         }),
         (
             "peer_round_trip_microseconds",
-            "Last measured round trip",
+            "Deprecated: use quorate_peer_round_trip_seconds",
             |peer| peer.round_trip_us,
         ),
     ];

@@ -41,6 +41,7 @@ use crate::reactor::{Clients, OutputLimits, Parts, Reactor, Stopper};
 use crate::reload::{Loader, Reload};
 use crate::signals::Signals;
 use crate::snapshots::{SnapshotSettings, Snapshots};
+use crate::status::Observer;
 use crate::supervisor::{self, Loading};
 use crate::tls::{self, NodeTls, Renewal};
 use crate::tokens::Source;
@@ -290,6 +291,7 @@ impl Server {
         let reactor = Reactor::new(Parts {
             user_files: UserFiles::start(config, &mut replica)
                 .map_err(ServeError::system("start the thread for users"))?,
+            observer: Observer::new(config, &admin_addrs, &certificate_metrics),
             clock,
             serves_clients_from_us,
             replica,

@@ -43,6 +43,7 @@ static SECTIONS: &[Section] = &[
         fields.add("cluster_enabled", 1)
     }),
     section("raft", "Raft", true, raft),
+    section("status", "Status", false, super::status::section),
     section("keyspace", "Keyspace", true, keyspace),
 ];
 
@@ -63,7 +64,7 @@ const fn section(
 /// Lines of `name:value`.
 #[derive(Default)]
 pub(super) struct Fields {
-    lines: String,
+    pub(super) lines: String,
 }
 
 impl Fields {
@@ -121,7 +122,7 @@ fn kilobytes(bytes: u64) -> String {
     format!("{:.2}", bytes as f64 / 1_024.0)
 }
 
-fn server(node: &Node, fields: &mut Fields) {
+pub(super) fn server(node: &Node, fields: &mut Fields) {
     let info = &node.gateway.config.info;
     let uptime_seconds = node
         .gateway
@@ -417,7 +418,7 @@ fn latencystats(node: &Node, fields: &mut Fields) {
     }
 }
 
-fn raft(node: &Node, fields: &mut Fields) {
+pub(super) fn raft(node: &Node, fields: &mut Fields) {
     let consensus = &node.group.consensus;
     let list = |votes| {
         let ids: Vec<String> = node.group.ids(votes).map(|id| id.0.to_string()).collect();

@@ -27,6 +27,7 @@ mod reply;
 mod scripting;
 mod server;
 mod slowlog;
+mod status;
 mod wait;
 
 #[cfg(test)]

@@ -283,12 +283,6 @@ fn write_member(node: &Node, id: NodeId, member: &Member, out: &mut Encoder<'_>)
         true => node.group.consensus.last.0,
         false => member.matched,
     };
-    let intent = match member.wish {
-        Wish::Stay => String::new(),
-        Wish::Vote => "votes when it has caught up".to_owned(),
-        Wish::Replace(old) => format!("replaces node {} when it has caught up", old.0),
-        Wish::Leave => "is being removed".to_owned(),
-    };
     out.map(8);
     number(out, "id", id.0);
     word(out, "peer-address", &member.peer_addr);
@@ -305,7 +299,17 @@ fn write_member(node: &Node, id: NodeId, member: &Member, out: &mut Encoder<'_>)
     );
     number(out, "matched", matched);
     number(out, "feature-level", member.feature_level.into());
-    word(out, "intent", &intent);
+    word(out, "intent", &intent(member.wish));
+}
+
+/// Describes the pending change of a member.
+pub(super) fn intent(wish: Wish) -> String {
+    match wish {
+        Wish::Stay => String::new(),
+        Wish::Vote => "votes when it has caught up".to_owned(),
+        Wish::Replace(old) => format!("replaces node {} when it has caught up", old.0),
+        Wish::Leave => "is being removed".to_owned(),
+    }
 }
 
 fn number(out: &mut Encoder<'_>, name: &str, value: u64) {

@@ -12,7 +12,7 @@ use std::{
 };
 
 /// A type that a setting can have.
-pub(super) trait Value: Sized {
+pub trait Value: Sized {
     /// Reads a value; the error says what was expected.
     fn parse(text: &str) -> Result<Self, String>;
     /// The value as a TOML literal that [`Value::parse`] reads back; `None` if it is not set.

@@ -31,7 +31,9 @@ pub(super) struct Inbound {
     stream: Stream,
     pub(super) address: SocketAddr,
     phase: Phase,
-    last_heard_us: u64,
+    pub(super) last_heard_us: u64,
+    /// The status report that came with the last ping.
+    pub(super) report: Vec<u8>,
     pub(super) messages_received: u64,
 }
 
@@ -72,6 +74,7 @@ impl Inbound {
                 until_us: now_us + GREETING_TIMEOUT_US,
             },
             last_heard_us: now_us,
+            report: Vec::new(),
             messages_received: 0,
         }
     }
@@ -239,12 +242,13 @@ impl Inbound {
     ) -> io::Result<Outcome> {
         while let Some(body) = self.stream.reader.next_body().map_err(invalid_data)? {
             self.last_heard_us = now_us;
-            match codec::decode_message(context.scope, body) {
+            match codec::decode_message(context.scope, body.clone()) {
                 Ok(Incoming::Message(message)) => {
                     self.messages_received += 1;
                     deliver(node, message);
                 }
                 Ok(Incoming::Ping(number)) => {
+                    self.report = super::reports::of_ping(body);
                     codec::encode_pong(context.scope, number, self.stream.out());
                 }
                 Ok(Incoming::Pong(_)) => {

@@ -27,6 +27,7 @@ pub mod transfer;
 mod history;
 mod inbound;
 mod outbound;
+mod reports;
 mod resolver;
 mod stream;
 mod wire;
@@ -109,6 +110,8 @@ struct PeerContext {
     tls: Option<PeerTls>,
     idle_timeout_us: u64,
     ping_interval_us: u64,
+    /// This node's status report, which its pings carry.
+    report: bytes::Bytes,
     seed: u64,
     registry: Registry,
 }
@@ -265,6 +268,7 @@ impl Peers {
                 tls: settings.tls,
                 idle_timeout_us: settings.idle_timeout_us,
                 ping_interval_us: settings.idle_timeout_us / 4,
+                report: bytes::Bytes::new(),
                 seed: settings.seed,
                 registry,
             },

@@ -220,7 +220,7 @@ impl Outbound {
             Phase::Up if now_us.saturating_sub(self.last_ping_us) >= context.ping_interval_us => {
                 self.last_ping_us = now_us;
                 if let Some(stream) = &mut self.stream {
-                    codec::encode_ping(context.scope, now_us, stream.out());
+                    super::reports::encode_ping(context, now_us, stream.out());
                 }
                 Outcome::Quiet
             }

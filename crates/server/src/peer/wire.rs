@@ -154,6 +154,20 @@ pub(crate) struct Frame {
     pub(crate) body: Option<Body>,
 }
 
+/// A [`Frame`] with a ping, and with the sender's status report in a field that `Frame` skips.
+/// Older releases read it as a plain ping.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ReportingPing {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) cluster: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) group: u64,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub(crate) report: Bytes,
+    #[prost(fixed64, required, tag = "48")]
+    pub(crate) ping: u64,
+}
+
 /// What a frame says.
 #[derive(Clone, PartialEq, Oneof)]
 pub(crate) enum Body {

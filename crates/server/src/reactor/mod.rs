@@ -35,6 +35,7 @@ use crate::peer::{PeerEvent, Peers};
 use crate::reload::Reload;
 use crate::signals::Signals;
 use crate::snapshots::Snapshots;
+use crate::status::Observer;
 use crate::supervisor;
 use crate::tls::Renewal;
 use crate::tokens::Source;
@@ -105,6 +106,7 @@ pub(crate) struct Parts {
     pub(crate) signals: Option<Signals>,
     pub(crate) stopper: Stopper,
     pub(crate) published: Arc<Published>,
+    pub(crate) observer: Observer,
     pub(crate) on_failure: OnFailure,
     pub(crate) tick: Duration,
     pub(crate) shutdown_timeout: Duration,
@@ -457,14 +459,20 @@ impl Reactor {
                 .replica
                 .set_clients_possible(descriptors::clients_possible());
         }
-        self.parts.published.publish(Snapshot {
+        let mut snapshot = Snapshot {
             replica: metrics,
             peers: self.parts.peers.statistics(),
             snapshots: self.parts.snapshots.statistics(),
             host: self.host,
             turns: self.turns,
             is_stopping: self.stop_by_us.is_some(),
-        });
+            ..Snapshot::default()
+        };
+        let parts = &mut self.parts;
+        parts
+            .observer
+            .observe(now, &mut parts.replica, &mut parts.peers, &mut snapshot);
+        parts.published.publish(snapshot);
     }
 
     /// A node that follows is a few entries behind at almost any moment, which is not worth a word:

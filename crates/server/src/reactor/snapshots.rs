@@ -38,7 +38,9 @@ impl Reactor {
     }
 
     fn complete_snapshot(&mut self, now: Now, completion: Completion) {
-        let Parts { replica, .. } = &mut self.parts;
+        let Parts {
+            replica, observer, ..
+        } = &mut self.parts;
         match completion {
             Completion::Written { meta, found, .. } => {
                 replica.snapshot_written(now, *meta, found.bytes);
@@ -66,7 +68,10 @@ impl Reactor {
                 replica.snapshot_lost(now);
                 replica.request_snapshot(now);
             }
-            Completion::Backup { client, answer } => replica.answer_backup(now, client, answer),
+            Completion::Backup { client, answer } => {
+                observer.note_backup(now, client, &answer);
+                replica.answer_backup(now, client, answer);
+            }
             Completion::Received { loaded, answer } => {
                 let last = loaded.meta.last;
                 let retired = replica.install(now, *loaded);

@@ -1,0 +1,77 @@
+//! `quorate generate`: man pages, shell completions and the sample configuration, made from the
+//! same tables as the help.
+
+use std::{io::Write, path::PathBuf, process::ExitCode};
+
+use clap::Subcommand;
+use server::config::Config;
+
+use crate::failure::Failure;
+
+/// The width of comments in the sample configuration.
+const LINE_WIDTH: usize = 100;
+
+/// The files that `quorate generate` makes.
+#[derive(Debug, Subcommand)]
+pub(crate) enum GenerateCommand {
+    /// Write a man page for each subcommand into a directory.
+    Man {
+        /// The directory; it is created if it is missing.
+        directory: PathBuf,
+    },
+    /// Print the completion script for a shell.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
+    /// Print a configuration file with every setting commented out.
+    Config,
+}
+
+/// Makes the file for `program`, which is the whole command line.
+pub(crate) fn run(
+    command: &GenerateCommand,
+    mut program: clap::Command,
+) -> Result<ExitCode, Failure> {
+    let mut output = Vec::new();
+    match command {
+        GenerateCommand::Man { directory } => std::fs::create_dir_all(directory)
+            .and_then(|()| clap_mangen::generate_to(program, directory))
+            .map_err(|error| {
+                Failure::running(format!(
+                    "cannot write man pages into {}: {error}",
+                    directory.display()
+                ))
+            })?,
+        GenerateCommand::Completions { shell } => {
+            clap_complete::generate(*shell, &mut program, "quorate", &mut output);
+        }
+        GenerateCommand::Config => output = sample_config().into_bytes(),
+    }
+    std::io::stdout().write_all(&output)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn sample_config() -> String {
+    let mut text = String::from(
+        "## Every setting of `quorate serve` with its default, or with the form of its value.\n",
+    );
+    for setting in Config::settings()
+        .iter()
+        .filter(|setting| !setting.is_hidden)
+    {
+        let mut line = String::from("\n##");
+        for word in setting.help().split(' ') {
+            if line.len() + word.len() > LINE_WIDTH {
+                text += &std::mem::replace(&mut line, "\n##".to_owned());
+            }
+            line.extend([" ", word]);
+        }
+        let value = match setting.default {
+            "" => setting.value_name,
+            default => default,
+        };
+        text += &format!("{line}\n# {} = \"{value}\"\n", setting.key);
+    }
+    text
+}

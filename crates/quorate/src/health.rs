@@ -1,0 +1,94 @@
+//! `quorate health`: a probe for containers, which have no curl.
+
+use std::{
+    io::{self, Read, Write},
+    net::TcpStream,
+    path::PathBuf,
+    process::ExitCode,
+    time::Duration,
+};
+
+use clap::Args;
+use server::config::Address;
+
+use crate::{failure::Failure, local};
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_BYTES_MAX: u64 = 4096;
+
+/// The flags of `quorate health`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "The exit code is 0 if the node is ready, 1 if not, and 2 if no admin port is known."
+)]
+pub(crate) struct HealthArguments {
+    /// The node's admin port [default: admin-bind of its settings]
+    #[arg(long, value_name = "HOST:PORT")]
+    admin: Option<Address>,
+    /// The node's settings [default: QUORATE_CONFIG, else /etc/quorate/quorate.toml]
+    #[arg(long, value_name = "FILE", conflicts_with = "admin")]
+    config: Option<PathBuf>,
+    /// Ask only if the process runs (/healthz), not if it can serve (/readyz).
+    #[arg(long)]
+    live: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Asks the admin port, and prints its answer.
+pub(crate) fn run(arguments: &HealthArguments) -> Result<ExitCode, Failure> {
+    let address = match &arguments.admin {
+        Some(address) => address.clone(),
+        None => local::config(arguments.config.as_deref())?
+            .admin_bind
+            .ok_or_else(|| {
+                Failure::usage(
+                    "the settings name no admin port: set admin-bind, or give --admin HOST:PORT",
+                )
+            })?,
+    };
+    let path = if arguments.live {
+        "/healthz"
+    } else {
+        "/readyz"
+    };
+    let (is_good, reason) = get(&address, path).unwrap_or_else(|error| {
+        (
+            false,
+            format!("no answer from the admin port {address}: {error}"),
+        )
+    });
+    let line = match arguments.json {
+        true => serde_json::json!({"healthy": is_good, "reason": reason}).to_string(),
+        false => reason,
+    };
+    // The exit code is the answer, also if nobody reads the output.
+    let _ = writeln!(io::stdout(), "{line}");
+    Ok(ExitCode::from(u8::from(!is_good)))
+}
+
+/// Returns true for status 200, and the first line of the body.
+fn get(address: &Address, path: &str) -> io::Result<(bool, String)> {
+    // Linux connects a wildcard address to the loopback interface.
+    let mut stream = Err(io::ErrorKind::AddrNotAvailable.into());
+    for candidate in address.resolve()? {
+        stream = stream.or_else(|_: io::Error| TcpStream::connect_timeout(&candidate, TIMEOUT));
+    }
+    let mut stream = stream?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+    let mut response = String::new();
+    let read = stream
+        .take(RESPONSE_BYTES_MAX)
+        .read_to_string(&mut response);
+    read.map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => io::ErrorKind::TimedOut.into(),
+        _ => error,
+    })?;
+    let (head, body) = response
+        .split_once("\r\n\r\n")
+        .ok_or_else(|| io::Error::other("it does not speak HTTP"))?;
+    let reason = body.lines().next().unwrap_or_default();
+    Ok((head.split(' ').nth(1) == Some("200"), reason.to_owned()))
+}

@@ -1,0 +1,78 @@
+//! The node of this machine, so that tools on it need no arguments.
+
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use server::config::{Address, Config, TlsClientAuth};
+
+use crate::{
+    failure::Failure,
+    login::{Login, LoginArguments},
+    transport,
+};
+
+/// The configuration file of the Debian package.
+const PACKAGE_CONFIG: &str = "/etc/quorate/quorate.toml";
+
+/// The flags that name a cluster and log in to it.
+#[derive(Debug, Args)]
+pub(crate) struct ClusterArguments {
+    /// Nodes to ask; the others are learned from them [default: the node of --config, else
+    /// 127.0.0.1:6379]
+    #[arg(
+        long,
+        value_name = "HOST:PORT,...",
+        value_delimiter = ',',
+        env = "QUORATE_CLUSTER_ADDRESSES"
+    )]
+    cluster: Vec<Address>,
+    /// Without --cluster: take address, password and certificates from a node's settings [default:
+    /// QUORATE_CONFIG, else /etc/quorate/quorate.toml]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    login: LoginArguments,
+}
+
+impl ClusterArguments {
+    /// Returns the addresses and the login. The local node's password is never sent to addresses
+    /// that `--cluster` names, since they may belong to another cluster.
+    pub(crate) fn resolve(&self) -> Result<(Vec<Address>, Login), Failure> {
+        let mut login = self.login.login()?;
+        if !self.cluster.is_empty() {
+            return Ok((self.cluster.clone(), login));
+        }
+        let config = config(self.config.as_deref())?;
+        if login.password.is_none() && login.user.is_none() {
+            let password = config.requirepass.as_ref();
+            login.password = password.map(|password| password.expose().as_bytes().to_vec());
+        }
+        if let (None, Some(cert)) = (&login.tls, config.tls_cert.as_deref()) {
+            let authority = config.tls_ca.as_deref().or(config.peer_tls_ca.as_deref());
+            let identity = Some(cert).zip(config.tls_key.as_deref());
+            let identity = identity.filter(|_| config.tls_client_auth == TlsClientAuth::Required);
+            login.tls = Some(transport::client_tls(authority.unwrap_or(cert), identity)?);
+        }
+        Ok((vec![config.client_address()], login))
+    }
+}
+
+/// Loads the local node's settings from a file and the environment. The package's file is skipped
+/// if this user cannot read it.
+pub(crate) fn config(file: Option<&Path>) -> Result<Config, Failure> {
+    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let file = file
+        .map(Path::to_owned)
+        .or_else(|| variable("QUORATE_CONFIG").map(PathBuf::from))
+        .or_else(|| {
+            File::open(PACKAGE_CONFIG)
+                .is_ok()
+                .then(|| PACKAGE_CONFIG.into())
+        });
+    // The node may have its password from a flag, which tools cannot see.
+    let flags = [("protected-mode", "no".to_owned())];
+    Config::load_any(file.as_deref(), variable, &flags).map_err(Failure::usage)
+}

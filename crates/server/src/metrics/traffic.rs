@@ -1,0 +1,91 @@
+//! Metrics of commands: latency, calls and errors.
+
+use std::fmt;
+
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _, NoLabelSet};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+use replica::{Latencies, Traffic};
+
+use super::seconds;
+
+/// The exported buckets, as powers of two of a microsecond: 32 µs to 8.4 s.
+const FIRST_BUCKET: usize = 5;
+const LAST_BUCKET: usize = 23;
+
+/// Error codes with a series of their own. Scripts can invent codes, and no label may come from a
+/// client, so all others count as `other`.
+const ERROR_CODES: [&str; 12] = [
+    "BUSY",
+    "DISKFULL",
+    "ERR",
+    "EXECABORT",
+    "NOAUTH",
+    "NOPERM",
+    "NOQUORUM",
+    "NOSCRIPT",
+    "OOM",
+    "UNCERTAIN",
+    "WRONGPASS",
+    "WRONGTYPE",
+];
+
+pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, traffic: &Traffic) -> fmt::Result {
+    let help = "Time from the arrival of a command to its reply, quorum included";
+    let mut family = encoder.encode_descriptor(
+        "command_duration_seconds",
+        help,
+        None,
+        MetricType::Histogram,
+    )?;
+    for (kind, latencies) in [
+        ("read", &traffic.reads),
+        ("write", &traffic.writes),
+        ("other", &traffic.others),
+    ] {
+        let (sum, count) = (seconds(latencies.total_us), latencies.counts.iter().sum());
+        family
+            .encode_family(&[("kind", kind)])?
+            .encode_histogram::<NoLabelSet>(sum, count, &buckets(latencies), None)?;
+    }
+
+    let help = "Calls by command";
+    let mut family = encoder.encode_descriptor("command_calls", help, None, MetricType::Counter)?;
+    for (name, calls, _) in &traffic.commands {
+        ConstCounter::new(*calls).encode(family.encode_family(&[("command", name.as_str())])?)?;
+    }
+
+    let help = "Time from arrival to reply, summed by command";
+    let mut family =
+        encoder.encode_descriptor("command_seconds", help, None, MetricType::Counter)?;
+    for (name, _, total_us) in &traffic.commands {
+        let labels = [("command", name.as_str())];
+        ConstCounter::new(seconds(*total_us)).encode(family.encode_family(&labels)?)?;
+    }
+
+    let mut counts = [0; ERROR_CODES.len() + 1];
+    for (code, count) in &traffic.errors {
+        let known = ERROR_CODES.iter().position(|known| known == code);
+        counts[known.unwrap_or(ERROR_CODES.len())] += *count;
+    }
+    let help = "Error replies by code";
+    let mut family =
+        encoder.encode_descriptor("command_errors", help, None, MetricType::Counter)?;
+    for (code, count) in ERROR_CODES.into_iter().chain(["other"]).zip(counts) {
+        ConstCounter::<u64>::new(count).encode(family.encode_family(&[("code", code)])?)?;
+    }
+    Ok(())
+}
+
+/// Returns the upper bound and the count of each exported bucket.
+fn buckets(latencies: &Latencies) -> Vec<(f64, u64)> {
+    let bounds = (FIRST_BUCKET..=LAST_BUCKET).map(|power| seconds(1 << power));
+    let mut buckets: Vec<_> = bounds
+        .chain([f64::INFINITY])
+        .map(|bound| (bound, 0))
+        .collect();
+    for (power, count) in latencies.counts.iter().enumerate() {
+        buckets[power.clamp(FIRST_BUCKET, LAST_BUCKET + 1) - FIRST_BUCKET].1 += count;
+    }
+    buckets
+}

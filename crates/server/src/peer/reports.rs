@@ -1,0 +1,53 @@
+//! Status reports, which travel with pings. They serve monitoring only and decide nothing.
+
+use bytes::Bytes;
+use prost::Message as _;
+use raft::NodeId;
+
+use super::codec::encode_frame;
+use super::wire::ReportingPing;
+use super::{PeerContext, Peers, Reported};
+
+/// Longer reports are ignored, because the reactor parses each one several times a second.
+const REPORT_BYTES_MAX: usize = 64 * 1024;
+
+impl Peers {
+    /// Sets the report that this node's next pings carry.
+    pub(crate) fn set_report(&mut self, report: Bytes) {
+        self.context.report = report;
+    }
+
+    /// Returns a peer's latest report and the time of its last frame, if it is connected both ways.
+    /// The report is empty if the peer has sent none.
+    pub(crate) fn report_of(&self, id: u64) -> Option<(&[u8], u64)> {
+        let node = NodeId(id);
+        if self.peers[self.place(node)?].reported != Reported::Connected {
+            return None;
+        }
+        let inbound = self
+            .inbound
+            .iter()
+            .flatten()
+            .find(|it| it.node() == Some(node))?;
+        Some((&inbound.report, inbound.last_heard_us))
+    }
+}
+
+/// Appends a ping that carries this node's report.
+pub(super) fn encode_ping(context: &PeerContext, ping: u64, out: &mut Vec<u8>) {
+    let frame = ReportingPing {
+        cluster: context.scope.cluster.0,
+        group: context.scope.group.0,
+        report: context.report.clone(),
+        ping,
+    };
+    encode_frame(&frame, out);
+}
+
+/// Copies the report out of a ping, so that it does not pin the connection's buffer.
+pub(super) fn of_ping(body: Bytes) -> Vec<u8> {
+    match ReportingPing::decode(body) {
+        Ok(ping) if ping.report.len() <= REPORT_BYTES_MAX => ping.report.to_vec(),
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,132 @@
+//! Recent events, found by comparing successive views of the cluster. They live in memory only.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{NodeInfo, Row};
+
+const EVENTS_MAX: usize = 16;
+
+/// A change that a node has noticed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Event {
+    pub(super) wall_ms: u64,
+    pub(super) text: String,
+}
+
+impl Event {
+    /// Parses a value of [`EventLog::fields`].
+    pub(super) fn parse(value: &str) -> Option<Event> {
+        let (wall_ms, text) = value.split_once(' ')?;
+        Some(Event {
+            wall_ms: wall_ms.parse().ok()?,
+            text: text.to_owned(),
+        })
+    }
+}
+
+/// The latest events, and the view that the next one is compared with.
+#[derive(Debug, Default)]
+pub(super) struct EventLog {
+    /// Newest first.
+    events: VecDeque<Event>,
+    /// The leader and its term.
+    leader: Option<(u64, u64)>,
+    level: u64,
+    members: BTreeMap<u64, Seen>,
+}
+
+/// The last known state of a member.
+#[derive(Debug, Default)]
+struct Seen {
+    /// `None` until it has answered once.
+    is_up: Option<bool>,
+    votes: bool,
+    run_id: String,
+    is_disk_full: bool,
+}
+
+impl EventLog {
+    /// Records the differences between this view and the previous one.
+    pub(super) fn observe(&mut self, wall_ms: u64, own: &NodeInfo, rows: &[Row]) {
+        let mut news = Vec::new();
+        if self.events.is_empty() {
+            news.push(format!(
+                "node {} started with version {}",
+                own.id, own.version
+            ));
+        }
+        let knew_members = self.members.values().any(|seen| seen.votes);
+        for row in rows {
+            let Some(id) = row.id else { continue };
+            let votes = own.voters.contains(&id);
+            let seen = self.members.entry(id).or_insert_with(|| {
+                news.extend(knew_members.then(|| format!("node {id} was added")));
+                Seen {
+                    votes,
+                    ..Seen::default()
+                }
+            });
+            news.extend(
+                seen.update(row, votes)
+                    .iter()
+                    .map(|text| format!("node {id} {text}")),
+            );
+        }
+        self.members.retain(|id, _| {
+            let stays = rows.iter().any(|row| row.id == Some(*id));
+            news.extend((!stays).then(|| format!("node {id} was removed")));
+            stays
+        });
+        let leader = own.leader.map(|id| (id, own.term));
+        if leader != self.leader {
+            news.push(match leader {
+                Some((id, term)) => format!("node {id} became leader in term {term}"),
+                None => format!("node {} knows no leader", own.id),
+            });
+        }
+        if self.level != 0 && own.level > self.level {
+            news.push(format!("the cluster rose to level {}", own.level));
+        }
+        (self.leader, self.level) = (leader, own.level);
+        for text in news {
+            self.events.push_front(Event { wall_ms, text });
+        }
+        self.events.truncate(EVENTS_MAX);
+    }
+
+    /// Returns the events as fields of INFO.
+    pub(super) fn fields(&self) -> impl Iterator<Item = (String, String)> {
+        self.events.iter().enumerate().map(|(index, event)| {
+            (
+                format!("event_{index}"),
+                format!("{} {}", event.wall_ms, event.text),
+            )
+        })
+    }
+}
+
+impl Seen {
+    /// Takes over the state of a row, and describes the changes.
+    fn update(&mut self, row: &Row, votes: bool) -> Vec<String> {
+        let mut news = Vec::new();
+        let mut toggle = |known: &mut bool, now: bool, on: &str, off: &str| {
+            if std::mem::replace(known, now) != now {
+                news.push(if now { on } else { off }.to_owned());
+            }
+        };
+        match &mut self.is_up {
+            Some(is_up) => toggle(is_up, row.is_up(), "answers again", "stopped answering"),
+            None => self.is_up = row.is_up().then_some(true),
+        }
+        toggle(&mut self.votes, votes, "became a voter", "became a learner");
+        if let Ok(node) = &row.node {
+            let (full, free) = ("ran out of disk space", "has disk space again");
+            toggle(&mut self.is_disk_full, node.is_disk_full, full, free);
+            if !self.run_id.is_empty() && self.run_id != node.run_id {
+                news.push(format!("restarted with version {}", node.version));
+            }
+            self.run_id.clone_from(&node.run_id);
+        }
+        news
+    }
+}

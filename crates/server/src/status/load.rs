@@ -1,0 +1,126 @@
+//! Commands, errors and latency of the last five minutes.
+
+use replica::Traffic;
+
+pub(super) const SAMPLE_SECONDS: u64 = 5;
+pub(super) const SAMPLES_MAX: usize = 60;
+
+/// Three series of samples, newest first.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Load {
+    /// Commands per second, rounded up.
+    pub(super) commands: Vec<u64>,
+    /// Error replies per second, rounded up.
+    pub(super) errors: Vec<u64>,
+    /// Upper bound of the 99th percentile of reads and writes; 0 if there were none.
+    pub(super) p99_us: Vec<u64>,
+}
+
+impl Load {
+    /// Adds the rates of several nodes, and takes the worst of their latencies.
+    pub(super) fn sum<'a>(loads: impl Iterator<Item = &'a Load>) -> Load {
+        let mut sum = Load::default();
+        for load in loads {
+            merge(&mut sum.commands, &load.commands, u64::saturating_add);
+            merge(&mut sum.errors, &load.errors, u64::saturating_add);
+            merge(&mut sum.p99_us, &load.p99_us, u64::max);
+        }
+        sum
+    }
+
+    /// Returns the name, the newest value in words, and the samples of each series that has any.
+    pub(super) fn series(&self) -> impl Iterator<Item = (&'static str, String, &[u64])> {
+        let latency = |us: &u64| match us {
+            0 => "-".to_owned(),
+            _ => format!("{:.1} ms", us.div_ceil(100) as f64 / 10.0),
+        };
+        [
+            (
+                "commands/s",
+                self.commands.first().map(u64::to_string),
+                &self.commands,
+            ),
+            (
+                "errors/s",
+                self.errors.first().map(u64::to_string),
+                &self.errors,
+            ),
+            (
+                "p99 latency",
+                self.p99_us.first().map(latency),
+                &self.p99_us,
+            ),
+        ]
+        .into_iter()
+        .filter_map(|(name, newest, samples)| Some((name, newest?, samples.as_slice())))
+    }
+}
+
+fn merge(sum: &mut Vec<u64>, samples: &[u64], combine: fn(u64, u64) -> u64) {
+    sum.resize(sum.len().max(samples.len()).min(SAMPLES_MAX), 0);
+    for (sum, sample) in sum.iter_mut().zip(samples) {
+        *sum = combine(*sum, *sample);
+    }
+}
+
+/// Turns this node's counters into a [`Load`].
+#[derive(Debug, Default)]
+pub(super) struct Sampler {
+    load: Load,
+    /// The time and the counters of the previous sample.
+    previous: Option<(u64, Traffic)>,
+}
+
+impl Sampler {
+    /// Takes a sample if one is due.
+    pub(super) fn observe(&mut self, now_us: u64, traffic: &Traffic) {
+        let (then_us, before) = self
+            .previous
+            .get_or_insert_with(|| (now_us, traffic.clone()));
+        let elapsed_ms = (now_us - *then_us) / 1_000;
+        if elapsed_ms < SAMPLE_SECONDS * 1_000 {
+            return;
+        }
+        // CONFIG RESETSTAT makes counters fall.
+        let rate = |count: fn(&Traffic) -> u64| {
+            (count(traffic).saturating_sub(count(before)) * 1_000).div_ceil(elapsed_ms)
+        };
+        let commands = rate(|it| it.commands.iter().map(|(_, calls, _)| calls).sum());
+        let errors = rate(|it| it.errors.iter().map(|(_, count)| count).sum());
+        for (samples, sample) in [
+            (&mut self.load.commands, commands),
+            (&mut self.load.errors, errors),
+            (&mut self.load.p99_us, p99_us(before, traffic)),
+        ] {
+            samples.insert(0, sample);
+            samples.truncate(SAMPLES_MAX);
+        }
+        self.previous = Some((now_us, traffic.clone()));
+    }
+
+    /// Returns the samples as fields of INFO.
+    pub(super) fn fields(&self) -> [(String, String); 3] {
+        [
+            ("load_commands", &self.load.commands),
+            ("load_errors", &self.load.errors),
+            ("load_p99_us", &self.load.p99_us),
+        ]
+        .map(|(name, samples)| {
+            let samples: Vec<String> = samples.iter().map(u64::to_string).collect();
+            (name.to_owned(), samples.join(","))
+        })
+    }
+}
+
+fn p99_us(before: &Traffic, after: &Traffic) -> u64 {
+    let count = |it: &Traffic, bucket: usize| it.reads.counts[bucket] + it.writes.counts[bucket];
+    let added = |bucket| count(after, bucket).saturating_sub(count(before, bucket));
+    let buckets = 0..after.reads.counts.len();
+    let slowest_percent = buckets.clone().map(added).sum::<u64>() / 100;
+    let mut slower = 0;
+    let bucket = buckets.rev().find(|bucket| {
+        slower += added(*bucket);
+        slower > slowest_percent
+    });
+    bucket.map_or(0, |bucket| 1 << bucket)
+}

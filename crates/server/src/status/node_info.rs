@@ -1,0 +1,170 @@
+//! A node's description of itself, parsed from fields of INFO.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::events::Event;
+use super::load::Load;
+use crate::config::Address;
+
+/// A node's description of itself. Fields that an older release lacks are `None` or empty.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeInfo {
+    /// The node's id.
+    pub id: u64,
+    /// One of leader, follower, candidate and learner.
+    pub role: String,
+    /// The leader that it knows.
+    pub leader: Option<u64>,
+    /// Its term.
+    pub term: u64,
+    /// A random name of its process.
+    pub run_id: String,
+    /// The voters that it knows.
+    pub voters: BTreeSet<u64>,
+    /// All members that it knows, by id.
+    pub members: BTreeMap<u64, MemberInfo>,
+    /// True while a change of the members is under way.
+    pub is_changing: bool,
+    pub(crate) cluster_name: String,
+    /// Wall-clock time of its start.
+    pub(crate) started_ms: u64,
+    pub(crate) disk_free_bytes: Option<u64>,
+    /// The time when a client last fetched a whole backup from this process.
+    pub(crate) last_backup_seconds: Option<u64>,
+    pub(super) commit: u64,
+    pub(super) applied: u64,
+    pub(super) uptime_seconds: u64,
+    pub(super) version: String,
+    /// Tells clusters of one name apart; empty if unknown.
+    pub(super) history: String,
+    /// The cluster's feature level; 0 if unknown.
+    pub(super) level: u64,
+    /// The highest feature level that its program knows.
+    pub(super) level_known: u64,
+    /// Its `feature-level-max`.
+    pub(super) level_max: u64,
+    /// The lead of its wall clock over the median of all members.
+    pub(super) clock_off_ms: Option<i64>,
+    /// Nodes with different data, and the entry after which the difference was first seen.
+    pub(super) differing: BTreeMap<u64, u64>,
+    /// "ready", or the reason why not.
+    pub(super) state: Option<String>,
+    pub(super) admin_address: Option<Address>,
+    pub(super) is_disk_full: bool,
+    pub(super) damage_count: u64,
+    pub(super) memory_bytes: Option<u64>,
+    pub(super) data_bytes: Option<u64>,
+    pub(super) max_memory_bytes: Option<u64>,
+    /// The earliest expiry of its certificates, in seconds since 1970.
+    pub(super) certificate_expiry_seconds: Option<u64>,
+    /// True if its executable was replaced after its start, as by a package upgrade.
+    pub(super) is_program_replaced: bool,
+    /// Newest first.
+    pub(super) events: Vec<Event>,
+    pub(super) load: Load,
+}
+
+/// A member as another node sees it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberInfo {
+    /// Its peer address.
+    pub peer_addr: String,
+    /// Its client address, once it has been heard from.
+    pub address: Option<Address>,
+    /// The last index in its log. Only the leader knows it.
+    pub matched: u64,
+    /// The pending change of its role in words; empty if there is none.
+    pub intent: String,
+}
+
+impl NodeInfo {
+    /// Parses the text of INFO. Returns `None` if it is not that of a Quorate node.
+    pub fn parse(info: &str) -> Option<NodeInfo> {
+        let lines = || {
+            info.lines()
+                .filter_map(|line| line.trim_end().split_once(':'))
+        };
+        let fields: BTreeMap<&str, &str> = lines().collect();
+        let text = |key: &str| fields.get(key).copied().unwrap_or_default();
+        let number = |key: &str| text(key).parse::<u64>().ok();
+        let numbers = |key: &str| text(key).split(',').filter_map(|it| it.parse::<u64>().ok());
+        let numbered = |prefix: &'static str| {
+            lines().filter_map(move |(key, value)| {
+                Some((key.strip_prefix(prefix)?.parse::<u64>().ok()?, value))
+            })
+        };
+        Some(NodeInfo {
+            id: number("raft_node_id")?,
+            role: (*fields.get("raft_role")?).to_owned(),
+            leader: number("raft_leader_id").filter(|id| *id != 0),
+            term: number("raft_term")?,
+            run_id: text("run_id").to_owned(),
+            voters: numbers("raft_voters").collect(),
+            members: numbered("member_")
+                .map(|(id, value)| (id, member(value)))
+                .collect(),
+            is_changing: text("members_changing") == "1",
+            cluster_name: text("cluster_name").to_owned(),
+            started_ms: number("started_ms").unwrap_or(0),
+            disk_free_bytes: number("node_disk_free_bytes"),
+            last_backup_seconds: number("node_last_backup"),
+            commit: number("raft_commit_index")?,
+            applied: number("raft_applied_index")?,
+            uptime_seconds: number("uptime_in_seconds").unwrap_or(0),
+            version: text("quorate_version").to_owned(),
+            history: text("cluster_history").trim_start_matches('0').to_owned(),
+            level: number("feature_level").unwrap_or(0),
+            level_known: number("feature_level_known").unwrap_or(0),
+            level_max: number("feature_level_max").unwrap_or(0),
+            clock_off_ms: text("clock_off_ms").parse().ok(),
+            differing: text("state_differing_nodes")
+                .split(',')
+                .filter_map(pair)
+                .collect(),
+            state: fields.get("node_state").map(|state| (*state).to_owned()),
+            admin_address: text("node_admin_address").parse().ok(),
+            is_disk_full: text("node_disk_full") == "1",
+            damage_count: number("node_damage_found").unwrap_or(0),
+            memory_bytes: number("node_memory_bytes"),
+            data_bytes: number("node_data_bytes"),
+            max_memory_bytes: number("node_max_memory_bytes").filter(|bytes| *bytes != 0),
+            certificate_expiry_seconds: number("node_certificate_expiry"),
+            is_program_replaced: text("node_program_replaced") == "1",
+            events: numbered("event_")
+                .filter_map(|(_, value)| Event::parse(value))
+                .collect(),
+            load: Load {
+                commands: numbers("load_commands").collect(),
+                errors: numbers("load_errors").collect(),
+                p99_us: numbers("load_p99_us").collect(),
+            },
+        })
+    }
+
+    /// Returns true if the node claims to lead.
+    pub fn is_leader(&self) -> bool {
+        self.role == "leader"
+    }
+}
+
+/// Parses `peer=HOST:PORT,client=HOST:PORT,matched=7,intent=`.
+fn member(value: &str) -> MemberInfo {
+    let part = |prefix| {
+        value
+            .split(',')
+            .find_map(|it| it.strip_prefix(prefix))
+            .unwrap_or_default()
+    };
+    MemberInfo {
+        peer_addr: part("peer=").to_owned(),
+        address: part("client=").parse().ok(),
+        matched: part("matched=").parse().unwrap_or(0),
+        intent: part("intent=").to_owned(),
+    }
+}
+
+/// Parses `2@4096`.
+fn pair(text: &str) -> Option<(u64, u64)> {
+    let (id, index) = text.split_once('@')?;
+    Some((id.parse().ok()?, index.parse().ok()?))
+}

@@ -1,0 +1,163 @@
+//! The status page. The server renders all of it; the script only fetches it again.
+//!
+//! The admin port has no login, so the page shows no keys, values or user names. Every text that
+//! comes from a node passes through [`escape`].
+
+use super::load::SAMPLES_MAX;
+use super::text::{COLUMNS, clock_text};
+use super::{Absence, Row, Status};
+
+pub(crate) const STYLE: &str = include_str!("page.css");
+pub(crate) const SCRIPT: &str = include_str!("page.js");
+
+/// The columns of the terminal's table that the page shows, in the page's order.
+const SHOWN: [&str; 9] = [
+    "Node",
+    "Address",
+    "Role",
+    "State",
+    "Lag",
+    "Disk free",
+    "Memory",
+    "Uptime",
+    "Version",
+];
+
+/// The height of a small chart in its own coordinates.
+const CHART_HEIGHT: f64 = 20.0;
+
+/// Renders the page of node `own`.
+pub(crate) fn render(status: &Status, own: Option<u64>) -> String {
+    let tone = match status.problems().first() {
+        _ if !status.takes_writes() => "alarm",
+        Some(_) => "warning",
+        None => "good",
+    };
+    let notes = status.notes().into_iter();
+    let notes: String = notes
+        .map(|note| format!("<p>{}</p>", escape(&note)))
+        .collect();
+    let sections = [
+        section("Problems", "ul", &problems(status)),
+        section("Nodes", "table", &nodes(status)) + &notes,
+        section("Last five minutes", "div", &charts(status)),
+        section("Recent events", "ol", &events(status)),
+    ];
+    format!(
+        include_str!("page.html"),
+        cluster = escape(status.authority().map_or("", |node| &node.cluster_name)),
+        observer = own.map_or("this node".to_owned(), |id| format!("node {id}")),
+        time = clock_text(status.now_ms),
+        tone = tone,
+        sentence = escape(&status.sentence()),
+        sections = sections.concat(),
+        repository = env!("CARGO_PKG_REPOSITORY"),
+    )
+}
+
+fn section(heading: &str, tag: &str, content: &str) -> String {
+    if content.is_empty() {
+        return String::new();
+    }
+    format!("<section><h2>{heading}</h2><{tag}>{content}</{tag}></section>\n")
+}
+
+fn problems(status: &Status) -> String {
+    let items = status.problems().into_iter().map(|problem| {
+        format!(
+            "<li class=\"{}\"><strong>{}</strong><br>{}: <code>{}</code></li>",
+            problem.severity.name(),
+            escape(&problem.headline()),
+            escape(problem.advice),
+            escape(&problem.command)
+        )
+    });
+    items.collect()
+}
+
+fn nodes(status: &Status) -> String {
+    if status.rows.is_empty() {
+        return String::new();
+    }
+    let head = SHOWN
+        .map(|name| format!("<th scope=\"col\">{name}</th>"))
+        .concat();
+    let body: String = status.rows.iter().map(|row| node(status, row)).collect();
+    format!("<thead><tr>{head}</tr></thead><tbody>{body}</tbody>")
+}
+
+fn node(status: &Status, row: &Row) -> String {
+    let mut cells: Vec<String> = status.cells(row).iter().map(|cell| escape(cell)).collect();
+    let admin = row
+        .node
+        .as_ref()
+        .ok()
+        .and_then(|node| node.admin_address.as_ref());
+    if let Some(admin) = admin {
+        cells[1] = format!(
+            "<a href=\"http://{}/\">{}</a>",
+            escape(&admin.to_string()),
+            cells[1]
+        );
+    }
+    let cell = |name: &&str| {
+        let (_, cell) = COLUMNS
+            .iter()
+            .zip(&cells)
+            .find(|(column, _)| *column == name)?;
+        Some(format!("<td data-label=\"{name}\">{cell}</td>"))
+    };
+    let (names, details) = SHOWN.split_at(2);
+    let names: String = names.iter().filter_map(cell).collect();
+    let details: String = match &row.node {
+        Ok(_) => details.iter().filter_map(cell).collect(),
+        Err(_) => format!("<td colspan=\"{}\">{}</td>", details.len(), cells[2]),
+    };
+    let tone = match &row.node {
+        Ok(node) if node.state.as_deref() != Some("ready") => "warning",
+        Err(Absence::Unreachable(_)) => "alarm",
+        _ => "",
+    };
+    format!("<tr class=\"{tone}\">{names}{details}</tr>")
+}
+
+fn charts(status: &Status) -> String {
+    let load = status.load();
+    let figures = load.series().map(|(name, value, samples)| {
+        let peak = samples.iter().copied().fold(1, u64::max) as f64;
+        // Each sample is a step, so that a single one is visible too.
+        let steps = samples
+            .iter()
+            .zip((0..SAMPLES_MAX).rev())
+            .map(|(sample, x)| {
+                let y = CHART_HEIGHT * (1.0 - *sample as f64 / peak);
+                format!("{},{y:.1} {x},{y:.1} ", x + 1)
+            });
+        format!(
+            "<figure><figcaption>{name} <strong>{value}</strong></figcaption>\
+             <svg aria-hidden=\"true\" viewBox=\"0 0 {SAMPLES_MAX} {CHART_HEIGHT}\" \
+             preserveAspectRatio=\"none\"><polyline points=\"{}\"/></svg></figure>",
+            steps.collect::<String>()
+        )
+    });
+    figures.collect()
+}
+
+fn events(status: &Status) -> String {
+    let items = status.events().iter().map(|event| {
+        format!(
+            "<li><span>{}</span> {}</li>",
+            status.time_of(event),
+            escape(&event.text)
+        )
+    });
+    items.collect()
+}
+
+/// Makes text safe within an element, or within an attribute in double quotes.
+fn escape(text: &str) -> String {
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('"', "&quot;")
+}

@@ -1,0 +1,213 @@
+//! The problems of a cluster, each with the command that helps.
+
+use std::collections::BTreeSet;
+
+use super::text::size_text;
+use super::{Absence, NodeInfo, Row, Status, node_list};
+
+// These limits equal those of the alerts in packaging/monitoring.
+const CERTIFICATE_WARNING_DAYS: u64 = 21;
+const CERTIFICATE_ALARM_DAYS: u64 = 3;
+const MEMORY_WARNING_SHARE: f64 = 0.85;
+
+const CLOCK_OFF_MS_MAX: u64 = 1_000;
+
+/// The urgency of a problem, worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Severity {
+    Alarm,
+    Warning,
+}
+
+impl Severity {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Severity::Alarm => "alarm",
+            Severity::Warning => "warning",
+        }
+    }
+
+    fn problem(self, text: String, advice: &'static str, command: impl Into<String>) -> Problem {
+        Problem {
+            severity: self,
+            text,
+            advice,
+            command: command.into(),
+        }
+    }
+}
+
+/// A fault that needs an operator.
+#[derive(Debug)]
+pub(super) struct Problem {
+    pub(super) severity: Severity,
+    pub(super) text: String,
+    /// The remedy. It leads up to `command`.
+    pub(super) advice: &'static str,
+    pub(super) command: String,
+}
+
+impl Problem {
+    pub(super) fn headline(&self) -> String {
+        format!("{}: {}", self.severity.name().to_uppercase(), self.text)
+    }
+}
+
+impl Status {
+    /// Returns all problems, worst first.
+    pub(super) fn problems(&self) -> Vec<Problem> {
+        let mut problems = self.unreachable_nodes();
+        for node in self.nodes() {
+            problems.extend(differences(node));
+            problems.extend(full_disk(node));
+            problems.extend(damage(node));
+            problems.extend(self.certificate(node));
+            problems.extend(clock(node));
+        }
+        problems.extend(self.authority().and_then(memory));
+        problems.extend(self.unfinished_upgrade());
+        problems.sort_by_key(|problem| problem.severity);
+        problems
+    }
+
+    fn unreachable_nodes(&self) -> Vec<Problem> {
+        let is_down = |row: &&Row| matches!(row.node, Err(Absence::Unreachable(_)));
+        let down = self.rows.iter().filter(is_down).filter_map(|row| row.id);
+        let voters_down = down.clone().filter(|id| self.voters().contains(id));
+        if self.voters().len().saturating_sub(voters_down.count()) < self.quorum() {
+            let problem = node_list(down).map(|nodes| {
+                Severity::Alarm.problem(
+                    format!("no quorum without {nodes}"),
+                    "Start the missing nodes, or check the network and the certificates. Only if \
+                     their data is lost for good",
+                    "quorate recover --help",
+                )
+            });
+            return problem.into_iter().collect();
+        }
+        down.map(|id| {
+            Severity::Warning.problem(
+                format!("node {id} does not answer"),
+                "Start it, or read its log. If its data is lost",
+                format!("quorate replace-node {id}"),
+            )
+        })
+        .collect()
+    }
+
+    fn certificate(&self, node: &NodeInfo) -> Option<Problem> {
+        let (severity, when) = match self.days_until(node.certificate_expiry_seconds?) {
+            None => (Severity::Alarm, "has expired".to_owned()),
+            Some(CERTIFICATE_WARNING_DAYS..) => return None,
+            Some(days @ CERTIFICATE_ALARM_DAYS..) => {
+                (Severity::Warning, format!("expires in {days} days"))
+            }
+            Some(_) => (
+                Severity::Alarm,
+                format!("expires within {CERTIFICATE_ALARM_DAYS} days"),
+            ),
+        };
+        Some(severity.problem(
+            format!("a certificate of node {} {when}", node.id),
+            "Replace its files; the node reads them without a restart. To make new ones",
+            "quorate cert --help",
+        ))
+    }
+
+    fn unfinished_upgrade(&self) -> Option<Problem> {
+        let old = || self.nodes().filter(|node| node.is_program_replaced);
+        if let Some(nodes) = node_list(old().map(|node| node.id)) {
+            return Some(Severity::Warning.problem(
+                format!(
+                    "{} of {} nodes still run the old program: {nodes}",
+                    old().count(),
+                    self.rows.len()
+                ),
+                "Restart one node at a time",
+                "systemctl restart quorate && quorate status --wait caught-up",
+            ));
+        }
+        let versions: BTreeSet<&str> = self.nodes().map(|node| node.version.as_str()).collect();
+        (versions.len() > 1).then(|| {
+            Severity::Warning.problem(
+                format!(
+                    "the nodes run different versions: {}",
+                    Vec::from_iter(versions).join(", ")
+                ),
+                "Finish the upgrade. After each node",
+                "quorate status --wait caught-up",
+            )
+        })
+    }
+}
+
+fn differences(node: &NodeInfo) -> impl Iterator<Item = Problem> {
+    node.differing.iter().map(|(other, index)| {
+        Severity::Alarm.problem(
+            format!(
+                "node {} has found that the data of node {other} differs from its own, first \
+                 after entry {index}",
+                node.id
+            ),
+            "Keep the data directories for a bug report. Replace the node that differs from the majority",
+            "quorate replace-node ID",
+        )
+    })
+}
+
+fn full_disk(node: &NodeInfo) -> Option<Problem> {
+    node.is_disk_full.then(|| {
+        Severity::Alarm.problem(
+            format!("the disk of node {} is full", node.id),
+            "Free or add space, but delete nothing in the data directory. The node resumes by \
+             itself. On its machine",
+            "df -h",
+        )
+    })
+}
+
+fn damage(node: &NodeInfo) -> Option<Problem> {
+    (node.damage_count > 0).then(|| {
+        Severity::Alarm.problem(
+            format!("node {} has found damaged files on its disk", node.id),
+            "Replace the disk, then the node",
+            format!("quorate replace-node {}", node.id),
+        )
+    })
+}
+
+fn clock(node: &NodeInfo) -> Option<Problem> {
+    let off_ms = node
+        .clock_off_ms
+        .filter(|off_ms| off_ms.unsigned_abs() > CLOCK_OFF_MS_MAX)?;
+    let side = if off_ms > 0 { "ahead of" } else { "behind" };
+    let seconds = off_ms.unsigned_abs() as f64 / 1_000.0;
+    Some(Severity::Alarm.problem(
+        format!(
+            "the clock of node {} is {seconds:.1} s {side} the median of all nodes: set it right",
+            node.id
+        ),
+        "On its machine",
+        "timedatectl set-ntp true",
+    ))
+}
+
+fn memory(node: &NodeInfo) -> Option<Problem> {
+    let (data, limit) = (node.data_bytes?, node.max_memory_bytes?);
+    let severity = if data > limit {
+        Severity::Alarm
+    } else {
+        Severity::Warning
+    };
+    (data as f64 > limit as f64 * MEMORY_WARNING_SHARE).then(|| {
+        severity.problem(
+            format!(
+                "the data takes {}, and maxmemory is {}",
+                size_text(data),
+                size_text(limit)
+            ),
+            "Delete keys, or raise the limit",
+            "quorate cli config set maxmemory SIZE",
+        )
+    })
+}

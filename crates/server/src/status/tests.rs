@@ -1,0 +1,298 @@
+use replica::Traffic;
+
+use super::events::EventLog;
+use super::load::Sampler;
+use super::text::{duration_text, size_text};
+use super::*;
+
+/// A voter of three under leader 1. `fields` add to its INFO, or override it.
+fn node(id: u64, fields: &str) -> Row {
+    let role = if id == 1 { "leader" } else { "follower" };
+    let info = format!(
+        "uptime_in_seconds:3700\nraft_node_id:{id}\nraft_role:{role}\nraft_leader_id:1\n\
+         raft_term:2\nraft_commit_index:10\nraft_applied_index:10\nraft_voters:1,2,3\n\
+         quorate_version:1\nrun_id:a\n{fields}"
+    );
+    Row {
+        id: Some(id),
+        address: Some(Address::new("127.0.0.1", 7000)),
+        node: Ok(NodeInfo::parse(&info).expect("fields of a node")),
+    }
+}
+
+fn down(id: u64) -> Row {
+    Row {
+        node: Err(Absence::Unreachable("refused".into())),
+        ..node(id, "")
+    }
+}
+
+fn three(first: &str, second: &str) -> Status {
+    let rows = vec![node(1, first), node(2, second), node(3, "")];
+    Status {
+        now_ms: 1_000,
+        ..Status::new(rows)
+    }
+}
+
+#[test]
+fn the_sentence_says_if_the_cluster_serves_and_why() {
+    let full = "node_disk_full:1";
+    let unreported = Row {
+        node: Err(Absence::Unreported),
+        ..node(1, "")
+    };
+    for (status, is_healthy, sentence) in [
+        (
+            three("", ""),
+            true,
+            "Serving: node 1 leads; 3 of 3 voters answer, one may fail",
+        ),
+        (
+            three("", full),
+            true,
+            "Serving: node 1 leads; 3 of 3 voters answer, none may fail",
+        ),
+        (
+            three(full, ""),
+            true,
+            "Refusing writes for lack of disk space",
+        ),
+        (
+            Status::new(vec![node(1, ""), node(2, full), down(3)]),
+            true,
+            "Refusing writes",
+        ),
+        (
+            Status::new(vec![unreported, node(2, ""), down(3)]),
+            true,
+            "Serving: node 1 leads; 2 of 3",
+        ),
+        (
+            Status::new(vec![down(1), node(2, ""), node(3, "")]),
+            false,
+            "Not serving: no leader",
+        ),
+        (
+            Status::new(vec![node(1, ""), down(2), down(3)]),
+            false,
+            "Not serving, no quorum: 1 of 3 voters answer, 2 are needed",
+        ),
+        (three("", "raft_role:leader"), false, "TWO LEADERS"),
+        (
+            three("cluster_history:1", "cluster_history:2"),
+            false,
+            "TWO CLUSTERS",
+        ),
+        (
+            Status::unknown("stuck".into()),
+            false,
+            "Not serving: this node is stuck",
+        ),
+    ] {
+        assert_eq!(status.is_healthy(), is_healthy, "{sentence}");
+        for face in [
+            status.to_text(),
+            status.to_json().to_string(),
+            page::render(&status, None),
+        ] {
+            assert!(face.contains(sentence), "{sentence:?} is not in {face}");
+        }
+    }
+}
+
+#[test]
+fn the_leader_of_the_newest_term_counts() {
+    assert_eq!(three("", "raft_role:leader\nraft_term:3").leader(), Some(2));
+}
+
+#[test]
+fn each_fault_is_one_problem() {
+    for (fields, headline) in [
+        (
+            "state_differing_nodes:3@8192",
+            "ALARM: node 1 has found that the data of node 3 differs",
+        ),
+        (
+            "clock_off_ms:-3600123",
+            "ALARM: the clock of node 1 is 3600.1 s behind",
+        ),
+        ("node_disk_full:1", "ALARM: the disk of node 1 is full"),
+        (
+            "node_damage_found:1",
+            "ALARM: node 1 has found damaged files",
+        ),
+        (
+            "node_certificate_expiry:0",
+            "ALARM: a certificate of node 1 has expired",
+        ),
+        (
+            "node_certificate_expiry:90000",
+            "ALARM: a certificate of node 1 expires within 3",
+        ),
+        (
+            "node_certificate_expiry:900000",
+            "WARNING: a certificate of node 1 expires in 10",
+        ),
+        (
+            "node_data_bytes:90\nnode_max_memory_bytes:100",
+            "WARNING: the data takes 90B",
+        ),
+        (
+            "node_program_replaced:1",
+            "WARNING: 1 of 3 nodes still run the old program",
+        ),
+        (
+            "quorate_version:2",
+            "WARNING: the nodes run different versions: 1, 2",
+        ),
+    ] {
+        let status = three(fields, "");
+        assert_eq!(status.problems().len(), 1, "{fields}");
+        assert!(status.to_text().contains(headline), "{}", status.to_text());
+        let alarms = status.to_json()["alarms"].to_string();
+        assert_eq!(alarms.contains(headline), headline.starts_with("ALARM"));
+    }
+    for harmless in [
+        "clock_off_ms:-1000",
+        "node_certificate_expiry:9000000",
+        "node_data_bytes:90\nnode_max_memory_bytes:0",
+    ] {
+        assert!(three(harmless, "").problems().is_empty(), "{harmless}");
+    }
+}
+
+#[test]
+fn the_worst_problem_comes_first() {
+    let problems = Status::new(vec![node(1, ""), down(2), node(3, "node_disk_full:1")]).problems();
+    let commands: Vec<&str> = problems.iter().map(|it| it.command.as_str()).collect();
+    assert_eq!(commands, ["df -h", "quorate replace-node 2"]);
+}
+
+#[test]
+fn an_older_report_is_no_lag() {
+    let behind = "raft_commit_index:7\nraft_applied_index:7";
+    for (leader, lag) in [
+        ("", 3),
+        ("member_2:matched=8", 2),
+        ("member_2:matched=10", 0),
+    ] {
+        let status = three(leader, behind);
+        assert_eq!(status.to_json()["nodes"][1]["lag"], lag);
+        assert!(status.has_applied(7) && !status.has_applied(8));
+    }
+}
+
+#[test]
+fn the_reason_for_a_low_feature_level_is_named() {
+    let knows = |id, known: u32, max: u32| {
+        node(
+            id,
+            &format!("feature_level:1\nfeature_level_known:{known}\nfeature_level_max:{max}"),
+        )
+    };
+    assert_eq!(
+        Status::new(vec![knows(1, 1, 0), down(3)]).level_line(),
+        None
+    );
+    for (rows, reason) in [
+        (
+            vec![knows(1, 2, 0), knows(2, 1, 0), down(3)],
+            "a newer Quorate runs on node 2, too",
+        ),
+        (
+            vec![knows(1, 2, 0), down(3)],
+            "when node 3 answers or is removed",
+        ),
+        (
+            vec![knows(1, 2, 1)],
+            "feature-level-max holds it back on node 1",
+        ),
+        (vec![knows(1, 2, 0)], "it rises to 2 now"),
+    ] {
+        let line = Status::new(rows).level_line().expect("a line");
+        assert!(line.contains(reason), "{line}");
+    }
+}
+
+#[test]
+fn the_page_escapes_every_text_of_a_node() {
+    let fields = "cluster_name:<x>\nquorate_version:<x>\nnode_state:<x>\nevent_0:1 <x>\n\
+                  node_admin_address:\"<x>:1\nmember_4:peer=<x>,intent=<x>";
+    let page = page::render(&three(fields, "raft_role:<x>"), Some(1));
+    assert!(
+        page.contains("&lt;x&gt;") && !page.contains("<x>"),
+        "{page}"
+    );
+}
+
+#[test]
+fn changes_become_events() {
+    let mut log = EventLog::default();
+    let elected = "raft_leader_id:3\nraft_term:3";
+    for rows in [
+        vec![node(2, ""), down(1), node(3, "")],
+        vec![node(2, ""), node(1, ""), node(3, "")],
+        vec![node(2, elected), down(1), node(3, "")],
+        vec![
+            node(2, elected),
+            node(1, "run_id:b\nquorate_version:2"),
+            down(4),
+        ],
+    ] {
+        log.observe(7, rows[0].node.as_ref().expect("this node"), &rows);
+    }
+    let events: Vec<String> = log.fields().map(|(_, event)| event).collect();
+    let expected = [
+        "7 node 3 was removed",
+        "7 node 4 was added",
+        "7 node 1 restarted with version 2",
+        "7 node 1 answers again",
+        "7 node 3 became leader in term 3",
+        "7 node 1 stopped answering",
+        "7 node 1 became leader in term 2",
+        "7 node 2 started with version 1",
+    ];
+    assert_eq!(events, expected);
+}
+
+#[test]
+fn load_is_sampled_and_survives_a_reset_of_the_counters() {
+    let (mut sampler, mut busy) = (Sampler::default(), Traffic::default());
+    busy.commands.push(("get".into(), 100, 0));
+    busy.errors.push(("ERR".into(), 1));
+    (
+        busy.reads.counts[5],
+        busy.writes.counts[10],
+        busy.reads.counts[20],
+    ) = (90, 9, 1);
+    sampler.observe(0, &Traffic::default());
+    sampler.observe(5_000_000, &busy);
+    sampler.observe(10_000_000, &Traffic::default());
+    let fields = sampler
+        .fields()
+        .map(|(name, value)| format!("{name}:{value}\n"))
+        .concat();
+    let load = three(&fields, &fields).load();
+    assert_eq!(
+        [load.commands, load.errors, load.p99_us],
+        [[0, 40], [0, 2], [0, 1024]]
+    );
+}
+
+#[test]
+fn another_server_is_no_node() {
+    assert_eq!(NodeInfo::parse("redis_version:7.0.15\r\n"), None);
+}
+
+#[test]
+fn durations_and_sizes_are_short() {
+    assert_eq!(
+        [5, 65, 3700, 90_000].map(duration_text),
+        ["5s", "1m05s", "1h01m", "1d01h"]
+    );
+    assert_eq!(
+        [0, 1536, 3 << 30].map(size_text),
+        ["0B", "1.5KiB", "3.0GiB"]
+    );
+}

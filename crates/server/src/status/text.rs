@@ -1,0 +1,146 @@
+//! The status for a terminal, and the table cells that the page shares with it.
+
+use super::events::Event;
+use super::{NodeInfo, Row, Status};
+
+pub(super) const COLUMNS: [&str; 13] = [
+    "Node",
+    "Address",
+    "Role",
+    "Term",
+    "Commit",
+    "Applied",
+    "Lag",
+    "Uptime",
+    "Level",
+    "Version",
+    "Memory",
+    "Disk free",
+    "State",
+];
+
+/// The number of columns that nodes of every release fill.
+const BASIC_COLUMNS: usize = 9;
+
+/// The number of events that a terminal shows.
+const EVENTS_SHOWN: usize = 5;
+
+impl Status {
+    /// Returns the output of `quorate status`.
+    pub fn to_text(&self) -> String {
+        let mut table = vec![COLUMNS.map(str::to_uppercase).to_vec()];
+        table.extend(self.rows.iter().map(|row| self.cells(row)));
+        if self.nodes().all(|node| node.state.is_none()) {
+            table
+                .iter_mut()
+                .for_each(|cells| cells.truncate(BASIC_COLUMNS));
+        }
+        let mut lines = vec![self.sentence()];
+        lines.extend(self.notes());
+        for problem in self.problems() {
+            lines.push(problem.headline());
+            lines.push(format!("  {}: {}", problem.advice, problem.command));
+        }
+        let load = self.load();
+        let load: Vec<String> = load
+            .series()
+            .map(|(name, value, _)| format!("{name} {value}"))
+            .collect();
+        lines.extend((!load.is_empty()).then(|| load.join(", ")));
+        if !self.events().is_empty() {
+            lines.push("\nRecent events:".to_owned());
+        }
+        let events = self.events().iter().take(EVENTS_SHOWN);
+        lines.extend(events.map(|event| format!("  {}  {}", self.time_of(event), event.text)));
+        format!("{}{}\n", aligned(&table), lines.join("\n"))
+    }
+
+    /// Returns a cell for each of [`COLUMNS`], or three cells for a node without a description.
+    pub(super) fn cells(&self, row: &Row) -> Vec<String> {
+        let id = row.id.map_or("?".to_owned(), |id| id.to_string());
+        let address = row
+            .address
+            .as_ref()
+            .map_or("?".to_owned(), ToString::to_string);
+        let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+        match &row.node {
+            Ok(node) => vec![
+                id,
+                address,
+                node.role.clone(),
+                node.term.to_string(),
+                node.commit.to_string(),
+                node.applied.to_string(),
+                self.lag(node).to_string(),
+                duration_text(node.uptime_seconds),
+                level_text(node),
+                node.version.clone(),
+                or_dash(node.memory_bytes.map(size_text)),
+                or_dash(node.disk_free_bytes.map(size_text)),
+                or_dash(node.state.clone()),
+            ],
+            Err(absence) => vec![id, address, absence.to_string()],
+        }
+    }
+
+    pub(super) fn time_of(&self, event: &Event) -> String {
+        let age = duration_text(self.now_ms.saturating_sub(event.wall_ms) / 1_000);
+        format!("{} {age:>6} ago", clock_text(event.wall_ms))
+    }
+}
+
+/// Lays out a table with two spaces between columns. The last cell of a short line spans the rest.
+pub fn aligned(lines: &[Vec<String>]) -> String {
+    let mut widths = vec![0; lines.iter().map(Vec::len).max().unwrap_or(0)];
+    for (_, leading) in lines.iter().filter_map(|line| line.split_last()) {
+        for (width, cell) in widths.iter_mut().zip(leading) {
+            *width = cell.len().max(*width);
+        }
+    }
+    let mut text = String::new();
+    for line in lines {
+        let padded = |(cell, width): (&String, &usize)| {
+            format!("{cell}{}", " ".repeat(width.saturating_sub(cell.len())))
+        };
+        let cells: Vec<String> = line.iter().zip(&widths).map(padded).collect();
+        text.push_str(cells.join("  ").trim_end());
+        text.push('\n');
+    }
+    text
+}
+
+fn level_text(node: &NodeInfo) -> String {
+    match node.level_known {
+        0 => "-".to_owned(),
+        known if known > node.level => format!("{} (knows {known})", node.level),
+        _ => node.level.to_string(),
+    }
+}
+
+pub(super) fn duration_text(seconds: u64) -> String {
+    match seconds {
+        0..60 => format!("{seconds}s"),
+        60..3600 => format!("{}m{:02}s", seconds / 60, seconds % 60),
+        3600..86_400 => format!("{}h{:02}m", seconds / 3600, seconds / 60 % 60),
+        _ => format!("{}d{:02}h", seconds / 86_400, seconds / 3600 % 24),
+    }
+}
+
+/// Returns the time of day.
+pub(super) fn clock_text(wall_ms: u64) -> String {
+    let seconds = wall_ms / 1_000;
+    format!(
+        "{:02}:{:02}:{:02} UTC",
+        seconds / 3600 % 24,
+        seconds / 60 % 60,
+        seconds % 60
+    )
+}
+
+pub(super) fn size_text(bytes: u64) -> String {
+    let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
+    match units.into_iter().find(|(shift, _)| bytes >> shift > 0) {
+        Some((shift, unit)) => format!("{:.1}{unit}", bytes as f64 / (1u64 << shift) as f64),
+        None => format!("{bytes}B"),
+    }
+}
