@@ -329,6 +329,13 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
         !found
     }
 
+    /// Adds an element without a search. Its key must be greater than all others.
+    pub fn push_greatest(&mut self, element: L::Element<'_>) {
+        debug_assert_eq!(self.rank(L::key(element)), Err(self.len()));
+        let path = self.path_to(self.len(), true);
+        self.splice(&path, 0, Some(element));
+    }
+
     /// Removes the element with a key. Returns true if it was there.
     pub fn remove(&mut self, key: L::Key<'_>) -> bool {
         let (path, found) = self.path_of(key);

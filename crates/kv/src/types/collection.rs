@@ -13,6 +13,13 @@ pub(crate) fn member_hash(member: &[u8]) -> u32 {
     (rolling::of_bytes(rolling::SEEDS[3], member) >> 32) as u32
 }
 
+/// Compares two members in a search through a small collection. Members often share their length and a prefix,
+/// so the last byte spares most calls of `memcmp`.
+#[inline]
+pub(crate) fn is_same_member(left: &[u8], right: &[u8]) -> bool {
+    left.last() == right.last() && left == right
+}
+
 /// Random numbers for one command: SplitMix64 (Steele, Lea, Flood: "Fast Splittable Pseudorandom Number Generators",
 /// 2014).
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use super::encoding::{self, HashDecoder};
 use super::expiry::Expiring;
 use crate::tree::{Fields, Garbage, Pairs, Strip, Tree};
 use crate::types::DataType;
-use crate::types::collection::member_hash;
+use crate::types::collection::{is_same_member, member_hash};
 
 /// A hash with more fields is kept as a tree, and one with a longer field or value: Redis's defaults.
 pub(super) const SMALL_FIELDS_MAX: usize = 512;
@@ -73,7 +73,7 @@ impl HashValue {
             Kept::Small(strip) => {
                 let mut pairs = strip.iter();
                 pairs
-                    .find(|(name, _)| *name == field)
+                    .find(|(name, _)| is_same_member(name, field))
                     .map(|(_, value)| value)
             }
             Kept::Large(tree) => {
@@ -89,7 +89,9 @@ impl HashValue {
             return expiring.fields.set_untimed(field, value);
         }
         if let Repr::Small(strip) = &mut self.0 {
-            let place = strip.iter().position(|(name, _)| name == field);
+            let place = strip
+                .iter()
+                .position(|(name, _)| is_same_member(name, field));
             let is_small = field.len().max(value.len()) <= SMALL_BYTES_MAX
                 && (place.is_some() || strip.len() < SMALL_FIELDS_MAX);
             if is_small {
@@ -111,7 +113,9 @@ impl HashValue {
             return expiring.fields.remove_untimed(field);
         }
         if let Repr::Small(strip) = &mut self.0 {
-            let place = strip.iter().position(|(name, _)| name == field);
+            let place = strip
+                .iter()
+                .position(|(name, _)| is_same_member(name, field));
             if let Some(place) = place {
                 strip.remove_range(place..place + 1);
             }

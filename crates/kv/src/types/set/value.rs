@@ -11,7 +11,7 @@ use crate::number::parse_integer;
 use crate::rolling;
 use crate::tree::{Garbage, Items, Members, Strip, Tree};
 use crate::types::DataType;
-use crate::types::collection::member_hash;
+use crate::types::collection::{is_same_member, member_hash};
 
 /// Redis's defaults: how many integers, and how many other members of how many bytes, a small set has at most.
 pub(super) const INTEGERS_MAX: usize = 512;
@@ -52,7 +52,7 @@ impl SetValue {
 
     pub(crate) fn contains(&self, member: &[u8]) -> bool {
         match &self.0 {
-            Repr::Small(strip) => strip.iter().any(|it| it == member),
+            Repr::Small(strip) => strip.iter().any(|it| is_same_member(it, member)),
             Repr::Shared(shared) => match &**shared {
                 Shared::Integers(integers, _) => parse_integer(member)
                     .is_some_and(|integer| integers.binary_search(&integer).is_ok()),
@@ -127,7 +127,7 @@ impl SetValue {
         }
         match &mut self.0 {
             Repr::Small(strip) => {
-                if let Some(place) = strip.iter().position(|it| it == member) {
+                if let Some(place) = strip.iter().position(|it| is_same_member(it, member)) {
                     strip.remove_range(place..place + 1);
                 }
             }

@@ -66,7 +66,7 @@ impl Stream {
         let parts = self.parts_mut();
         assert!(id > parts.counters.last_id, "{id:?} is not a new id");
         let packed = parts.names.pack(fields);
-        parts.entries.insert((id.0, &packed));
+        parts.entries.push_greatest((id.0, &packed));
         parts.counters.last_id = id;
         parts.counters.entries_added += 1;
     }

@@ -111,7 +111,7 @@ impl Tally {
             if let Some(after) = self.last_score
                 && before != Some(after)
             {
-                zset.insert(member, after);
+                zset.change_score(member, before, after);
                 self.added += i64::from(before.is_none());
                 self.changed += 1;
             }

@@ -10,7 +10,7 @@ use rdb::{Element, Kind, Writer};
 use super::encoding::{self, ZSetDecoder};
 use crate::tree::{Builder, Garbage, MemberScores, OutOfOrder, Scores, Strip, Tree, TreeIter};
 use crate::types::DataType;
-use crate::types::collection::member_hash;
+use crate::types::collection::{is_same_member, member_hash};
 
 /// A sorted set with more members is kept in trees, and one with a longer member: Redis's defaults.
 pub(super) const SMALL_MEMBERS_MAX: usize = 128;
@@ -80,7 +80,9 @@ impl ZSetValue {
         match &self.0 {
             Repr::Small(strip) => {
                 let mut elements = strip.iter();
-                elements.find(|it| it.1 == member).map(|it| it.0)
+                elements
+                    .find(|it| is_same_member(it.1, member))
+                    .map(|it| it.0)
             }
             Repr::Large(trees) => {
                 let found = trees.by_member.get((member_hash(member), member));
@@ -91,11 +93,16 @@ impl ZSetValue {
 
     /// Inserts a member or changes its score. Returns the score that it had.
     pub(crate) fn insert(&mut self, member: &[u8], score: f64) -> Option<f64> {
-        let score = score + 0.0;
         let before = self.score(member);
-        if before == Some(score) {
-            return before;
+        if before != Some(score) {
+            self.change_score(member, before, score);
         }
+        before
+    }
+
+    /// Gives a member a score. The caller has looked up `before`, its present one.
+    pub(super) fn change_score(&mut self, member: &[u8], before: Option<f64>, score: f64) {
+        let score = score + 0.0;
         if let Repr::Small(strip) = &mut self.0 {
             if let Some(before) = before {
                 let place = place_in(strip, before, member).unwrap_or_else(|place| place);
@@ -104,7 +111,7 @@ impl ZSetValue {
             if strip.len() < SMALL_MEMBERS_MAX && member.len() <= SMALL_BYTES_MAX {
                 let place = place_in(strip, score, member).unwrap_or_else(|place| place);
                 strip.insert_at(place, (score, member));
-                return before;
+                return;
             }
             self.grow();
         }
@@ -117,7 +124,6 @@ impl ZSetValue {
             let key = (member_hash(member), member);
             trees.by_member.insert((key, score));
         }
-        before
     }
 
     /// Removes a member. Returns its score.
@@ -222,10 +228,11 @@ impl ZSetValue {
 /// The place of an element in a small set, or, as `Err`, the one that it would have.
 fn place_in(strip: &Strip<Scores>, score: f64, member: &[u8]) -> Result<usize, usize> {
     let is_before = |it: &(f64, &[u8])| it.0 < score || it.0 == score && it.1 < member;
-    let mut behind = strip.iter().skip_while(is_before).peekable();
-    let is_there = behind.peek() == Some(&(score, member));
-    let place = strip.len() - behind.count();
-    if is_there { Ok(place) } else { Err(place) }
+    match strip.iter().enumerate().find(|(_, it)| !is_before(it)) {
+        Some((place, found)) if found == (score, member) => Ok(place),
+        Some((place, _)) => Err(place),
+        None => Err(strip.len()),
+    }
 }
 
 impl Trees {
