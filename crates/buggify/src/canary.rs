@@ -168,6 +168,12 @@ canaries! {
     ApplyUsesLocalState = 55;
     /// The limit of a script's steps begins anew in each turn of the node that runs it.
     LimitForEachTurn = 55;
+    /// A setting that a script has made in its engine is still there in the next run.
+    ScriptStateSurvives = 55;
+    /// A small set that was loaded from a snapshot has another order than one that commands built.
+    OrderByHistory = 55;
+    /// A random pick of a write depends on the reads that the node has served.
+    PickByLocalState = 55;
     /// One replica skips the effects of an entry now and then.
     EffectsSkipped = 55;
     /// One replica skips the effects of an entry now and then, and replicas do not compare their states.
@@ -210,6 +216,20 @@ canaries! {
     RefusalOvertakesReplies = 68;
     /// EXEC does not compare what WATCH saw: other writes come in between.
     WatchIgnored = 69;
+    /// The undo of a stopped script forgets all keys but the first two.
+    UndoForgetsKey = 70;
+    /// A cursor skips a member once the set has been split into several leaves.
+    CursorSkipsAfterSplit = 71;
+    /// A leaf is changed in place although a snapshot shares it.
+    SharedLeafChanged = 72;
+    /// An element that was taken for a client who has just left does not go back.
+    UnclaimedElementLost = 73;
+    /// An element that a waiting client has got goes back too.
+    DeliveredElementReturned = 73;
+    /// The client that began to wait last is served first.
+    NewestWaitServed = 74;
+    /// A wait ends with any entry in its last 50 milliseconds.
+    WaitEndsEarly = 75;
 }
 
 #[cfg(test)]

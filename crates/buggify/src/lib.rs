@@ -13,6 +13,7 @@
 //! the simulator runs one world a thread. Only the crate `sim` asks for the feature, and `quorate`
 //! does not compile in release mode with it ([`ENABLED`]).
 
+pub mod alias;
 mod canary;
 mod point;
 #[cfg(feature = "on")]

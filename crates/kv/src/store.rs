@@ -600,6 +600,9 @@ impl Store {
         let mut hasher = SipHasher13::new_with_key(&self.secret);
         hasher.write_u64(version);
         hasher.write_u64(draw);
+        if buggify::canary(Canary::PickByLocalState) {
+            hasher.write_u64(self.counters.hits.get());
+        }
         hasher.finish()
     }
 

@@ -407,7 +407,9 @@ impl Vm {
         self.paused = None;
         (self.steps, self.pause_at, self.random) = (0, 0, 0);
         self.protocol = 2;
-        self.json = JsonSettings::default();
+        if !buggify::canary(buggify::Canary::ScriptStateSurvives) {
+            self.json = JsonSettings::default();
+        }
     }
 
     /// Prepares the call of a function. [`Vm::run`] executes it.

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use buggify::Canary;
+
 use crate::database::Database;
 use crate::keyspace::{Entry, Key};
 
@@ -42,7 +44,8 @@ impl Journal {
             true => !self.recent_keys().any(|noted| noted == (number, key)),
             false => self.noted.insert((number, name.clone())),
         };
-        if is_new {
+        let is_forgotten = buggify::canary(Canary::UndoForgetsKey) && self.changes.len() == 2;
+        if is_new && !is_forgotten {
             let entry = database.raw(key).cloned();
             self.changes.push(Change::Key(number, name, entry));
         }
