@@ -7,7 +7,7 @@
 //! 1. A handler finds nothing to take and calls [`WriteContext::wait`](crate::WriteContext). The store keeps the command as a *wait*,
 //!    named by its place in the log ([`WaitId`]).
 //! 2. A command changes a key that has a queue. Behind the command, or behind all of an EXEC or a script, the waits of the
-//!    queue are tried in their order: [`Store::write`](crate::Store::write) executes the command of each again.
+//!    changed keys are tried, the oldest first: [`Store::write`](crate::Store::write) executes the command of each again.
 //! 3. Elements that a command takes from a key become a *parcel*: they stay in the state until the client's node has said, in
 //!    an entry, that the client is there ([`WaitNote::Take`]). If it is gone, they go back to where they came from. So a node that dies
 //!    with clients that wait loses no element. What puts an element elsewhere, such as BLMOVE, is answered at once.
@@ -236,7 +236,11 @@ impl Waits {
     /// The first wait for a key from `from` on.
     fn next_for(&self, database: u8, key: &[u8], from: WaitId) -> Option<WaitId> {
         let queue = self.queues.get(usize::from(database))?.get(key)?;
-        queue.waits.range(from..).next().copied()
+        let mut waits = queue.waits.range(from..).copied();
+        match buggify::canary(buggify::Canary::NewestWaitServed) {
+            false => waits.next(),
+            true => waits.next_back(),
+        }
     }
 }
 

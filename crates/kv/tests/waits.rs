@@ -247,6 +247,18 @@ fn the_first_named_key_with_data_is_taken() {
 }
 
 #[test]
+fn a_client_of_two_keys_overtakes_nobody() {
+    let mut replica = Replica::new();
+    replica.wait("a", "BLPOP first 0");
+    replica.wait("b", "BLPOP first second 0");
+    replica.transaction(&["RPUSH second 2", "RPUSH first 1"]);
+    assert_eq!(
+        replica.answers(),
+        ["a *2|$5|first|$1|1|", "b *2|$6|second|$1|2|"]
+    );
+}
+
+#[test]
 fn a_key_that_is_named_twice_counts_once() {
     let mut replica = Replica::new();
     replica.wait("a", "BLPOP list list 0");

@@ -1,5 +1,8 @@
 //! How waits begin, are served and end.
 
+use std::collections::BTreeSet;
+
+use buggify::Canary;
 use resp::{Encoder, Protocol};
 
 use super::record::Record;
@@ -37,9 +40,10 @@ impl Store {
 
     /// Ends the waits whose time is over, in the order of (time, wait). Belongs behind [`Store::begin_entry`].
     pub fn end_due_waits(&mut self, effects: &mut dyn Effects) {
+        let early_ms = 50 * u64::from(buggify::canary(Canary::WaitEndsEarly));
         for _ in 0..ENDED_PER_ENTRY_MAX {
             match self.waits.deadlines.first() {
-                Some(&(until_ms, wait)) if until_ms <= self.time_ms() => {
+                Some(&(until_ms, wait)) if until_ms <= self.time_ms() + early_ms => {
                     self.end_wait(wait, effects, |out| out.null_array());
                 }
                 _ => break,
@@ -78,6 +82,7 @@ impl Store {
 
     /// Executes what a node has written about a wait.
     pub fn apply_note(&mut self, note: WaitNote, effects: &mut dyn Effects, out: &mut Encoder<'_>) {
+        self.next_version();
         match note {
             WaitNote::Take(wait) => self.hand_out(wait, effects),
             WaitNote::Forget(wait) => {
@@ -161,21 +166,29 @@ impl Store {
         effects.wait_event(record.gateway, wait, WaitEvent::Began);
     }
 
-    /// Serves the clients that wait for keys that have changed, in the order of the changes. A command of theirs may change
-    /// further keys. Each client is served once, so this ends.
+    /// Serves the clients that wait for keys that have changed. Their commands may change further keys. Each client is
+    /// served once, so this ends.
+    ///
+    /// The oldest wait of all changed keys comes first. Going key by key would let a client that waits for two keys take an
+    /// element of the second key ahead of that key's older clients.
     pub(crate) fn serve_waits(&mut self, effects: &mut dyn Effects) {
-        if self.waits.is_in_transaction {
+        if self.waits.is_in_transaction || self.waits.changed.is_empty() {
             return;
         }
-        while let Some((database, key)) = self.waits.next_changed() {
-            let mut from = WaitId(0);
-            while self.holds_elements(database, &key)
-                && let Some(wait) = self.waits.next_for(database, &key, from)
-            {
-                self.try_wait(wait, effects);
-                from = WaitId(wait.0 + 1);
+        let mut next = BTreeSet::new();
+        loop {
+            while let Some((database, key)) = self.waits.next_changed() {
+                let first = self.waits.next_for(database, &key, WaitId(0));
+                next.extend(first.map(|wait| (wait, database, key)));
             }
-            if !self.holds_elements(database, &key) {
+            let Some((wait, database, key)) = next.pop_first() else {
+                return;
+            };
+            if self.holds_elements(database, &key) {
+                self.try_wait(wait, effects);
+                let behind = self.waits.next_for(database, &key, WaitId(wait.0 + 1));
+                next.extend(behind.map(|wait| (wait, database, key)));
+            } else {
                 for wait in self.waits.hearing_of_loss(database, &key) {
                     self.try_wait(wait, effects);
                 }
@@ -188,7 +201,9 @@ impl Store {
         let Some(bytes) = self.record_bytes(wait) else {
             return;
         };
-        let Some(mut record) = Record::decode(&bytes) else {
+        // A wait for several keys may have been served through another one.
+        let Some(mut record) = Record::decode(&bytes).filter(|record| record.parcel.is_none())
+        else {
             return;
         };
         let Some(Handler::Write(handler)) = table::by_id(record.command).map(|spec| spec.handler)
@@ -197,7 +212,7 @@ impl Store {
         };
         let client = effects.waiting_client(record.gateway, wait);
         let mut reply = Vec::new();
-        let version = self.next_version();
+        let version = self.current_version();
         let changed_count = self.waits.changed.len();
         self.waits.is_serving = true;
         let mut context = WriteContext::new(self, record.database, version, effects);
@@ -248,8 +263,12 @@ impl Store {
         let Some(bytes) = self.take_record(wait) else {
             return;
         };
+        if buggify::canary(Canary::DeliveredElementReturned) {
+            self.return_parcel(&bytes, effects);
+        }
         let event = match effects.waiting_client(gateway, wait) {
             WaitingClient::Elsewhere => return,
+            WaitingClient::Gone if buggify::canary(Canary::UnclaimedElementLost) => return,
             WaitingClient::Gone => WaitEvent::Unclaimed(bytes),
             client @ WaitingClient::Here(_) => {
                 let mut reply = Vec::new();
@@ -268,7 +287,7 @@ impl Store {
             && record.database < SYSTEM_DATABASE
             && let Some(parcel) = record.parcel
         {
-            let version = self.next_version();
+            let version = self.current_version();
             parcel.give_back(&mut WriteContext::new(
                 self,
                 record.database,
