@@ -17,9 +17,11 @@ use std::collections::VecDeque;
 
 use buggify::{Canary, Point};
 use bytes::Bytes;
+use kv::{WAIT_NOTE, WaitNote};
 use raft::{EntryKind, NodeId, Raft, Term};
 
 use crate::batch::{BatchHeader, HEADER_LENGTH};
+use crate::encoding::push_command;
 use crate::errors::Failure;
 use crate::message::{Forward, ForwardRefused, PeerMessage, Refusal};
 use crate::plan::Plan;
@@ -79,6 +81,8 @@ pub(crate) struct Gathering {
     pub(crate) payload: Vec<u8>,
     /// What to do for the clients at apply.
     pub(crate) plan: Plan,
+    /// The notes about waiting clients among the records.
+    pub(crate) notes: Vec<WaitNote>,
 }
 
 #[derive(Debug)]
@@ -90,6 +94,8 @@ struct Unapplied {
     payload: Payload,
     /// `None` once its clients were answered.
     plan: Option<Plan>,
+    /// Its notes about waiting clients. They stay when its commands fail, because a note may carry elements.
+    notes: Vec<WaitNote>,
     bytes: usize,
     deadline_us: u64,
     created_us: u64,
@@ -189,6 +195,12 @@ impl Outbox {
         !self.gathering.is_empty() || self.unapplied.iter().any(|batch| batch.plan.is_some())
     }
 
+    /// Returns the notes about waiting clients that are not applied.
+    pub(crate) fn notes(&self) -> impl Iterator<Item = &WaitNote> {
+        let closed = self.unapplied.iter().flat_map(|batch| &batch.notes);
+        closed.chain(&self.gathering.notes)
+    }
+
     /// Closes the batch being gathered, if there is anything in it.
     pub(crate) fn close_batch(&mut self, now_us: u64, timeout_us: u64) {
         if self.gathering.is_empty() {
@@ -207,6 +219,7 @@ impl Outbox {
             offset: self.closed_bytes,
             payload: Payload::Open(gathered.payload),
             plan: Some(gathered.plan),
+            notes: gathered.notes,
             bytes,
             deadline_us: now_us + timeout_us,
             created_us: now_us,
@@ -402,18 +415,12 @@ impl Outbox {
         if batch.hands > 1 || batch.refused.is_none() {
             return;
         }
-        // Its number is spent: an empty batch takes it, so that those behind it have no gap.
-        let header = BatchHeader {
-            gateway: self.node,
-            incarnation: self.incarnation,
-            sequence,
-        };
-        let mut empty = vec![0; HEADER_LENGTH];
-        header.write(&mut empty);
-        self.unapplied_bytes -= batch.bytes;
-        batch.bytes = empty.len();
-        self.unapplied_bytes += batch.bytes;
-        batch.payload = Payload::Sealed(Bytes::from(empty));
+        if batch.refused == Some(Failure::TooLarge) {
+            // The notes may be the part that is too large, and would block every later batch.
+            batch.notes.clear();
+        }
+        // Its number is spent: it stays without its commands, so that those behind it have no gap.
+        self.unapplied_bytes -= batch.drop_commands();
         self.refused_count += usize::from(batch.plan.is_some());
     }
 
@@ -461,7 +468,7 @@ impl Outbox {
     }
 
     /// Answers batches whose deadline has passed: those handed over stay, their number must not be
-    /// missing; those never handed over go.
+    /// missing; those never handed over go, except for their notes.
     fn expire(&mut self, now_us: u64, failed: &mut Vec<(Plan, Failure)>) {
         let mut dropped = 0;
         for batch in &mut self.unapplied {
@@ -480,15 +487,18 @@ impl Outbox {
             if let Some(plan) = batch.plan.take() {
                 self.refused_count -= usize::from(batch.refused.is_some());
                 failed.push((plan, failure));
+                if batch.hands == 0 {
+                    self.unapplied_bytes -= batch.drop_commands();
+                }
             }
-            dropped += usize::from(batch.hands == 0);
+            dropped += usize::from(batch.hands == 0 && batch.notes.is_empty());
         }
         if dropped == 0 {
             return;
         }
         let unapplied_bytes = &mut self.unapplied_bytes;
         self.unapplied.retain(|batch| {
-            let stays = batch.hands > 0 || batch.deadline_us > now_us;
+            let stays = batch.hands > 0 || !batch.notes.is_empty() || batch.deadline_us > now_us;
             if !stays {
                 *unapplied_bytes -= batch.bytes;
             }
@@ -498,6 +508,19 @@ impl Outbox {
 }
 
 impl Unapplied {
+    /// Leaves only the notes in the payload. Returns the bytes that this frees.
+    fn drop_commands(&mut self) -> usize {
+        let mut payload = vec![0; HEADER_LENGTH];
+        for note in &self.notes {
+            let args = note.to_args();
+            push_command(&mut payload, WAIT_NOTE, 0, args.iter().map(Vec::as_slice));
+        }
+        let freed = self.bytes - payload.len();
+        self.bytes = payload.len();
+        self.payload = Payload::Open(payload);
+        freed
+    }
+
     /// A proposal was refused before it was ever handed over: its number stays free.
     fn unnumber_if_never_handed(&mut self) {
         if self.hands == 0 {

@@ -131,6 +131,36 @@ fn batches_are_numbered_when_they_are_handed_over_and_kept_until_applied() {
 }
 
 #[test]
+fn a_batch_that_fails_loses_its_commands_and_keeps_its_notes() {
+    for is_refused in [false, true] {
+        let mut world = World::new();
+        let note = WaitNote::Return(b"element".to_vec());
+        let args = note.to_args();
+        let gathering = world.outbox.gathering();
+        push_command(
+            gathering.records(),
+            WAIT_NOTE,
+            0,
+            args.iter().map(Vec::as_slice),
+        );
+        gathering.notes.push(note);
+        world.write("command");
+        if is_refused {
+            world.hand_over();
+            world.refuse(1, Refusal::DiskFull);
+        }
+        assert_eq!(world.tick_after(TIMEOUT_US).len(), 1);
+        let handed = world.hand_over().concat();
+        assert!(
+            handed.starts_with("n2<-1") && handed.ends_with("element"),
+            "{handed}"
+        );
+        assert_eq!(world.apply(1), None);
+        assert_eq!(world.outbox.unapplied_bytes(), 0);
+    }
+}
+
+#[test]
 fn what_was_never_handed_over_goes_at_its_deadline_and_leaves_no_hole() {
     let mut world = World::new();
     world.write("a");

@@ -3,9 +3,10 @@
 //!
 //! A client waits from the moment at which its command was applied without finding anything. Nothing behind the command is
 //! started. Notes say that a client is there to take its elements, or has left; they are commands without a client in
-//! this node's batches. A note may get lost with its batch. Then everything is compared with the state, and told again.
+//! this node's batches. Each note is applied once: a batch that fails for its clients keeps its notes. A snapshot hides
+//! what happened to waits, so afterwards they are compared with the state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kv::{UnblockReply, WAIT_NOTE, WaitEvent, WaitId, WaitNote, WaitingClient};
 use raft::{LogIndex, NodeId};
@@ -18,6 +19,7 @@ use crate::gateway::Gateway;
 use crate::node::Node;
 use crate::replica::Replica;
 use crate::session::SessionWait;
+use crate::witness::{AFTER_ENTRY, Witness};
 
 /// How long the leader waits before it says again that a node is gone.
 const GONE_AGAIN_US: u64 = 1_000_000;
@@ -55,8 +57,6 @@ struct LocalWait {
     protocol: Protocol,
     /// CLIENT REPLY silences the reply.
     is_silent: bool,
-    /// The wait is not in the state, because the node seemed to be gone: this renews it.
-    dropped: Option<Vec<u8>>,
 }
 
 impl LocalWaits {
@@ -93,12 +93,7 @@ impl LocalWaits {
                 false => WaitNote::Forget(wait),
             }),
             WaitEvent::Unclaimed(record) => self.notes.push(WaitNote::Return(record)),
-            WaitEvent::Dropped(record) => {
-                if let Some(local) = self.clients.get_mut(&wait) {
-                    local.dropped = Some(record.clone());
-                    self.notes.push(WaitNote::Renew(wait, record));
-                }
-            }
+            WaitEvent::Dropped(record) => self.notes.push(WaitNote::Renew(wait, record)),
         }
     }
 
@@ -155,7 +150,6 @@ impl Gateway {
             client,
             protocol: session.protocol,
             is_silent,
-            dropped: None,
         };
         self.waits.clients.insert(wait, local);
     }
@@ -175,6 +169,14 @@ impl Node<'_> {
             return;
         };
         session.waits = None;
+        if buggify::ENABLED && !is_silent {
+            self.gateway.witnesses.push(Witness {
+                client,
+                offset: session.output.written_bytes + session.output.pending().len() as u64,
+                index: LogIndex(self.group.machine.store.applied()),
+                order: AFTER_ENTRY,
+            });
+        }
         if !is_silent {
             session.output.push(reply);
         }
@@ -204,24 +206,34 @@ impl Node<'_> {
         }
     }
 
-    /// Compares the waits of this node's clients with the state, and says again what may not be known there.
+    /// Compares the waits of this node's clients with the state, and writes the notes that are due and not under way.
     fn recheck_waits(&mut self) {
         let gateway = self.gateway.waits.gateway;
         let in_state: BTreeMap<WaitId, bool> = self.group.machine.store.waits_of(gateway).collect();
+        let waits = &mut self.gateway.waits;
+        let [mut taken, mut forgotten, mut renewed] = [const { BTreeSet::new() }; 3];
+        for note in self.gateway.outbox.notes().chain(&waits.notes) {
+            match note {
+                WaitNote::Take(wait) => taken.insert(*wait),
+                WaitNote::Forget(wait) => forgotten.insert(*wait),
+                WaitNote::Renew(wait, _) => renewed.insert(*wait),
+                _ => false,
+            };
+        }
         for (&wait, &is_set_aside) in &in_state {
-            match self.gateway.waits.clients.contains_key(&wait) {
-                true if is_set_aside => self.gateway.waits.notes.push(WaitNote::Take(wait)),
-                true => {}
-                false => self.gateway.waits.notes.push(WaitNote::Forget(wait)),
+            match waits.clients.contains_key(&wait) {
+                true if is_set_aside && !taken.contains(&wait) => {
+                    waits.notes.push(WaitNote::Take(wait))
+                }
+                false if !forgotten.contains(&wait) => waits.notes.push(WaitNote::Forget(wait)),
+                _ => {}
             }
         }
-        let clients = self.gateway.waits.clients.iter();
-        let missing = clients.filter(|(wait, _)| !in_state.contains_key(wait));
-        let missing = missing.map(|(&wait, local)| (wait, local.dropped.clone()));
-        for (wait, dropped) in missing.collect::<Vec<_>>() {
-            if let Some(record) = dropped {
-                self.gateway.waits.notes.push(WaitNote::Renew(wait, record));
-            } else if let Some(local) = self.gateway.waits.clients.remove(&wait) {
+        // A wait is never renewed a second time: its command may have taken effect since.
+        let is_missing = |wait: &WaitId| !in_state.contains_key(wait) && !renewed.contains(wait);
+        let missing: Vec<WaitId> = waits.clients.keys().copied().filter(is_missing).collect();
+        for wait in missing {
+            if let Some(local) = self.gateway.waits.clients.remove(&wait) {
                 // Only a snapshot hides how a wait ended.
                 let mut reply = Vec::new();
                 let text = Failure::ContainedInSnapshot.of_write();
@@ -234,6 +246,11 @@ impl Node<'_> {
 }
 
 impl Replica {
+    /// Returns the nodes that have waits in the replicated state.
+    pub fn waiting_gateways(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.group.machine.store.waiting_gateways().map(NodeId)
+    }
+
     /// Looks after waits whose notes may be lost, and, as the leader, after those of dead nodes. Called every tick.
     pub(crate) fn tick_waits(&mut self) {
         self.node().end_uncertain_waits();
@@ -302,6 +319,7 @@ impl Replica {
             let gathering = self.gateway.outbox.gathering();
             gathering.plan.write(NOBODY);
             push_command(gathering.records(), WAIT_NOTE, 0, args);
+            gathering.notes.push(note);
         }
     }
 }

@@ -24,7 +24,7 @@ pub struct Witness {
     pub index: LogIndex,
     /// For a write or a transaction with writes: its number among the records of the entry, from
     /// 0. For a read that was run inside a batch: how many records of the entry were run before
-    /// it. For any other read: [`AFTER_ENTRY`].
+    /// it. For any other read, and for a command that waited until this entry: [`AFTER_ENTRY`].
     pub order: u32,
 }
 

@@ -2,7 +2,8 @@
 
 mod common;
 
-use common::{Client, World, show};
+use common::{Client, Fate, World, show};
+use replica::PeerMessage;
 
 /// Sends a command that is to wait, and lets it get into the log.
 fn wait(world: &mut World, node: u64, request: &[&str]) -> Client {
@@ -201,6 +202,36 @@ fn a_node_that_was_cut_off_keeps_its_clients_in_their_places() {
     assert_eq!(world.replies(first), ["[jobs 2]"]);
     assert_eq!(world.replies(mover), ["3"]);
     assert_eq!(world.replies(second), ["[jobs 4]"]);
+}
+
+#[test]
+fn a_wait_whose_renewal_is_slow_takes_effect_once() {
+    let mut world = World::ready(3);
+    let (leader, lost) = (world.leader(), world.follower());
+    let pusher = world.client(leader);
+    world.call(pusher, &["XGROUP", "CREATE", "jobs", "g", "0", "MKSTREAM"]);
+    let request = "XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS jobs >";
+    let consumer = wait(&mut world, lost, &Vec::from_iter(request.split(' ')));
+    world.isolate(lost);
+    world.run_ms(2_000);
+    for id in ["1-1", "1-2"] {
+        world.call(pusher, &["XADD", "jobs", id, "f", "v"]);
+    }
+    // The node learns that its wait was dropped, and its note is late by more than request-timeout.
+    world.fate = Box::new(|_, _, message| match message {
+        PeerMessage::Forward(_) => Fate::IsLost,
+        _ => Fate::Arrives,
+    });
+    world.heal();
+    world.run_ms(7_000);
+    world.fate = Box::new(|_, _, _| Fate::Arrives);
+    world.heal();
+    world.run_ms(1_000);
+    assert_eq!(world.replies(consumer), ["[[jobs [[1-1 [f v]]]]]"]);
+    assert_eq!(
+        world.show(pusher, &["XPENDING", "jobs", "g"]),
+        "[1 1-1 1-1 [[c 1]]]"
+    );
 }
 
 #[test]
