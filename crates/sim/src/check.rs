@@ -8,7 +8,7 @@ use std::time::Instant;
 use crate::history::{History, Outcome};
 use crate::judges::evidence::{Evidence, asked, milliseconds, told};
 use crate::judges::linearizable::{self, Limits, Verdict};
-use crate::judges::{deliveries, list_append};
+use crate::judges::{deliveries, list_append, queues};
 
 /// How many operations of a violation are shown.
 const SHOWN_MAX: usize = 40;
@@ -120,15 +120,25 @@ pub fn check_history(
             found.push(evidence);
         }
     }
-    match deliveries::check(history) {
-        Ok(()) => writeln!(out, "deliveries: passed")?,
-        Err(violation) => {
-            writeln!(out, "deliveries: VIOLATION")?;
-            found.push(Evidence {
-                violation,
-                operations: Vec::new(),
-            });
-        }
+    let mut others = vec![("deliveries".to_owned(), deliveries::check(history))];
+    if counts.queues > 0 {
+        let name = format!(
+            "{} keys of blocking commands, judged only for double deliveries",
+            counts.queues
+        );
+        others.push((name, queues::check(history)));
+    }
+    for (name, result) in others {
+        let word = if result.is_ok() {
+            "passed"
+        } else {
+            "VIOLATION"
+        };
+        writeln!(out, "{name}: {word}")?;
+        found.extend(result.err().map(|violation| Evidence {
+            violation,
+            operations: Vec::new(),
+        }));
     }
     writeln!(
         out,
@@ -233,8 +243,7 @@ mod tests {
     fn what_was_not_judged_is_no_pass() {
         let good = samples::history(&["1 10 20 SET k a => OK"]);
         assert_eq!(said(&good).0.exit_code(), 0);
-        let strange =
-            samples::history(&["1 10 20 SET k a => OK", "1 30 40 LPUSH k b => !WRONGTYPE"]);
+        let strange = samples::history(&["1 10 20 SET k a => OK", "1 30 40 SETRANGE k 0 b => 1"]);
         assert_eq!(said(&strange).0.exit_code(), 3);
     }
 

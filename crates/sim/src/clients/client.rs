@@ -49,6 +49,8 @@ const READER_TIMEOUT_US: u64 = 10_000_000;
 pub(crate) enum Role {
     /// It acts.
     Worker,
+    /// It waits for jobs with blocking commands.
+    Consumer,
     /// It only listens to channels, in RESP2, where a listener can do nothing else.
     Listener,
     /// It reads these keys once, through this node.
@@ -119,6 +121,7 @@ impl Client {
         let character = draw(site::CHARACTER, 1 << 16);
         let listens = !is_reader && character % 256 < workload.listener_share;
         let resp3 = character >> 8 & 1 == 1;
+        let closed_loop = character >> 9 & 3 != 3 || matches!(role, Role::Consumer);
         let node = match role {
             Role::Reader { node, .. } => node,
             _ => NodeId((index as u64 + draw(site::NODE, nodes as u64)) % nodes as u64 + 1),
@@ -131,7 +134,7 @@ impl Client {
             },
             resp3,
             subscribes: listens,
-            closed_loop: character >> 9 & 3 != 3,
+            closed_loop,
             timeout_us: if is_reader {
                 READER_TIMEOUT_US
             } else {

@@ -1,16 +1,20 @@
 //! What one operation says, command by command.
 
+mod queues;
+mod types;
+
 use std::io::Write as _;
 
 use crate::clients::connection::{Expect, Requests};
 use crate::clients::dice::Dice;
 use crate::clients::optimistic::Optimistic;
+use crate::clients::script;
 use crate::clients::workload::{DatabaseKey, FAMILIES, Family, Workload};
 
 /// How long a client thinks between the two halves of a transaction.
 const PAUSE_US_MAX: u64 = 400_000;
 /// The turns of a script's loop. Each is a step, and some scripts are stopped by the limit of steps, when one is set.
-const SCRIPT_TURNS_MAX: u64 = 3_000;
+const SCRIPT_TURNS_MAX: u64 = 5_000;
 /// A script during which a key has a value that nobody may see. The key that no operation concerns shows whether all
 /// replicas have done the same.
 const SCRIPT: &[u8] = b"
@@ -32,14 +36,7 @@ impl Workload {
         requests: &mut Requests<'_>,
     ) -> Option<Optimistic> {
         let family = FAMILIES[dice.weighted(&self.weights)];
-        let mut author = Author {
-            workload: self,
-            dice,
-            tokens,
-            process: requests.process,
-            db: requests.connection.db,
-            pair: None,
-        };
+        let mut author = Author::new(self, dice, tokens, requests);
         match family {
             Family::Register => requests.command(author.register()),
             Family::Counter => requests.command(author.counter()),
@@ -60,8 +57,31 @@ impl Workload {
             Family::Spoiled => author.spoiled(requests),
             Family::ExecutedError => requests.command(author.executed_error()),
             Family::Script => requests.script(&author.script()),
+            Family::ScriptedTransaction => {
+                author.pair = Some(author.dice.below(author.workload.pairs()));
+                let commands = author.several(Author::register_or_counter);
+                author.scripted(commands, requests);
+            }
+            Family::Typed => author.alone_or_together(20, Author::typed, requests),
+            Family::ListAppend => author.alone_or_together(70, Author::list_append, requests),
+            Family::Produce => author.alone_or_together(20, Author::produce, requests),
         }
         None
+    }
+
+    /// Makes one operation of a consumer. Some do not block, and stand behind a wait in a pipeline.
+    pub(crate) fn consume(
+        &mut self,
+        dice: &mut Dice,
+        tokens: &mut u64,
+        requests: &mut Requests<'_>,
+    ) {
+        let mut author = Author::new(self, dice, tokens, requests);
+        match author.dice.below(10) {
+            0 => author.session(requests),
+            1 => requests.command(author.produce()),
+            _ => requests.command(author.consume()),
+        }
     }
 }
 
@@ -78,9 +98,63 @@ struct Author<'a> {
 }
 
 /// A command: its name and arguments.
-type Command = Vec<Vec<u8>>;
+pub(crate) type Command = Vec<Vec<u8>>;
 
-impl Author<'_> {
+impl<'a> Author<'a> {
+    fn new(
+        workload: &'a mut Workload,
+        dice: &'a mut Dice,
+        tokens: &'a mut u64,
+        requests: &Requests<'_>,
+    ) -> Author<'a> {
+        Author {
+            workload,
+            dice,
+            tokens,
+            process: requests.process,
+            db: requests.connection.db,
+            pair: None,
+        }
+    }
+
+    /// Sends one command, or several as a transaction or a script.
+    fn alone_or_together(
+        &mut self,
+        together_percent: u64,
+        one: fn(&mut Self) -> Command,
+        requests: &mut Requests<'_>,
+    ) {
+        if !self.dice.percent(together_percent) {
+            return requests.command(one(self));
+        }
+        let commands = self.several(one);
+        match self.dice.percent(30) {
+            true => self.scripted(commands, requests),
+            false => requests.transaction(commands),
+        }
+    }
+
+    /// Sends commands as a script. Some scripts loop for longer than any limit that clients set.
+    fn scripted(&mut self, commands: Vec<Command>, requests: &mut Requests<'_>) {
+        // Judges expect an operation in the log only if it has a write.
+        let is_write =
+            |command: &Command| kv::lookup(&command[0]).is_some_and(|spec| spec.is_write());
+        // A long reply counts as steps. Only the loop may bring a script to its limit.
+        let is_long = |command: &Command| match &command[0][..] {
+            b"HGETALL" | b"SMEMBERS" | b"XRANGE" => true,
+            b"LRANGE" | b"ZRANGE" => command[3] == b"-1" && command[1][0] != b'l',
+            _ => false,
+        };
+        if !commands.iter().any(is_write) || commands.iter().any(is_long) {
+            return requests.transaction(commands);
+        }
+        let turns = match self.dice.percent(20) {
+            true => script::LIMIT_MAX + script::FEW_TURNS_MAX,
+            false => self.dice.below(script::FEW_TURNS_MAX),
+        };
+        requests.scripted(commands, turns);
+    }
+
     fn register(&mut self) -> Command {
         let key = self.key(b'r');
         if self.reads() {
@@ -165,7 +239,10 @@ impl Author<'_> {
     /// A script, or another limit for them.
     fn script(&mut self) -> Command {
         if self.dice.percent(20) {
-            let steps = self.dice.between(1_000, SCRIPT_TURNS_MAX).to_string();
+            let steps = self
+                .dice
+                .between(script::LIMIT_MIN, script::LIMIT_MAX)
+                .to_string();
             return command(&[b"CONFIG", b"SET", b"script-steps-max", steps.as_bytes()]);
         }
         let turns = self.dice.below(SCRIPT_TURNS_MAX).to_string();
@@ -282,6 +359,10 @@ impl Author<'_> {
         value
     }
 
+    fn token_text(&mut self) -> String {
+        self.token().escape_ascii().to_string()
+    }
+
     fn token(&mut self) -> Vec<u8> {
         token(self.process, self.tokens)
     }
@@ -312,7 +393,7 @@ impl Requests<'_> {
                 self.session(&[b"SELECT", key.db().to_string().as_bytes()], Expect::Ok);
                 self.connection.db = key.db();
             }
-            self.command(command(&[b"GET", &key.name()]));
+            self.command(key.read_whole());
         }
     }
 }
@@ -334,4 +415,9 @@ pub(super) fn channel(number: u64) -> Vec<u8> {
 /// A command of these words.
 pub(super) fn command(args: &[&[u8]]) -> Command {
     args.iter().map(|arg| arg.to_vec()).collect()
+}
+
+/// Splits a line into a command.
+pub(super) fn words(line: &str) -> Command {
+    line.split(' ').map(Vec::from).collect()
 }

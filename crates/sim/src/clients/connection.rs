@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use resp::{ReplyError, ReplyParser, Value, encode_request};
 
+use crate::clients::script;
 use crate::history::{History, Position};
 
 /// A request that waits for its reply.
@@ -179,6 +180,17 @@ impl Requests<'_> {
     pub(crate) fn script(&mut self, command: &[Vec<u8>]) {
         self.encode(command);
         self.push(Expect::Script, None);
+    }
+
+    /// Sends commands as one script, which is one operation like a transaction.
+    pub(crate) fn scripted(&mut self, commands: Vec<Vec<Vec<u8>>>, turns: u64) {
+        self.encode(&script::encode(&commands, turns));
+        let expect = Expect::Exec {
+            commands: commands.len(),
+            watches: 0,
+        };
+        let op = self.invoke(commands);
+        self.push(expect, Some(op));
     }
 
     /// A command of a transaction.

@@ -34,6 +34,11 @@ impl Dice {
         self.below(100) < percent
     }
 
+    /// Returns one of some values.
+    pub(crate) fn pick<T: Copy>(&mut self, values: &[T]) -> T {
+        values[self.below(values.len() as u64) as usize]
+    }
+
     /// An index, as often as its weight says. At least one weight is not 0.
     pub(crate) fn weighted(&mut self, weights: &[u64]) -> usize {
         let mut left = self.below(weights.iter().sum());

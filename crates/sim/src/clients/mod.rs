@@ -18,13 +18,18 @@
 //! | `w` | compare and set: `WATCH`, `SET`, `GET` (see [`crate::history`]) |
 //! | `t` | keys that expire: `SET .. PX`, `PEXPIRE`, `PTTL`, `PERSIST`, `GET` |
 //! | `p` | channels: `PUBLISH` |
+//! | `l` | lists that only grow: `RPUSH key token`, `LRANGE` |
+//! | `L`, `H`, `S`, `Z`, `X` | lists, hashes, sets, sorted sets, streams |
+//! | `U`, `B`, `P`, `G` | sets for `SPOP`, bitmaps, HyperLogLogs, positions |
+//! | `q`, `y`, `g` | queues for blocking commands: lists, sorted sets, streams with a group |
 //!
 //! The same key in another database is another key: in the history, `r1` of database 9 is `r1@9`.
 //! Every value written is a *token* that no other write carries (some have a tail of `x` behind
 //! a dot); so are messages. Keys of the kind `a` go out of use when they are long, and new ones take
 //! their place: reading a list costs its length.
 //!
-//! Transactions over several keys mix `r` and `n`, or are of `a` alone. Transactions that are
+//! Transactions and scripts mix `r` and `n`, or the capital letters, or queues, or are of `a` or `l` alone.
+//! Transactions that are
 //! discarded, or refused because a command in them is, are operations that certainly failed.
 
 mod client;
@@ -33,6 +38,7 @@ mod connection;
 mod dice;
 mod optimistic;
 pub mod replies;
+pub(crate) mod script;
 mod workload;
 
 #[cfg(test)]
@@ -132,6 +138,7 @@ impl Shared {
         position: Option<Position>,
     ) {
         scene.history.complete(scene.now_us, op, outcome, position);
+        self.workload.learn(&scene.history.operations[op]);
         scene.answered.push(op);
         self.open -= 1;
     }
@@ -140,9 +147,16 @@ impl Shared {
 impl Clients {
     /// The clients of a run: how many, what they do, how often.
     pub fn new(profile: Profile, nodes: usize, tape: &mut Tape) -> Clients {
-        let workload = Workload::draw(profile, tape);
-        let clients = (0..workload.clients)
-            .map(|client| Client::new(client, Role::Worker, nodes, tape, &workload))
+        Clients::with_workload(Workload::draw(profile, tape), nodes, tape)
+    }
+
+    fn with_workload(workload: Workload, nodes: usize, tape: &mut Tape) -> Clients {
+        let role = |client| match client < workload.clients {
+            true => Role::Worker,
+            false => Role::Consumer,
+        };
+        let clients = (0..workload.clients + workload.consumers)
+            .map(|client| Client::new(client, role(client), nodes, tape, &workload))
             .collect();
         Clients {
             clients,

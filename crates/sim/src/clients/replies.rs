@@ -19,19 +19,26 @@ pub(crate) enum ErrorKind {
 
 /// Reads an error as the documentation of the server tells its users to.
 pub(crate) fn error_kind(text: &[u8]) -> ErrorKind {
-    const EXECUTED: [&[u8]; 3] = [
+    const EXECUTED: [&[u8]; 5] = [
+        b"NOGROUP ",
+        b"BUSYGROUP ",
         b"WRONGTYPE ",
         b"ERR value is not an integer or out of range",
         b"ERR increment or decrement would overflow",
     ];
     const REFUSED: [&[u8]; 3] = [b"NOQUORUM ", b"DISKFULL ", b"EXECABORT "];
-    const REFUSED_ENDS: [&[u8]; 2] = [b", nothing was written", b", nothing was read"];
+    const REFUSED_ENDS: [&[u8]; 3] = [
+        b"and was stopped: nothing that it did took effect",
+        b", nothing was written",
+        b", nothing was read",
+    ];
     if EXECUTED.iter().any(|start| text.starts_with(start)) {
         ErrorKind::Executed
     } else if text.starts_with(b"UNCERTAIN ") {
         ErrorKind::Uncertain
     } else if REFUSED.iter().any(|start| text.starts_with(start))
         || REFUSED_ENDS.iter().any(|end| text.ends_with(end))
+        || String::from_utf8_lossy(text).contains(" needs feature level ")
     {
         ErrorKind::Refused
     } else {
@@ -92,7 +99,12 @@ fn into_reply(value: Value) -> Result<Reply, Value> {
         Value::Simple(text) | Value::Bulk(text) => Reply::Text(text),
         Value::Integer(number) => Reply::Integer(number),
         Value::Null | Value::NullArray => Reply::Null,
-        Value::Array(values) => Reply::List(
+        Value::Double(number) => Reply::Text(number.to_string().into_bytes()),
+        Value::Map(pairs) => {
+            let values = pairs.into_iter().flat_map(<[Value; 2]>::from);
+            into_reply(Value::Array(values.collect()))?
+        }
+        Value::Array(values) | Value::Set(values) => Reply::List(
             values
                 .into_iter()
                 .map(into_reply)

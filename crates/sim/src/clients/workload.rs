@@ -1,17 +1,21 @@
 //! What clients ask for: drawn once a run (swarm testing), then act by act.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 
-use crate::clients::commands::channel;
+use crate::clients::commands::{Command, channel, words};
 use crate::clients::dice::Dice;
+use crate::history::{Operation, Outcome};
+use crate::judges::model::typed::flatten;
 use crate::profile::Profile;
 use crate::report::FaultClass;
 use crate::tape::{Site, SiteKind, Tape};
 
 /// The first of the sites of `Swarm` that the workload draws from: the world has those below.
 const SWARM_FIRST: usize = 128;
-/// Tokens that a key of the kind `a` gets before another takes its place.
+/// The site of `Swarm` for the choices about other types than strings.
+const SWARM_TYPES: usize = 192;
+/// Tokens that a key of the kind `a` or `l` gets before another takes its place.
 const APPENDS_MAX: u16 = 48;
 
 /// The kinds of operations.
@@ -29,10 +33,14 @@ pub(super) enum Family {
     Spoiled,
     ExecutedError,
     Script,
+    ScriptedTransaction,
+    Typed,
+    ListAppend,
+    Produce,
 }
 
-/// All of them.
-pub(super) const FAMILIES: [Family; 12] = [
+/// All of them, in the order of their declaration.
+pub(super) const FAMILIES: [Family; 16] = [
     Family::Register,
     Family::Counter,
     Family::Append,
@@ -45,6 +53,10 @@ pub(super) const FAMILIES: [Family; 12] = [
     Family::Spoiled,
     Family::ExecutedError,
     Family::Script,
+    Family::ScriptedTransaction,
+    Family::Typed,
+    Family::ListAppend,
+    Family::Produce,
 ];
 
 /// A key, and the database that it is in.
@@ -53,7 +65,7 @@ pub(crate) struct DatabaseKey {
     db: u8,
     prefix: u8,
     number: u16,
-    /// Of a key of the kind `a`: how many were there before it.
+    /// Of a key of the kind `a` or `l`: how many were there before it.
     generation: u16,
 }
 
@@ -68,13 +80,38 @@ impl DatabaseKey {
         self.number % 2 == 1
     }
 
+    /// Returns its number among the keys of its kind.
+    pub(super) fn number(self) -> u16 {
+        self.number
+    }
+
+    /// Returns the command that reads all of it.
+    pub(super) fn read_whole(self) -> Command {
+        let key = self.text();
+        words(&match self.prefix {
+            b'l' | b'L' | b'q' => format!("LRANGE {key} 0 -1"),
+            b'H' => format!("HGETALL {key}"),
+            b'S' | b'U' => format!("SMEMBERS {key}"),
+            b'Z' | b'G' | b'y' => format!("ZRANGE {key} 0 -1 WITHSCORES"),
+            b'X' => format!("XRANGE {key} - +"),
+            b'g' => format!("XPENDING {key} workers"),
+            b'P' => format!("PFCOUNT {key}"),
+            _ => format!("GET {key}"),
+        })
+    }
+
+    /// Returns its name as text.
+    pub(super) fn text(self) -> String {
+        self.name().escape_ascii().to_string()
+    }
+
     /// The key as the history names it.
     pub(super) fn name(self) -> Vec<u8> {
         let mut name = Vec::with_capacity(8);
         name.push(self.prefix);
         // Writing into a Vec cannot fail.
         let _ = write!(name, "{}", self.number);
-        if self.prefix == b'a' {
+        if matches!(self.prefix, b'a' | b'l') {
             let _ = write!(name, ".{}", self.generation);
         }
         if self.db != 0 {
@@ -84,7 +121,7 @@ impl DatabaseKey {
     }
 }
 
-/// A key of the kind `a` that is in use.
+/// A key of the kind `a` or `l` that is in use.
 #[derive(Clone, Copy, Debug, Default)]
 struct AppendKey {
     generation: u16,
@@ -127,13 +164,50 @@ pub(crate) struct Workload {
     pub(super) channels: u64,
     /// How often each of [`FAMILIES`] comes.
     pub(super) weights: [u64; FAMILIES.len()],
-    append_keys: Vec<AppendKey>,
+    /// The number of further clients, which send blocking commands.
+    pub(crate) consumers: usize,
+    /// The prefixes of the queues in use.
+    pub(super) queues: &'static [u8],
+    /// The prefixes of the keys of [`Family::Typed`].
+    pub(super) types: Vec<u8>,
+    /// The cursor that the last scan of each key returned.
+    pub(super) cursors: BTreeMap<String, String>,
+    /// The ids that consumers got from each stream and nobody has acknowledged.
+    pub(super) unacknowledged: BTreeMap<String, Vec<String>>,
+    append_keys: BTreeMap<(u8, usize), AppendKey>,
     touched: BTreeSet<DatabaseKey>,
 }
 
 impl Workload {
     /// Draws the options of a run.
     pub(crate) fn draw(profile: Profile, tape: &mut Tape) -> Workload {
+        const QUEUES: [&[u8]; 4] = [b"q", b"qy", b"qg", b"qyg"];
+        let mut workload = Workload::draw_strings(profile, tape);
+        let choice = tape.below(Site::new(SiteKind::Swarm, SWARM_TYPES), 1 << 48);
+        let mut dice = Dice::new(choice);
+        if choice == 0 || dice.percent(30) {
+            return workload;
+        }
+        let weights = &mut workload.weights;
+        weights[Family::ScriptedTransaction as usize] =
+            weights[Family::Script as usize].div_ceil(2);
+        if dice.percent(60) {
+            weights[Family::Typed as usize] = dice.between(4, 12);
+            workload.types = (0..3).map(|_| dice.pick(b"LHSSUZXBPG")).collect();
+        }
+        if dice.percent(30) {
+            weights[Family::ListAppend as usize] = dice.between(1, 4);
+        }
+        if dice.percent(60) {
+            weights[Family::Produce as usize] = dice.between(1, 8);
+            workload.consumers = dice.between(2, 6) as usize;
+            workload.queues = dice.pick(&QUEUES);
+        }
+        workload
+    }
+
+    /// Draws the options of a run that uses only strings.
+    pub(super) fn draw_strings(profile: Profile, tape: &mut Tape) -> Workload {
         const RATES: [u64; 10] = [10, 15, 20, 25, 30, 35, 40, 45, 60, 120];
         const TIMEOUTS_MS: [u64; 7] = [8000, 5000, 3000, 2000, 1000, 500, 200];
         const CUTS: [u64; 4] = [0, 5_000, 20_000, 80_000];
@@ -163,6 +237,7 @@ impl Workload {
             Family::Register => 2 + below(6),
             Family::Session | Family::Spoiled | Family::ExecutedError => below(2),
             Family::Publish if listener_share == 0 => below(2),
+            Family::ScriptedTransaction | Family::Typed | Family::ListAppend | Family::Produce => 0,
             // Half of the runs are without.
             _ => below(12).saturating_sub(5),
         });
@@ -193,8 +268,39 @@ impl Workload {
             databases,
             channels,
             weights,
-            append_keys: vec![AppendKey::default(); keys as usize],
+            consumers: 0,
+            queues: &[],
+            types: Vec::new(),
+            cursors: BTreeMap::new(),
+            unacknowledged: BTreeMap::new(),
+            append_keys: BTreeMap::new(),
             touched: BTreeSet::new(),
+        }
+    }
+
+    /// Keeps the cursors and stream ids of an operation's replies for later commands.
+    pub(crate) fn learn(&mut self, operation: &Operation) {
+        let Outcome::Done(replies) = &operation.outcome else {
+            return;
+        };
+        let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
+        for (command, reply) in operation.commands.iter().zip(replies) {
+            match (&command[0][..], &command[1..]) {
+                (b"HSCAN" | b"SSCAN" | b"ZSCAN", [key, ..]) => {
+                    self.cursors
+                        .extend(reply.texts().next().map(|cursor| (text(key), text(cursor))));
+                }
+                (b"XREADGROUP", [.., key, _]) => {
+                    // The key comes first. Each entry is an id, a field and a value.
+                    for id in flatten(reply).texts().skip(1).step_by(3) {
+                        self.unacknowledged
+                            .entry(text(key))
+                            .or_default()
+                            .push(text(id));
+                    }
+                }
+                _ => {}
+            }
         }
     }
 
@@ -222,7 +328,9 @@ impl Workload {
         let number = match dice.percent(self.hot_percent) {
             true => 0,
             // These are for conflicts between transactions: a few are enough.
-            false if matches!(prefix, b'a' | b'w') => dice.below(self.keys.min(4)) as usize,
+            false if matches!(prefix, b'a' | b'l' | b'w') => dice.below(self.keys.min(4)) as usize,
+            false if matches!(prefix, b'q' | b'y' | b'g') => dice.below(2) as usize,
+            false if prefix.is_ascii_uppercase() => dice.pick(&[0, 0, 1, 2]),
             false => dice.below(self.keys) as usize,
         };
         self.numbered(prefix, db, number)
@@ -249,8 +357,8 @@ impl Workload {
 
     fn numbered(&mut self, prefix: u8, db: u8, number: usize) -> DatabaseKey {
         let mut generation = 0;
-        if prefix == b'a' {
-            let append_key = &mut self.append_keys[number];
+        if matches!(prefix, b'a' | b'l') {
+            let append_key = self.append_keys.entry((prefix, number)).or_default();
             append_key.appends += 1;
             if append_key.appends > 2 * APPENDS_MAX {
                 append_key.generation += 1;

@@ -57,6 +57,25 @@ pub enum Reply {
     Error(String),
 }
 
+impl Reply {
+    /// Returns the bytes of a string.
+    pub(crate) fn text(&self) -> Option<&[u8]> {
+        match self {
+            Reply::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Returns the strings in a list.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &[u8]> {
+        let items = match self {
+            Reply::List(items) => &items[..],
+            _ => &[],
+        };
+        items.iter().filter_map(Reply::text)
+    }
+}
+
 /// What became of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -76,7 +95,7 @@ pub struct Position {
     /// The log index.
     pub index: u64,
     /// For a write, which command of the entry, from 0. For a read, `u32::MAX`: after all of the
-    /// entry.
+    /// entry. A command that waited has the place of a read after the entry that ended its wait.
     pub order: u32,
 }
 

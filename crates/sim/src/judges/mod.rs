@@ -11,8 +11,10 @@ pub mod invariants;
 pub mod linearizable;
 pub mod list_append;
 pub mod members;
+pub(crate) mod model;
 pub mod one_history;
 mod panel;
+pub mod queues;
 #[cfg(test)]
 pub(crate) mod samples;
 pub mod shadow;

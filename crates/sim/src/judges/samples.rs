@@ -404,6 +404,10 @@ pub(crate) fn words(text: &str) -> Vec<Vec<Vec<u8>>> {
 fn replies(text: &str) -> Vec<Reply> {
     let reply = |word: &str| match word.trim() {
         "null" => Reply::Null,
+        list if list.starts_with('[') => {
+            let items = list.trim_matches(['[', ']']).split_whitespace();
+            Reply::List(items.map(|item| Reply::Text(item.into())).collect())
+        }
         word => match word.parse() {
             Ok(number) => Reply::Integer(number),
             Err(_) => match word.strip_prefix('!') {

@@ -33,6 +33,8 @@ pub struct Shadow {
     /// By index, the entry that was handed to a disk last: most entries are seen once per node, with
     /// the same bytes.
     latest: Vec<Held>,
+    /// Each snapshot that a node received: the entry that it had applied, and the last entry of the snapshot.
+    skipped: Vec<(NodeId, LogIndex, LogIndex)>,
     /// Steps of nodes so far.
     steps: u64,
     /// The first fact that contradicts those before it.
@@ -112,6 +114,9 @@ impl Shadow {
                 last,
                 is_received,
             } => {
+                if is_received && let Some(view) = self.node(node).view {
+                    self.skipped.push((node, view.applied, last.index));
+                }
                 let of = self.node_mut(node);
                 of.received.extend(is_received.then_some(last));
                 let snapshots = &mut of.snapshots;
@@ -152,6 +157,12 @@ impl Shadow {
     /// All nodes, with their ids.
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &NodeShadow)> + Clone {
         (1..).map(NodeId).zip(&self.nodes)
+    }
+
+    /// Returns true if a node may have installed a snapshot instead of applying an entry.
+    pub fn has_skipped(&self, node: NodeId, index: LogIndex) -> bool {
+        let mut skipped = self.skipped.iter();
+        skipped.any(|&(by, applied, last)| by == node && applied < index && index <= last)
     }
 
     /// What was committed.

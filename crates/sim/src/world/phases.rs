@@ -358,6 +358,7 @@ impl World {
     }
 
     fn history_verdict(&mut self) -> Result<(), Violation> {
+        judges::queues::check(&self.history)?;
         judges::witness::check(&mut self.history, &self.shadow)?;
         judges::deliveries::check(&self.history)?;
         judges::list_append::check(&self.history)?;

@@ -107,6 +107,10 @@ impl Client {
             node: self.node.0,
         };
         for _ in 0..depth {
+            if matches!(self.role, Role::Consumer) {
+                workload.consume(dice, &mut tokens, &mut requests);
+                continue;
+            }
             let optimistic = workload.operate(dice, &mut tokens, &mut requests);
             if optimistic.is_some() {
                 self.optimistic = optimistic;

@@ -107,9 +107,7 @@ impl Client {
             }
             (Expect::Script, Value::Integer(1)) => true,
             (Expect::Script, Value::Simple(text)) => text == b"OK",
-            (Expect::Script, Value::Error(text)) => {
-                says_no(text) || text.ends_with(STOPPED) || is_below_level(text)
-            }
+            (Expect::Script, Value::Error(text)) => says_no(text),
             (Expect::Hello, Value::Map(_)) => true,
             (Expect::Hello, Value::Array(parts)) => !parts.is_empty(),
             (Expect::Subscribed, Value::Array(parts)) => {
@@ -138,14 +136,6 @@ impl Client {
             }
         }
     }
-}
-
-/// The end of the reply to a script that has taken too many steps.
-const STOPPED: &[u8] = b"and was stopped: nothing that it did took effect";
-
-/// Returns true if an error says that the cluster has not come to the level of the command yet.
-fn is_below_level(text: &[u8]) -> bool {
-    String::from_utf8_lossy(text).contains(" needs feature level ")
 }
 
 /// Whether an error says that nothing was done, or may have been.

@@ -4,6 +4,7 @@ mod node;
 
 use std::collections::BTreeMap;
 
+use crate::clients::workload::Workload;
 use crate::clients::{Action, Clients, Scene};
 use crate::history::{History, Operation, Outcome, Position, Reply};
 use crate::judges::deliveries;
@@ -43,7 +44,9 @@ struct Stage {
 impl Stage {
     fn new(seed: u64, profile: Profile) -> Stage {
         let mut tape = Tape::new(seed);
-        let clients = Clients::new(profile, 3, &mut tape);
+        // The made-up node knows only strings.
+        let workload = Workload::draw_strings(profile, &mut tape);
+        let clients = Clients::with_workload(workload, 3, &mut tape);
         Stage {
             now_us: 0,
             manner: Manner::Answers,

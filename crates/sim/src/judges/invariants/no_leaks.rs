@@ -29,6 +29,12 @@ impl NoLeaks {
 /// is long gone.
 pub fn left_over(replica: &Replica, shadow: &Shadow) -> Option<String> {
     let status = replica.raft().status();
+    if let Some(gateway) = replica.waiting_gateways().next() {
+        return Some(format!(
+            "waits of clients of {gateway} are left on {}",
+            status.id
+        ));
+    }
     // The log's own time may move on at any moment, with an entry of the leader's.
     let disk_is_idle = shadow.node(status.id).is_idle();
     let held = if disk_is_idle {

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use crate::history::{Position, Reply};
-use crate::judges::linearizable::model::{Contents, Expect};
 use crate::judges::linearizable::problem::{Event, Item, Problem};
+use crate::judges::model::{Contents, Expect};
 
 /// Checks the proposed order. An operation of unknown outcome without a position takes no effect.
 ///
@@ -128,7 +128,7 @@ fn fits(item: &Item, slots: &[u32], world: &mut [Contents]) -> bool {
         let Ok(place) = slots.binary_search(&step.key) else {
             return false;
         };
-        let reply = step.kind.apply(&mut world[place]);
+        let reply = step.apply(&mut world[place]);
         let number = match reply {
             Reply::Integer(number) => number,
             _ => 0,

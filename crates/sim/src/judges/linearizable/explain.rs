@@ -1,9 +1,9 @@
 //! From "no order explains this history" to the few operations that show it.
 
 use crate::history::{History, Outcome};
-use crate::judges::linearizable::parse::Keys;
 use crate::judges::linearizable::problem::{Event, Fate, Problem, Shape};
 use crate::judges::linearizable::search::{End, search};
+use crate::judges::model::parse::Keys;
 
 /// How many steps one attempt to make the problem smaller may take. Making it smaller is a courtesy.
 const ATTEMPT_STEPS_MAX: u64 = 30_000;

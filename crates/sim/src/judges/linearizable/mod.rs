@@ -5,7 +5,7 @@
 //! (Herlihy and Wing 1990). The operations of one process, which has one connection, take effect in the
 //! order in which it asked.
 //!
-//! - Commands become steps of a small model, which is this checker's own.
+//! - Commands become steps of the judges' model. Keys of blocking commands are left to `queues` and `witness`.
 //! - Keys that no operation touches together are judged apart (linearizability is local). Keys that
 //!   transactions tie together are judged one by one first and then together, if they are not too many:
 //!   `list_append` judges transactions of any number.
@@ -21,9 +21,7 @@
 
 mod certificate;
 mod explain;
-pub(crate) mod model;
 mod narrow;
-pub(crate) mod parse;
 mod problem;
 mod search;
 mod tables;
@@ -36,9 +34,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::history::{History, HistoryEvent, Outcome};
 use crate::judges::Violation;
 use crate::judges::evidence::describe;
-use crate::judges::linearizable::parse::{Keys, Unmodelled};
 use crate::judges::linearizable::problem::{Event, Item, Problem};
 use crate::judges::linearizable::search::{End, search};
+use crate::judges::model::parse::{self, Keys, Unmodelled};
+use crate::judges::model::{Expect, Kind};
 
 /// The name of the property.
 pub const PROPERTY: &str = "linearizable";
@@ -79,6 +78,8 @@ pub struct Counts {
     pub unknown: u64,
     /// Keys.
     pub keys: u64,
+    /// Keys of blocking commands, which are left to other judges.
+    pub queues: u64,
     /// Sets of keys that were judged together.
     pub partitions: u64,
     /// Keys that transactions tie together and that were judged one by one.
@@ -134,7 +135,9 @@ pub fn check(history: &History, limits: Limits) -> Verdict {
         counts: Counts::default(),
         given_up: Vec::new(),
     };
-    let partitions = check.partitions();
+    let mut partitions = check.partitions();
+    // The search has shortcuts for strings only, so it finds a violation there sooner.
+    partitions.sort_by_cached_key(|(problem, _)| problem.is_typed());
     for (problem, names) in &partitions {
         if let Err((violation, operations)) = check.judge(problem, names) {
             return Verdict::Violation {
@@ -169,7 +172,8 @@ struct Check<'a> {
 impl Check<'_> {
     /// The problems to solve, each with the numbers of its keys.
     fn partitions(&mut self) -> Vec<(Problem, Vec<u32>)> {
-        let (items, strange) = self.items();
+        let (mut items, strange) = self.items();
+        self.counts.queues = leave_out_queues(&mut items);
         let mut ties = Ties::new(self.keys.names.len());
         for item in items.iter().flatten() {
             for pair in item.steps.windows(2) {
@@ -200,7 +204,6 @@ impl Check<'_> {
                 .push(format!("key {key}: a command on it is not in the model"));
         }
         let mut places = vec![None; items.len()];
-        let mut items = items;
         for &event in &self.history.events {
             match event {
                 HistoryEvent::Invoked(op) => {
@@ -357,6 +360,28 @@ impl Check<'_> {
         let property = PROPERTY;
         (Violation { property, detail }, operations)
     }
+}
+
+/// Removes all steps on the keys of blocking commands. Returns the number of these keys.
+fn leave_out_queues(items: &mut [Option<Item>]) -> u64 {
+    let steps = items.iter().flatten().flat_map(|item| &item.steps);
+    let queues: BTreeSet<u32> = steps
+        .filter(|step| step.kind == Kind::Blocking)
+        .map(|step| step.key)
+        .collect();
+    for place in items {
+        let Some(item) = place else { continue };
+        let count = item.steps.len();
+        item.steps.retain(|step| !queues.contains(&step.key));
+        let is_whole = item.steps.len() == count;
+        for step in &mut item.steps {
+            if !is_whole && matches!(step.expect, Expect::Part | Expect::Total(_)) {
+                step.expect = Expect::Any;
+            }
+        }
+        place.take_if(|item| item.steps.is_empty());
+    }
+    queues.len() as u64
 }
 
 /// Which keys are tied together (union-find).

@@ -10,9 +10,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::judges::linearizable::model::{Contents, Expect, Kind};
 use crate::judges::linearizable::problem::{Event, Item, Problem, Shape};
 use crate::judges::linearizable::unknown;
+use crate::judges::model::{Contents, Expect, Kind};
 
 /// How often the conclusions are drawn anew from those before. More would be sound, too.
 const PASSES_MAX: usize = 50;
@@ -323,16 +323,13 @@ struct Contradiction;
 /// Returns the contents of a key after an operation. `None`: the replies do not tell.
 fn after(item: &Item, slot: u32, shape: &Shape) -> Result<Option<Option<Vec<u8>>>, Contradiction> {
     let before = item.demanded(slot, shape);
-    let mut contents = before.map(|value| Contents {
-        value,
-        may_expire: false,
-    });
+    let mut contents = before.map(Contents::string);
     for step in item.steps.iter().filter(|step| step.key == slot) {
         let Some(contents) = &mut contents else {
             contents = step.leaves();
             continue;
         };
-        let reply = step.kind.apply(contents);
+        let reply = step.apply(contents);
         // Nobody knows here whether the key had an expiry.
         let is_sure = !matches!(step.kind, Kind::TimeLeft | Kind::Persist);
         if is_sure && matches!(&step.expect, Expect::Reply(expected) if *expected != reply) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::Position;
-use crate::judges::linearizable::model::{Condition, Expect, Kind, Step, integer};
+use crate::judges::model::{Condition, Expect, Kind, Step, integer};
 
 /// An operation.
 #[derive(Clone, Debug)]
@@ -109,6 +109,12 @@ impl Item {
 }
 
 impl Problem {
+    /// Returns true if a key has another type than plain strings.
+    pub(crate) fn is_typed(&self) -> bool {
+        let mut steps = self.items.iter().flat_map(|item| &item.steps);
+        steps.any(|step| matches!(step.kind, Kind::Typed(_)))
+    }
+
     /// A problem with fewer demands. A solution of this problem is one of that too, so if that one
     /// has none, then nor has this.
     pub(crate) fn relaxed(&self, fates: &[Fate]) -> Problem {
@@ -215,6 +221,7 @@ struct Census {
     expires: bool,
     inexact: bool,
     strlen: bool,
+    typed: bool,
     written: BTreeMap<Vec<u8>, u32>,
     longest: Vec<u8>,
     appended: Vec<Vec<u8>>,
@@ -346,6 +353,7 @@ impl Census {
                 ..
             } => {}
             Kind::GetEx(_) => self.others = true,
+            Kind::Typed(_) => self.typed = true,
             _ => self.inexact = true,
         }
         if let Some(value) = step.kind.written() {
@@ -366,6 +374,9 @@ impl Census {
     }
 
     fn shape(self) -> Shape {
+        if self.typed {
+            return Shape::Other;
+        }
         let counts = self.ups || self.downs;
         let writes = !self.written.is_empty();
         let is_stable = !self.others && !self.expires && !writes;

@@ -27,10 +27,10 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use crate::history::Reply;
-use crate::judges::linearizable::model::{Contents, Expect};
 use crate::judges::linearizable::narrow::narrow;
 use crate::judges::linearizable::problem::{Event, Item, Problem, Shape};
 use crate::judges::linearizable::tables::{Fast, Sets, States};
+use crate::judges::model::{Contents, Expect};
 
 /// How a search ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -728,12 +728,15 @@ impl<'a> Search<'a> {
     fn execute(&mut self, item: usize, state: u32) -> Option<Vec<(u32, u32)>> {
         let mut changed: Vec<(u32, Contents)> = Vec::new();
         for &slot in &self.slots[item] {
-            changed.push((slot, self.states.contents(state, slot as usize)));
+            let contents = self.states.contents(state, slot as usize);
+            // A collection is copied and kept as a whole, so the limit of steps bounds memory too.
+            self.steps += contents.collection.as_ref().map_or(0, |it| it.len() as u64);
+            changed.push((slot, contents));
         }
         let mut sum = 0;
         for step in &self.problem.items[item].steps {
             let (_, contents) = changed.iter_mut().find(|(slot, _)| *slot == step.key)?;
-            let reply = step.kind.apply(contents);
+            let reply = step.apply(contents);
             let number = match reply {
                 Reply::Integer(number) => number,
                 _ => 0,

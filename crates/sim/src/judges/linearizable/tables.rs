@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
-use crate::judges::linearizable::model::Contents;
+use crate::judges::model::Contents;
+use crate::judges::model::typed::Collection;
 
 /// A map with a hash that is fast and always the same. Nobody walks through it.
 pub(crate) type Fast<K, V> = HashMap<K, V, BuildHasherDefault<FastHasher>>;
@@ -61,7 +62,8 @@ const ABSENT: u32 = 0;
 pub(crate) struct States {
     slots: usize,
     /// By number. The first is "no value".
-    values: Vec<Option<Vec<u8>>>,
+    values: Vec<Contents>,
+    collection_numbers: Fast<Collection, u32>,
     value_numbers: Fast<Vec<u8>, u32>,
     /// By state and slot: twice the value's number, and one more if it may expire.
     words: Vec<u32>,
@@ -75,7 +77,8 @@ impl States {
         state_numbers.insert(first.clone().into_boxed_slice(), 0);
         States {
             slots,
-            values: vec![None],
+            values: vec![Contents::default()],
+            collection_numbers: Fast::default(),
             value_numbers: Fast::default(),
             words: first,
             state_numbers,
@@ -91,7 +94,7 @@ impl States {
             return number;
         }
         let number = self.values.len() as u32;
-        self.values.push(Some(value.to_vec()));
+        self.values.push(Contents::string(Some(value.to_vec())));
         self.value_numbers.insert(value.to_vec(), number);
         number
     }
@@ -115,8 +118,8 @@ impl States {
     pub(crate) fn contents(&self, state: u32, slot: usize) -> Contents {
         let word = self.word(state, slot);
         Contents {
-            value: self.values[word as usize / 2].clone(),
             may_expire: word % 2 == 1,
+            ..self.values[word as usize / 2].clone()
         }
     }
 
@@ -127,7 +130,16 @@ impl States {
 
     /// The word of contents.
     pub(crate) fn word_of(&mut self, contents: &Contents) -> u32 {
-        let value = self.value_number(contents.value.as_deref());
+        let value = match &contents.collection {
+            None => self.value_number(contents.value.as_deref()),
+            Some(collection) => *self
+                .collection_numbers
+                .entry(collection.clone())
+                .or_insert_with(|| {
+                    self.values.push(contents.clone());
+                    self.values.len() as u32 - 1
+                }),
+        };
         value * 2 + u32::from(contents.may_expire)
     }
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::Reply;
-use crate::judges::linearizable::model::{Expect, Kind, Step};
 use crate::judges::linearizable::problem::{Item, Shape};
+use crate::judges::model::{Expect, Kind, Step};
 
 /// Marks the unknown operations that took effect for certain: somebody saw a value that only they wrote. Adds the replies
 /// that follow from what was seen.
@@ -66,7 +66,12 @@ pub(crate) fn simplify(items: &mut [Item], shapes: &[Shape]) {
         .collect();
     // Here a value counts even if nobody saw it as a whole.
     let inexact: BTreeSet<u32> = steps()
-        .filter(|step| matches!(step.kind, Kind::Strlen | Kind::Append(_) | Kind::Add(_)))
+        .filter(|step| {
+            matches!(
+                step.kind,
+                Kind::Strlen | Kind::Append(_) | Kind::Add(_) | Kind::Typed(_)
+            )
+        })
         .map(|step| step.key)
         .collect();
     // One value stands for all that nobody saw.

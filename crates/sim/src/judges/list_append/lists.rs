@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{History, Operation, Outcome, Reply};
 use crate::judges::evidence::{Evidence, describe};
-use crate::judges::linearizable::model::{Expect, Kind, Step};
-use crate::judges::linearizable::parse::{self, Keys};
 use crate::judges::list_append::PROPERTY;
+use crate::judges::model::parse::{self, Keys};
+use crate::judges::model::{Expect, Kind, Step};
 
 /// A token of a list.
 #[derive(Clone, Debug)]
@@ -89,6 +89,7 @@ impl Lists {
             history,
             keys: Keys::default(),
             drafts: Vec::new(),
+            real_lists: BTreeSet::new(),
         };
         let entries = reader.entries();
         for entry in &entries {
@@ -129,6 +130,8 @@ struct Reader<'a> {
     history: &'a History,
     keys: Keys,
     drafts: Vec<Draft>,
+    /// Keys that are Redis lists. An append to them replies the number of elements, not of bytes.
+    real_lists: BTreeSet<u32>,
 }
 
 impl Reader<'_> {
@@ -145,7 +148,7 @@ impl Reader<'_> {
                 ..operation.clone()
             };
             let operation = if is_failed { &unknown } else { operation };
-            let Ok(steps) = parse::steps(operation, &mut self.keys) else {
+            let Ok(mut steps) = parse::steps(operation, &mut self.keys) else {
                 let words = operation.commands.iter().flatten();
                 let words: BTreeSet<&Vec<u8>> = words.collect();
                 let keys = self.keys.names.iter().enumerate();
@@ -155,6 +158,11 @@ impl Reader<'_> {
                 );
                 continue;
             };
+            for step in &mut steps {
+                if rewrite_as_string(step) {
+                    self.real_lists.insert(step.key);
+                }
+            }
             for step in &steps {
                 match &step.kind {
                     Kind::Append(token) if is_token(token) => {
@@ -363,7 +371,7 @@ impl Reader<'_> {
         op: usize,
         list: usize,
         token: &[u8],
-        bytes: i64,
+        length: i64,
     ) -> Result<Option<usize>, Evidence> {
         let Draft {
             longest,
@@ -372,7 +380,11 @@ impl Reader<'_> {
             lengths,
             ..
         } = &self.drafts[list];
-        let end = usize::try_from(bytes).ok();
+        let mut end = usize::try_from(length).ok();
+        if self.real_lists.contains(&self.drafts[list].key) {
+            let beyond = value.len() + token.len();
+            end = end.map(|count| lengths.keys().nth(count).copied().unwrap_or(beyond));
+        }
         let nth = end
             .and_then(|end| lengths.get(&end))
             .and_then(|nth| nth.checked_sub(1));
@@ -417,6 +429,24 @@ impl Reader<'_> {
         let detail = format!("list {key}: {what}: {}", shown.join("; "));
         Evidence::new(PROPERTY, detail, ops.into_iter().collect())
     }
+}
+
+/// Rewrites RPUSH as APPEND and LRANGE as GET, with a comma after each element. Returns true if the step was one of them.
+fn rewrite_as_string(step: &mut Step) -> bool {
+    let Kind::Typed(command) = &step.kind else {
+        return false;
+    };
+    let token = |element: &[u8]| [element, b","].concat();
+    match (command.name, &command.args[..], &step.expect) {
+        (_, _, Expect::Reply(Reply::Error(_))) => return false,
+        ("RPUSH", [element], _) => step.kind = Kind::Append(token(element)),
+        ("LRANGE", [first, last], Expect::Reply(reply)) if first == b"0" && last == b"-1" => {
+            step.expect = Expect::Reply(Reply::Text(reply.texts().flat_map(token).collect()));
+            step.kind = Kind::Get;
+        }
+        _ => return false,
+    }
+    true
 }
 
 /// The tokens that steps append to a key.

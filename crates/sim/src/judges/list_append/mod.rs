@@ -10,6 +10,8 @@
 //! - `rw`: one did not see yet what the other appended next.
 //! - `rt`: one was answered before the other was asked, or asked earlier on the same connection.
 //!
+//! A Redis list counts too, if RPUSH adds one new element at a time and `LRANGE 0 -1` reads it.
+//!
 //! A cycle means that no order of the transactions explains what they saw. Its name is that of Adya's
 //! theses (1999): G0 of `ww` only; G1c with `wr`; G-single with one `rw`; G2 with several. What can be
 //! said without a graph is said first: tokens that nobody appended, that failed (G1a), from the middle of

@@ -200,3 +200,19 @@ fn change(noise: &mut Noise, history: &mut History) {
         return;
     }
 }
+
+#[test]
+fn redis_lists_are_judged_like_lists_of_tokens() {
+    let write = "1 10 90 RPUSH a x;RPUSH b y => 1;1";
+    let later = "3 91 92 RPUSH a z;LRANGE a 0 -1;LRANGE b 0 -1 => 2;[x z];[y]";
+    assert_eq!(found(&[write, later]), None);
+    finds(
+        "G-single",
+        &[
+            write,
+            "2 20 80 LRANGE a 0 -1;LRANGE b 0 -1 => [x];[]",
+            later,
+        ],
+    );
+    finds("lost append", &[write, "2 20 80 RPUSH a w => 2", later]);
+}

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use kv::{WAIT_NOTE, WaitNote};
 use raft::NodeId;
-use replica::inspect::{Batch, BatchRecord};
+use replica::inspect::{Batch, BatchRecord, LoggedCommand};
 
+use crate::clients::script;
 use crate::judges::Violation;
-use crate::judges::witness::model::Call;
+use crate::judges::witness::keyspace::{Call, Kind};
 use crate::judges::witness::violation;
 
 /// A committed entry, before it is read.
@@ -27,17 +29,23 @@ pub(super) struct Entry<'a> {
     pub(super) time_ms: u64,
     /// The gateway whose batch it is, if it is a batch that takes effect.
     pub(super) gateway: Option<NodeId>,
+    /// The run of that gateway.
+    pub(super) incarnation: u64,
     /// What takes effect, in order: none if the batch was applied before, or comes too early.
     pub(super) records: Vec<Record<'a>>,
 }
 
 /// One write or transaction that takes effect.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Record<'a> {
     /// What WATCH saw (database, key, version), if it is a transaction.
     pub(super) watches: Option<Vec<(u8, &'a [u8], u64)>>,
     /// Its writes.
     pub(super) calls: Vec<Call<'a>>,
+    /// The turns of the loop, if a script makes the writes.
+    pub(super) script_turns: Option<u64>,
+    /// A node's note about a waiting client. Such a record has no writes.
+    pub(super) note: Option<WaitNote>,
 }
 
 /// Reads the log from its first entry on.
@@ -53,6 +61,7 @@ pub(super) fn read<'a>(
         let mut entry = Entry {
             time_ms: raw.time_ms,
             gateway: None,
+            incarnation: 0,
             records: Vec::new(),
         };
         if raw.is_batch {
@@ -72,6 +81,7 @@ pub(super) fn read<'a>(
             if is_next {
                 last.insert(batch.gateway, this);
                 entry.gateway = Some(batch.gateway);
+                entry.incarnation = batch.incarnation;
                 entry.records = batch.records.iter().map(record).collect();
             }
         }
@@ -81,6 +91,27 @@ pub(super) fn read<'a>(
 }
 
 fn record<'a>(record: &BatchRecord<'a>) -> Record<'a> {
+    if let [command] = &record.commands[..] {
+        if command.id == WAIT_NOTE {
+            return Record {
+                note: WaitNote::of_args(&command.args),
+                ..Record::default()
+            };
+        }
+        if let Some(script) = script::decode(&command.args) {
+            let calls = script.commands.iter().map(|args| {
+                Call::logged(&LoggedCommand {
+                    args: args.to_vec(),
+                    ..*command
+                })
+            });
+            return Record {
+                calls: calls.filter(|call| call.kind != Kind::Read).collect(),
+                script_turns: Some(script.turns),
+                ..Record::default()
+            };
+        }
+    }
     let watches = record.watches.as_ref().map(|watches| {
         let watches = watches.iter();
         watches
@@ -90,5 +121,6 @@ fn record<'a>(record: &BatchRecord<'a>) -> Record<'a> {
     Record {
         watches,
         calls: record.commands.iter().map(Call::logged).collect(),
+        ..Record::default()
     }
 }

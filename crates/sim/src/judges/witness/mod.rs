@@ -12,21 +12,25 @@
 //! |---|---|
 //! | every reply is the model's; a WATCH decides as versions say | `replay` |
 //! | what is answered before something else is asked stands before it; a client's operations are in order | `order` |
+//! | waiting clients: nothing lost, nothing twice, first come first served, no early time-out | `waits` |
+//! | a scan misses no member that stays | `scans` |
 //! | listeners hear every message of the log, in its order | `deliveries` |
 //! | acknowledged: in the log, at its place; failed: not in it; unknown: at most once; no increment lost or doubled | `presence`, `replay` |
 
 mod deliveries;
+mod keyspace;
 mod ledger;
-mod model;
 mod operations;
 mod order;
 mod presence;
 mod replay;
+mod scans;
+mod waits;
 
 #[cfg(test)]
 mod tests;
 
-use raft::EntryKind;
+use raft::{EntryKind, LogIndex, NodeId};
 
 use crate::history::{History, Position};
 use crate::judges::witness::ledger::Raw;
@@ -58,7 +62,8 @@ pub fn check(history: &mut History, shadow: &Shadow) -> Result<WitnessStats, Vio
         time_ms: committed.held.time_ms,
         payload: &committed.held.payload,
     });
-    let Checked { stats, found } = check_log(history, log)?;
+    let skipped = |node, index| shadow.has_skipped(node, LogIndex(index));
+    let Checked { stats, found } = check_log(history, log, &skipped)?;
     for (op, position) in found {
         history.operations[op].position = Some(position);
     }
@@ -76,6 +81,7 @@ struct Checked {
 fn check_log<'a>(
     history: &History,
     log: impl IntoIterator<Item = Raw<'a>>,
+    skipped: &dyn Fn(NodeId, u64) -> bool,
 ) -> Result<Checked, Violation> {
     let entries = ledger::read(log)?;
     let asked = operations::read(history);
@@ -87,6 +93,7 @@ fn check_log<'a>(
     order::connection(&asked)?;
     let replayed = replay::replay(&asked, &entries, &mut stats)?;
     let found = presence::unwitnessed(&asked, &entries, &replayed.unwitnessed)?;
+    replayed.waits.nothing_lost(&asked, &entries, skipped)?;
     stats.deliveries = deliveries::check(history, &replayed.published)?;
     Ok(Checked { stats, found })
 }

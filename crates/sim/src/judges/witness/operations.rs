@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::history::{History, Operation, Outcome, Reply};
-use crate::judges::witness::model::{Call, Kind};
+use crate::judges::witness::keyspace::{Call, Kind};
 
 /// A moment of the log at which something was executed. A read that names a record ran before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,7 +90,7 @@ impl<'a> Asked<'a> {
         let moment = operation.position.map(|position| Moment {
             index: position.index,
             order: position.order,
-            is_write,
+            is_write: is_write && position.order != Moment::AFTER_ENTRY,
         });
         Asked {
             op,

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::history::{Outcome, Position};
 use crate::judges::Violation;
+use crate::judges::witness::keyspace::Call;
 use crate::judges::witness::ledger::{Entry, Record};
-use crate::judges::witness::model::Call;
 use crate::judges::witness::operations::{Asked, Moment};
 use crate::judges::witness::violation;
 
@@ -21,7 +21,7 @@ use crate::judges::witness::violation;
 pub(super) fn unwitnessed(
     asked: &[Asked<'_>],
     entries: &[Entry<'_>],
-    unwitnessed: &[(Moment, bool)],
+    unwitnessed: &BTreeMap<Moment, bool>,
 ) -> Result<Vec<(usize, Position)>, Violation> {
     // By node and signature, the operations that may or may not have been executed.
     let mut unknown: BTreeMap<(u64, Vec<u8>), VecDeque<usize>> = BTreeMap::new();

@@ -1,11 +1,16 @@
 //! The log replayed through the model, and every reply compared.
 
+use std::collections::BTreeMap;
+
 use crate::history::Reply;
 use crate::judges::Violation;
+use crate::judges::model::blocking::Blocking;
 use crate::judges::witness::deliveries::Published;
+use crate::judges::witness::keyspace::{Call, Clock, Expected, Keyspace, Kind, show};
 use crate::judges::witness::ledger::{Entry, Record};
-use crate::judges::witness::model::{Call, Clock, Kind, Model, show};
 use crate::judges::witness::operations::{Asked, Moment, Told};
+use crate::judges::witness::scans::Scans;
+use crate::judges::witness::waits::Waits;
 use crate::judges::witness::{WitnessStats, violation};
 
 /// What the replay found.
@@ -14,7 +19,9 @@ pub(super) struct Replayed<'a> {
     /// All messages.
     pub(super) published: Published<'a>,
     /// Records that no answered operation tells of, and whether their watched keys were unchanged.
-    pub(super) unwitnessed: Vec<(Moment, bool)>,
+    pub(super) unwitnessed: BTreeMap<Moment, bool>,
+    /// The clients that waited.
+    pub(super) waits: Waits<'a>,
 }
 
 /// Replays all of the log. `asked` is in the order of the history.
@@ -38,7 +45,9 @@ pub(super) fn replay<'a>(
     }
     placed.sort_unstable_by_key(|(moment, this)| (*moment, this.op));
     let mut replay = Replay {
-        model: Model::default(),
+        model: Keyspace::default(),
+        scans: Scans::default(),
+        is_in_script: false,
         placed: &placed,
         found: Replayed::default(),
         stats,
@@ -57,7 +66,10 @@ pub(super) fn replay<'a>(
 }
 
 struct Replay<'a, 'b> {
-    model: Model,
+    model: Keyspace,
+    scans: Scans,
+    /// The calls that are being run belong to one script, and share its version.
+    is_in_script: bool,
     /// Operations whose moment is still to come, in order.
     placed: &'b [(Moment, &'b Asked<'a>)],
     found: Replayed<'a>,
@@ -67,6 +79,7 @@ struct Replay<'a, 'b> {
 impl<'a, 'b> Replay<'a, 'b> {
     fn entry(&mut self, index: u64, entry: &Entry<'a>) -> Result<(), Violation> {
         self.model.begin_entry(index, entry.time_ms);
+        self.found.waits.begin_entry(index, entry, &mut self.model);
         self.stats.replayed_entries += 1;
         let moment = |order, is_write| Moment {
             index,
@@ -76,20 +89,8 @@ impl<'a, 'b> Replay<'a, 'b> {
         for (order, record) in (0..).zip(&entry.records) {
             self.stats.replayed_records += 1;
             self.reads(moment(order, false), entry)?;
-            let holds = self.holds(record);
-            if holds {
-                self.found.published.note(record);
-            }
-            match self.next(moment(order, true)) {
-                Some(this) => {
-                    is_gateway(this, entry)?;
-                    self.record(record, this, holds)?;
-                }
-                None => {
-                    self.found.unwitnessed.push((moment(order, true), holds));
-                    self.unwitnessed(record, holds, index)?;
-                }
-            }
+            self.write(moment(order, true), record, entry)?;
+            self.found.waits.serve(&mut self.model);
             if let Some(other) = self.next(moment(order, true)) {
                 return Err(violation(
                     "exactly once",
@@ -105,6 +106,68 @@ impl<'a, 'b> Replay<'a, 'b> {
                 format!("{this}, and the entry has {} records", entry.records.len()),
             )),
             _ => Ok(()),
+        }
+    }
+
+    /// Replays one record.
+    fn write(
+        &mut self,
+        moment: Moment,
+        record: &Record<'a>,
+        entry: &Entry<'a>,
+    ) -> Result<(), Violation> {
+        self.is_in_script = record.script_turns.is_some();
+        if self.is_in_script || record.note.is_some() {
+            self.model.next_version();
+        }
+        if let Some(note) = &record.note {
+            return self.found.waits.note(note, &mut self.model);
+        }
+        if record
+            .script_turns
+            .is_some_and(|turns| self.model.stops_script(turns))
+        {
+            return self.next(moment).map_or(Ok(()), |this| {
+                Err(violation(
+                    "script limit",
+                    format!("{this} took more steps than it may, and was not stopped"),
+                ))
+            });
+        }
+        let holds = self.holds(record);
+        if holds {
+            self.found.published.note(record);
+        }
+        if let Some(this) = self.next(moment) {
+            is_gateway(this, entry)?;
+            if record.blocking().is_some() && this.told() == Told::Replies(&[Reply::Null]) {
+                return Err(violation(
+                    "no early time-out",
+                    format!("{this} did not wait"),
+                ));
+            }
+            return self.record(record, this, holds);
+        }
+        self.found.unwitnessed.insert(moment, holds);
+        for call in record.calls.iter().filter(|_| holds) {
+            let Some(expected) = self.run(call, Clock::Log, None) else {
+                return Err(unknown_command(call, &format!("in entry {}", moment.index)));
+            };
+            if expected.admits(&Reply::Null)
+                && let Some((command, gateway)) = record.blocking().zip(entry.gateway)
+            {
+                self.found
+                    .waits
+                    .begin(moment, gateway, call, command, &self.model);
+            }
+        }
+        Ok(())
+    }
+
+    fn run(&mut self, call: &Call<'_>, clock: Clock, told: Option<&Reply>) -> Option<Expected> {
+        match self.is_in_script {
+            true => self.model.run_in_script(call, clock, told),
+            false => self.model.run(call, clock, told),
         }
     }
 
@@ -133,7 +196,7 @@ impl<'a, 'b> Replay<'a, 'b> {
         Ok(())
     }
 
-    /// The reads at a moment.
+    /// The reads at a moment, and the replies to clients that waited until then.
     fn reads(&mut self, moment: Moment, entry: &Entry<'_>) -> Result<(), Violation> {
         let clock = match moment.order {
             Moment::AFTER_ENTRY => Clock::Node,
@@ -144,23 +207,14 @@ impl<'a, 'b> Replay<'a, 'b> {
                 is_gateway(this, entry)?;
             }
             // What a transaction of reads watches is not in the log: an abort cannot be judged.
-            if let Told::Replies(replies) = this.told() {
-                self.compare(this, replies, clock)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// A record that no answered operation tells of.
-    fn unwitnessed(
-        &mut self,
-        record: &Record<'_>,
-        holds: bool,
-        index: u64,
-    ) -> Result<(), Violation> {
-        for call in &record.calls {
-            if holds && self.model.run(call, Clock::Log).is_none() {
-                return Err(unknown_command(call, &format!("in entry {index}")));
+            match this.told() {
+                Told::Replies([reply, ..]) if this.is_write => {
+                    let began = self.found.waits.answered(this, reply)?;
+                    self.found.unwitnessed.remove(&began);
+                    self.stats.compared_replies += 1;
+                }
+                Told::Replies(replies) => self.compare(this, replies, clock)?,
+                Told::Aborted | Told::Nothing => {}
             }
         }
         Ok(())
@@ -244,7 +298,7 @@ impl<'a, 'b> Replay<'a, 'b> {
             ));
         }
         for (call, reply) in this.calls.iter().zip(replies) {
-            let Some(expected) = self.model.run(call, clock) else {
+            let Some(expected) = self.run(call, clock, Some(reply)) else {
                 return Err(unknown_command(call, &format!("of {this}")));
             };
             if !expected.admits(reply) {
@@ -260,9 +314,26 @@ impl<'a, 'b> Replay<'a, 'b> {
                     ),
                 ));
             }
+            if let Some(member) = self.scans.missed(call, reply, &self.model) {
+                let member = member.escape_ascii();
+                return Err(violation(
+                    "complete scan",
+                    format!("{this} ends a scan that has missed {member}"),
+                ));
+            }
             self.stats.compared_replies += 1;
         }
         Ok(())
+    }
+}
+
+impl<'a> Record<'a> {
+    /// Returns its command if that may wait. Nothing waits in a transaction or a script.
+    fn blocking(&self) -> Option<Blocking<'a>> {
+        match (&self.calls[..], &self.watches, self.script_turns) {
+            ([call], None, None) => Blocking::new(call.name, &call.args),
+            _ => None,
+        }
     }
 }
 

@@ -249,3 +249,37 @@ fn a_violation_is_reduced_to_what_shows_it() {
     let last = history.operations.len() - 1;
     assert_eq!(operations, [last - 2, last - 1, last]);
 }
+
+#[test]
+fn every_type_is_judged_without_places_in_the_log() {
+    for (write, read, right, wrong) in [
+        ("LPUSH k a b => 2", "LRANGE k 0 -1", "[b a]", "[a b]"),
+        ("HSET k f x g y => 2", "HGETALL k", "[g y f x]", "[f y g x]"),
+        ("SADD k a b => 2", "SPOP k;SMEMBERS k", "b;[a]", "b;[b]"),
+        ("SADD k a b => info", "SRANDMEMBER k", "b", "c"),
+        ("ZADD k 2 a 1 b => 2", "ZPOPMIN k", "[b 1]", "[a 2]"),
+        ("XADD k 5-* f x => 5-0", "XRANGE k - +", "[5-0 f x]", "[]"),
+        ("SETBIT k 1 1 => 0", "GET k", "@", "null"),
+        ("PFADD k a b => 1", "PFCOUNT k", "2", "0"),
+        (
+            "GEOADD k 13.361389 38.115556 a => 1",
+            "ZSCORE k a",
+            "$3479099956230698",
+            "null",
+        ),
+        ("SET k a => OK", "LLEN k", "!WRONGTYPE", "0"),
+    ] {
+        let verdict = |reply: &str| {
+            let lines = [
+                format!("1 10 20 {write}"),
+                format!("2 30 40 {read} => {reply}"),
+            ];
+            check(&history(&[&lines[0], &lines[1]]), Limits::default())
+        };
+        assert!(matches!(verdict(right), Verdict::Linearizable(_)), "{read}");
+        assert!(
+            matches!(verdict(wrong), Verdict::Violation { .. }),
+            "{read}"
+        );
+    }
+}

@@ -1,6 +1,7 @@
 //! Made-up runs: a good one passes, and with each thing that may be wrong with it, it does not.
 
 mod random;
+mod types;
 
 use bytes::Bytes;
 use kv::CommandId;
@@ -36,11 +37,15 @@ fn commands(line: &str) -> Vec<Command> {
     line.split(';').map(command).collect()
 }
 
-/// Replies separated by `;`: a number, `nil`, an error that begins with `-`, or text.
+/// Replies separated by `;`: a number, `nil`, `[a list]`, an error that begins with `-`, or text.
 fn replies(line: &str) -> Vec<Reply> {
     let reply = |word: &str| match (word, word.parse()) {
         (_, Ok(number)) => Reply::Integer(number),
         ("nil", _) => Reply::Null,
+        (list, _) if list.starts_with('[') => {
+            let items = list.trim_matches(['[', ']']).split_whitespace();
+            Reply::List(items.map(|item| Reply::Text(item.into())).collect())
+        }
         (text, _) if text.starts_with('-') => Reply::Error(text[1..].to_owned()),
         (text, _) => Reply::Text(text.trim_matches('"').as_bytes().to_vec()),
     };
@@ -115,7 +120,7 @@ impl Story {
             time_ms: *time_ms,
             payload,
         });
-        check_log(&self.history, log)
+        check_log(&self.history, log, &|_, _| false)
     }
 
     fn passes(&self) {

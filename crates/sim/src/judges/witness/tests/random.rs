@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use crate::history::{Outcome, Reply};
-use crate::judges::witness::model::{Call, Clock, Expected, Model};
+use crate::judges::witness::keyspace::{Call, Clock, Expected, Keyspace};
 use crate::judges::witness::operations::Moment;
 use crate::judges::witness::tests::{Story, commands};
 
@@ -53,7 +53,7 @@ impl Run {
             lines: Vec::new(),
             random: seed,
         };
-        let mut model = Model::default();
+        let mut model = Keyspace::default();
         run.story.log.push((1_000, Bytes::new()));
         model.begin_entry(1, 1_000);
         let mut states = vec![State::Idle; 3];
@@ -64,7 +64,7 @@ impl Run {
         run
     }
 
-    fn step(&mut self, client: u32, state: State, model: &mut Model) -> State {
+    fn step(&mut self, client: u32, state: State, model: &mut Keyspace) -> State {
         match state {
             State::Idle => {
                 let line = self.line();
@@ -89,7 +89,8 @@ impl Run {
                     (index, 0)
                 };
                 let command = commands(&line).remove(0);
-                let Some(Expected::Exactly(reply)) = model.run(&Call::asked(&command), Clock::Log)
+                let Some(Expected::Exactly(reply)) =
+                    model.run(&Call::asked(&command), Clock::Log, None)
                 else {
                     panic!("the model knows {line}");
                 };

@@ -1,7 +1,17 @@
-//! What commands do, as far as this checker knows: a model of its own, which shares nothing with the
-//! code that it judges.
+//! The model of commands that all judges of histories use. It shares no code with the product.
+//!
+//! A command becomes a [`Step`] for each of its keys, and a step changes that key's [`Contents`]. The model has no clock: it
+//! only knows that a key may expire. The witness judge adds times and versions from the log.
+
+pub(crate) mod blocking;
+mod collections;
+mod encoded;
+pub(crate) mod parse;
+mod stream;
+pub(crate) mod typed;
 
 use crate::history::Reply;
+use crate::judges::model::typed::{Collection, Typed};
 
 /// When a SET takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -55,6 +65,10 @@ pub(crate) enum Kind {
     /// EXPIRE and its like.
     Expire,
     Persist,
+    /// A command of another type than plain strings.
+    Typed(Typed),
+    /// A blocking command names the key. That makes it a queue, which has judges of its own.
+    Blocking,
 }
 
 /// A command on one key, and what was replied to it.
@@ -80,16 +94,36 @@ pub(crate) enum Expect {
 }
 
 /// The error of a number that is none.
-pub(crate) const NOT_AN_INTEGER: &str = "not an integer";
+pub(crate) const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
 /// The error of a number that grows too large.
-pub(crate) const OVERFLOW: &str = "overflow";
+pub(crate) const OVERFLOW: &str = "ERR increment or decrement would overflow";
+/// The error of a command on a key of another type.
+pub(crate) const WRONG_TYPE: &str = "WRONGTYPE";
 
 /// What a key holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Contents {
+    /// The value, if it is a string.
     pub(crate) value: Option<Vec<u8>>,
+    /// The value, if it has another type. Invariant: at most one of the two is set.
+    pub(crate) collection: Option<Collection>,
     /// An expiry is set: the key may be gone at any moment.
     pub(crate) may_expire: bool,
+}
+
+impl Contents {
+    /// Returns a string without an expiry, or nothing.
+    pub(crate) fn string(value: Option<Vec<u8>>) -> Contents {
+        Contents {
+            value,
+            ..Contents::default()
+        }
+    }
+
+    /// Returns true if the key exists.
+    pub(crate) fn is_present(&self) -> bool {
+        self.value.is_some() || self.collection.is_some()
+    }
 }
 
 impl Kind {
@@ -103,6 +137,7 @@ impl Kind {
                 | Kind::Strlen
                 | Kind::Exists
                 | Kind::TimeLeft
+                | Kind::Typed(Typed { is_read: true, .. })
         )
     }
 
@@ -123,10 +158,38 @@ impl Kind {
         }
     }
 
-    /// Executes it.
-    pub(crate) fn apply(&self, contents: &mut Contents) -> Reply {
-        let is_present = contents.value.is_some();
+    /// Returns true if it fails on a key that is no string.
+    fn needs_string(&self) -> bool {
+        matches!(
+            self,
+            Kind::Get
+                | Kind::Strlen
+                | Kind::Set { get: true, .. }
+                | Kind::GetEx(_)
+                | Kind::GetDel
+                | Kind::Append(_)
+                | Kind::Add(_)
+        )
+    }
+
+    /// Executes it. Where a server has a choice, as in SPOP, the model follows the reply that was `told` if that is allowed.
+    pub(crate) fn apply(&self, contents: &mut Contents, told: Option<&Reply>) -> Reply {
+        let is_present = contents.is_present();
+        match (&contents.collection, self, told) {
+            (Some(Collection::UnknownSet), Kind::Del | Kind::Exists, Some(Reply::Integer(0))) => {
+                *contents = Contents::default();
+                return Reply::Integer(0);
+            }
+            // A HyperLogLog is a string, and its bytes are the server's choice.
+            (Some(Collection::Sketch(_)), Kind::Get | Kind::Strlen, Some(told)) => {
+                return told.clone();
+            }
+            (Some(_), ..) if self.needs_string() => return Reply::Error(WRONG_TYPE.to_owned()),
+            _ => {}
+        }
         match self {
+            Kind::Typed(command) => command.apply(contents, told),
+            Kind::Blocking => unreachable!("the steps on queues are left out"),
             Kind::Get => text(contents.value.as_deref()),
             Kind::Holds(value) => Reply::Integer(i64::from(*value == contents.value)),
             Kind::Refused => Reply::Error(NOT_AN_INTEGER.to_owned()),
@@ -182,6 +245,14 @@ impl Kind {
 }
 
 impl Step {
+    /// Executes it, and returns the model's reply.
+    pub(crate) fn apply(&self, contents: &mut Contents) -> Reply {
+        match &self.expect {
+            Expect::Reply(told) => self.kind.apply(contents, Some(told)),
+            _ => self.kind.apply(contents, None),
+        }
+    }
+
     /// Whether its reply says that it changed nothing.
     pub(crate) fn is_pure(&self) -> bool {
         if self.kind.is_read() {
@@ -224,10 +295,7 @@ impl Step {
             }
             _ => return None,
         };
-        Some(Contents {
-            value,
-            may_expire: false,
-        })
+        Some(Contents::string(value))
     }
 
     /// What the key held just before, if the reply tells: `Some(None)` is "nothing".
@@ -282,11 +350,12 @@ fn set(
     let before = get.then(|| text(contents.value.as_deref()));
     let goes = match condition {
         Condition::Always => true,
-        Condition::Absent => contents.value.is_none(),
-        Condition::Present => contents.value.is_some(),
+        Condition::Absent => !contents.is_present(),
+        Condition::Present => contents.is_present(),
     };
     if goes {
         contents.value = Some(value.to_vec());
+        contents.collection = None;
         change_expiry(contents, expiry);
     }
     match before {
@@ -325,6 +394,14 @@ fn add(contents: &mut Contents, amount: i64) -> Reply {
 pub(crate) fn integer(value: &[u8]) -> Option<i64> {
     let number: i64 = std::str::from_utf8(value).ok()?.parse().ok()?;
     (number.to_string().as_bytes() == value).then_some(number)
+}
+
+fn natural(value: &[u8]) -> Option<usize> {
+    usize::try_from(integer(value)?).ok()
+}
+
+fn count(count: usize) -> Reply {
+    Reply::Integer(count as i64)
 }
 
 fn text(value: Option<&[u8]>) -> Reply {

@@ -2,6 +2,9 @@
 
 use replica::inspect::LoggedCommand;
 
+use crate::judges::model::blocking;
+use crate::judges::model::typed::Typed;
+
 /// What a command does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::judges::witness) enum Kind {
@@ -71,8 +74,8 @@ pub(in crate::judges::witness) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// Returns true for a script, and for the limit of scripts. The clients' scripts leave the keys of operations as they
-    /// were, and are no operations.
+    /// Returns true for a script, and for the limit of scripts. Scripts that are operations become their
+    /// commands when the log is read; the others leave the keys of operations as they were.
     pub(in crate::judges::witness) fn is_of_scripts(&self) -> bool {
         matches!(self.name, "EVAL" | "QUORATE")
     }
@@ -111,7 +114,11 @@ impl<'a> Call<'a> {
         let found = COMMANDS
             .iter()
             .find(|(known, ..)| known.as_bytes().eq_ignore_ascii_case(name));
-        let (name, kind, keys) = found.copied().unwrap_or(("", Kind::Other, Keys::None));
+        let (name, kind, keys) = found.copied().or_else(|| of_other_types(name)).unwrap_or((
+            "",
+            Kind::Other,
+            Keys::None,
+        ));
         let db = match keys {
             Keys::None => 0,
             _ => db,
@@ -148,6 +155,23 @@ impl std::fmt::Display for Call<'_> {
             db => write!(formatter, " (database {db})"),
         }
     }
+}
+
+/// Looks up a command that is not one of strings. Only keys have an `@` in such commands of the clients.
+fn of_other_types(name: &[u8]) -> Option<(&'static str, Kind, Keys)> {
+    if let Some(name) = blocking::NAMES
+        .into_iter()
+        .find(|known| known.as_bytes() == name)
+    {
+        return Some((name, Kind::Write, Keys::All));
+    }
+    let command = Typed::named(name)?;
+    let kind = if command.is_read {
+        Kind::Read
+    } else {
+        Kind::Write
+    };
+    Some((command.name, kind, Keys::All))
 }
 
 /// `k@9` is the key `k` of database 9.

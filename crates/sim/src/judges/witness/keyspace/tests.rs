@@ -4,11 +4,11 @@ use kv::{Effects, ReadEnv, ReadOutcome, Store};
 use resp::{Encoder, Protocol, ReplyBuffer, Value};
 
 use crate::history::Reply;
-use crate::judges::witness::model::{Call, Clock, Expected, Model};
+use crate::judges::witness::keyspace::{Call, Clock, Expected, Keyspace};
 
 /// Runs lines one entry after the other, 10 ms apart, and tells the replies.
 fn run(lines: &[&str]) -> Vec<String> {
-    let mut model = Model::default();
+    let mut model = Keyspace::default();
     let mut replies = Vec::new();
     for (entry, line) in (1..).zip(lines) {
         model.begin_entry(entry, 1_000 + 10 * entry);
@@ -16,7 +16,7 @@ fn run(lines: &[&str]) -> Vec<String> {
             .split(' ')
             .map(|word| word.as_bytes().to_vec())
             .collect();
-        let expected = model.run(&Call::asked(&command), Clock::Log);
+        let expected = model.run(&Call::asked(&command), Clock::Log, None);
         replies.push(match expected {
             Some(Expected::Exactly(reply)) => show(&reply),
             other => format!("{other:?}"),
@@ -60,7 +60,7 @@ fn strings_and_numbers_do_what_the_documentation_says() {
         ("DEL a b d", "2"),
         ("GETDEL c", "3"),
         ("SET k@3 v", "OK"),
-        ("SET k v WHAT", "-ERR syntax "),
+        ("SET k v WHAT", "None"),
         ("GET k@3", "v"),
     ];
     let lines: Vec<&str> = script.iter().map(|(line, _)| *line).collect();
@@ -98,16 +98,16 @@ fn keys_expire_by_the_time_of_the_log() {
 
 #[test]
 fn versions_tell_each_change_apart() {
-    let mut model = Model::default();
+    let mut model = Keyspace::default();
     let set = [b"SET".to_vec(), b"k".to_vec(), b"v".to_vec()];
     model.begin_entry(7, 0);
     assert_eq!(model.version(0, b"k"), 0);
-    model.run(&Call::asked(&set), Clock::Log);
-    model.run(&Call::asked(&set), Clock::Log);
+    model.run(&Call::asked(&set), Clock::Log, None);
+    model.run(&Call::asked(&set), Clock::Log, None);
     assert_eq!(model.version(0, b"k"), 7 << 20 | 2);
     model.begin_entry(8, 0);
     let get = [b"GET".to_vec(), b"k".to_vec()];
-    model.run(&Call::asked(&get), Clock::Log);
+    model.run(&Call::asked(&get), Clock::Log, None);
     assert_eq!(model.version(0, b"k"), 7 << 20 | 2);
 }
 
@@ -201,7 +201,7 @@ fn the_model_and_the_product_agree() {
         state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
         (state >> 33) % bound
     };
-    let (mut model, mut store) = (Model::default(), Store::new());
+    let (mut model, mut store) = (Keyspace::default(), Store::new());
     let mut time_ms = 1_000;
     for index in 1..=5_000 {
         time_ms += random(12);
@@ -213,7 +213,7 @@ fn the_model_and_the_product_agree() {
                 .split(' ')
                 .map(|word| word.as_bytes().to_vec())
                 .collect();
-            let expected = model.run(&Call::asked(&command), Clock::Log);
+            let expected = model.run(&Call::asked(&command), Clock::Log, None);
             let found = by_product(&mut store, &line);
             assert_eq!(
                 expected,

@@ -3,8 +3,10 @@
 use std::collections::HashMap;
 
 use crate::history::{Operation, Outcome, Reply};
-use crate::judges::linearizable::model::{
-    Condition, Expect, Expiry, Kind, NOT_AN_INTEGER, OVERFLOW, Step, integer,
+use crate::judges::model::blocking::Blocking;
+use crate::judges::model::typed::Typed;
+use crate::judges::model::{
+    Condition, Expect, Expiry, Kind, NOT_AN_INTEGER, OVERFLOW, Step, WRONG_TYPE, integer,
 };
 
 /// Commands without keys, and those whose effect or reply says nothing of one key's contents.
@@ -132,8 +134,10 @@ pub(crate) fn steps(operation: &Operation, keys: &mut Keys) -> Result<Vec<Step>,
                 None => Some(replies[place].clone()),
             },
         };
-        if !PASSED_OVER.contains(&name.as_str()) {
-            step(&name, command, database, reply, keys, &mut steps).ok_or(Unmodelled)?;
+        let args: Vec<&[u8]> = command.iter().skip(1).map(Vec::as_slice).collect();
+        let is_known = step(&name, &args, database, reply, keys, &mut steps).is_some();
+        if !is_known && !PASSED_OVER.contains(&name.as_str()) {
+            return Err(Unmodelled);
         }
     }
     if replies.is_none() && steps.iter().all(|step| step.kind.is_read()) {
@@ -167,10 +171,13 @@ fn known_error(reply: &Reply) -> Option<Option<String>> {
     let Reply::Error(text) = reply else {
         return None;
     };
-    let kind = [NOT_AN_INTEGER, OVERFLOW, "WRONGTYPE"]
-        .into_iter()
-        .find(|kind| text.contains(kind));
-    Some(kind.map(str::to_owned))
+    let kinds = [
+        ("not an integer", NOT_AN_INTEGER),
+        ("overflow", OVERFLOW),
+        (WRONG_TYPE, WRONG_TYPE),
+    ];
+    let kind = kinds.into_iter().find(|(part, _)| text.contains(part));
+    Some(kind.map(|(_, error)| error.to_owned()))
 }
 
 fn number(command: &[Vec<u8>], place: usize) -> Option<i64> {
@@ -180,70 +187,98 @@ fn number(command: &[Vec<u8>], place: usize) -> Option<i64> {
 /// Adds the steps of a command. `None` if the model does not know it.
 fn step(
     name: &str,
-    command: &[Vec<u8>],
+    args: &[&[u8]],
     database: u32,
     reply: Option<Reply>,
     keys: &mut Keys,
     steps: &mut Vec<Step>,
 ) -> Option<()> {
-    match name {
-        "MGET" | "MSET" | "DEL" | "UNLINK" | "EXISTS" => {
-            return many(name, command, database, reply, keys, steps);
-        }
-        _ => {}
+    let parts = parts(name, args)?;
+    let count = parts.len();
+    for (place, (key, kind)) in parts.into_iter().enumerate() {
+        let expect = match (&kind, &reply) {
+            (_, None) => Expect::Any,
+            (Kind::Typed(command), Some(reply)) => Expect::Reply(command.normalize(reply)),
+            (Kind::TimeLeft, Some(Reply::Integer(left))) => {
+                Expect::Reply(Reply::Integer((*left).min(0)))
+            }
+            (_, Some(Reply::List(replies))) if name == "MGET" && replies.len() == count => {
+                Expect::Reply(replies[place].clone())
+            }
+            (Kind::Del | Kind::Exists, Some(Reply::Integer(sum))) => match *sum {
+                0 => Expect::Reply(Reply::Integer(0)),
+                sum if sum == count as i64 => Expect::Reply(Reply::Integer(1)),
+                sum if place + 1 == count => Expect::Total(sum),
+                _ => Expect::Part,
+            },
+            (_, Some(reply)) => Expect::Reply(reply.clone()),
+        };
+        let key = keys.number(database, key);
+        steps.push(Step { key, kind, expect });
     }
-    let kind = kind(name, command)?;
-    let key = keys.number(database, command.get(1)?);
-    let expect = match reply {
-        None => Expect::Any,
-        Some(Reply::Integer(left)) if kind == Kind::TimeLeft => {
-            Expect::Reply(Reply::Integer(left.min(0)))
-        }
-        Some(reply) => Expect::Reply(reply),
-    };
-    steps.push(Step { key, kind, expect });
     Some(())
 }
 
-fn kind(name: &str, command: &[Vec<u8>]) -> Option<Kind> {
-    let plain_set = |value: &Vec<u8>, get, expiry| Kind::Set {
-        value: value.clone(),
-        condition: Condition::Always,
-        get,
-        expiry,
+/// Returns the keys of a command, each with its part of the command. `None` if the model does not know the command.
+pub(crate) fn parts<'a>(name: &str, args: &[&'a [u8]]) -> Option<Vec<(&'a [u8], Kind)>> {
+    let each = |keys: &[&'a [u8]], kind: Kind| -> Vec<_> {
+        keys.iter().map(|key| (*key, kind.clone())).collect()
     };
-    let arguments = command.len();
-    Some(match (name, arguments) {
-        ("GET", 2) => Kind::Get,
-        ("STRLEN", 2) => Kind::Strlen,
-        ("TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME", 2) => Kind::TimeLeft,
-        ("SET", 3..) => set(command)?,
-        ("SETEX" | "PSETEX", 4) => plain_set(&command[3], false, Expiry::Set),
-        ("GETSET", 3) => plain_set(&command[2], true, Expiry::Clear),
-        ("SETNX", 3) => Kind::SetNx(command[2].clone()),
-        ("GETDEL", 2) => Kind::GetDel,
-        ("GETEX", 2) => Kind::GetEx(Expiry::Keep),
-        ("GETEX", 3) => Kind::GetEx(Expiry::Clear),
-        ("GETEX", 4) => Kind::GetEx(Expiry::Set),
-        ("APPEND", 3) => Kind::Append(command[2].clone()),
-        ("INCR", 2) => Kind::Add(1),
-        ("DECR", 2) => Kind::Add(-1),
-        ("INCRBY", 3) => number(command, 2).map_or(Kind::Refused, Kind::Add),
-        ("DECRBY", 3) => match number(command, 2) {
-            Some(amount) => Kind::Add(amount.checked_neg()?),
-            None => Kind::Refused,
-        },
-        ("EXPIRE" | "PEXPIRE" | "EXPIREAT" | "PEXPIREAT", 3) => Kind::Expire,
-        ("PERSIST", 2) => Kind::Persist,
-        _ => return None,
+    if let Some(mut blocking) = Blocking::new(name, args) {
+        blocking
+            .keys
+            .extend(blocking.destination.map(|(key, _)| key));
+        return Some(each(&blocking.keys, Kind::Blocking));
+    }
+    Some(match (name, args) {
+        (_, []) => return None,
+        ("MGET", keys) => each(keys, Kind::Get),
+        ("EXISTS", keys) => each(keys, Kind::Exists),
+        ("DEL" | "UNLINK", keys) => each(keys, Kind::Del),
+        ("MSET", pairs) => {
+            let part = |pair: &[&'a [u8]]| Some((pair[0], set(pair.get(1)?, &[])?));
+            pairs.chunks(2).map(part).collect::<Option<_>>()?
+        }
+        ("XGROUP", [action, key, rest @ ..]) => {
+            vec![(*key, kind(name, &[&[*action][..], rest].concat())?)]
+        }
+        (_, [key, rest @ ..]) => vec![(*key, kind(name, rest)?)],
     })
 }
 
-fn set(command: &[Vec<u8>]) -> Option<Kind> {
+/// Reads a command on one key. `args` are its other arguments.
+fn kind(name: &str, args: &[&[u8]]) -> Option<Kind> {
+    Some(match (name, args) {
+        ("GET", []) => Kind::Get,
+        ("STRLEN", []) => Kind::Strlen,
+        ("TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME", []) => Kind::TimeLeft,
+        ("SET", [value, options @ ..]) => set(value, options)?,
+        ("SETEX" | "PSETEX", [time, value]) => set(value, &[b"EX", time])?,
+        ("GETSET", [value]) => set(value, &[b"GET"])?,
+        ("SETNX", [value]) => Kind::SetNx(value.to_vec()),
+        ("GETDEL", []) => Kind::GetDel,
+        ("GETEX", []) => Kind::GetEx(Expiry::Keep),
+        ("GETEX", [_]) => Kind::GetEx(Expiry::Clear),
+        ("GETEX", [_, _]) => Kind::GetEx(Expiry::Set),
+        ("APPEND", [tail]) => Kind::Append(tail.to_vec()),
+        ("INCR", []) => Kind::Add(1),
+        ("DECR", []) => Kind::Add(-1),
+        ("INCRBY", [amount]) => integer(amount).map_or(Kind::Refused, Kind::Add),
+        ("DECRBY", [amount]) => match integer(amount) {
+            Some(amount) => Kind::Add(amount.checked_neg()?),
+            None => Kind::Refused,
+        },
+        ("EXPIRE" | "PEXPIRE" | "EXPIREAT" | "PEXPIREAT", [_]) => Kind::Expire,
+        ("PERSIST", []) => Kind::Persist,
+        _ => Kind::Typed(Typed::new(name, args)?),
+    })
+}
+
+fn set(value: &[u8], options: &[&[u8]]) -> Option<Kind> {
     let mut condition = Condition::Always;
     let mut get = false;
     let mut expiry = Expiry::Clear;
-    let mut options = command[3..].iter();
+    let mut options = options.iter();
     while let Some(option) = options.next() {
         match option.to_ascii_uppercase().as_slice() {
             b"NX" => condition = Condition::Absent,
@@ -258,55 +293,9 @@ fn set(command: &[Vec<u8>]) -> Option<Kind> {
         }
     }
     Some(Kind::Set {
-        value: command[2].clone(),
+        value: value.to_vec(),
         condition,
         get,
         expiry,
     })
-}
-
-/// Commands on several keys: a step for each.
-fn many(
-    name: &str,
-    command: &[Vec<u8>],
-    database: u32,
-    reply: Option<Reply>,
-    keys: &mut Keys,
-    steps: &mut Vec<Step>,
-) -> Option<()> {
-    let stride = if name == "MSET" { 2 } else { 1 };
-    let arguments = &command[1..];
-    if arguments.is_empty() || !arguments.len().is_multiple_of(stride) {
-        return None;
-    }
-    let count = arguments.len() / stride;
-    for (place, argument) in arguments.chunks(stride).enumerate() {
-        let kind = match name {
-            "MGET" => Kind::Get,
-            "EXISTS" => Kind::Exists,
-            "MSET" => Kind::Set {
-                value: argument[1].clone(),
-                condition: Condition::Always,
-                get: false,
-                expiry: Expiry::Clear,
-            },
-            _ => Kind::Del,
-        };
-        let expect = match &reply {
-            None => Expect::Any,
-            Some(Reply::List(replies)) if name == "MGET" && replies.len() == count => {
-                Expect::Reply(replies[place].clone())
-            }
-            Some(Reply::Integer(sum)) if name != "MSET" => match *sum {
-                0 => Expect::Reply(Reply::Integer(0)),
-                sum if sum == count as i64 => Expect::Reply(Reply::Integer(1)),
-                sum if place + 1 == count => Expect::Total(sum),
-                _ => Expect::Part,
-            },
-            Some(reply) => Expect::Reply(reply.clone()),
-        };
-        let key = keys.number(database, &argument[0]);
-        steps.push(Step { key, kind, expect });
-    }
-    Some(())
 }

@@ -1,0 +1,142 @@
+//! Made-up runs with waiting clients, scans and scripts.
+
+use kv::{WAIT_NOTE, WaitId, WaitNote};
+
+use super::*;
+use crate::clients::script;
+
+impl Story {
+    /// A client begins to wait. Returns its operation and its wait.
+    fn wait(&mut self, client: u32, line: &str) -> (usize, WaitId) {
+        let op = self.ask(client, line);
+        (op, WaitId((self.log(client.into(), &[line]) << 20) + 1))
+    }
+
+    /// Answers a waiting client after the last entry.
+    fn wake(&mut self, op: usize, reply: &str) {
+        self.answer(op, reply, (self.log.len() as u64, Moment::AFTER_ENTRY));
+    }
+
+    fn note(&mut self, node: u64, note: &WaitNote) {
+        self.log_command(node, WAIT_NOTE, &note.to_args());
+    }
+
+    fn log_command(&mut self, node: u64, id: CommandId, args: &[Vec<u8>]) -> u64 {
+        self.sequences[node as usize] += 1;
+        let args = args.iter().map(Vec::as_slice).collect();
+        let commands = vec![LoggedCommand { id, db: 0, args }];
+        let batch = Batch {
+            gateway: NodeId(node),
+            incarnation: 1,
+            sequence: self.sequences[node as usize],
+            records: vec![BatchRecord {
+                watches: None,
+                commands,
+            }],
+        };
+        self.log.push((1_000 + self.now, batch.encode().into()));
+        self.log.len() as u64
+    }
+}
+
+#[test]
+fn the_oldest_wait_gets_the_element() {
+    let served = |client: usize| {
+        let mut story = Story::default();
+        let (op, wait) = [1, 2].map(|client| story.wait(client, "BLPOP q 0"))[client - 1];
+        story.put(3, "RPUSH q a", "1");
+        story.note(client as u64, &WaitNote::Take(wait));
+        story.wake(op, "[q a]");
+        story
+    };
+    served(1).passes();
+    served(2).breaks("first come first served", "still waits");
+}
+
+#[test]
+fn a_wait_ends_with_the_first_entry_that_has_its_time() {
+    let ended_after = |ms| {
+        let mut story = Story::default();
+        let (op, _) = story.wait(1, "BLPOP q 0.5");
+        story.now += ms;
+        story.log(2, &[]);
+        story.wake(op, "nil");
+        story
+    };
+    ended_after(500).passes();
+    ended_after(499).breaks("no early time-out", "still waits");
+}
+
+#[test]
+fn an_element_for_a_client_that_left_goes_back_once() {
+    let mut story = Story::default();
+    let (op, wait) = story.wait(1, "BLPOP q 0");
+    story.put(2, "RPUSH q a", "1");
+    story.end(op, Outcome::Unknown("gone".into()), None);
+    story.note(1, &WaitNote::Take(wait));
+    story.note(1, &WaitNote::Forget(wait));
+    story.put(1, "SET k 1", "OK");
+    story.passes();
+    story.put(1, "SET k 2", "OK");
+    story.breaks("nothing lost", "and kept it");
+    let back = WaitNote::Return(b"\x01\0\0\0q\x01\0\0\x000\x01\0\0\0a".to_vec());
+    story.note(1, &back);
+    story.read(2, "LRANGE q 0 -1", "[a]");
+    story.passes();
+    story.note(1, &back);
+    story.breaks("nothing twice", "returned before");
+}
+
+#[test]
+fn a_wait_of_a_node_that_seemed_dead_is_renewed_once() {
+    let mut story = Story::default();
+    let (op, wait) = story.wait(1, "BRPOPLPUSH q done 0");
+    story.note(2, &WaitNote::Gone(1, 1));
+    story.put(2, "RPUSH q a b", "2");
+    story.read(2, "LLEN q", "2");
+    story.note(1, &WaitNote::Renew(wait, Vec::new()));
+    story.note(1, &WaitNote::Take(wait));
+    story.wake(op, "b");
+    story.passes();
+    story.note(1, &WaitNote::Renew(wait, Vec::new()));
+    story.breaks("nothing twice", "renews");
+}
+
+#[test]
+fn a_scan_shows_every_member_that_stays() {
+    let ended_with = |page| {
+        let mut story = Story::default();
+        story.put(1, "SADD s a b c", "3");
+        story.read(1, "SSCAN s 0", "[7 b]");
+        story.put(1, "SREM s a", "1");
+        story.put(1, "SADD s d", "1");
+        story.read(2, "SSCAN s 7", page);
+        story
+    };
+    ended_with("[0 c]").passes();
+    ended_with("[0 d]").breaks("complete scan", "missed c");
+    ended_with("[0 c a]").breaks("wrong read", "SSCAN");
+}
+
+#[test]
+fn a_script_takes_effect_whole_or_not_at_all() {
+    let run = |turns, told: Option<&str>, afterwards| {
+        let mut story = Story::default();
+        story.log(1, &["QUORATE SET script-steps-max 1000"]);
+        let line = "SET a x; GET a; SET b y";
+        let op = story.ask(1, line);
+        let index = story.log_command(1, CommandId(1), &script::encode(&commands(line), turns));
+        match told {
+            Some(told) => story.answer(op, told, (index, 0)),
+            None => story.end(op, Outcome::Failed("stopped".into()), None),
+        }
+        story.read(2, "GET a; GET b", afterwards);
+        story
+    };
+    run(1, Some("OK; x; OK"), "x; y").passes();
+    run(1, Some("OK; nil; OK"), "x; y").breaks("wrong read", "GET a");
+    run(1, None, "x; y").breaks("failure is absent", "SET a x");
+    run(2_000, None, "nil; nil").passes();
+    run(2_000, None, "nil; y").breaks("wrong read", "GET b");
+    run(2_000, Some("OK; x; OK"), "x; y").breaks("script limit", "not stopped");
+}

@@ -1,0 +1,311 @@
+//! Waiting clients, as the log says that they must be served.
+//!
+//! After each record, the oldest wait that can take something does so, until none can. Popped elements are set aside until
+//! the client's node takes them or gives them up by a note in the log.
+
+use std::collections::BTreeMap;
+
+use kv::WaitNote;
+use raft::NodeId;
+
+use crate::history::Reply;
+use crate::judges::model::blocking::Blocking;
+use crate::judges::model::typed::{Typed, flatten};
+use crate::judges::witness::keyspace::{Call, Keyspace, show};
+use crate::judges::witness::ledger::Entry;
+use crate::judges::witness::operations::{Asked, Moment};
+use crate::judges::witness::violation;
+use crate::judges::{Violation, queues};
+
+/// All waits of a log, by their ids.
+#[derive(Debug, Default)]
+pub(super) struct Waits<'a> {
+    /// Waits that are in a queue, or have elements set aside.
+    open: BTreeMap<u64, Wait<'a>>,
+    /// Waits of nodes that seemed dead. Each may be renewed once.
+    dropped: BTreeMap<u64, Wait<'a>>,
+    /// Waits with a reply that no client is known to have got, and the entry that made it.
+    ended: BTreeMap<u64, (u64, Wait<'a>)>,
+    /// The present run of each node.
+    incarnations: BTreeMap<NodeId, u64>,
+    /// The entry that is being replayed.
+    index: u64,
+    /// The node that wrote it.
+    gateway: Option<NodeId>,
+}
+
+#[derive(Debug)]
+struct Wait<'a> {
+    began: Moment,
+    gateway: NodeId,
+    call: Call<'a>,
+    command: Blocking<'a>,
+    until_ms: u64,
+    /// Null until the wait is served.
+    reply: Reply,
+    /// The node has said that the client left without its reply.
+    is_abandoned: bool,
+}
+
+impl<'a> Waits<'a> {
+    /// Ends the waits that are due, and those of the gateway's earlier run.
+    pub(super) fn begin_entry(&mut self, index: u64, entry: &Entry<'_>, keyspace: &mut Keyspace) {
+        self.index = index;
+        self.gateway = entry.gateway;
+        for id in self.select(|wait| wait.is_waiting() && wait.until_ms <= keyspace.time_ms()) {
+            self.end(id);
+        }
+        if let Some(gateway) = entry.gateway
+            && self.incarnations.insert(gateway, entry.incarnation) != Some(entry.incarnation)
+        {
+            self.drop_gateway(gateway, keyspace);
+            self.serve(keyspace);
+        }
+    }
+
+    /// Adds a command that has just found nothing.
+    pub(super) fn begin(
+        &mut self,
+        began: Moment,
+        gateway: NodeId,
+        call: &Call<'a>,
+        command: Blocking<'a>,
+        keyspace: &Keyspace,
+    ) {
+        let until_ms = match command.timeout_ms {
+            0 => u64::MAX,
+            timeout_ms => keyspace.time_ms() + timeout_ms,
+        };
+        let wait = Wait {
+            began,
+            gateway,
+            call: call.clone(),
+            command,
+            until_ms,
+            reply: Reply::Null,
+            is_abandoned: false,
+        };
+        self.open.insert(keyspace.current_version(), wait);
+    }
+
+    /// Serves all waits that can be served, the oldest first.
+    pub(super) fn serve(&mut self, keyspace: &mut Keyspace) {
+        loop {
+            let mut waiting = self.open.iter_mut().filter(|(_, wait)| wait.is_waiting());
+            let served = waiting.find_map(|(id, wait)| {
+                wait.reply = keyspace.take(wait.call.db, &wait.command);
+                (!wait.is_waiting()).then(|| (*id, wait.has_parcel()))
+            });
+            match served {
+                None => return,
+                Some((id, false)) => self.end(id),
+                Some((_, true)) => {}
+            }
+        }
+    }
+
+    /// Applies a note of a node.
+    pub(super) fn note(
+        &mut self,
+        note: &WaitNote,
+        keyspace: &mut Keyspace,
+    ) -> Result<(), Violation> {
+        let index = self.index;
+        let wrong =
+            |property, what: &str| Err(violation(property, format!("entry {index} {what}")));
+        match note {
+            WaitNote::Take(id) => {
+                if self.open.get(&id.0).is_some_and(Wait::has_parcel) {
+                    self.end(id.0);
+                }
+            }
+            WaitNote::Forget(id) => {
+                if let Some(mut wait) = self.open.remove(&id.0) {
+                    wait.give_back(keyspace);
+                } else if let Some((_, wait)) = self.ended.get_mut(&id.0) {
+                    wait.is_abandoned = true;
+                }
+            }
+            WaitNote::Return(record) => {
+                let returned = self
+                    .ended
+                    .values_mut()
+                    .filter(|(_, wait)| Some(wait.gateway) == self.gateway && wait.is_in(record));
+                let Some((_, wait)) =
+                    returned.max_by_key(|(index, wait)| (wait.is_abandoned, *index))
+                else {
+                    return wrong(
+                        queues::PROPERTY,
+                        "returns elements that were delivered or returned before",
+                    );
+                };
+                wait.give_back(keyspace);
+            }
+            WaitNote::Renew(id, _) => match self.dropped.remove(&id.0) {
+                Some(wait) => {
+                    self.open.insert(id.0, wait);
+                }
+                None if self.open.contains_key(&id.0) => {}
+                None => return wrong(queues::PROPERTY, "renews a wait that has ended"),
+            },
+            WaitNote::Gone(gateway, incarnation) => {
+                if self.incarnations.get(&NodeId(*gateway)) == Some(incarnation) {
+                    self.drop_gateway(NodeId(*gateway), keyspace);
+                }
+            }
+            WaitNote::Unblock(..) => {
+                return wrong(
+                    "nothing from nowhere",
+                    "unblocks a client, and nobody asked for that",
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the reply to a client that waited until this entry. Returns the record with which its wait began.
+    pub(super) fn answered(&mut self, this: &Asked<'a>, told: &Reply) -> Result<Moment, Violation> {
+        let told = flatten(told);
+        let is_its =
+            |wait: &Wait<'a>| wait.gateway.0 == this.operation.node && wait.call == this.calls[0];
+        let ended_here = || {
+            self.ended
+                .iter()
+                .filter(|(_, (index, wait))| *index == self.index && is_its(wait))
+        };
+        let fitting = ended_here().find(|(_, (_, wait))| wait.reply == told);
+        if let Some((id, began)) = fitting.map(|(id, (_, wait))| (*id, wait.began)) {
+            self.ended.remove(&id);
+            return Ok(began);
+        }
+        let still_waits = self.open.values().any(is_its);
+        let (property, expected) = match ended_here().next() {
+            Some((_, (_, wait))) => (
+                "first come first served",
+                format!("gets {}", show(&wait.reply)),
+            ),
+            None if still_waits && told == Reply::Null => {
+                ("no early time-out", "still waits".to_owned())
+            }
+            None if still_waits => ("first come first served", "still waits".to_owned()),
+            None => ("wrong reply", "does not wait there".to_owned()),
+        };
+        Err(violation(
+            property,
+            format!("{this} was told {}, by the log it {expected}", show(&told)),
+        ))
+    }
+
+    /// Checks that nodes have returned the elements that they took for clients who had left.
+    ///
+    /// A node cannot do so if it dies first, or if a snapshot hides the entry from it (`skipped`).
+    pub(super) fn nothing_lost(
+        &self,
+        asked: &[Asked<'_>],
+        entries: &[Entry<'_>],
+        skipped: &dyn Fn(NodeId, u64) -> bool,
+    ) -> Result<(), Violation> {
+        let incarnation = |index: u64| entries[index as usize - 1].incarnation;
+        for (index, wait) in self.ended.values() {
+            if !wait.is_abandoned || !wait.has_parcel() || skipped(wait.gateway, *index) {
+                continue;
+            }
+            let later = || {
+                let placed = asked
+                    .iter()
+                    .filter_map(|this| Some((this.operation, this.moment?)));
+                placed.filter(|(operation, moment)| {
+                    operation.node == wait.gateway.0 && moment.index > *index
+                })
+            };
+            // A write that came after the node had applied the entry stands behind the node's note.
+            let applied_us = later()
+                .filter_map(|(operation, _)| operation.completed_us)
+                .min();
+            let has_lived_on = later().any(|(operation, moment)| {
+                Some(operation.invoked_us) > applied_us
+                    && moment.is_write
+                    && incarnation(moment.index) == incarnation(*index)
+            });
+            if has_lived_on {
+                let (gateway, elements) = (wait.gateway, show(&wait.reply));
+                return Err(violation(
+                    "nothing lost",
+                    format!(
+                        "{gateway} took {elements} in entry {index} for a client that had left, and kept it"
+                    ),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn select(&self, is_wanted: impl Fn(&Wait<'a>) -> bool) -> Vec<u64> {
+        let wanted = self.open.iter().filter(|(_, wait)| is_wanted(wait));
+        wanted.map(|(id, _)| *id).collect()
+    }
+
+    fn end(&mut self, id: u64) {
+        if let Some(wait) = self.open.remove(&id) {
+            self.ended.insert(id, (self.index, wait));
+        }
+    }
+
+    fn drop_gateway(&mut self, gateway: NodeId, keyspace: &mut Keyspace) {
+        for id in self
+            .select(|wait| wait.gateway == gateway)
+            .into_iter()
+            .rev()
+        {
+            if let Some(mut wait) = self.open.remove(&id) {
+                wait.give_back(keyspace);
+                self.dropped.insert(id, wait);
+            }
+        }
+    }
+}
+
+impl Wait<'_> {
+    fn is_waiting(&self) -> bool {
+        self.reply == Reply::Null
+    }
+
+    fn has_parcel(&self) -> bool {
+        self.first_element().is_some()
+    }
+
+    /// Returns the first element that is set aside. Entries of streams are not: they are pending in their group.
+    fn first_element(&self) -> Option<&[u8]> {
+        let first = self.reply.text().or(self.reply.texts().nth(1));
+        first.filter(|_| self.call.name != "XREADGROUP")
+    }
+
+    fn give_back(&mut self, keyspace: &mut Keyspace) {
+        let mut reply = std::mem::replace(&mut self.reply, Reply::Null);
+        let (db, source) = (self.call.db, self.command.keys[0]);
+        // A moved element goes back if it is still in another list than it came from.
+        if let Some((destination, _)) = self.command.destination
+            && destination != source
+            && let Some(remove) = reply
+                .text()
+                .and_then(|element| Typed::new("LREM", &[b"0", element]))
+            && keyspace.apply_typed(db, destination, remove) == Reply::Integer(1)
+        {
+            reply = Reply::List(vec![Reply::Text(source.to_vec()), reply]);
+        }
+        if let Some((key, push)) = self.command.undo(&reply) {
+            keyspace.apply_typed(db, &key, push);
+        }
+    }
+
+    /// Returns true if a note's record holds this wait's command and its first element, each word behind its length.
+    fn is_in(&self, record: &[u8]) -> bool {
+        let field = |word: &&[u8]| [&(word.len() as u32).to_le_bytes()[..], word].concat();
+        let holds = |words: &[&[u8]]| {
+            let fields: Vec<u8> = words.iter().flat_map(field).collect();
+            record.windows(fields.len()).any(|bytes| bytes == fields)
+        };
+        self.first_element()
+            .is_some_and(|first| holds(&[first]) && holds(&self.call.args))
+    }
+}
