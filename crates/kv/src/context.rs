@@ -32,6 +32,9 @@ pub trait Effects {
         let _ = (event, database, key);
     }
 
+    /// The command has made its own changes. Further events come from eviction or waiting clients.
+    fn command_done(&mut self) {}
+
     /// Looks for the client of a wait.
     fn waiting_client(&self, gateway: u64, wait: WaitId) -> WaitingClient {
         let _ = (gateway, wait);
@@ -152,6 +155,9 @@ impl<'a> ReadContext<'a> {
         // A paused read looks its keys up again in each turn.
         if !self.work().has_task() {
             self.store.counters().count_lookup(entry.is_some());
+            if entry.is_none() {
+                self.store.trace_miss(self.database, key);
+            }
         }
         entry
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 
 use crate::events::KeyEvent;
+use crate::expiries::{Due, Expiries};
 use crate::garbage::GarbageQueue;
 use crate::keyspace::{Entry, Key, Keyspace, Place, Placement, Position};
 use crate::tree::Garbage;
@@ -52,8 +53,8 @@ pub(crate) struct ExpiredFirst {
 pub(crate) struct Database {
     keys: Keyspace,
     /// Every key of which something expires, by the first time at which that happens. Invariant: exactly the
-    /// keys of `keys` whose entry has an [`Entry::next_expiry`].
-    expiries: BTreeSet<(u64, Key)>,
+    /// keys of `keys` whose entry has a [`Due`].
+    expiries: Expiries,
     /// The number of keys that were removed because they expired. A statistic, not state.
     expired_count: Cell<u64>,
     /// The keys that commands met as expired and removed, since [`Database::take_expired`]. Not state.
@@ -66,7 +67,7 @@ impl Database {
     pub(crate) fn new(placement: Placement) -> Self {
         Database {
             keys: Keyspace::new(placement),
-            expiries: BTreeSet::new(),
+            expiries: Expiries::default(),
             expired_count: Cell::new(0),
             expired: Vec::new(),
             garbage: GarbageQueue::default(),
@@ -74,11 +75,10 @@ impl Database {
     }
 
     /// A database of these keys. `expiries` are those of all keys that expire, in any order.
-    pub(crate) fn from_parts(keys: Keyspace, expiries: Vec<(u64, Key)>) -> Self {
+    pub(crate) fn from_parts(keys: Keyspace, expiries: Vec<(Due, Key)>) -> Self {
         Database {
             keys,
-            // Sorts, then builds the tree from its leaves: no search per key.
-            expiries: BTreeSet::from_iter(expiries),
+            expiries: Expiries::new(expiries),
             expired_count: Cell::new(0),
             expired: Vec::new(),
             garbage: GarbageQueue::default(),
@@ -97,7 +97,7 @@ impl Database {
         match self.keys.find(key) {
             Ok(place) => {
                 let entry = self.keys.entry_mut(place);
-                let before = entry.next_expiry();
+                let before = Due::of(entry);
                 let expired = entry.is_expired(time_ms);
                 let kept = entry.expire_at().filter(|_| !expired);
                 let after = match expiry {
@@ -108,12 +108,12 @@ impl Database {
                 value.replace(&mut entry.value, &mut self.garbage);
                 entry.version = version;
                 entry.expire_at = after.and_then(NonZeroU64::new);
-                let after = entry.next_expiry();
+                let after = Due::of(entry);
                 if expired {
                     let key = entry.key.clone();
                     self.note_expired(key);
                 }
-                self.reindex(key, before, after);
+                self.expiries.update(key, before, after);
                 expired
             }
             Err(place) => {
@@ -127,9 +127,9 @@ impl Database {
                     version,
                     expire_at: at,
                 };
-                let expiry = entry.next_expiry();
+                let expiry = Due::of(&entry);
                 self.keys.insert(place, entry);
-                self.reindex(key, None, expiry);
+                self.expiries.update(key, None, expiry);
                 true
             }
         }
@@ -184,8 +184,9 @@ impl Database {
         }
         if expiry != expiry_before {
             let of_key = entry.expire_at();
-            let first = |of_value: Option<u64>| of_key.into_iter().chain(of_value).min();
-            self.reindex(key, first(expiry_before), first(expiry));
+            let first = |of_value| Due::new(of_key, of_value);
+            self.expiries
+                .update(key, first(expiry_before), first(expiry));
         }
         if is_removed {
             drop(self.remove_at(place));
@@ -210,11 +211,11 @@ impl Database {
             return false;
         };
         let entry = self.keys.entry_mut(place);
-        let before = entry.next_expiry();
+        let before = Due::of(entry);
         entry.version = version;
         entry.expire_at = expire_at.and_then(NonZeroU64::new);
-        let after = entry.next_expiry();
-        self.reindex(key, before, after);
+        let after = Due::of(entry);
+        self.expiries.update(key, before, after);
         true
     }
 
@@ -258,11 +259,11 @@ impl Database {
             });
         }
         let entry = self.keys.entry_mut(place);
-        let before = entry.next_expiry();
+        let before = Due::of(entry);
         let count = entry.value.remove_expired(time_ms, count_max);
         entry.version = version;
-        let (key, after) = (entry.key.clone(), entry.next_expiry());
-        self.reindex(&key, before, after);
+        let (key, after) = (entry.key.clone(), Due::of(entry));
+        self.expiries.update(&key, before, after);
         Some(ExpiredFirst {
             key,
             count,
@@ -283,9 +284,9 @@ impl Database {
         if let Some(entry) = entry
             && let Err(place) = self.keys.find(key)
         {
-            let expiry = entry.next_expiry();
+            let expiry = Due::of(&entry);
             self.keys.insert(place, entry);
-            self.reindex(key, None, expiry);
+            self.expiries.update(key, None, expiry);
         }
     }
 
@@ -348,6 +349,11 @@ impl Database {
         &self.keys
     }
 
+    /// The keys that have a time to live, in the order of expiry.
+    pub(crate) fn volatile(&self) -> &BTreeSet<(u64, Key)> {
+        &self.expiries.volatile
+    }
+
     /// The earliest expiry.
     pub(crate) fn next_expiry(&self) -> Option<u64> {
         self.expiries.first().map(|(expire_at, _)| *expire_at)
@@ -387,26 +393,8 @@ impl Database {
 
     fn take_at(&mut self, place: Place) -> Entry {
         let entry = self.keys.remove(place);
-        self.reindex(&entry.key, entry.next_expiry(), None);
+        self.expiries.update(&entry.key, Due::of(&entry), None);
         entry
-    }
-
-    /// Moves a key in the order of expiry.
-    fn reindex(&mut self, key: &[u8], before: Option<u64>, after: Option<u64>) {
-        if before == after {
-            return;
-        }
-        if let Some(before) = before {
-            let removed = self.expiries.remove(&(before, Key::new(key)));
-            assert!(
-                removed,
-                "{:?} at {before} was not indexed by expiry",
-                Key::new(key)
-            );
-        }
-        if let Some(after) = after {
-            self.expiries.insert((after, Key::new(key)));
-        }
     }
 }
 

@@ -24,6 +24,12 @@ pub enum KeyEvent {
     Stream(&'static str),
     /// Class `x`: the key was removed because its time was over.
     Expired,
+    /// Class `e`: the key was removed to stay within `maxmemory`.
+    Evicted,
+    /// Class `m`: a read did not find the key. See [`Trace`](crate::Trace).
+    Miss,
+    /// Whole databases were flushed or swapped. The event has an empty key and no class.
+    Databases,
     /// Class `n`: there was no such key before. What the command did to it follows.
     New,
     /// A consumer read or acknowledged entries of a stream. Nobody is told, and WATCH does not see
@@ -44,7 +50,9 @@ impl KeyEvent {
             | KeyEvent::Stream(name) => name,
             KeyEvent::Expired => "expired",
             KeyEvent::New => "new",
-            KeyEvent::Hidden => "",
+            KeyEvent::Evicted => "evicted",
+            KeyEvent::Miss => "keymiss",
+            KeyEvent::Hidden | KeyEvent::Databases => "",
         }
     }
 

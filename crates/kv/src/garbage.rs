@@ -3,10 +3,10 @@
 //! A value can have millions of elements, and a database millions of keys. To free them takes a large part
 //! of a second, in which a node would answer nobody. So they are taken out at once and freed bit by bit.
 
-use std::collections::BTreeSet;
 use std::collections::btree_set;
 use std::fmt;
 
+use crate::expiries::Expiries;
 use crate::keyspace::{DetachedSegment, Key};
 use crate::tree::Garbage;
 use crate::types::Value;
@@ -49,11 +49,13 @@ impl GarbageQueue {
     pub(crate) fn add_database(
         &mut self,
         segments: impl Iterator<Item = DetachedSegment>,
-        expiries: BTreeSet<(u64, Key)>,
+        expiries: Expiries,
     ) {
         self.0.extend(segments.map(Part::Segment));
-        if !expiries.is_empty() {
-            self.0.push(Part::Expiries(expiries.into_iter()));
+        for keys in [expiries.volatile, expiries.persistent] {
+            if !keys.is_empty() {
+                self.0.push(Part::Expiries(keys.into_iter()));
+            }
         }
     }
 

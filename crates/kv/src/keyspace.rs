@@ -25,6 +25,7 @@ use std::sync::Arc;
 
 use buggify::Point;
 
+use crate::memory::entry_bytes;
 use crate::rolling;
 use crate::tree::Garbage;
 use crate::types::Value;
@@ -52,6 +53,8 @@ pub(crate) struct Keyspace {
     key_count: usize,
     /// The sum of the hashes of all entries but the one at `open`.
     sum: u64,
+    /// The bytes that the same entries count towards `maxmemory`.
+    data_bytes: u64,
     /// The entry that was handed out last to be changed. It is added to `sum` when it cannot change any
     /// more: before anything else is changed.
     open: Option<Place>,
@@ -72,6 +75,7 @@ impl Keyspace {
             directory: Directory::of_one(),
             key_count: 0,
             sum: 0,
+            data_bytes: 0,
             open: None,
             placement,
         }
@@ -86,6 +90,7 @@ impl Keyspace {
         } = place;
         self.settle();
         self.sum = self.sum.wrapping_add(rolling::of_entry(&entry));
+        self.data_bytes += entry_bytes(&entry);
         let changed = self.directory.get_mut(segment);
         changed.insert(rank, position, entry);
         self.key_count += 1;
@@ -104,6 +109,7 @@ impl Keyspace {
         let is_small = segment.len() < SEGMENT_KEYS_MIN;
         self.key_count -= 1;
         self.sum = self.sum.wrapping_sub(rolling::of_entry(&entry));
+        self.data_bytes -= entry_bytes(&entry);
         if is_small {
             self.merge(place.segment);
         }
@@ -115,6 +121,7 @@ impl Keyspace {
         self.settle();
         let entry = self.directory.get_mut(place.segment).entry_mut(place.rank);
         self.sum = self.sum.wrapping_sub(rolling::of_entry(entry));
+        self.data_bytes -= entry_bytes(entry);
         self.open = Some(place);
         entry
     }
@@ -135,6 +142,11 @@ impl Keyspace {
             .open
             .map_or(0, |place| rolling::of_entry(self.entry(place)));
         self.sum.wrapping_add(open)
+    }
+
+    /// The bytes that all entries count towards `maxmemory`.
+    pub(crate) fn data_bytes(&self) -> u64 {
+        self.data_bytes + self.open.map_or(0, |place| entry_bytes(self.entry(place)))
     }
 
     /// The place of a key: `Ok` when the key is there.
@@ -269,8 +281,11 @@ impl Keyspace {
 
     /// Adds what the entry that was handed out has become.
     fn settle(&mut self) {
-        self.sum = self.sum();
-        self.open = None;
+        if let Some(place) = self.open.take() {
+            let entry = self.directory.get(place.segment).entry(place.rank);
+            self.sum = self.sum.wrapping_add(rolling::of_entry(entry));
+            self.data_bytes += entry_bytes(entry);
+        }
     }
 
     fn split(&mut self, at: At) {

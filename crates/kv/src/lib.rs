@@ -40,16 +40,20 @@ mod database;
 mod digest;
 mod errors;
 mod events;
+mod expiries;
 mod functions;
 mod garbage;
 mod job;
 mod keyspace;
+mod memory;
+mod notifications;
 mod rolling;
 mod scripts;
 mod settings;
 mod snapshot;
 mod store;
 mod task;
+mod trace;
 mod types;
 mod waits;
 
@@ -77,9 +81,15 @@ pub use key_spec::{
     BeginSearch, FindKeys, KeyFlags, KeySpec, KeysError, command_keys, command_keys_and_flags,
 };
 pub use keyspace::{Key, SLOT_COUNT, key_slot};
+pub use memory::{EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY};
+pub use notifications::Notifications;
 pub use scripts::{Kill, is_panic_caught};
-pub use settings::{SCRIPT_STEPS_MAX, SETTINGS, Setting};
+pub use settings::{
+    CONFIGURED_PREFIX, MAXMEMORY, MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS, REDIS_MODE,
+    SCRIPT_STEPS_MAX, SETTINGS, Setting,
+};
 pub use snapshot::{BLOCK_BYTES_TARGET, Blocks, Frozen, LoadError, SnapshotLoader};
 pub use store::{DATABASE_COUNT, EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Stats, Store};
 pub use table::{all, by_id, lookup, lookup_full_name, lookup_request, lookup_subcommand};
+pub use trace::Trace;
 pub use waits::{ReadWait, UnblockReply, WAIT_NOTE, WaitEvent, WaitId, WaitNote, WaitingClient};

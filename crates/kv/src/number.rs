@@ -57,6 +57,35 @@ pub(crate) fn index_range(start: i64, stop: i64, length: usize) -> Range<usize> 
     start as usize..end as usize
 }
 
+/// Parses a size as Redis's CONFIG SET does: `100`, `100b`, `2k` (2,000), `2kb` (2,048), up to `gb`.
+/// A text without digits means 0.
+///
+/// # Errors
+/// Returns Redis's reason if the text is not a size.
+pub fn parse_size(text: &[u8]) -> Result<i64, &'static str> {
+    let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    let (digits, unit) = text.split_at(digits);
+    let factor = match &unit.to_ascii_lowercase()[..] {
+        b"" | b"b" => Some(1),
+        b"k" => Some(1_000),
+        b"kb" => Some(1 << 10),
+        b"m" => Some(1_000_000),
+        b"mb" => Some(1 << 20),
+        b"g" => Some(1_000_000_000),
+        b"gb" => Some(1 << 30),
+        _ => None,
+    };
+    let count = if digits.is_empty() {
+        Some(0)
+    } else {
+        parse_integer(digits)
+    };
+    let bytes = count.zip(factor);
+    bytes
+        .and_then(|(count, factor)| count.checked_mul(factor))
+        .ok_or("argument must be a memory value")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,12 +18,15 @@ use crate::events::KeyEvent;
 use crate::functions::Catalogue;
 use crate::job::Work;
 use crate::keyspace::{Entry, Key, Placement, Position};
+use crate::memory::{MemoryLimit, OUT_OF_MEMORY};
 use crate::rolling;
 use crate::scripts::undo::Journal;
 use crate::scripts::{self, Scripts};
+use crate::settings::SettingValues;
 use crate::snapshot::{Encoding, Frozen};
 use crate::task::steps;
 use crate::users::{Acting, Users};
+use crate::trace::Trace;
 use crate::waits::Waits;
 
 /// The number of databases, Redis's default.
@@ -92,6 +95,12 @@ pub struct Store {
     /// The users of the system's database, parsed.
     pub(crate) users: Users,
     pub(crate) acting: Acting,
+    /// A copy of the cluster's settings, which are entries of that database too.
+    pub(crate) settings: SettingValues,
+    /// The bookkeeping of `maxmemory` within an entry.
+    pub(crate) memory: MemoryLimit,
+    /// The inner steps of the current command, if somebody watches. Not state.
+    pub(crate) trace: RefCell<Option<Trace>>,
     /// The cluster's secret.
     secret: [u8; 16],
 }
@@ -117,6 +126,9 @@ impl Store {
             waits: Waits::default(),
             users: Users::default(),
             acting: Acting::default(),
+            settings: SettingValues::default(),
+            memory: MemoryLimit::default(),
+            trace: RefCell::default(),
             secret: [0; 16],
         }
     }
@@ -159,12 +171,14 @@ impl Store {
             true => time_ms,
         };
         self.expire_due();
+        let evicted = self.evict_before_entry();
+        self.expired.extend(evicted);
         if !buggify::point(Point::FreeingPutOff) {
             self.tidy();
         }
     }
 
-    /// The events of what [`Store::begin_entry`] has just removed because it expired, with databases and keys.
+    /// Returns the events of the keys that [`Store::begin_entry`] expired or evicted, with databases and keys.
     pub fn take_expired(&mut self) -> Vec<(KeyEvent, u8, Key)> {
         std::mem::take(&mut self.expired)
     }
@@ -205,6 +219,10 @@ impl Store {
             out.error(error_text::feature_level(spec, args, level));
             return WriteOutcome::Done;
         }
+        if !self.admit_write(spec) {
+            out.error(OUT_OF_MEMORY);
+            return WriteOutcome::Done;
+        }
         let version = self.current_version();
         self.work.extend_turn(args.len());
         handler(
@@ -217,8 +235,10 @@ impl Store {
             self.operation = before;
             return WriteOutcome::Paused;
         }
+        effects.command_done();
         self.begin_wait(spec, database, args, effects);
         self.serve_waits(effects);
+        self.evict_after_write(args, effects);
         WriteOutcome::Done
     }
 
@@ -295,6 +315,9 @@ impl Store {
         Store {
             users: Users::of(&databases[usize::from(SYSTEM_DATABASE)]),
             acting: Acting::default(),
+            settings: SettingValues::of(&databases[usize::from(SYSTEM_DATABASE)]),
+            memory: MemoryLimit::default(),
+            trace: RefCell::default(),
             waits: Waits::of(&databases[usize::from(SYSTEM_DATABASE)]),
             databases,
             time_ms,
@@ -438,6 +461,7 @@ impl Store {
             keyspace_hits: self.counters.hits.get(),
             keyspace_misses: self.counters.misses.get(),
             expired_keys: self.databases.iter().map(Database::expired_count).sum(),
+            evicted_keys: self.memory.evicted_count.get(),
         }
     }
 
@@ -447,6 +471,7 @@ impl Store {
         let Counters { hits, misses } = &self.counters;
         hits.set(hits.get() + stats.keyspace_hits);
         misses.set(misses.get() + stats.keyspace_misses);
+        *self.memory.evicted_count.get_mut() += stats.evicted_keys;
         if let Some(database) = self.databases.first_mut() {
             database.add_expired_count(stats.expired_keys);
         }
@@ -456,6 +481,7 @@ impl Store {
     pub fn reset_stats(&self) {
         self.counters.hits.set(0);
         self.counters.misses.set(0);
+        self.memory.evicted_count.set(0);
         self.databases
             .iter()
             .for_each(Database::reset_expired_count);
@@ -680,6 +706,8 @@ pub struct Stats {
     pub keyspace_misses: u64,
     /// Keys removed because they expired.
     pub expired_keys: u64,
+    /// Keys removed to stay within `maxmemory`.
+    pub evicted_keys: u64,
 }
 
 /// The counters behind [`Stats`]. Not part of the state: reads move them, on one node only.

@@ -181,6 +181,11 @@ impl<L: Layout> Tree<L> {
         self.root.sum.hash
     }
 
+    /// The bytes of the elements, with their lengths. Equal for equal contents.
+    pub fn packed_bytes(&self) -> usize {
+        self.root.sum.bytes
+    }
+
     /// The bytes allocated by all nodes.
     pub fn heap_bytes(&self) -> usize {
         self.root.heap_bytes

@@ -47,6 +47,8 @@ fn compare(path: &Path) {
                 compared += 1;
             }
         }
+        let loaded = replica.reloaded().store;
+        assert_eq!(loaded.data_bytes(), replica.store.data_bytes(), "{file}");
         let commands = script.lines().filter(|line| line.starts_with('>')).count();
         assert_eq!(compared, commands, "{file}: a command without a reply");
     }

@@ -7,7 +7,7 @@ pub struct Flags(u8);
 /// All flags, in the order in which Redis lists them.
 const NAMES: [(&str, Flags); 5] = [
     ("no-writes", Flags::NO_WRITES),
-    ("allow-oom", Flags(1 << 1)),
+    ("allow-oom", Flags::ALLOW_OOM),
     ("allow-stale", Flags(1 << 2)),
     ("no-cluster", Flags::NO_CLUSTER),
     ("allow-cross-slot-keys", Flags(1 << 4)),
@@ -16,6 +16,8 @@ const NAMES: [(&str, Flags); 5] = [
 impl Flags {
     /// The script changes nothing.
     pub const NO_WRITES: Flags = Flags(1);
+    /// The script may write while the data exceeds `maxmemory`.
+    pub const ALLOW_OOM: Flags = Flags(1 << 1);
     /// The script does not run in a cluster.
     pub const NO_CLUSTER: Flags = Flags(1 << 3);
 

@@ -6,6 +6,7 @@ use resp::Encoder;
 use crate::context::{ReadContext, WriteContext};
 use crate::digest::Digest;
 use crate::errors;
+use crate::events::KeyEvent;
 use crate::keyspace::Entry;
 use crate::number::parse_integer;
 use crate::store::DATABASE_COUNT;
@@ -22,6 +23,7 @@ pub(crate) fn flushdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     }
     let database = context.database_number();
     context.store_mut().flush([database]);
+    context.effects().key_event(KeyEvent::Databases, 0, b"");
     out.ok();
 }
 
@@ -31,6 +33,7 @@ pub(crate) fn flushall(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
         return out.error(errors::SYNTAX);
     }
     context.store_mut().flush(0..DATABASE_COUNT);
+    context.effects().key_event(KeyEvent::Databases, 0, b"");
     out.ok();
 }
 
@@ -52,6 +55,7 @@ pub(crate) fn swapdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         return out.error(errors::DATABASE_OUT_OF_RANGE);
     };
     context.store_mut().swap_databases(first, second);
+    context.effects().key_event(KeyEvent::Databases, 0, b"");
     out.ok();
 }
 
@@ -75,7 +79,7 @@ pub(crate) fn object_encoding(context: &ReadContext<'_>, args: &[&[u8]], out: &m
     }
 }
 
-/// `OBJECT FREQ key`: there is no eviction, so nothing counts accesses, and Redis's words for that
+/// `OBJECT FREQ key`: there is no LFU policy, so nothing counts accesses, and Redis's words for that
 /// case are right.
 pub(crate) fn object_freq(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     match context.get(args[2]) {

@@ -232,7 +232,8 @@ fn prepare(
         Some(count) => rest.split_at(count as usize),
     };
     let function = found.function;
-    if let Some(error) = refusal(function.flags, only_reads) {
+    let refused = refusal(function.flags, only_reads);
+    if let Some(error) = refused.or_else(|| store.script_refusal(Some(function.flags))) {
         return Err(error.into());
     }
     let mut engine = catalogue.engine(&found.library, store.database(SYSTEM_DATABASE))?;

@@ -7,6 +7,7 @@
 use super::directory::Directory;
 use super::segment::{SEGMENT_KEYS_LIMIT, SEGMENT_KEYS_MAX, Segment};
 use super::{Entry, Keyspace, Placement, Position};
+use crate::memory::entry_bytes;
 use crate::rolling;
 
 /// The keys of each segment that is built. Full segments would all be cut by the first insertions; at
@@ -66,6 +67,7 @@ impl Builder {
         }
         let sum = self.keyspace.sum;
         self.keyspace.sum = sum.wrapping_add(rolling::of_entry(&entry));
+        self.keyspace.data_bytes += entry_bytes(&entry);
         self.filling.push(position, entry);
         self.keyspace.key_count += 1;
         Ok(())

@@ -66,6 +66,11 @@ impl Position {
     /// Before or at every position.
     pub(crate) const FIRST: Position = Position(0);
 
+    /// Returns the position in the same slot that has the upper bits of `hash`.
+    pub(crate) fn with_hash(self, hash: u64) -> Position {
+        Position(self.0 >> HASH_BITS << HASH_BITS | hash >> (64 - HASH_BITS))
+    }
+
     /// The first position of a slot; of the slot after the last, the end is `None`.
     pub(crate) fn of_slot(slot: u16) -> Option<Position> {
         (slot < SLOT_COUNT).then(|| Position(u64::from(slot) << HASH_BITS))

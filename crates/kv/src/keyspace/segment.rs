@@ -64,12 +64,6 @@ impl Entry {
         self.expire_at.map(NonZeroU64::get)
     }
 
-    /// When the key or a part of its value expires first.
-    pub(crate) fn next_expiry(&self) -> Option<u64> {
-        let of_value = self.value.next_expiry(0);
-        self.expire_at().into_iter().chain(of_value).min()
-    }
-
     /// The bytes that this entry takes: its part of the segment, and what key and value allocate.
     pub(crate) fn used_bytes(&self) -> usize {
         let in_segment = size_of::<Entry>() + size_of::<Place>();

@@ -143,7 +143,8 @@ fn prepare(
     let mut scripts = store.take_scripts();
     match scripts.compile(digest, source) {
         Ok((engine, program, flags)) => {
-            if let Some(error) = flags.and_then(|flags| refusal(flags, call.only_reads)) {
+            let refused = flags.and_then(|flags| refusal(flags, call.only_reads));
+            if let Some(error) = refused.or_else(|| store.script_refusal(flags)) {
                 out.error(error);
                 store.put_scripts(scripts);
                 return None;

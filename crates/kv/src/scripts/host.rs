@@ -114,6 +114,7 @@ impl<T: Target> Host for Commands<T> {
                 return Ok(0);
             }
         };
+        self.target.store().trace_call(self.database, args);
         let mut cost = Cost::of(self.target.store(), self.database, spec, args);
         // Arguments may name one large string many times.
         if spec.is_write() && cost.written_bytes > WRITTEN_BYTES_MAX {
@@ -165,6 +166,9 @@ impl Target for Applied<'_, '_> {
     fn write(&mut self, spec: &CommandSpec, database: u8, args: &[&[u8]], out: &mut Encoder<'_>) {
         if self.is_read_only {
             return out.error("ERR Write commands are not allowed from read-only scripts.");
+        }
+        if self.store().refuses_script_write(spec) {
+            return out.error(crate::OUT_OF_MEMORY);
         }
         if let Handler::Write(handler) = spec.handler {
             handler(&mut self.context.in_database(database), args, out);

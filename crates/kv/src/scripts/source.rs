@@ -7,7 +7,7 @@ const CLUSTER_REFUSED: &str = "ERR Can not run script on cluster, 'no-cluster' f
 
 /// Returns why a script with these flags may not run. `is_read_only`: it is called by a command that only reads.
 ///
-/// The flags for full memory and for old data change nothing here, nor does the one for keys of several slots,
+/// The flag for old data changes nothing here, nor does the one for keys of several slots,
 /// which every script may use.
 pub(crate) fn refusal(flags: Flags, is_read_only: bool) -> Option<&'static str> {
     if flags.contains(Flags::NO_CLUSTER) {

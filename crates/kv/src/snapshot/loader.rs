@@ -4,6 +4,7 @@ use thiserror::Error;
 
 use super::block::{BlockReader, Encoding, Malformed, OpenEntry};
 use crate::database::Database;
+use crate::expiries::Due;
 use crate::keyspace::{Builder, Entry, Key, Placement, PushError};
 use crate::store::{SYSTEM_DATABASE, Store, VERSION_OPERATION_BITS};
 
@@ -93,7 +94,7 @@ pub struct SnapshotLoader {
     /// The database that follows them.
     keys: Builder,
     /// Its expiries.
-    expiries: Vec<(u64, Key)>,
+    expiries: Vec<(Due, Key)>,
     /// The entry that the last block has begun and not ended.
     open: Option<OpenEntry>,
     key_count: usize,
@@ -159,7 +160,7 @@ impl SnapshotLoader {
         if version == 0 || version >> VERSION_OPERATION_BITS > self.applied {
             return Err(LoadError::Version { version });
         }
-        let expiry = entry.next_expiry().map(|at| (at, entry.key.clone()));
+        let expiry = Due::of(&entry).map(|due| (due, entry.key.clone()));
         self.keys.push(entry).map_err(|error| match error {
             PushError::Order => LoadError::OutOfOrder { database },
             PushError::Crowded => LoadError::Malformed,

@@ -629,6 +629,10 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "index1 index2",
         )
         .writes(server_data::swapdb),
+    command(499, "monitor", 1)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        .docs("Streams the commands of this node's clients.", "O(1)", ""),
     command(478, "lolwut", -1)
         .in_group(Group::Server, "5.0.0")
         .flags(&[READONLY, FAST])

@@ -168,6 +168,7 @@ impl<L: Layout> Strip<L> {
         let [_, _, _, _, c0, c1, c2, c3, hash @ ..] = *head;
         Sum {
             count: u32::from_le_bytes([c0, c1, c2, c3]) as usize,
+            bytes: self.packed_bytes(),
             hash: u64::from_le_bytes(hash),
         }
     }

@@ -32,10 +32,12 @@ impl Order for ByKey {
     const BASE: u64 = 1;
 }
 
-/// The number of elements in a sequence and their hash.
+/// The number of elements in a sequence, their size and their hash.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) struct Sum {
     pub(super) count: usize,
+    /// The bytes of the records, with their lengths. Not kept for [`Change::before`].
+    pub(super) bytes: usize,
     pub(super) hash: u64,
 }
 
@@ -45,6 +47,7 @@ impl Sum {
     pub(super) fn of_record(record: &[u8]) -> Self {
         Sum {
             count: 1,
+            bytes: super::record::size(record.len()),
             hash: rolling::of_bytes(ByPlace::BASE, record),
         }
     }
@@ -54,6 +57,7 @@ impl Sum {
     pub(super) fn join<O: Order>(self, next: Sum) -> Sum {
         Sum {
             count: self.count + next.count,
+            bytes: self.bytes + next.bytes,
             hash: self
                 .hash
                 .wrapping_add(power::<O>(self.count).wrapping_mul(next.hash)),
@@ -66,6 +70,7 @@ impl Sum {
         let count = self.count - end.count;
         Sum {
             count,
+            bytes: self.bytes - end.bytes,
             hash: self
                 .hash
                 .wrapping_sub(power::<O>(count).wrapping_mul(end.hash)),
@@ -102,7 +107,11 @@ impl Change {
             sum_before()
         };
         Change {
-            before: Sum { count: index, hash },
+            before: Sum {
+                count: index,
+                bytes: 0,
+                hash,
+            },
             removed,
             added: Sum::default(),
         }
@@ -124,6 +133,7 @@ impl Change {
         };
         Sum {
             count: total.count - self.removed.count + self.added.count,
+            bytes: total.bytes - self.removed.bytes + self.added.bytes,
             hash: self
                 .before
                 .hash

@@ -33,6 +33,10 @@ pub(crate) trait DataType: Variant + Default {
     /// The steps of a script whose command looks at all of the contents: one for each element. Equal on all replicas.
     fn steps(&self) -> usize;
 
+    /// The bytes that count towards `maxmemory`. Must take constant time, and must be the same after
+    /// the value is loaded from a snapshot.
+    fn data_bytes(&self) -> usize;
+
     /// The bytes that the value holds outside of itself, for MEMORY USAGE.
     fn heap_bytes(&self) -> usize;
 
@@ -154,6 +158,13 @@ macro_rules! data_types {
             pub(crate) fn length(&self) -> usize {
                 match self {
                     $(Value::$variant(value) => DataType::length(value),)*
+                }
+            }
+
+            /// See [`DataType::data_bytes`].
+            pub(crate) fn data_bytes(&self) -> usize {
+                match self {
+                    $(Value::$variant(value) => value.data_bytes(),)*
                 }
             }
 

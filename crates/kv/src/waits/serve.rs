@@ -36,6 +36,7 @@ impl Store {
     pub fn end_transaction(&mut self, effects: &mut dyn Effects) {
         self.waits.is_in_transaction = false;
         self.serve_waits(effects);
+        self.evict_after_unit(effects);
     }
 
     /// Ends the waits whose time is over, in the order of (time, wait). Belongs behind [`Store::begin_entry`].

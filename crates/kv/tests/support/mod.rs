@@ -5,6 +5,8 @@
 use kv::{CommandSpec, Effects, Handler, KeyEvent, ReadEnv, ReadOutcome, Store, WriteOutcome};
 use resp::{Encoder, Protocol};
 
+const SECRET: [u8; 16] = *b"0123456789abcdef";
+
 /// A message that was published.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Published {
@@ -60,7 +62,7 @@ pub(crate) struct Replica {
 
 impl Replica {
     pub(crate) fn new() -> Self {
-        Self::with_secret(*b"0123456789abcdef")
+        Self::with_secret(SECRET)
     }
 
     pub(crate) fn with_secret(secret: [u8; 16]) -> Self {
@@ -77,6 +79,21 @@ impl Replica {
             seed: 1,
             steps_per_turn: u64::MAX,
             pause_count: 0,
+        }
+    }
+
+    /// Returns a replica that starts from a snapshot of this one, which must have the default secret.
+    pub(crate) fn reloaded(&self) -> Self {
+        let frozen = self.store.freeze();
+        let mut loader = kv::SnapshotLoader::new(SECRET, frozen.applied(), frozen.time_ms());
+        for block in frozen.blocks() {
+            loader.block(&block).expect("our own block");
+        }
+        Replica {
+            store: loader.finish(),
+            index: self.index,
+            time_ms: self.time_ms,
+            ..Replica::new()
         }
     }
 

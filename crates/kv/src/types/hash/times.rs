@@ -72,6 +72,11 @@ impl Times {
         self.sum
     }
 
+    /// Counts two trees even while the times are in a strip: a snapshot does not keep that difference.
+    pub(super) fn data_bytes(&self) -> usize {
+        2 * self.fields.packed_bytes()
+    }
+
     pub(super) fn heap_bytes(&self) -> usize {
         self.fields.heap_bytes()
     }

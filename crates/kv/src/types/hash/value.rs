@@ -8,6 +8,7 @@ use rdb::{Element, Kind, Writer};
 
 use super::encoding::{self, HashDecoder};
 use super::expiry::Expiring;
+use crate::memory::COLLECTION_BYTES;
 use crate::tree::{Fields, Garbage, Pairs, Strip, Tree};
 use crate::types::DataType;
 use crate::types::collection::{is_same_member, member_hash};
@@ -220,6 +221,15 @@ impl DataType for HashValue {
 
     fn steps(&self) -> usize {
         self.untimed_len()
+    }
+
+    fn data_bytes(&self) -> usize {
+        let fields = match self.kept() {
+            Kept::Small(strip) => strip.packed_bytes(),
+            Kept::Large(tree) => tree.packed_bytes(),
+        };
+        let times = self.expiring().map_or(0, |it| it.times.data_bytes());
+        COLLECTION_BYTES + fields + times
     }
 
     fn heap_bytes(&self) -> usize {

@@ -11,6 +11,7 @@ use rdb::{Element, Kind, Writer};
 
 use super::encoding::{self, ListDecoder};
 use crate::events::KeyEvent;
+use crate::memory::COLLECTION_BYTES;
 use crate::tree::{Builder, Garbage, Items, Strip, Tree, TreeIter};
 use crate::types::DataType;
 
@@ -185,6 +186,14 @@ impl DataType for List {
 
     fn steps(&self) -> usize {
         self.len()
+    }
+
+    fn data_bytes(&self) -> usize {
+        let elements = match self {
+            List::Small(strip) => strip.packed_bytes(),
+            List::Large(tree) => tree.packed_bytes(),
+        };
+        COLLECTION_BYTES + elements
     }
 
     fn heap_bytes(&self) -> usize {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use rdb::{Element, Kind, Writer};
 
 use super::encoding::{self, SetDecoder};
+use crate::memory::COLLECTION_BYTES;
 use crate::number::parse_integer;
 use crate::rolling;
 use crate::tree::{Garbage, Items, Members, Strip, Tree};
@@ -222,6 +223,17 @@ impl DataType for SetValue {
 
     fn steps(&self) -> usize {
         self.len()
+    }
+
+    fn data_bytes(&self) -> usize {
+        let members = match &self.0 {
+            Repr::Small(strip) => strip.packed_bytes(),
+            Repr::Shared(shared) => match &**shared {
+                Shared::Integers(integers, _) => 8 * integers.len(),
+                Shared::Large(tree) => tree.packed_bytes(),
+            },
+        };
+        COLLECTION_BYTES + members
     }
 
     fn heap_bytes(&self) -> usize {

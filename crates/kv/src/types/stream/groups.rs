@@ -308,6 +308,15 @@ impl Groups {
         owned.map(|([_, _, time_ms, sequence], _)| StreamId::new(time_ms, sequence))
     }
 
+    /// The bytes of all records.
+    pub(super) fn packed_bytes(&self) -> usize {
+        self.groups.packed_bytes()
+            + self.consumers.packed_bytes()
+            + self.names.packed_bytes()
+            + self.pending.packed_bytes()
+            + self.owned.packed_bytes()
+    }
+
     /// The bytes allocated.
     pub(super) fn heap_bytes(&self) -> usize {
         self.groups.heap_bytes()

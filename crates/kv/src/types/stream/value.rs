@@ -10,6 +10,7 @@ use super::fields::{Fields, NameLists};
 use super::groups::Groups;
 use super::id::StreamId;
 use super::layouts::Entries;
+use crate::memory::COLLECTION_BYTES;
 use crate::rolling;
 use crate::tree::{Garbage, Tree, TreeIter};
 use crate::types::DataType;
@@ -186,6 +187,15 @@ impl DataType for Stream {
 
     fn steps(&self) -> usize {
         self.len()
+    }
+
+    fn data_bytes(&self) -> usize {
+        let names: usize = self.names().iter_from(0).map(<[u8]>::len).sum();
+        // A stream has six trees: one for the entries and five for the groups.
+        6 * COLLECTION_BYTES
+            + self.parts().entries.packed_bytes()
+            + names
+            + self.groups().packed_bytes()
     }
 
     fn heap_bytes(&self) -> usize {

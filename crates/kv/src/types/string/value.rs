@@ -185,6 +185,10 @@ impl DataType for StringValue {
         1 + StringValue::length(self) / 64
     }
 
+    fn data_bytes(&self) -> usize {
+        StringValue::length(self)
+    }
+
     fn heap_bytes(&self) -> usize {
         match &self.0 {
             Repr::Integer(_) | Repr::Inline { .. } => 0,

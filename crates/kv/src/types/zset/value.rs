@@ -8,6 +8,7 @@ use std::vec;
 use rdb::{Element, Kind, Writer};
 
 use super::encoding::{self, ZSetDecoder};
+use crate::memory::COLLECTION_BYTES;
 use crate::tree::{Builder, Garbage, MemberScores, OutOfOrder, Scores, Strip, Tree, TreeIter};
 use crate::types::DataType;
 use crate::types::collection::{is_same_member, member_hash};
@@ -65,6 +66,14 @@ impl ZSetValue {
             zset.0 = Repr::Large(Arc::new(trees));
         }
         zset
+    }
+
+    /// The bytes of the members and scores. Equal for a small and a large set with equal contents.
+    pub(crate) fn packed_bytes(&self) -> usize {
+        match &self.0 {
+            Repr::Small(strip) => strip.packed_bytes(),
+            Repr::Large(trees) => trees.by_score.packed_bytes(),
+        }
     }
 
     /// The number of members.
@@ -331,6 +340,14 @@ impl DataType for ZSetValue {
 
     fn steps(&self) -> usize {
         self.len()
+    }
+
+    fn data_bytes(&self) -> usize {
+        let by_member = match &self.0 {
+            Repr::Small(_) => 0,
+            Repr::Large(trees) => trees.by_member.packed_bytes(),
+        };
+        COLLECTION_BYTES + self.packed_bytes() + by_member
     }
 
     fn heap_bytes(&self) -> usize {

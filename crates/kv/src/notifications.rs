@@ -1,40 +1,38 @@
 //! Keyspace notifications: messages about what happens to keys, in the channels of Redis.
 //!
-//! Every node applies every entry and tells its own subscribers, in one order with PUBLISH. So what
-//! `notify-keyspace-events` selects is a matter of each node: no other notices it.
+//! Every node applies every entry and tells its own subscribers, in one order with PUBLISH.
+//! `notify-keyspace-events` is a setting of the cluster, so all nodes publish the same events.
 
 use std::fmt;
 
-use kv::KeyEvent;
+use crate::events::KeyEvent;
 
-/// The letters of `notify-keyspace-events`, in the order in which Redis shows them. Behind the classes come
-/// the two kinds of channels.
-const LETTERS: &str = "g$lshzxetdnKE";
+/// The letters of `notify-keyspace-events`, in the order in which Redis shows them. The state
+/// stores one bit for each, so the order must not change.
+const LETTERS: &str = "g$lshzxetdnKEm";
 /// The letters that `A` stands for.
 const ALL: &str = "g$lshzxetd";
 
-/// What `notify-keyspace-events` selects.
+/// The event classes and channels that `notify-keyspace-events` selects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Notifications {
+pub struct Notifications {
     /// One bit for each of [`LETTERS`].
-    bits: u16,
+    pub(crate) bits: u64,
 }
 
 impl Notifications {
-    /// The selection that a text of letters names. No key is ever evicted and there are no modules, so `e` and
-    /// `d` add nothing.
+    /// Parses the letters. There are no modules, so `d` selects nothing.
     ///
     /// # Errors
-    /// If there is another letter among them. `m`, misses of reads, is one: reads leave no trace in the log.
-    pub(crate) fn parse(letters: &[u8]) -> Result<Self, &'static str> {
+    /// Returns Redis's reason if a letter is unknown.
+    pub fn parse(letters: &[u8]) -> Result<Self, &'static str> {
         let mut bits = 0;
         for letter in letters {
             bits |= match letter {
                 b'A' => bits_of(ALL),
-                b'm' => return Err("Class m, misses of keys, is not supported."),
                 _ => match LETTERS.bytes().position(|known| known == *letter) {
                     Some(place) => 1 << place,
-                    None => return Err("Invalid event class character. Use 'Ag$lshzxeKEtdn'."),
+                    None => return Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."),
                 },
             };
         }
@@ -42,12 +40,13 @@ impl Notifications {
     }
 
     /// Returns true if messages about this event go to anybody.
-    pub(crate) fn selects(self, event: KeyEvent) -> bool {
+    #[inline]
+    pub fn selects(self, event: KeyEvent) -> bool {
         self.bits != 0 && self.has(class(event)) && (self.has("K") || self.has("E"))
     }
 
     /// The messages about an event: channel and text of each.
-    pub(crate) fn messages(
+    pub fn messages(
         self,
         event: KeyEvent,
         database: u8,
@@ -91,7 +90,7 @@ impl fmt::Display for Notifications {
     }
 }
 
-fn bits_of(letters: &str) -> u16 {
+fn bits_of(letters: &str) -> u64 {
     let places = letters.chars().filter_map(|letter| LETTERS.find(letter));
     places.fold(0, |bits, place| bits | 1 << place)
 }
@@ -107,8 +106,9 @@ fn class(event: KeyEvent) -> &'static str {
         KeyEvent::Stream(_) => "t",
         KeyEvent::Expired => "x",
         KeyEvent::New => "n",
-        // Events of a class that is not selected are told nobody.
-        _ => "",
+        KeyEvent::Evicted => "e",
+        KeyEvent::Miss => "m",
+        KeyEvent::Hidden | KeyEvent::Databases => "",
     }
 }
 
@@ -132,11 +132,12 @@ mod tests {
             ("g$lshzxetdE", "AE"),
             ("AnKE", "AKE"),
             ("En", "nE"),
+            ("KEg$xn", "g$xnKE"),
+            ("mAK", "AKm"),
         ] {
             assert_eq!(shown(letters), expected, "{letters}");
         }
         assert!(Notifications::parse(b"Kq").is_err());
-        assert!(Notifications::parse(b"Km").is_err());
     }
 
     #[test]

@@ -1,0 +1,232 @@
+//! The memory limit: counts the data, refuses writes above `maxmemory`, and evicts keys.
+//!
+//! Every replica must refuse the same writes and evict the same keys. So the count depends only on
+//! the data, never on allocations, and a replica that loads a snapshot arrives at the same number.
+//! The formula and the choice of victims are part of the log's meaning. Changing either needs a
+//! new feature level.
+//!
+//! A command, a script and a transaction are each one *unit*. The limit is checked when a unit
+//! begins, and keys are evicted when it ends. No unit is cut off halfway or sees a key vanish.
+
+use std::cell::Cell;
+
+use script::Flags;
+
+use crate::command::{CommandFlags, CommandSpec};
+use crate::context::Effects;
+use crate::database::Database;
+use crate::events::KeyEvent;
+use crate::keyspace::{Entry, Key, Keyspace, Position};
+use crate::settings::{MAXMEMORY, MAXMEMORY_POLICY};
+use crate::store::{DATABASE_COUNT, SYSTEM_DATABASE, Store};
+use crate::types::collection::Random;
+
+/// The reply to a write that is refused because the data exceeds `maxmemory`.
+pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+
+/// Keys that an entry may evict, beyond those that make room for its own arguments.
+pub const EVICT_PER_ENTRY_MAX: usize = 1_000;
+
+/// Bytes counted for a key's place in the keyspace.
+const KEY_BYTES: usize = 80;
+
+/// Bytes counted for a key's place in the index of expiries.
+const EXPIRY_BYTES: usize = 48;
+
+/// Bytes counted for the head of a collection.
+pub(crate) const COLLECTION_BYTES: usize = 32;
+
+/// Random keys that `volatile-random` tries before it uses the index of expiries.
+const SAMPLES_MAX: usize = 4;
+
+/// The values of `maxmemory-policy`. The state holds the index of the name.
+pub(crate) const POLICIES: &[&str] = &[
+    "noeviction",
+    "volatile-ttl",
+    "volatile-random",
+    "allkeys-random",
+];
+const VOLATILE_TTL: u64 = 1;
+const VOLATILE_RANDOM: u64 = 2;
+const ALLKEYS_RANDOM: u64 = 3;
+
+/// The limit's bookkeeping within one entry. Snapshots are taken between entries and omit it.
+#[derive(Debug, Default)]
+pub(crate) struct MemoryLimit {
+    /// A unit has begun and not ended.
+    is_in_unit: bool,
+    /// The data exceeded the limit when that unit began.
+    was_full: bool,
+    /// The running script declares `allow-oom`.
+    script_allows_oom: Cell<bool>,
+    /// Keys that the current entry may still evict.
+    evictions_left: usize,
+    /// Keys evicted by this process. Only a statistic.
+    pub(crate) evicted_count: Cell<u64>,
+}
+
+/// Returns the bytes that an entry counts towards the limit, in constant time.
+pub(crate) fn entry_bytes(entry: &Entry) -> u64 {
+    let expiry = entry
+        .expire_at
+        .map_or(0, |_| EXPIRY_BYTES + entry.key.len());
+    (KEY_BYTES + entry.key.len() + expiry + entry.value.data_bytes()) as u64
+}
+
+impl Store {
+    /// Returns the size of the data as `maxmemory` counts it. It is equal on all replicas.
+    pub fn data_bytes(&self) -> u64 {
+        let databases = (0..=SYSTEM_DATABASE).map(|number| self.database(number));
+        databases.map(|database| database.keys().data_bytes()).sum()
+    }
+
+    /// Returns true if the data exceeds `maxmemory`.
+    #[inline]
+    pub fn is_full(&self) -> bool {
+        let limit = self.setting(&MAXMEMORY);
+        limit != 0 && self.data_bytes() > limit
+    }
+
+    /// Returns true if the next entry will evict keys. An idle leader must then append one.
+    pub fn needs_eviction(&self) -> bool {
+        self.is_full() && (0..DATABASE_COUNT).any(|number| self.candidate_count(number) > 0)
+    }
+
+    /// Begins a unit, unless one is under way. Returns false if the write must be refused. The
+    /// caller of a transaction has checked all its commands before the first one runs.
+    pub(crate) fn admit_write(&mut self, spec: &CommandSpec) -> bool {
+        if self.memory.is_in_unit {
+            return true;
+        }
+        self.memory.was_full = self.is_full();
+        let is_refused = self.memory.was_full && spec.flags.contains(CommandFlags::DENYOOM);
+        self.memory.is_in_unit = !is_refused;
+        !is_refused
+    }
+
+    /// Returns the error for a script that may not start. A script without a `#!` line has no
+    /// flags. It always starts, and [`Store::refuses_script_write`] checks its commands.
+    pub(crate) fn script_refusal(&self, flags: Option<Flags>) -> Option<&'static str> {
+        let has = |flag| flags.is_some_and(|flags| flags.contains(flag));
+        self.memory.script_allows_oom.set(has(Flags::ALLOW_OOM));
+        let may_start = flags.is_none() || has(Flags::ALLOW_OOM) || has(Flags::NO_WRITES);
+        (self.memory.was_full && !may_start).then_some(OUT_OF_MEMORY)
+    }
+
+    /// Returns true if the running script may not call a command. As in Redis, a script that has
+    /// written already runs to its end.
+    pub(crate) fn refuses_script_write(&self, spec: &CommandSpec) -> bool {
+        self.memory.was_full
+            && spec.flags.contains(CommandFlags::DENYOOM)
+            && !self.memory.script_allows_oom.get()
+            && !self.has_changes()
+    }
+
+    /// Ends a write. The write pays for the evictions that its arguments can cause, so that a large
+    /// batch does not exhaust the entry's allowance.
+    pub(crate) fn evict_after_write(&mut self, args: &[&[u8]], effects: &mut dyn Effects) {
+        if self.setting(&MAXMEMORY) != 0 {
+            let keys: usize = args.iter().map(|arg| 1 + arg.len() / KEY_BYTES).sum();
+            self.memory.evictions_left += keys.min(EVICT_PER_ENTRY_MAX);
+        }
+        if !self.waits.is_in_transaction {
+            self.evict_after_unit(effects);
+        }
+    }
+
+    /// Ends the unit that is under way, if there is one.
+    pub(crate) fn evict_after_unit(&mut self, effects: &mut dyn Effects) {
+        if std::mem::take(&mut self.memory.is_in_unit) && self.is_full() {
+            while let Some((database, key)) = self.evict_one() {
+                effects.key_event(KeyEvent::Evicted, database, &key);
+            }
+            self.serve_waits(effects);
+        }
+    }
+
+    /// Begins an entry by evicting keys that earlier entries had to leave. Returns their events.
+    pub(crate) fn evict_before_entry(&mut self) -> Vec<(KeyEvent, u8, Key)> {
+        self.memory.is_in_unit = false;
+        self.memory.evictions_left = EVICT_PER_ENTRY_MAX;
+        let evicted = std::iter::from_fn(|| self.evict_one());
+        evicted
+            .map(|(database, key)| (KeyEvent::Evicted, database, key))
+            .collect()
+    }
+
+    fn evict_one(&mut self) -> Option<(u8, Key)> {
+        if self.memory.evictions_left == 0 || !self.is_full() {
+            return None;
+        }
+        let (number, key) = self.choose_victim()?;
+        self.database_mut(number).restore(&key, None);
+        self.waits.note_change(number, &key);
+        self.memory.evictions_left -= 1;
+        *self.memory.evicted_count.get_mut() += 1;
+        Some((number, key))
+    }
+
+    fn choose_victim(&self) -> Option<(u8, Key)> {
+        let policy = self.setting(&MAXMEMORY_POLICY);
+        if policy == VOLATILE_TTL {
+            let first = |number| Some((self.database(number).volatile().first()?, number));
+            let ((_, key), number) = (0..DATABASE_COUNT).filter_map(first).min()?;
+            return Some((number, key.clone()));
+        }
+        let draw = !(self.memory.evictions_left as u64);
+        let random = &mut Random(self.seed(self.current_version(), draw));
+        let number = self.random_database(random)?;
+        let database = self.database(number);
+        let key = match policy {
+            VOLATILE_RANDOM => random_volatile_key(database, random)?,
+            _ => &random_entry(database.keys(), random)?.key,
+        };
+        Some((number, key.clone()))
+    }
+
+    /// Picks a database, with a chance in proportion to its number of candidates.
+    fn random_database(&self, random: &mut Random) -> Option<u8> {
+        let (mut chosen, mut total) = (None, 0);
+        for number in 0..DATABASE_COUNT {
+            let count = self.candidate_count(number);
+            total += count;
+            if count > 0 && random.below(total) < count {
+                chosen = Some(number);
+            }
+        }
+        chosen
+    }
+
+    /// Returns the number of keys that the policy may evict from a database.
+    fn candidate_count(&self, number: u8) -> usize {
+        match self.setting(&MAXMEMORY_POLICY) {
+            VOLATILE_TTL | VOLATILE_RANDOM => self.database(number).volatile().len(),
+            ALLKEYS_RANDOM => self.database(number).keys().key_count(),
+            _ => 0,
+        }
+    }
+}
+
+/// Picks a slot that has keys, and then a key in it. RANDOMKEY's method does not work here: it
+/// picks by segments, and segments differ between replicas.
+fn random_entry<'a>(keys: &'a Keyspace, random: &mut Random) -> Option<&'a Entry> {
+    let next = |position| keys.entries_from(position).next();
+    let start = Position(random.next_u64()).with_hash(0);
+    let (position, first) = next(start).or_else(|| next(Position::FIRST))?;
+    let other = next(position.with_hash(random.next_u64()));
+    let in_slot = other.filter(|(other, _)| other.with_hash(0) == position.with_hash(0));
+    Some(in_slot.map_or(first, |(_, entry)| entry))
+}
+
+/// Picks a key with a time to live. If such keys are rare, picks the first after a random time.
+fn random_volatile_key<'a>(database: &'a Database, random: &mut Random) -> Option<&'a Key> {
+    let mut samples = (0..SAMPLES_MAX).filter_map(|_| random_entry(database.keys(), random));
+    if let Some(entry) = samples.find(|entry| entry.expire_at.is_some()) {
+        return Some(&entry.key);
+    }
+    let volatile = database.volatile();
+    let (first_ms, last_ms) = (volatile.first()?.0, volatile.last()?.0);
+    let time_ms = first_ms + random.next_u64() % (last_ms - first_ms).saturating_add(1);
+    let (_, key) = volatile.range((time_ms, Key::new(b""))..).next()?;
+    Some(key)
+}

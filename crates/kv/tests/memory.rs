@@ -1,0 +1,187 @@
+//! The memory limit: the count, refusals and eviction.
+
+mod support;
+
+use kv::{EVICT_PER_ENTRY_MAX, KeyEvent};
+use support::Replica;
+
+const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.|";
+
+fn limit(replica: &mut Replica, bytes: u64, policy: &str) {
+    let line = format!("QUORATE SET maxmemory {bytes} maxmemory-policy {policy}");
+    assert_eq!(replica.run(&line), "+OK|");
+}
+
+fn evicted(replica: &Replica) -> Vec<&str> {
+    let events = replica.effects.events.iter();
+    let events = events.filter(|(event, ..)| *event == KeyEvent::Evicted);
+    events.map(|(.., key)| key.as_str()).collect()
+}
+
+/// These numbers decide which writes succeed. They may change only with a new feature level.
+#[test]
+fn the_formula_is_fixed() {
+    let lines = [
+        "SET k value",
+        "SET k value EX 9",
+        "RPUSH k a bc",
+        "SADD k 1 2",
+        "HSET k f v",
+        "ZADD k 1 m",
+        "XADD k 1-1 f v",
+    ];
+    let counts = lines.map(|line| {
+        let mut replica = Replica::new();
+        replica.run(line);
+        replica.store.data_bytes()
+    });
+    assert_eq!(counts, [86, 135, 118, 129, 117, 123, 281]);
+}
+
+#[test]
+fn the_count_survives_a_snapshot_while_collections_grow_and_shrink() {
+    let grow = [
+        "APPEND string #",
+        "RPUSH list element-of-a-long-list-#",
+        "SADD set #",
+        "HSET hash f# v",
+        "HEXPIRE hash 100 FIELDS 1 f#",
+        "ZADD zset # m#",
+        "XADD stream #-1 f# v",
+        "XREADGROUP GROUP g c# STREAMS stream >",
+    ];
+    let shrink = [
+        "LPOP list",
+        "SREM set #",
+        "HDEL hash f#",
+        "ZREM zset m#",
+        "XACK stream g #-1",
+        "XDEL stream #-1",
+    ];
+    let mut replica = Replica::new();
+    replica.run("XGROUP CREATE stream g 0 MKSTREAM");
+    for lines in [&grow[..], &shrink] {
+        for number in 0..700 {
+            for line in lines {
+                let reply = replica.run(&line.replace('#', &number.to_string()));
+                assert!(!reply.starts_with('-'), "{line}: {reply}");
+            }
+            if number % 49 == 0 {
+                assert_eq!(
+                    replica.reloaded().store.data_bytes(),
+                    replica.store.data_bytes()
+                );
+            }
+        }
+    }
+    replica.run("DEL string stream");
+    assert_eq!(replica.store.data_bytes(), 0);
+}
+
+#[test]
+fn a_full_store_refuses_growth_and_lets_clients_make_room() {
+    let mut replica = Replica::new();
+    limit(&mut replica, 1_000, "noeviction");
+    replica.expect(&[
+        ("SETRANGE big 999 x", ":1000|"),
+        ("SET k v", OOM),
+        ("RPUSH k v", OOM),
+        ("EXISTS k big", ":1|"),
+        ("EXPIRE big 100", ":1|"),
+        ("DEL big", ":1|"),
+        ("SET k v", "+OK|"),
+    ]);
+    let refusal = replica.run("QUORATE SET maxmemory-policy allkeys-lru");
+    assert!(refusal.contains("volatile-ttl, volatile-random, allkeys-random (no LRU"));
+}
+
+#[test]
+fn a_script_is_refused_before_its_first_write_or_not_at_all() {
+    let mut replica = Replica::new();
+    limit(&mut replica, 1, "noeviction");
+    for (script, start) in [
+        ("return redis.call('set', 'k', 1)", "-OOM"),
+        ("return redis.call('exists', 'k')", ":0"),
+        (
+            "redis.call('del', 'k') return redis.call('incr', 'k')",
+            ":1",
+        ),
+        ("#!lua\nreturn 1", "-OOM"),
+        ("#!lua flags=no-writes\nreturn 1", ":1"),
+        (
+            "#!lua flags=allow-oom\nreturn redis.call('incr', 'k')",
+            ":2",
+        ),
+        ("return redis.call('incr', 'k')", "-OOM"),
+    ] {
+        let reply = replica.run_args(&[b"EVAL", script.as_bytes(), b"0"]);
+        assert!(reply.starts_with(start), "{script}: {reply}");
+    }
+    limit(&mut replica, 5_000, "allkeys-random");
+    replica.steps_per_turn = 100;
+    let script = b"for i = 1, 200 do redis.call('set', i, i) end return redis.call('dbsize')";
+    assert_eq!(replica.run_args(&[b"EVAL", script, b"0"]), ":201|");
+    assert!(!replica.store.is_full());
+}
+
+#[test]
+fn volatile_policies_evict_only_keys_with_a_time_to_live() {
+    for policy in ["volatile-ttl", "volatile-random"] {
+        let mut replica = Replica::new();
+        for line in [
+            "SET b 1 EX 20",
+            "SET a 1 EX 10",
+            "SET kept 1",
+            "HSET h f v",
+            "HEXPIRE h 5 FIELDS 1 f",
+        ] {
+            replica.run(line);
+        }
+        limit(&mut replica, 1, policy);
+        replica.expect(&[
+            ("EXISTS kept h", ":2|"),
+            ("EXISTS a b", ":0|"),
+            ("SET k v", OOM),
+        ]);
+        assert!(policy != "volatile-ttl" || evicted(&replica) == ["a", "b"]);
+        assert_eq!(replica.store.stats().evicted_keys, 2);
+        assert!(!replica.store.needs_eviction());
+    }
+}
+
+#[test]
+fn a_replica_from_a_snapshot_evicts_the_same_keys_and_a_large_batch_is_not_refused() {
+    let fill = |replica: &mut Replica, numbers: std::ops::Range<u32>| {
+        replica.begin_entry();
+        for number in numbers {
+            replica.database = (number % 2) as u8;
+            let key = number.to_string();
+            let reply = replica.run_in_entry(&[b"SETEX", key.as_bytes(), b"99", b"v"]);
+            assert_eq!(reply, "+OK|");
+        }
+    };
+    for policy in ["volatile-ttl", "volatile-random", "allkeys-random"] {
+        let mut first = Replica::new();
+        limit(&mut first, 400_000, policy);
+        fill(&mut first, 0..3_000);
+        let mut second = first.reloaded();
+        fill(&mut first, 3_000..5_000);
+        fill(&mut second, 3_000..5_000);
+        assert_eq!(first.store.state_hash(), second.store.state_hash());
+        assert!((399_000..=400_000).contains(&second.store.data_bytes()));
+    }
+}
+
+#[test]
+fn an_entry_evicts_a_bounded_number_of_keys_and_writes_are_refused_meanwhile() {
+    let mut replica = Replica::new();
+    for number in 0..3 * EVICT_PER_ENTRY_MAX {
+        replica.run(&format!("SET {{tag}}{number} v"));
+    }
+    limit(&mut replica, 10_000, "allkeys-random");
+    assert!(evicted(&replica).len() < EVICT_PER_ENTRY_MAX + 10);
+    assert!(replica.store.needs_eviction());
+    replica.expect(&[("SET k v", OOM)]);
+    assert_eq!(replica.store.take_expired().len(), EVICT_PER_ENTRY_MAX);
+    replica.expect(&[("SET k v", "+OK|")]);
+}
