@@ -25,8 +25,8 @@ use crate::scripts::{self, Scripts};
 use crate::settings::SettingValues;
 use crate::snapshot::{Encoding, Frozen};
 use crate::task::steps;
-use crate::users::{Acting, Users};
 use crate::trace::Trace;
+use crate::users::{Acting, Users};
 use crate::waits::Waits;
 
 /// The number of databases, Redis's default.

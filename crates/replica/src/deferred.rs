@@ -11,7 +11,7 @@ use crate::gateway::Gateway;
 #[derive(Debug)]
 pub(crate) struct Deferred {
     pub(crate) client: ClientId,
-    spec: &'static CommandSpec,
+    pub(crate) spec: &'static CommandSpec,
     args: Vec<Vec<u8>>,
     since_us: u64,
 }
@@ -50,6 +50,15 @@ impl Gateway {
 
     /// Answers it, if the client is still there.
     pub(crate) fn answer(&mut self, deferred: Deferred, write: impl FnOnce(&mut Encoder<'_>)) {
+        self.answer_with_args(deferred, |_, out| write(out));
+    }
+
+    /// Like [`Gateway::answer`], for a reply that depends on the command's arguments.
+    pub(crate) fn answer_with_args(
+        &mut self,
+        deferred: Deferred,
+        write: impl FnOnce(&[&[u8]], &mut Encoder<'_>),
+    ) {
         let client = deferred.client;
         let Some(session) = self.sessions.find_mut(client) else {
             return;
@@ -58,8 +67,8 @@ impl Gateway {
         session.solo = false;
         let mut reply = Vec::new();
         let mut out = Encoder::new(&mut reply, session.protocol);
-        write(&mut out);
         let args = deferred.args();
+        write(&args, &mut out);
         let duration_us = self.now.mono_us - deferred.since_us;
         self.note_call(client, deferred.spec.id, &args, &reply, duration_us);
         if let Some(session) = self.sessions.find_mut(client) {

@@ -13,6 +13,7 @@
 mod access;
 mod levels;
 mod limits;
+mod memory;
 mod multi;
 mod settings;
 mod unblock;
@@ -25,6 +26,7 @@ use resp::{Encoder, Limits, RequestParser};
 use smallvec::SmallVec;
 
 use crate::batch::HEADER_LENGTH;
+use crate::cluster_settings::QUORATE_SET;
 use crate::commands::{self, Begin, Schedule, SessionCommand, run_session_command};
 use crate::config::ClientId;
 use crate::encoding::{Command, encoded_length, push_command};
@@ -45,6 +47,8 @@ struct Run {
     target: Target,
     /// Where it begins in the plan of reads.
     mark: Mark,
+    /// The node has just applied a read index for this input.
+    has_caught_up: bool,
 }
 
 /// Where a run goes.
@@ -137,7 +141,10 @@ impl Node<'_> {
         parser: &mut RequestParser,
         input: &[u8],
     ) -> Started {
-        let mut run = Run::default();
+        let mut run = Run {
+            has_caught_up: self.take_caught_up(client),
+            ..Run::default()
+        };
         let mut at = 0;
         let stalled = loop {
             if !self.may_start(client) {
@@ -285,7 +292,11 @@ impl Node<'_> {
             ControlFlow::Continue(change) => change,
             ControlFlow::Break(taken) => return taken,
         };
-        let write = settings::as_write(spec, args);
+        let write = self.settings_write(client, spec, args);
+        if (write.is_some() || spec.id == QUORATE_SET) && !self.keep_local_config(client, run, args)
+        {
+            return Taken::No;
+        }
         let write = change.as_ref().map(access::as_write).or(write);
         let (spec, args) = match &write {
             Some((spec, args)) => (*spec, &args[..]),
@@ -294,8 +305,11 @@ impl Node<'_> {
         let refusal = match self.refusal(client, spec) {
             Some(refusal) => Some(refusal),
             None => match self.check_level(client, run, spec, args) {
-                Level::Suffices => None,
-                Level::Unknown => return Taken::No,
+                Level::Suffices if !self.lacks_memory(spec) => None,
+                Level::Suffices if self.confirm_full(client, run) => {
+                    Some(kv::OUT_OF_MEMORY.to_owned())
+                }
+                Level::Suffices | Level::Unknown => return Taken::No,
                 Level::TooLow(refusal) => Some(refusal),
             },
         };
@@ -464,6 +478,7 @@ impl Node<'_> {
             self.gateway
                 .note_call(client, spec.id, args, &output[length..], 0);
         }
+        self.gateway.watch_reply(client, &output[length..]);
         let is_push = command.is_some_and(|(spec, _)| is_push(spec.id));
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;

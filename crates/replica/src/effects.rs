@@ -1,6 +1,6 @@
 //! The effects of commands on the clients of this node: messages, news of keys, and waits that begin or end.
 
-use kv::{Effects, KeyEvent, Store, WaitEvent, WaitId, WaitNote, WaitingClient};
+use kv::{Effects, KeyEvent, Notifications, Store, WaitEvent, WaitId, WaitNote, WaitingClient};
 use raft::NodeId;
 use resp::Encoder;
 
@@ -9,10 +9,10 @@ use crate::config::ClientId;
 use crate::encoding::Command;
 use crate::gateway::Gateway;
 use crate::group::Group;
-use crate::notifications::Notifications;
 use crate::pubsub::PubSub;
 use crate::read_waits::ReadWaits;
 use crate::session::Sessions;
+use crate::tracking::Tracking;
 use crate::waits::LocalWaits;
 
 /// The part of a node that hears of the effects of commands.
@@ -20,6 +20,7 @@ pub(crate) struct Delivery<'a> {
     /// [`Compaction::changes`](crate::compaction::Compaction::changes).
     changes: &'a mut u64,
     notifications: Notifications,
+    tracking: &'a mut Tracking,
     pubsub: &'a PubSub,
     sessions: &'a mut Sessions,
     flush: &'a mut Vec<ClientId>,
@@ -34,7 +35,8 @@ pub(crate) fn delivery<'a>(
 ) -> (&'a mut Store, Delivery<'a>) {
     let delivery = Delivery {
         changes: &mut group.compaction.changes,
-        notifications: gateway.settings.notifications,
+        notifications: group.machine.store.notifications(),
+        tracking: &mut gateway.watchers.tracking,
         pubsub: &gateway.pubsub,
         sessions: &mut gateway.sessions,
         flush: &mut gateway.flush,
@@ -57,11 +59,18 @@ impl Effects for Delivery<'_> {
         }
         self.read_waits.note_change(database, key);
         *self.changes += u64::from(!matches!(event, KeyEvent::New | KeyEvent::Expired));
+        if self.tracking.is_in_use() {
+            self.tracking.note_event(event, key);
+        }
         if self.notifications.selects(event) {
             for (channel, message) in self.notifications.messages(event, database, key) {
                 self.publish(false, &channel, &message);
             }
         }
+    }
+
+    fn command_done(&mut self) {
+        self.tracking.quiet_writer = None;
     }
 
     fn waiting_client(&self, gateway: u64, wait: WaitId) -> WaitingClient {

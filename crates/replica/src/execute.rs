@@ -9,7 +9,8 @@ use raft::LogIndex;
 use resp::{Encoder, Protocol};
 
 use crate::batch::{BatchReader, Record};
-use crate::commands::{Schedule, log_denial, run_session_command};
+use crate::cluster_settings::QUORATE_SET;
+use crate::commands::{Schedule, apply_local_config, log_denial, run_session_command};
 use crate::config::ClientId;
 use crate::effects::{apply_wait_note, delivery, end_transaction};
 use crate::encoding::{Command, MalformedCommand, Reader};
@@ -19,6 +20,7 @@ use crate::group::Group;
 use crate::kinds::{Kind, is_push, kind};
 use crate::node::Node;
 use crate::plan::{Plan, Step};
+use crate::transaction::{exceeds_memory, refused_exec};
 use crate::witness::{AFTER_ENTRY, Witness};
 
 /// The command of a batch at which its application is paused.
@@ -59,7 +61,7 @@ pub(crate) fn apply(
                 }
                 Some(Record::Transaction { watches, writes }) => {
                     group.machine.store.begin_record(batch.caller());
-                    if watches_hold(group, &watches) {
+                    if !exceeds_memory(group, &mut batch, writes) && watches_hold(group, &watches) {
                         writes_left = writes;
                         if writes > 0 {
                             group.machine.store.begin_transaction();
@@ -112,6 +114,9 @@ pub(crate) fn run_reads(
     paused: Option<PausedPlan>,
     deferred: &mut Plan,
 ) -> Option<PausedPlan> {
+    gateway
+        .watchers
+        .note_confirmed(plan.arrived_us.unwrap_or(0));
     Runner::new(gateway, group, plan, Point::Confirmed, None).run(paused, Some(deferred))
 }
 
@@ -476,14 +481,14 @@ impl<'a> Runner<'a> {
                     }
                     // Its writes were counted one by one, and are one record.
                     self.records = order + 1;
-                    self.note_exec(order);
+                    self.note_exec(outcome, order);
                 }
                 return outcome;
             }
             Step::ReadExec { steps, length } => {
                 let outcome = self.exec(steps, Some(length as usize));
                 if outcome != ReadOutcome::Paused {
-                    self.note_exec(self.order_of_read());
+                    self.note_exec(outcome, self.order_of_read());
                 }
                 return outcome;
             }
@@ -554,6 +559,9 @@ impl<'a> Runner<'a> {
 
     /// A command begins that makes one reply.
     fn begin_reply(&mut self) {
+        if let Some(client) = self.client {
+            self.gateway.send_invalidations_to(client);
+        }
         self.executed = None;
         let client = self.client;
         if let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) {
@@ -584,6 +592,10 @@ impl<'a> Runner<'a> {
         if buggify::ENABLED && is_sent {
             self.bear_witness(start);
         }
+        if let Some(client) = client {
+            self.gateway
+                .watch_reply(client, self.out.get(start..).unwrap_or_default());
+        }
     }
 
     /// Tells a simulator where the reply was made that begins at `start` of the output.
@@ -602,7 +614,12 @@ impl<'a> Runner<'a> {
     }
 
     /// Notes where an EXEC was executed, whatever its commands noted.
-    fn note_exec(&mut self, order: u32) {
+    fn note_exec(&mut self, outcome: ReadOutcome, order: u32) {
+        if let Some(client) = self.client
+            && outcome == ReadOutcome::Done
+        {
+            self.gateway.watch_transaction_end(client);
+        }
         let failed = matches!(self.point, Point::Failed(_));
         self.executed = (!failed).then_some(order);
     }
@@ -685,10 +702,20 @@ impl<'a> Runner<'a> {
             Some(_) => Encoder::new(&mut self.out, self.protocol),
             None => Encoder::discard(self.protocol),
         };
+        self.gateway
+            .before_command(self.client, &self.group.machine.store);
         let outcome = write(self.gateway, self.group, command, &mut out);
         if outcome == WriteOutcome::Done {
             self.gateway.note_began(self.client, self.is_silent);
             self.count(command, length);
+        }
+        self.gateway
+            .after_command(self.client, &command.args, &self.group.machine.store);
+        if command.id == QUORATE_SET
+            && let Some(client) = self.client
+            && self.out[length..].starts_with(b"+")
+        {
+            apply_local_config(&mut Node::new(self.gateway, self.group), client);
         }
         outcome
     }
@@ -743,6 +770,7 @@ impl<'a> Runner<'a> {
         };
         let mut out = Encoder::new(&mut self.out, self.protocol);
         let store = &self.group.machine.store;
+        self.gateway.before_command(self.client, store);
         let outcome = store.read(spec, command.db, &command.args, &env, &mut out);
         match outcome {
             ReadOutcome::Done => {
@@ -755,6 +783,9 @@ impl<'a> Runner<'a> {
             }
             ReadOutcome::DueByClock => {}
         }
+        let answered = self.client.filter(|_| outcome == ReadOutcome::Done);
+        self.gateway
+            .after_command(answered, &command.args, &self.group.machine.store);
         outcome
     }
 
@@ -802,6 +833,9 @@ impl<'a> Runner<'a> {
             None => {
                 let (start, order) = (self.out.len(), self.records);
                 let watches = watches_length.map(|length| self.take(length));
+                if let Some(client) = self.client {
+                    self.gateway.watch_transaction(client);
+                }
                 let runs = self.begin_exec(steps, watches);
                 self.silence(start);
                 if !runs {
@@ -866,7 +900,9 @@ impl<'a> Runner<'a> {
             }
             _ => (false, 0),
         };
-        if holds {
+        let batch = self.batch.as_mut();
+        let is_refused = batch.is_some_and(|batch| exceeds_memory(self.group, batch, writes));
+        if holds && !is_refused {
             self.encoder().array(steps as usize);
             return true;
         }
@@ -875,7 +911,12 @@ impl<'a> Runner<'a> {
                 let _ = batch.next_command();
             }
         }
-        self.encoder().null_array();
+        match is_refused {
+            true => self
+                .encoder()
+                .error(refused_exec(kv::OUT_OF_MEMORY.as_bytes())),
+            false => self.encoder().null_array(),
+        }
         false
     }
 
@@ -908,9 +949,6 @@ fn write(
     if spec.id == CHANGE.id {
         access::note_change(&mut Node::new(gateway, group), command);
     }
-    // These change keys without naming them.
-    let is_of_databases = matches!(spec.name, "flushall" | "flushdb" | "swapdb");
-    group.compaction.changes += u64::from(is_of_databases);
     outcome
 }
 

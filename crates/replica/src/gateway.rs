@@ -6,9 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv::{CommandId, PausedCommand};
+use raft::NodeId;
 use resp::Encoder;
 
 use crate::backup::Backups;
+use crate::cluster_settings::ClusterSetting;
+use crate::commands::Link;
 use crate::commands::quorate::Request;
 use crate::config::{ClientId, Config, HostStats, Now};
 use crate::copies::CopyCounts;
@@ -25,8 +28,10 @@ use crate::session::{Session, Sessions};
 use crate::settings::Settings;
 use crate::slowlog::Slowlog;
 use crate::stats::Stats;
+use crate::subscriber_counts::SubscriberCounts;
 use crate::users::Access;
 use crate::waits::LocalWaits;
+use crate::watchers::Watchers;
 use crate::witness::Witness;
 
 /// A command may take so long before requests are held at their gateways. Until then they go their way, so that they
@@ -49,6 +54,12 @@ pub(crate) struct Gateway {
     pub(crate) access: Access,
     pub(crate) sessions: Sessions,
     pub(crate) pubsub: PubSub,
+    pub(crate) subscriber_counts: SubscriberCounts,
+    pub(crate) watchers: Watchers,
+    /// The values that this node's configuration gives for settings of the cluster.
+    pub(crate) cluster_settings: Vec<ClusterSetting>,
+    /// The connections to peers, for CLUSTER LINKS.
+    pub(crate) links: BTreeMap<NodeId, Link>,
 
     /// Writes on their way into the log.
     pub(crate) outbox: Outbox,
@@ -101,6 +112,8 @@ pub(crate) enum GroupRequest {
     Snapshot(Option<Deferred>),
     /// Change the members or the leader.
     Members(Request, Deferred),
+    /// Count the subscribers of all members.
+    Subscribers(Deferred),
 }
 
 /// CLIENT PAUSE.
@@ -123,6 +136,10 @@ impl Gateway {
             access: Access::default(),
             sessions: Sessions::default(),
             pubsub: PubSub::default(),
+            subscriber_counts: SubscriberCounts::default(),
+            watchers: Watchers::default(),
+            cluster_settings: Vec::new(),
+            links: BTreeMap::new(),
             outbox: Outbox::new(config.node, config.incarnation, patience_us),
             reads: Reads::default(),
             requests: Vec::new(),
@@ -212,6 +229,9 @@ impl Gateway {
         reply: &[u8],
         duration_us: u64,
     ) {
+        if self.watchers.is_in_use() {
+            self.watch_call(client, id, args);
+        }
         let (settings, wall_ms) = (&self.settings, self.now.wall_ms);
         self.stats
             .count_call(id, reply, reply.first() == Some(&b'-'));

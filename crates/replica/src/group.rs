@@ -314,6 +314,7 @@ impl Group {
         let next_expiry = store.next_expiry().filter(|_| !is_paused);
         let mut next = next_expiry.into_iter().chain(store.next_wait_end());
         let is_due = next.any(|at| at <= time_ms.max(store.time_ms()));
+        let is_due = is_due || (!is_paused && store.needs_eviction());
         let is_due = is_due || buggify::point(Point::TimeEntryUnasked);
         if is_due && let Ok(id) = self.raft.propose(EntryKind::Noop, Bytes::new(), time_ms) {
             self.time_entry = Some(id.index);

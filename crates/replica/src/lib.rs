@@ -63,6 +63,7 @@ pub mod storage;
 mod backup;
 mod batch;
 mod bootstrap;
+mod cluster_settings;
 mod commands;
 mod compaction;
 mod config;
@@ -88,8 +89,8 @@ mod machine;
 mod membership;
 mod message;
 mod metrics;
+mod monitor;
 mod node;
-mod notifications;
 mod outbox;
 mod output;
 mod output_limits;
@@ -104,14 +105,18 @@ mod settings;
 mod slowlog;
 mod snapshot;
 mod stats;
+mod subscriber_counts;
+mod tracking;
 mod transaction;
 mod users;
 mod waits;
+mod watchers;
 mod witness;
 
 pub use backup::{
     BACKUP_PIECE_BYTES_MAX, BackupAnswer, BackupRequest, BackupWish, HeadSummary, adopt, summary,
 };
+pub use cluster_settings::ClusterSetting;
 pub use config::{
     ClientId, ClientInfo, Config, Disconnect, HostStats, Membership, NodeInfo, Now, PeerInfo,
 };
@@ -122,7 +127,8 @@ pub use kv::is_panic_caught;
 pub use kv::users::UsersFile;
 pub use log_clock::{ClockRequest, ClockResponse};
 pub use message::{
-    AskCopies, Copies, DiskState, Forward, ForwardRefused, PeerMessage, Refusal, Stopping,
+    AskCopies, AskSubscribers, Copies, DiskState, Forward, ForwardRefused, PeerMessage, Refusal,
+    Stopping, Subscribers,
 };
 pub use metrics::Metrics;
 pub use output::{Output, Shutdown, Write};

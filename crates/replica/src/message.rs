@@ -23,6 +23,10 @@ pub enum PeerMessage {
     ClockResponse(ClockResponse),
     /// The sender's disk is full, or has space again.
     DiskState(DiskState),
+    /// A client of the sender wants to count subscribers.
+    AskSubscribers(AskSubscribers),
+    /// The answer.
+    Subscribers(Subscribers),
     /// The sender stops soon.
     Stopping(Stopping),
     /// Clients of a follower wait for copies of their writes.
@@ -54,6 +58,25 @@ pub struct DiskState {
     pub is_full: bool,
     /// The member lacks committed entries and has no room for them.
     pub is_behind: bool,
+}
+
+/// A PUBSUB request, passed on to another node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AskSubscribers {
+    /// A number that the answer repeats.
+    pub id: u64,
+    /// The request, encoded like a command in a batch.
+    pub command: Bytes,
+}
+
+/// The subscribers of one node that match an [`AskSubscribers`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Subscribers {
+    /// The request's id.
+    pub id: u64,
+    /// For each name: its number of subscribers and its length, both as little-endian `u32`, and
+    /// then the name. `None` if that is too large to send.
+    pub counts: Option<Bytes>,
 }
 
 /// A node stops soon: leadership is not handed to it.

@@ -87,6 +87,14 @@ pub struct Metrics {
     pub keys_with_expiry: u64,
     /// Keys that expired.
     pub keys_expired: u64,
+    /// Keys evicted to stay within `maxmemory`.
+    pub keys_evicted: u64,
+    /// The size of the data, as `maxmemory` counts it.
+    pub data_bytes: u64,
+    /// `maxmemory`; 0 means no limit.
+    pub max_memory_bytes: u64,
+    /// The node has caught up, and the cluster settings of its configuration are in the log.
+    pub has_current_settings: bool,
     /// Reads that found their key.
     pub keyspace_hits: u64,
     /// Reads that did not.
@@ -159,6 +167,10 @@ impl Metrics {
             keys: databases.clone().map(|db| store.key_count(db) as u64).sum(),
             keys_with_expiry: databases.map(|db| store.expires_count(db) as u64).sum(),
             keys_expired: keyspace.expired_keys,
+            keys_evicted: keyspace.evicted_keys,
+            data_bytes: store.data_bytes(),
+            max_memory_bytes: store.setting(&kv::MAXMEMORY),
+            has_current_settings: replica.has_current_settings(),
             keyspace_hits: keyspace.keyspace_hits,
             keyspace_misses: keyspace.keyspace_misses,
             disk_full: group.consensus.disk_full,

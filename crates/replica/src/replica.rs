@@ -23,6 +23,7 @@ use crate::output::Output;
 use crate::plan::Plan;
 use crate::session::{Session, SessionWait};
 use crate::snapshot::LoadedSnapshot;
+use crate::tracking::Mode;
 
 use self::requests::Waiting;
 use self::unfinished::Unfinished;
@@ -117,6 +118,11 @@ impl Replica {
         self.tick_changes();
         self.tick_waits();
         self.tick_users();
+        self.write_configured_settings();
+        self.answer_subscriber_counts();
+        if !self.draining {
+            self.gateway.check_freshness();
+        }
         commands::wake_sleepers(&mut self.gateway);
         self.node().end_due_reads();
         commands::resume_paused(&mut self.node());
@@ -142,6 +148,7 @@ impl Replica {
         self.set_now(now);
         self.group.peer_connected(peer, info);
         self.gateway.outbox.connection_restored(peer);
+        self.gateway.links.entry(peer).or_default().created_ms = now.wall_ms;
     }
 
     /// Reports the end of a connection to a peer.
@@ -160,6 +167,8 @@ impl Replica {
             PeerMessage::Forward(forward) => self.group.forwarded(from, forward),
             PeerMessage::StateHash(told) => self.group.state_told(from, told),
             PeerMessage::DiskState(state) => self.group.disk_told(from, state),
+            PeerMessage::AskSubscribers(ask) => self.subscribers_asked(from, &ask),
+            PeerMessage::Subscribers(answer) => self.subscribers_told(from, &answer),
             PeerMessage::Stopping(stopping) => self.peer_stops(from, stopping),
             PeerMessage::AskCopies(asked) => self.asked_for_copies(from, asked),
             PeerMessage::Copies(copies) => self.copies_told(from, copies),
@@ -229,6 +238,7 @@ impl Replica {
 
     /// A client is gone. What it has in the log takes effect; nobody hears the replies.
     pub fn client_disconnected(&mut self, client: ClientId) {
+        self.gateway.stop_watching(client);
         if let Some(mut session) = self.gateway.sessions.remove(client) {
             self.gateway.pubsub.remove_client(client, &mut session);
             self.gateway.waiting.remove(&client);
@@ -289,10 +299,13 @@ impl Replica {
 
     /// Whether messages may come to a client at any time, whether it reads them or not.
     pub fn client_is_subscriber(&self, client: ClientId) -> bool {
-        self.gateway
-            .sessions
-            .find(client)
-            .is_some_and(|session| session.subscription_count() + session.shard_channels.len() > 0)
+        self.gateway.sessions.find(client).is_some_and(|session| {
+            session.is_listener()
+                || session
+                    .tracker
+                    .as_ref()
+                    .is_some_and(|it| it.mode == Mode::Broadcast)
+        })
     }
 
     /// Whether requests may be started, or gone on with, without any further input: a turn is owed.
@@ -327,6 +340,9 @@ impl Replica {
             }
         }
         self.end_busy_turn();
+        if !self.is_busy() {
+            self.gateway.send_invalidations();
+        }
         if !self.is_within_entry() {
             self.group.cut_snapshot(output);
         }
@@ -337,6 +353,11 @@ impl Replica {
         output.fatal.clone_from(&self.group.fatal);
         output.outdated = self.group.outdated.take();
         self.gateway.drain(output);
+    }
+
+    /// Notes the bytes that wait to be sent to a peer, for CLUSTER LINKS.
+    pub fn set_peer_queue(&mut self, peer: NodeId, bytes: u64) {
+        self.gateway.links.entry(peer).or_default().queued_bytes = bytes;
     }
 
     /// Takes figures about the host, for INFO.

@@ -12,6 +12,7 @@ use resp::Protocol;
 use crate::config::{ClientId, ClientInfo};
 use crate::copies::Wait;
 use crate::plan::Plan;
+use crate::tracking::Tracker;
 use crate::users::login::Login;
 
 use self::buffers::{InputBuffer, OutputBuffer};
@@ -58,6 +59,16 @@ pub(crate) struct Session {
     pub(crate) patterns: BTreeSet<Bytes>,
     /// Channels of SSUBSCRIBE.
     pub(crate) shard_channels: BTreeSet<Bytes>,
+    /// The options of CLIENT TRACKING, while it is on.
+    pub(crate) tracker: Option<Box<Tracker>>,
+    /// The client has sent MONITOR.
+    pub(crate) is_monitor: bool,
+    /// The client has sent READONLY while this node was a follower.
+    pub(crate) is_replica_connection: bool,
+    /// The next request waits for a read index before it is refused for lack of memory.
+    pub(crate) is_catching_up: bool,
+    /// The node's own names and values of a CONFIG SET that is on its way through the log.
+    pub(crate) local_config: Vec<Vec<u8>>,
     /// Nothing more is read from it; it is disconnected once its output is written.
     pub(crate) closing: bool,
     /// No command of it is started before this time (DEBUG SLEEP), in microseconds.
@@ -186,6 +197,11 @@ impl Session {
             channels: BTreeSet::new(),
             patterns: BTreeSet::new(),
             shard_channels: BTreeSet::new(),
+            tracker: None,
+            is_monitor: false,
+            is_replica_connection: false,
+            is_catching_up: false,
+            local_config: Vec::new(),
             closing: false,
             asleep_until_us: 0,
             is_paused: false,
@@ -207,6 +223,11 @@ impl Session {
     /// confirmations of SUBSCRIBE and PSUBSCRIBE count.
     pub(crate) fn subscription_count(&self) -> usize {
         self.channels.len() + self.patterns.len()
+    }
+
+    /// Returns true if the client waits for messages that it has not asked for one by one.
+    pub(crate) fn is_listener(&self) -> bool {
+        self.is_monitor || self.subscription_count() + self.shard_channels.len() > 0
     }
 
     /// Whether only subscription commands may be run: RESP2 cannot tell a message from a reply.

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::config::Config;
-use crate::notifications::Notifications;
 
 /// What is in force on this node. Changed as a whole: CONFIG SET works on a copy and puts it in
 /// place when all its arguments are right.
@@ -33,10 +32,10 @@ pub(crate) struct Settings {
     pub(crate) latency_threshold_ms: u64,
     /// `acllog-max-len`: the most entries of ACL LOG.
     pub(crate) acl_log_entries_max: usize,
-    /// `notify-keyspace-events`: the changes of keys that this node's subscribers hear of.
-    pub(crate) notifications: Notifications,
+    /// `tracking-table-max-keys`: the most keys remembered for client-side caching; 0 means no limit.
+    pub(crate) tracked_keys_max: usize,
     /// Hints that were set, by name. They have no effect.
-    pub(crate) hints: BTreeMap<&'static str, i64>,
+    pub(crate) hints: BTreeMap<&'static str, String>,
     /// `feature-level-max`: the highest feature level to which this node raises the cluster while it
     /// leads; 0: any.
     pub(crate) feature_level_max: u32,
@@ -54,7 +53,7 @@ impl Settings {
             slowlog_entries_max: 128,
             latency_threshold_ms: 0,
             acl_log_entries_max: 128,
-            notifications: Notifications::default(),
+            tracked_keys_max: 1_000_000,
             hints: BTreeMap::new(),
             feature_level_max: config.feature_level_max,
         }

@@ -126,7 +126,7 @@ fn shortened_argument(arg: &[u8]) -> Bytes {
 }
 
 /// The places of names and passwords that nobody may read in a log.
-fn secret_arguments(args: &[&[u8]]) -> std::ops::Range<usize> {
+pub(crate) fn secret_arguments(args: &[&[u8]]) -> std::ops::Range<usize> {
     let is = |place: usize, word: &str| {
         args.get(place)
             .is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))

@@ -241,10 +241,6 @@ fn the_limit_of_steps_stands_in_the_log() {
             ],
             "duplicate parameter",
         ),
-        (
-            &["CONFIG", "SET", "script-steps-max", "5000", "timeout", "1"],
-            "it belongs to the whole cluster, set it in a command of its own",
-        ),
     ] {
         let expected = format!(
             "-ERR CONFIG SET failed (possibly related to argument 'script-steps-max') - {reply}"

@@ -11,12 +11,13 @@
 //! that says what is wrong, where it was said, and what to do. Nothing is created or opened before a
 //! configuration is whole, so a refusal leaves nothing behind.
 //!
-//! Left out on purpose: settings of the cluster as a whole that all nodes must agree on belong into
-//! the log, not here. The environment is read by name only: unknown `QUORATE_…` variables are not
+//! Settings that all nodes must agree on are kept in the log. The leader writes the values given here
+//! into it. The environment is read by name only: unknown `QUORATE_…` variables are not
 //! errors, because Kubernetes puts such variables (`QUORATE_SERVICE_HOST`, `QUORATE_PORT`) into the
 //! containers beside a service of that name.
 
 mod check;
+mod cluster;
 mod derive;
 mod error;
 mod print;
@@ -34,6 +35,7 @@ use replica::FeatureLevels;
 
 use self::table::settings;
 pub use self::{
+    cluster::{EventClasses, EvictionPolicy, MemoryLimit, RedisMode},
     error::{ConfigError, Problem},
     source::Origin,
     table::Setting,
@@ -143,6 +145,19 @@ settings! {
 
     /// Size at which a batch of commands is closed.
     "max-batch-size" max_batch_size: ByteSize, "SIZE", "1MiB";
+
+    /// Limit for the data of the cluster; 0 for none. Use about 40 % of a node's memory. Like the next
+    /// three settings, it takes effect when it has changed and this node leads.
+    "maxmemory" maxmemory: Option<MemoryLimit>, "SIZE", "";
+
+    /// Keys to evict above `maxmemory`: noeviction, volatile-ttl, volatile-random or allkeys-random.
+    "maxmemory-policy" maxmemory_policy: Option<EvictionPolicy>, "POLICY", "";
+
+    /// Keyspace events that the cluster publishes, in Redis's letters, such as Ex.
+    "notify-keyspace-events" notify_keyspace_events: Option<EventClasses>, "CLASSES", "";
+
+    /// Kind of Redis server that INFO and HELLO report.
+    "redis-mode" redis_mode: Option<RedisMode>, "cluster|standalone", "";
 
     /// Client connections at a time.
     "max-clients" max_clients: u32, "COUNT", "10000";

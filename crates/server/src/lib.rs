@@ -43,6 +43,7 @@ mod host;
 mod identity;
 mod listener;
 mod logging;
+mod memory_warning;
 mod metrics;
 mod ownership;
 mod reactor;

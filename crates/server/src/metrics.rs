@@ -366,6 +366,16 @@ fn gauges(snapshot: &Snapshot) -> Vec<Figure> {
         ),
         ("keys", "Keys in all databases", replica.keys),
         (
+            "data_bytes",
+            "Size of the data, as maxmemory counts it",
+            replica.data_bytes,
+        ),
+        (
+            "max_memory_bytes",
+            "The limit for the data; 0 means none",
+            replica.max_memory_bytes,
+        ),
+        (
             "keys_with_expiry",
             "Keys that will expire",
             replica.keys_with_expiry,
@@ -538,6 +548,11 @@ fn counters(snapshot: &Snapshot) -> Vec<Figure> {
             replica.state_mismatches,
         ),
         ("keys_expired", "Keys that expired", replica.keys_expired),
+        (
+            "evicted_keys",
+            "Keys evicted to stay within maxmemory",
+            replica.keys_evicted,
+        ),
         (
             "keyspace_hits",
             "Reads that found their key",

@@ -229,6 +229,7 @@ impl Server {
             snapshots.choice.state,
             clock.now(),
         )?;
+        replica.configure_cluster(config.cluster_settings());
         replica.log_recovered(&places);
 
         let poll = Poll::new().map_err(ServeError::system("create an event queue"))?;

@@ -27,7 +27,7 @@ enum Change {
     /// The entry of a key as it was; `None` if there was none.
     Key(u8, Key, Option<Entry>),
     /// A database before it was emptied.
-    Flushed(u8, Database),
+    Flushed(u8, Box<Database>),
     Swapped(u8, u8),
 }
 
@@ -62,7 +62,8 @@ impl Journal {
     /// Notes a database that was emptied. It lives as long as the journal.
     pub(crate) fn flushed(&mut self, number: u8, database: Database) {
         self.noted.clear();
-        self.changes.push(Change::Flushed(number, database));
+        self.changes
+            .push(Change::Flushed(number, Box::new(database)));
     }
 
     pub(crate) fn swapped(&mut self, first: u8, second: u8) {
@@ -77,7 +78,7 @@ impl Journal {
                 Change::Key(number, key, entry) => {
                     databases[usize::from(number)].restore(&key, entry);
                 }
-                Change::Flushed(number, database) => databases[usize::from(number)] = database,
+                Change::Flushed(number, database) => databases[usize::from(number)] = *database,
                 Change::Swapped(first, second) => {
                     databases.swap(usize::from(first), usize::from(second));
                 }
@@ -93,7 +94,7 @@ impl Journal {
                     databases[usize::from(number)].discard_value(entry.value);
                 }
                 Change::Flushed(number, database) => {
-                    databases[usize::from(number)].discard_database(database);
+                    databases[usize::from(number)].discard_database(*database);
                 }
                 Change::Key(_, _, None) | Change::Swapped(..) => {}
             }

@@ -10,11 +10,9 @@ use crate::gateway::Pause;
 use crate::node::Node;
 use crate::session::{ReplyMode, SessionWait};
 
-use super::reply::{
-    NOT_AN_INTEGER, SYNTAX, error_about, integer, is, key, switch, wrong_arguments,
-};
+use super::reply::{NOT_AN_INTEGER, SYNTAX, error_about, integer, is, switch, wrong_arguments};
 use super::wait::UNBLOCKED;
-use super::{SessionCommand, alone, client_kill, client_list, command, in_place};
+use super::{SessionCommand, alone, client_kill, client_list, command, in_place, tracking};
 
 /// The reply to a name with spaces or worse in it: it would break the lines of CLIENT LIST.
 pub(super) const BAD_NAME: &str =
@@ -22,10 +20,10 @@ pub(super) const BAD_NAME: &str =
 
 pub(super) fn find(name: &str) -> Option<SessionCommand> {
     Some(match name {
-        "caching" => in_place(caching),
+        "caching" => in_place(tracking::caching),
         "capa" => in_place(capa),
         "getname" => in_place(getname),
-        "getredir" => in_place(getredir),
+        "getredir" => in_place(tracking::getredir),
         "help" => in_place(command::help),
         "id" => in_place(id),
         "info" => in_place(client_list::info),
@@ -37,8 +35,8 @@ pub(super) fn find(name: &str) -> Option<SessionCommand> {
         "reply" => alone(reply),
         "setinfo" => in_place(setinfo),
         "setname" => in_place(setname),
-        "tracking" => in_place(tracking),
-        "trackinginfo" => in_place(trackinginfo),
+        "tracking" => in_place(tracking::tracking),
+        "trackinginfo" => in_place(tracking::info),
         "unblock" => in_place(unblock),
         "unpause" => in_place(unpause),
         _ => return None,
@@ -217,7 +215,7 @@ pub(crate) fn close_idle(node: &mut Node) {
         .sessions
         .iter()
         .filter(|(_, session)| {
-            let is_subscriber = session.subscription_count() + session.shard_channels.len() > 0;
+            let is_subscriber = session.is_listener();
             let is_waiting = session.runs_in_flight > 0 || session.is_blocked();
             !is_subscriber && !is_waiting && now_us.saturating_sub(session.active_us) > idle_us_max
         })
@@ -297,41 +295,4 @@ fn find_by_id(node: &Node, id: i64) -> Option<(ClientId, Option<SessionWait>)> {
 /// redirected.
 fn capa(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     out.ok();
-}
-
-/// `CLIENT TRACKING <ON | OFF> …`
-fn tracking(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    match args.get(2).and_then(|arg| switch(arg, "on", "off")) {
-        Some(true) => out.error(
-            "ERR CLIENT TRACKING is not supported in this release: a client that caches must \
-             bound the age of what it keeps",
-        ),
-        Some(false) => out.ok(),
-        None => out.error(SYNTAX),
-    }
-}
-
-/// `CLIENT CACHING <YES | NO>`
-fn caching(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.error(
-        "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or \
-         OPTOUT mode enabled",
-    );
-}
-
-/// `CLIENT TRACKINGINFO`
-fn trackinginfo(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.map(3);
-    key(out, "flags");
-    out.set(1);
-    out.bulk(b"off");
-    key(out, "redirect");
-    out.integer(-1);
-    key(out, "prefixes");
-    out.array(0);
-}
-
-/// `CLIENT GETREDIR`
-fn getredir(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.integer(-1);
 }

@@ -8,6 +8,7 @@ use resp::{Encoder, Protocol};
 use crate::config::{ClientId, Now};
 use crate::node::Node;
 use crate::session::Session;
+use crate::tracking::{Mode, Tracker};
 
 use super::reply::{SYNTAX, error_about, integer, is, text};
 
@@ -112,6 +113,7 @@ pub(super) fn line(session: &Session, now: Now) -> String {
         + session.output.buffer.capacity()
         + multi_bytes;
     let user = String::from_utf8_lossy(session.login.name());
+    let redirect = Tracker::redirect_id(session.tracker.as_deref());
     let last_command = session
         .last_command
         .map_or("NULL".into(), CommandSpec::full_name);
@@ -119,7 +121,7 @@ pub(super) fn line(session: &Session, now: Now) -> String {
         "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} \
          multi={queued} qbuf={input} qbuf-free={} argv-mem=0 multi-mem={multi_bytes} rbs={} rbp=0 \
          obl={output} oll=0 omem={output} tot-mem={total_bytes} events=r cmd={} user={user} \
-         redir=-1 resp={} lib-name={} lib-ver={}",
+         redir={redirect} resp={} lib-name={} lib-ver={}",
         session.id,
         session.info.peer_addr,
         session.info.local_addr,
@@ -145,10 +147,15 @@ pub(super) fn line(session: &Session, now: Now) -> String {
 
 /// One letter per fact, in the order of Redis; N for none.
 fn flags(session: &Session) -> String {
+    let tracker = session.tracker.as_deref();
     let facts = [
+        (session.is_monitor, 'O'),
         (ClientType::of(session) == ClientType::PubSub, 'P'),
         (session.multi.is_some(), 'x'),
         (session.is_blocked(), 'b'),
+        (tracker.is_some(), 't'),
+        (tracker.is_some_and(|it| it.is_redirect_broken), 'R'),
+        (tracker.is_some_and(|it| it.mode == Mode::Broadcast), 'B'),
         (session.closing, 'c'),
         (session.no_evict, 'e'),
         (session.no_touch, 'T'),

@@ -94,7 +94,25 @@ fn owner_first<'a>(node: &'a Node) -> Vec<(NodeId, &'a Member)> {
     members
 }
 
-/// `READONLY`, `READWRITE`, `ASKING`: every node serves every key, reads and writes, in any case.
+/// Returns true if `redis-mode` makes every node report that it is a standalone primary.
+pub(super) fn is_standalone(node: &Node) -> bool {
+    node.group.machine.store.setting(&kv::REDIS_MODE) != kv::REDIS_MODE.default
+}
+
+/// `READONLY`: affects only PUBSUB. The node's role counts as of now, because a cluster client is
+/// never redirected, and so keeps its map when the leader changes.
+pub(super) fn readonly(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    node.session(client).is_replica_connection = slot_owner(node) != node.gateway.config.node;
+    out.ok();
+}
+
+/// `READWRITE`
+pub(super) fn readwrite(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    node.session(client).is_replica_connection = false;
+    out.ok();
+}
+
+/// `ASKING`: every node serves every key, reads and writes, in any case.
 pub(super) fn acknowledge(
     _node: &mut Node,
     _client: ClientId,
@@ -284,9 +302,17 @@ fn replicas(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder
     }
 }
 
-/// `CLUSTER LINKS`: the peers that a connection stands to, each with both of its directions: Redis has
-/// a connection for either, and its tools count them in pairs. Here one serves both. What the shell
-/// knows of the sockets does not come here.
+/// The figures of the connection to a peer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Link {
+    /// The wall time at which it was established.
+    pub(crate) created_ms: u64,
+    /// The bytes that wait to be sent, as of the last second.
+    pub(crate) queued_bytes: u64,
+}
+
+/// `CLUSTER LINKS`: both directions for each connected peer, since Redis's tools expect pairs. The
+/// queued bytes stand for both the used and the allocated send buffer.
 fn links(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let linked: Vec<NodeId> = super::server::peers(node)
         .filter(|(_, member)| member.connected)
@@ -295,14 +321,21 @@ fn links(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<
     out.array(2 * linked.len());
     for id in linked {
         let name = node_name(node, id);
-        for direction in ["to", "from"] {
-            out.map(3);
+        let link = node.gateway.links.get(&id).copied().unwrap_or_default();
+        for (direction, queued_bytes) in [("to", link.queued_bytes), ("from", 0)] {
+            out.map(6);
             key(out, "direction");
             out.bulk(direction.as_bytes());
             key(out, "node");
             out.bulk(name.as_bytes());
+            key(out, "create-time");
+            out.integer(link.created_ms as i64);
             key(out, "events");
             out.bulk(b"rw");
+            for field in ["send-buffer-allocated", "send-buffer-used"] {
+                key(out, field);
+                out.integer(queued_bytes as i64);
+            }
         }
     }
 }

@@ -1,13 +1,15 @@
 //! CONFIG.
 
-use kv::glob;
+use kv::{Setting, glob};
 use resp::Encoder;
 
 use crate::config::ClientId;
+use crate::gateway::Gateway;
 use crate::node::Node;
+use crate::settings::Settings;
 use crate::stats::Base;
 
-use super::reply::{SYNTAX, error_about};
+use super::reply::SYNTAX;
 use super::{SessionCommand, command, in_place, parameters};
 
 pub(super) fn find(name: &str) -> Option<SessionCommand> {
@@ -46,50 +48,98 @@ fn get(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     }
 }
 
-/// `CONFIG SET parameter value [parameter value ...]`: all of them or none.
+/// `CONFIG SET parameter value [parameter value ...]`: all of them or none. Dispatch has already
+/// sent valid requests for the cluster's settings to the log, except mixed ones in a transaction.
 fn set(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let pairs = &args[2..];
-    if !pairs.len().is_multiple_of(2) {
-        return out.error(SYNTAX);
+    match check_config(node, &args[2..]) {
+        Err(error) => out.error(error),
+        Ok(ConfigChange {
+            of_cluster: Some(name),
+            ..
+        }) => {
+            out.error(refusal(
+                name,
+                "it belongs to the whole cluster, set it in a command of its own",
+            ));
+        }
+        Ok(change) => {
+            put_in_force(node.gateway, change.settings);
+            out.ok();
+        }
     }
-    let mut settings = node.gateway.settings.clone();
-    let mut seen: Vec<&str> = Vec::new();
+}
+
+/// The outcome of a valid CONFIG SET.
+pub(crate) struct ConfigChange {
+    /// The node's new settings.
+    settings: Settings,
+    /// The name of a setting of the cluster that gets a new value, if there is one.
+    pub(crate) of_cluster: Option<&'static str>,
+}
+
+/// Checks the names and values of a CONFIG SET without changing anything. The error is the reply.
+pub(crate) fn check_config(node: &Node, pairs: &[&[u8]]) -> Result<ConfigChange, Vec<u8>> {
+    if !pairs.len().is_multiple_of(2) {
+        return Err(SYNTAX.into());
+    }
     // Names come before values: Redis looks at all of them first.
     let mut changes = Vec::new();
     for pair in pairs.chunks_exact(2) {
         let (name, value) = (pair[0], pair[1]);
         let Some((known, parameter)) = parameters::find(name) else {
-            let before = "ERR Unknown option or number of arguments for CONFIG SET - '";
-            return error_about(out, before, name, "'");
+            let before = &b"ERR Unknown option or number of arguments for CONFIG SET - '"[..];
+            return Err([before, name, b"'"].concat());
         };
-        if seen.contains(&known) {
-            return refuse(out, known, "duplicate parameter");
+        if changes.iter().any(|(other, _, _)| *other == known) {
+            return Err(refusal(known, "duplicate parameter"));
         }
-        seen.push(known);
-        if parameter.is_settable() {
-            changes.push((known, parameter, value));
-        } else if parameter.value(node) != value {
-            return refuse(out, known, "can't set immutable config");
+        if !parameter.is_settable() && parameter.value(node) != value {
+            return Err(refusal(known, "can't set immutable config"));
         }
+        changes.push((known, parameter, value));
     }
+    let (mut settings, mut of_cluster) = (node.gateway.settings.clone(), None);
     for (name, parameter, value) in changes {
-        if let Err(reason) = parameter.set(&mut settings, value) {
-            return refuse(out, name, &reason);
+        parameter
+            .set(node, &mut settings, value)
+            .map_err(|reason| refusal(name, &reason))?;
+        if let Some(setting) = Setting::named(name.as_bytes())
+            && setting.parse(value) != Ok(node.group.machine.store.setting(setting))
+        {
+            of_cluster = Some(name);
         }
     }
-    node.gateway.slowlog.truncate(settings.slowlog_entries_max);
-    node.gateway
-        .stats
-        .acl_log
-        .truncate(settings.acl_log_entries_max);
-    node.gateway.settings = settings;
-    out.ok();
+    Ok(ConfigChange {
+        settings,
+        of_cluster,
+    })
 }
 
-fn refuse(out: &mut Encoder<'_>, name: &str, reason: &str) {
-    out.error(format!(
-        "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
-    ));
+/// Applies the node's own part of a CONFIG SET, after the cluster's part has been applied.
+pub(crate) fn apply_local_config(node: &mut Node, client: ClientId) {
+    let words = std::mem::take(&mut node.session(client).local_config);
+    let pairs: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+    if let Ok(change) = check_config(node, &pairs) {
+        put_in_force(node.gateway, change.settings);
+    }
+}
+
+fn put_in_force(gateway: &mut Gateway, settings: Settings) {
+    for parameter in settings.hints.keys() {
+        if !gateway.settings.hints.contains_key(parameter) {
+            tracing::warn!(
+                parameter,
+                "CONFIG SET accepted a parameter that has no effect here"
+            );
+        }
+    }
+    gateway.slowlog.truncate(settings.slowlog_entries_max);
+    gateway.stats.acl_log.truncate(settings.acl_log_entries_max);
+    gateway.settings = settings;
+}
+
+fn refusal(name: &str, reason: &str) -> Vec<u8> {
+    format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}").into()
 }
 
 /// `CONFIG RESETSTAT`

@@ -10,6 +10,7 @@ use crate::node::Node;
 use crate::session::ReplyMode;
 
 use super::client::{BAD_NAME, is_printable};
+use super::cluster::is_standalone;
 use super::password::{WRONGPASS, authenticate};
 use super::reply::{NOT_AN_INTEGER, SYNTAX, error_about, integer, is, key};
 use super::server::{REDIS_VERSION, is_leader};
@@ -68,6 +69,8 @@ pub(super) fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mu
     if session.reply_mode != ReplyMode::Skipping {
         session.reply_mode = ReplyMode::On;
     }
+    session.is_replica_connection = false;
+    node.gateway.stop_watching(client);
     out.simple("RESET");
 }
 
@@ -201,9 +204,15 @@ fn greet(node: &Node, id: u64, out: &mut Encoder<'_>) {
     key(out, "id");
     out.integer(id as i64);
     key(out, "mode");
-    out.bulk(b"cluster");
+    out.bulk(
+        node.group
+            .machine
+            .store
+            .setting_text(&kv::REDIS_MODE)
+            .as_bytes(),
+    );
     key(out, "role");
-    out.bulk(if is_leader(node) {
+    out.bulk(if is_leader(node) || is_standalone(node) {
         b"master"
     } else {
         b"replica"

@@ -12,7 +12,7 @@ use crate::config::ClientId;
 use crate::group::Member;
 use crate::node::Node;
 
-use super::cluster::shard_name;
+use super::cluster::{is_standalone, shard_name};
 use super::memory::{client_bytes, percentage};
 use super::persistence;
 use super::reply::{host_and_port, is, text};
@@ -39,8 +39,8 @@ static SECTIONS: &[Section] = &[
     section("commandstats", "Commandstats", false, commandstats),
     section("errorstats", "Errorstats", true, errorstats),
     section("latencystats", "Latencystats", false, latencystats),
-    section("cluster", "Cluster", true, |_, fields| {
-        fields.add("cluster_enabled", 1)
+    section("cluster", "Cluster", true, |node, fields| {
+        fields.add("cluster_enabled", u8::from(!is_standalone(node)))
     }),
     section("raft", "Raft", true, raft),
     section("status", "Status", false, super::status::section),
@@ -137,7 +137,10 @@ pub(super) fn server(node: &Node, fields: &mut Fields) {
     fields.add("redis_git_sha1", "00000000");
     fields.add("redis_git_dirty", 0);
     fields.add("redis_build_id", 0);
-    fields.add("redis_mode", "cluster");
+    fields.add(
+        "redis_mode",
+        node.group.machine.store.setting_text(&kv::REDIS_MODE),
+    );
     fields.add("os", &info.os);
     fields.add("arch_bits", usize::BITS);
     fields.add("process_id", info.process_id);
@@ -154,6 +157,8 @@ pub(super) fn server(node: &Node, fields: &mut Fields) {
     fields.add("configured_hz", hz);
     fields.add("executable", &info.executable);
     fields.add("config_file", &info.config_file);
+    let hints: Vec<&str> = node.gateway.settings.hints.keys().copied().collect();
+    fields.add("config_without_effect", hints.join(","));
     fields.add("data_dir", &info.data_dir);
     fields.add("io_threads_active", 0);
 }
@@ -179,7 +184,10 @@ fn clients(node: &Node, fields: &mut Fields) {
     fields.add("client_recent_max_output_buffer", output_max.unwrap_or(0));
     let blocked = sessions().filter(|session| session.is_blocked());
     fields.add("blocked_clients", blocked.count());
-    fields.add("tracking_clients", 0);
+    fields.add(
+        "tracking_clients",
+        node.gateway.watchers.tracking.client_count(),
+    );
     fields.add("pubsub_clients", subscribers);
     let timed =
         sessions().filter(|session| session.wait.is_some_and(|wait| wait.until_us.is_some()));
@@ -191,7 +199,7 @@ fn memory(node: &Node, fields: &mut Fields) {
     let peak = host.rss_peak_bytes.max(host.rss_bytes);
     let clients = client_bytes(node);
     let overhead = clients + node.group.machine.store.keyspace_bytes() as u64;
-    let dataset = host.rss_bytes.saturating_sub(overhead);
+    let dataset = node.group.machine.store.data_bytes();
     fields.add_bytes("used_memory", host.rss_bytes);
     fields.add_bytes("used_memory_rss", host.rss_bytes);
     fields.add_bytes("used_memory_peak", peak);
@@ -215,8 +223,14 @@ fn memory(node: &Node, fields: &mut Fields) {
     let (libraries, functions) = node.group.machine.store.function_counts();
     fields.add("number_of_functions", functions);
     fields.add("number_of_libraries", libraries);
-    fields.add_bytes("maxmemory", 0);
-    fields.add("maxmemory_policy", "noeviction");
+    fields.add_bytes(
+        "maxmemory",
+        node.group.machine.store.setting(&kv::MAXMEMORY),
+    );
+    fields.add(
+        "maxmemory_policy",
+        node.group.machine.store.setting_text(&kv::MAXMEMORY_POLICY),
+    );
     fields.add("mem_fragmentation_ratio", "1.00");
     fields.add("mem_fragmentation_bytes", 0);
     fields.add("mem_clients_normal", clients);
@@ -264,7 +278,7 @@ fn stats(node: &Node, fields: &mut Fields) {
     fields.add("sync_partial_ok", 0);
     fields.add("sync_partial_err", 0);
     fields.add("expired_keys", store.expired_keys);
-    fields.add("evicted_keys", 0);
+    fields.add("evicted_keys", store.evicted_keys);
     fields.add("evicted_clients", 0);
     fields.add("keyspace_hits", store.keyspace_hits);
     fields.add("keyspace_misses", store.keyspace_misses);
@@ -288,6 +302,9 @@ fn stats(node: &Node, fields: &mut Fields) {
     );
     fields.add("latest_fork_usec", 0);
     fields.add("total_forks", 0);
+    for (name, size) in node.gateway.watchers.tracking.sizes() {
+        fields.add(name, size);
+    }
     fields.add("total_error_replies", stats.error_replies);
 }
 
@@ -296,6 +313,10 @@ fn stats(node: &Node, fields: &mut Fields) {
 fn replication(node: &Node, fields: &mut Fields) {
     let consensus = &node.group.consensus;
     match is_leader(node) {
+        _ if is_standalone(node) => {
+            fields.add("role", "master");
+            fields.add("connected_slaves", 0);
+        }
         true => followers(node, fields),
         false => link_to_leader(node, fields),
     }

@@ -3,7 +3,7 @@
 //!
 //! Replies and error texts are those of Redis 7.0, byte for byte, wherever they mean the same here.
 //! Where they cannot, the reply says what is so here: INFO has no field without a true value,
-//! CONFIG SET refuses what it could only pretend.
+//! CONFIG SET reports the parameters that have no effect.
 
 mod acl;
 mod admission;
@@ -28,6 +28,7 @@ mod scripting;
 mod server;
 mod slowlog;
 mod status;
+mod tracking;
 mod wait;
 
 #[cfg(test)]
@@ -39,6 +40,8 @@ pub(crate) use admission::{
     NOAUTH, allowed_in_subscriber_mode, allowed_without_authentication, subscriber_mode_error,
 };
 pub(crate) use client::{close_idle, resume_paused, unblocked_wait};
+pub(crate) use cluster::Link;
+pub(crate) use config::{apply_local_config, check_config};
 pub(crate) use debug::wake_sleepers;
 pub(crate) use password::{is_wrong_login, log_denial};
 pub(crate) use persistence::SAVE_IN_PROGRESS;
@@ -139,7 +142,10 @@ fn top_level(name: &str) -> Option<SessionCommand> {
         "shutdown" => alone(server::shutdown),
         "wait" => after_copies(wait::wait),
         "waitaof" => after_copies(wait::waitaof),
-        "readonly" | "readwrite" | "asking" => in_place(cluster::acknowledge),
+        "monitor" => alone(crate::monitor::monitor),
+        "readonly" => in_place(cluster::readonly),
+        "readwrite" => in_place(cluster::readwrite),
+        "asking" => in_place(cluster::acknowledge),
         _ => return None,
     })
 }

@@ -3,15 +3,15 @@
 //! A parameter that can be set takes effect. Most others are decided when the node starts, or the same on
 //! every node; setting one to the value that it has is accepted, since it asks for nothing.
 //!
-//! The rest are hints: Redis's thresholds for how collections are stored, which programs set for it. Here they
-//! are constants, because all replicas must store alike. A hint is kept and shown, and nothing looks at it.
+//! The rest are hints: parameters that programs set for Redis and that have no effect here. CONFIG SET
+//! accepts them, logs a warning, and INFO lists them.
 
 use std::borrow::Cow;
 
+use kv::number::parse_size;
 use kv::{SCRIPT_STEPS_MAX, Setting};
 
 use crate::node::Node;
-use crate::notifications::Notifications;
 use crate::settings::{Settings, password};
 
 use super::reply::{host_and_port, integer};
@@ -32,12 +32,17 @@ enum Kind {
     /// Not changed while the node runs.
     Fixed { read: fn(&Node) -> Vec<u8> },
     /// Kept and shown, without effect.
-    Hint { default: i64, unit: Unit },
+    Hint { default: &'static str, unit: Unit },
+    /// A hint about durability or limits. CONFIG GET keeps showing the value in force.
+    Overruled {
+        read: fn(&Node) -> Vec<u8>,
+        unit: Unit,
+    },
     /// A setting of the whole cluster, changed by an entry of the log.
     Shared(&'static Setting),
 }
 
-/// The form of a number.
+/// The syntax of a hint's value.
 #[derive(Clone, Copy)]
 enum Unit {
     Count {
@@ -46,7 +51,54 @@ enum Unit {
     },
     /// May end in `kb`, `mb` and so on.
     Bytes,
+    /// A size, or a percentage such as `5%`.
+    BytesOrPercent,
+    Word(&'static [&'static str]),
+    /// Pairs of seconds and changes.
+    SavePoints,
+    /// A number of replicas that every write reaches anyway.
+    Replicas,
 }
+
+impl Unit {
+    /// Checks a value, and returns it as CONFIG GET shows it.
+    fn check(self, node: &Node, text: &[u8]) -> Result<String, Cow<'static, str>> {
+        let lower = String::from_utf8_lossy(text).to_ascii_lowercase();
+        match self {
+            Unit::Count { least, most } => Ok(bounded(text, least, most)?.to_string()),
+            Unit::BytesOrPercent if text.ends_with(b"%") => {
+                match integer(&text[..text.len() - 1]) {
+                    Some(0..=100) => Ok(lower),
+                    _ => Err("percentage argument must be less or equal to 100".into()),
+                }
+            }
+            Unit::Bytes | Unit::BytesOrPercent => Ok(parse_size(text)?.to_string()),
+            Unit::Word(words) if words.contains(&lower.as_str()) => Ok(lower),
+            Unit::Word(words) => Err(format!(
+                "argument(s) must be one of the following: {}",
+                words.join(", ")
+            )
+            .into()),
+            Unit::SavePoints => {
+                let numbers: Result<Vec<u64>, _> =
+                    lower.split_whitespace().map(str::parse).collect();
+                let is_valid = numbers.is_ok_and(|numbers| numbers.len().is_multiple_of(2));
+                is_valid
+                    .then_some(lower)
+                    .ok_or("Invalid save parameters".into())
+            }
+            Unit::Replicas => {
+                let is_met = bounded(text, 0, i64::from(i32::MAX))? as usize
+                    <= node.group.ids(true).count() / 2;
+                is_met
+                    .then_some(lower)
+                    .ok_or("every write waits for a majority, use WAIT for more copies".into())
+            }
+        }
+    }
+}
+
+const YES_OR_NO: Unit = Unit::Word(&["yes", "no"]);
 
 /// Any count.
 const COUNT: Unit = Unit::Count {
@@ -79,10 +131,17 @@ const fn shared(setting: &'static Setting) -> Parameter {
     }
 }
 
-const fn hint(name: &'static str, default: i64, unit: Unit) -> Parameter {
+const fn hint(name: &'static str, default: &'static str, unit: Unit) -> Parameter {
     Parameter {
         name,
         kind: Kind::Hint { default, unit },
+    }
+}
+
+const fn overruled(name: &'static str, unit: Unit, read: fn(&Node) -> Vec<u8>) -> Parameter {
+    Parameter {
+        name,
+        kind: Kind::Overruled { read, unit },
     }
 }
 
@@ -90,15 +149,14 @@ impl Parameter {
     /// Its value as CONFIG GET shows it.
     pub(super) fn value(&self, node: &Node) -> Vec<u8> {
         match self.kind {
-            Kind::Settable { read, .. } | Kind::Fixed { read } => read(node),
-            Kind::Hint { default, .. } => number(
-                node.gateway
-                    .settings
-                    .hints
-                    .get(self.name)
-                    .unwrap_or(&default),
-            ),
-            Kind::Shared(setting) => number(node.group.machine.store.setting(setting)),
+            Kind::Settable { read, .. } | Kind::Fixed { read } | Kind::Overruled { read, .. } => {
+                read(node)
+            }
+            Kind::Hint { default, .. } => {
+                let value = node.gateway.settings.hints.get(self.name);
+                value.map_or(default, String::as_str).into()
+            }
+            Kind::Shared(setting) => node.group.machine.store.setting_text(setting).into(),
         }
     }
 
@@ -110,23 +168,21 @@ impl Parameter {
     /// Changes it in the settings. The error is what Redis says behind the name.
     pub(super) fn set(
         &self,
+        node: &Node,
         settings: &mut Settings,
         text: &[u8],
     ) -> Result<(), Cow<'static, str>> {
         match self.kind {
             Kind::Settable { set, .. } => set(settings, text)?,
             Kind::Fixed { .. } => {}
-            Kind::Hint { unit, .. } => {
-                let value = match unit {
-                    Unit::Count { least, most } => bounded(text, least, most)?,
-                    Unit::Bytes => memory(text)?,
-                };
-                settings.hints.insert(self.name, value);
+            Kind::Hint { unit, .. } | Kind::Overruled { unit, .. } => {
+                let value = unit.check(node, text)?;
+                if value.as_bytes() != self.value(node) {
+                    settings.hints.insert(self.name, value);
+                }
             }
-            Kind::Shared(_) => {
-                return Err(
-                    "it belongs to the whole cluster, set it in a command of its own".into(),
-                );
+            Kind::Shared(setting) => {
+                setting.parse(text)?;
             }
         }
         Ok(())
@@ -149,32 +205,6 @@ fn bounded(text: &[u8], least: i64, most: i64) -> Result<i64, Cow<'static, str>>
     Ok(value)
 }
 
-/// A number of bytes as Redis writes them: `100`, `100b`, `2k` (of 1,000), `2kb` (of 1,024), up to `gb`. No
-/// digits are 0, as there.
-fn memory(text: &[u8]) -> Result<i64, Cow<'static, str>> {
-    let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let (digits, unit) = text.split_at(digits);
-    let factor = match &unit.to_ascii_lowercase()[..] {
-        b"" | b"b" => Some(1),
-        b"k" => Some(1_000),
-        b"kb" => Some(1 << 10),
-        b"m" => Some(1_000_000),
-        b"mb" => Some(1 << 20),
-        b"g" => Some(1_000_000_000),
-        b"gb" => Some(1 << 30),
-        _ => None,
-    };
-    let count = if digits.is_empty() {
-        Some(0)
-    } else {
-        integer(digits)
-    };
-    let bytes = count.zip(factor);
-    bytes
-        .and_then(|(count, factor)| count.checked_mul(factor))
-        .ok_or("argument must be a memory value".into())
-}
-
 /// All parameters by name.
 pub(super) static PARAMETERS: &[Parameter] = &[
     fixed("aclfile", |_| Vec::new()),
@@ -186,9 +216,13 @@ pub(super) static PARAMETERS: &[Parameter] = &[
             Ok(())
         },
     ),
-    fixed("activedefrag", |_| b"no".to_vec()),
-    fixed("appendfsync", |_| b"always".to_vec()),
-    fixed("appendonly", |_| b"yes".to_vec()),
+    hint("activedefrag", "no", YES_OR_NO),
+    overruled(
+        "appendfsync",
+        Unit::Word(&["everysec", "always", "no"]),
+        |_| b"always".to_vec(),
+    ),
+    overruled("appendonly", YES_OR_NO, |_| b"yes".to_vec()),
     fixed("bind", |node| {
         let addresses = node.gateway.config.info.bind.split([',', ' ']);
         let hosts: Vec<&str> = addresses.map(|addr| host_and_port(addr).0).collect();
@@ -206,6 +240,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         let bytes = node.gateway.config.output_bytes_max;
         format!("normal {bytes} 0 0 slave {bytes} 0 0 pubsub {bytes} 0 0").into_bytes()
     }),
+    hint("client-query-buffer-limit", "1073741824", Unit::Bytes),
     fixed("cluster-announce-ip", |node| {
         host_and_port(&node.gateway.config.client_addr)
             .0
@@ -242,10 +277,10 @@ pub(super) static PARAMETERS: &[Parameter] = &[
             Ok(())
         },
     ),
-    hint("hash-max-listpack-entries", 512, COUNT),
-    hint("hash-max-listpack-value", 64, Unit::Bytes),
+    hint("hash-max-listpack-entries", "512", COUNT),
+    hint("hash-max-listpack-value", "64", Unit::Bytes),
     fixed("heartbeat", |node| number(node.gateway.config.heartbeat_ms)),
-    hint("hll-sparse-max-bytes", 3_000, Unit::Bytes),
+    hint("hll-sparse-max-bytes", "3000", Unit::Bytes),
     fixed("io-threads", |_| number(1)),
     settable(
         "latency-monitor-threshold",
@@ -256,9 +291,14 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         },
     ),
     fixed("latency-tracking", |_| b"yes".to_vec()),
+    hint("lazyfree-lazy-eviction", "yes", YES_OR_NO),
+    hint("lazyfree-lazy-expire", "yes", YES_OR_NO),
+    hint("lazyfree-lazy-server-del", "yes", YES_OR_NO),
+    hint("lazyfree-lazy-user-del", "yes", YES_OR_NO),
+    hint("lazyfree-lazy-user-flush", "yes", YES_OR_NO),
     hint(
         "list-compress-depth",
-        0,
+        "0",
         Unit::Count {
             least: 0,
             most: i32::MAX as i64,
@@ -266,13 +306,18 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     ),
     hint(
         "list-max-listpack-size",
-        -2,
+        "-2",
         Unit::Count {
             least: i32::MIN as i64,
             most: i32::MAX as i64,
         },
     ),
     fixed("logfile", |_| Vec::new()),
+    hint(
+        "loglevel",
+        "notice",
+        Unit::Word(&["debug", "verbose", "notice", "warning", "nothing"]),
+    ),
     fixed("masterauth", |_| Vec::new()),
     settable(
         "maxclients",
@@ -294,28 +339,23 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     fixed("max-entry-size", |node| {
         number(node.gateway.config.entry_bytes_max)
     }),
-    fixed("maxmemory", |_| number(0)),
-    fixed("maxmemory-clients", |_| number(0)),
-    fixed("maxmemory-eviction-tenacity", |_| number(10)),
-    fixed("maxmemory-policy", |_| b"noeviction".to_vec()),
-    fixed("maxmemory-samples", |_| number(5)),
-    fixed("min-replicas-to-write", |node| {
+    shared(&kv::MAXMEMORY),
+    hint("maxmemory-clients", "0", Unit::BytesOrPercent),
+    hint("maxmemory-eviction-tenacity", "10", COUNT),
+    shared(&kv::MAXMEMORY_POLICY),
+    hint("maxmemory-samples", "5", COUNT),
+    overruled("min-replicas-to-write", Unit::Replicas, |node| {
         number(node.group.ids(true).count() / 2)
     }),
     fixed("node-id", |node| number(node.gateway.config.node.0)),
-    settable(
-        "notify-keyspace-events",
-        |node| number(node.gateway.settings.notifications),
-        |settings, text| {
-            settings.notifications = Notifications::parse(text)?;
-            Ok(())
-        },
-    ),
+    shared(&kv::NOTIFY_KEYSPACE_EVENTS),
     fixed("port", |node| number(node.gateway.config.info.tcp_port)),
-    fixed("proto-max-bulk-len", |_| {
+    overruled("proto-max-bulk-len", Unit::Bytes, |_| {
         number(resp::Limits::AUTHENTICATED.bulk_bytes_max)
     }),
     fixed("protected-mode", |_| b"yes".to_vec()),
+    shared(&kv::REDIS_MODE),
+    hint("repl-backlog-size", "1048576", Unit::Bytes),
     fixed("replica-announce-ip", |node| {
         let (host, _) = host_and_port(&node.gateway.config.client_addr);
         host.as_bytes().to_vec()
@@ -338,10 +378,10 @@ pub(super) static PARAMETERS: &[Parameter] = &[
             Ok(())
         },
     ),
-    fixed("save", |_| Vec::new()),
-    hint("set-max-intset-entries", 512, COUNT),
-    hint("set-max-listpack-entries", 128, COUNT),
-    hint("set-max-listpack-value", 64, Unit::Bytes),
+    hint("save", "", Unit::SavePoints),
+    hint("set-max-intset-entries", "512", COUNT),
+    hint("set-max-listpack-entries", "128", COUNT),
+    hint("set-max-listpack-value", "64", Unit::Bytes),
     settable(
         "slowlog-log-slower-than",
         |node| number(node.gateway.settings.slowlog_slower_than_us),
@@ -358,8 +398,9 @@ pub(super) static PARAMETERS: &[Parameter] = &[
             Ok(())
         },
     ),
-    hint("stream-node-max-bytes", 4_096, Unit::Bytes),
-    hint("stream-node-max-entries", 100, COUNT),
+    hint("stop-writes-on-bgsave-error", "no", YES_OR_NO),
+    hint("stream-node-max-bytes", "4096", Unit::Bytes),
+    hint("stream-node-max-entries", "100", COUNT),
     shared(&SCRIPT_STEPS_MAX),
     fixed("supervised", |_| b"no".to_vec()),
     settable(
@@ -370,9 +411,17 @@ pub(super) static PARAMETERS: &[Parameter] = &[
             Ok(())
         },
     ),
+    settable(
+        "tracking-table-max-keys",
+        |node| number(node.gateway.settings.tracked_keys_max),
+        |settings, text| {
+            settings.tracked_keys_max = bounded(text, 0, i64::MAX)? as usize;
+            Ok(())
+        },
+    ),
     fixed("unixsocket", |_| Vec::new()),
-    hint("zset-max-listpack-entries", 128, COUNT),
-    hint("zset-max-listpack-value", 64, Unit::Bytes),
+    hint("zset-max-listpack-entries", "128", COUNT),
+    hint("zset-max-listpack-value", "64", Unit::Bytes),
 ];
 
 /// Second names of parameters: those of Redis 7.0, also where the parameter itself is not here.
@@ -443,10 +492,10 @@ mod tests {
             ("2KB", 2_048),
             ("3gb", 3 << 30),
         ] {
-            assert_eq!(memory(text.as_bytes()), Ok(bytes), "{text}");
+            assert_eq!(parse_size(text.as_bytes()), Ok(bytes), "{text}");
         }
         for text in ["-1", "1.5mb", "1 kb", "9999999999gb"] {
-            assert!(memory(text.as_bytes()).is_err(), "{text}");
+            assert!(parse_size(text.as_bytes()).is_err(), "{text}");
         }
     }
 

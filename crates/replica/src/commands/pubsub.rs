@@ -1,22 +1,25 @@
 //! SUBSCRIBE and its kin, PUBSUB. PUBLISH and SPUBLISH are writes: they are kv's.
 
+use std::collections::BTreeMap;
+
 use resp::Encoder;
 
 use crate::config::ClientId;
-use crate::gateway::Gateway;
+use crate::deferred::Deferred;
+use crate::gateway::{Gateway, GroupRequest};
 use crate::node::Node;
 use crate::pubsub::{Topic, count_of, names_of};
+use crate::subscriber_counts::Query;
 
 use super::reply::wrong_arguments;
 use super::{SessionCommand, command, in_place};
 
 pub(super) fn find(name: &str) -> Option<SessionCommand> {
     Some(match name {
-        "channels" => in_place(channels),
-        "numsub" => in_place(numsub),
-        "numpat" => in_place(numpat),
-        "shardchannels" => in_place(shard_channels),
-        "shardnumsub" => in_place(shard_numsub),
+        "channels" | "numsub" | "numpat" | "shardchannels" | "shardnumsub" => SessionCommand {
+            begin: Some(count_everywhere),
+            ..in_place(count_here)
+        },
         "help" => in_place(command::help),
         _ => return None,
     })
@@ -126,47 +129,27 @@ fn confirm(out: &mut Encoder<'_>, word: &[u8], name: Option<&[u8]>, count: usize
     out.integer(count as i64);
 }
 
-/// `PUBSUB CHANNELS [pattern]`
-fn channels(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    list(node, Topic::Channel, args, out);
-}
-
-/// `PUBSUB SHARDCHANNELS [pattern]`
-fn shard_channels(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    list(node, Topic::ShardChannel, args, out);
-}
-
-fn list(node: &Node, topic: Topic, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if args.len() > 3 {
-        return wrong_arguments(out, args);
+/// `PUBSUB NUMSUB`, `NUMPAT`, `CHANNELS` and their shard forms. A cluster client that asks replicas
+/// also asks the primary, which answers for all nodes. So its replica connections see nobody.
+fn count_everywhere(node: &mut Node, request: Deferred) {
+    let is_valid = Query::parse(&request.args()).is_some();
+    if is_valid && !node.session(request.client).is_replica_connection {
+        return node
+            .gateway
+            .requests
+            .push(GroupRequest::Subscribers(request));
     }
-    let matches = |name: &&[u8]| args.get(2).is_none_or(|glob| kv::glob::matches(glob, name));
-    let names: Vec<&[u8]> = node.gateway.pubsub.names(topic).filter(matches).collect();
-    out.array(names.len());
-    for name in names {
-        out.bulk(name);
+    node.gateway
+        .answer_with_args(request, |args, out| match Query::parse(args) {
+            Some(query) => query.reply(&BTreeMap::new(), out),
+            None => wrong_arguments(out, args),
+        });
+}
+
+/// The same commands in a transaction, which cannot wait for other nodes.
+fn count_here(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    match Query::parse(args) {
+        Some(query) => query.reply(&query.count(&node.gateway.pubsub), out),
+        None => wrong_arguments(out, args),
     }
-}
-
-/// `PUBSUB NUMSUB [channel [channel ...]]`
-fn numsub(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    count(node, Topic::Channel, args, out);
-}
-
-/// `PUBSUB SHARDNUMSUB [shardchannel [shardchannel ...]]`
-fn shard_numsub(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    count(node, Topic::ShardChannel, args, out);
-}
-
-fn count(node: &Node, topic: Topic, args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.array(2 * (args.len() - 2));
-    for name in &args[2..] {
-        out.bulk(name);
-        out.integer(node.gateway.pubsub.listener_count(topic, name) as i64);
-    }
-}
-
-/// `PUBSUB NUMPAT`
-fn numpat(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.integer(node.gateway.pubsub.name_count(Topic::Pattern) as i64);
 }

@@ -421,8 +421,8 @@ fn config_set_changes_all_or_nothing_and_takes_effect() {
     );
     assert_eq!(node.reply(client, "CONFIG SET appendonly yes"), "+OK\\r\\n");
     assert_eq!(
-        node.reply(client, "CONFIG SET appendonly no"),
-        "-ERR CONFIG SET failed (possibly related to argument 'appendonly') - can't set immutable \
+        node.reply(client, "CONFIG SET databases 1"),
+        "-ERR CONFIG SET failed (possibly related to argument 'databases') - can't set immutable \
          config\\r\\n"
     );
     assert_eq!(
@@ -537,8 +537,9 @@ fn links_come_in_pairs_of_directions() {
     let mut link = |direction: &str, id: u64| {
         let name = cluster::node_name(&node.view(), raft::NodeId(id));
         format!(
-            "*6\\r\\n$9\\r\\ndirection\\r\\n${}\\r\\n{direction}\\r\\n$4\\r\\nnode\\r\\n\
-             $40\\r\\n{name}\\r\\n$6\\r\\nevents\\r\\n$2\\r\\nrw\\r\\n",
+            "*12\\r\\n$9\\r\\ndirection\\r\\n${}\\r\\n{direction}\\r\\n$4\\r\\nnode\\r\\n\
+             $40\\r\\n{name}\\r\\n$11\\r\\ncreate-time\\r\\n:0\\r\\n$6\\r\\nevents\\r\\n$2\\r\\nrw\\r\\n\
+             $21\\r\\nsend-buffer-allocated\\r\\n:0\\r\\n$16\\r\\nsend-buffer-used\\r\\n:0\\r\\n",
             direction.len()
         )
     };

@@ -94,6 +94,7 @@ impl Node<'_> {
         }
         let taken = self.reply_literal(client, run, b"+OK\r\n");
         if taken == Taken::Yes {
+            self.gateway.watch_discard(client, b"discard");
             let session = self.session(client);
             session.multi = None;
             session.watches.clear();
@@ -109,6 +110,7 @@ impl Node<'_> {
         if multi.aborted {
             let taken = self.reply_error(client, run, transaction::ABORTED.as_bytes());
             if taken == Taken::Yes {
+                self.gateway.watch_discard(client, b"exec");
                 let session = self.session(client);
                 session.multi = None;
                 session.watches.clear();

@@ -52,6 +52,7 @@ impl Replica {
                         .answer(saver, |out| out.error(SAVE_IN_PROGRESS)),
                     (_, None) => {}
                 },
+                GroupRequest::Subscribers(deferred) => self.count_subscribers(deferred),
                 GroupRequest::Members(request, deferred) => {
                     let begun = self.group.change_members(&request);
                     self.await_change(begun, deferred);

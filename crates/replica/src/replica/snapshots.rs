@@ -125,6 +125,8 @@ impl Replica {
         self.gateway.waits.note_loss();
         self.gateway.read_waits.note_changes();
         self.node().answer_reads();
+        self.gateway.watchers.tracking.invalidate_all();
+        self.gateway.send_invalidations();
         self.disconnect_subscribers();
         self.note_consensus();
         Retired(retired)

@@ -92,6 +92,7 @@ impl Replica {
         self.node().answer_waits();
         if self.unfinished.is_none() {
             self.node().answer_reads();
+            self.gateway.send_invalidations();
             self.answer_refused();
             self.group.check_state(entry.id.index);
             self.group.consensus.applied = entry.id.index;

@@ -174,6 +174,14 @@ pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError
         Body::AskCopies(it) => PeerMessage::AskCopies(AskCopies {
             until: LogIndex(it.until),
         }),
+        Body::AskSubscribers(it) => PeerMessage::AskSubscribers(replica::AskSubscribers {
+            id: it.id,
+            command: it.command,
+        }),
+        Body::Subscribers(it) => PeerMessage::Subscribers(replica::Subscribers {
+            id: it.id,
+            counts: it.counts,
+        }),
         Body::Copies(it) => {
             let nodes = it.nodes.into_iter().map(NodeId);
             let held = it.held.into_iter().map(LogIndex);
@@ -302,6 +310,14 @@ fn message_body(message: &PeerMessage) -> Body {
         PeerMessage::AskCopies(asked) => Body::AskCopies(wire::AskCopies {
             until: asked.until.0,
         }),
+        PeerMessage::AskSubscribers(it) => Body::AskSubscribers(wire::AskSubscribers {
+            id: it.id,
+            command: it.command.clone(),
+        }),
+        PeerMessage::Subscribers(it) => Body::Subscribers(wire::Subscribers {
+            id: it.id,
+            counts: it.counts.clone(),
+        }),
         PeerMessage::Copies(copies) => Body::Copies(wire::Copies {
             nodes: copies.held.iter().map(|(node, _)| node.0).collect(),
             held: copies.held.iter().map(|(_, held)| held.0).collect(),
@@ -416,6 +432,8 @@ fn raft_from_wire(body: Body) -> Result<Message, DecodeError> {
         | Body::DiskState(_)
         | Body::Stopping(_)
         | Body::AskCopies(_)
+        | Body::AskSubscribers(_)
+        | Body::Subscribers(_)
         | Body::Copies(_)
         | Body::ClockRequest(_)
         | Body::ClockResponse(_)

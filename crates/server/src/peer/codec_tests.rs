@@ -205,7 +205,19 @@ fn copies() -> impl Strategy<Value = PeerMessage> {
             until: LogIndex(until),
         })
     });
-    prop_oneof![copies, asked]
+    let ask_subscribers = any::<(u64, Vec<u8>)>().prop_map(|(id, command)| {
+        PeerMessage::AskSubscribers(replica::AskSubscribers {
+            id,
+            command: command.into(),
+        })
+    });
+    let subscribers = any::<(u64, Option<Vec<u8>>)>().prop_map(|(id, counts)| {
+        PeerMessage::Subscribers(replica::Subscribers {
+            id,
+            counts: counts.map(Into::into),
+        })
+    });
+    prop_oneof![copies, asked, ask_subscribers, subscribers]
 }
 
 fn clocks() -> impl Strategy<Value = PeerMessage> {

@@ -149,7 +149,7 @@ pub(crate) struct Frame {
     pub(crate) group: u64,
     #[prost(
         oneof = "Body",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 32, 33, 34, 35, 36, 37, 38, 39, 47, 48, 49, 50"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 32, 33, 34, 35, 36, 37, 38, 39, 44, 45, 47, 48, 49, 50"
     )]
     pub(crate) body: Option<Body>,
 }
@@ -211,6 +211,10 @@ pub(crate) enum Body {
     ClockRequest(ClockRequest),
     #[prost(message, tag = "39")]
     ClockResponse(ClockResponse),
+    #[prost(message, tag = "44")]
+    AskSubscribers(AskSubscribers),
+    #[prost(message, tag = "45")]
+    Subscribers(Subscribers),
     /// The dialler asks whether the acceptor still lives; the number comes back in the pong.
     #[prost(fixed64, tag = "48")]
     Ping(u64),
@@ -406,6 +410,24 @@ pub(crate) struct Copies {
     /// As many: the last entry on the disk of each.
     #[prost(uint64, repeated, tag = "2")]
     pub(crate) held: Vec<u64>,
+}
+
+/// From protocol 4 on.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct AskSubscribers {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) id: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(crate) command: Bytes,
+}
+
+/// From protocol 4 on.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Subscribers {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) id: u64,
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub(crate) counts: Option<Bytes>,
 }
 
 /// From protocol 4 on.

@@ -30,6 +30,7 @@ use crate::disk::{Completion, Disk, OnFailure};
 use crate::error::{EXIT_FAILURE, ServeError};
 use crate::host;
 use crate::listener::{Listener, Origin};
+use crate::memory_warning::MemoryWarning;
 use crate::metrics::{Published, Snapshot};
 use crate::peer::{PeerEvent, Peers};
 use crate::reload::Reload;
@@ -123,6 +124,7 @@ pub(crate) struct Reactor {
     next_tick_us: u64,
     next_publish_us: u64,
     next_host_us: u64,
+    memory_warning: MemoryWarning,
     host: HostStats,
     turns: u64,
     /// Set once the node is to stop: when it stops waiting for what is in flight.
@@ -159,6 +161,7 @@ impl Reactor {
             next_tick_us: 0,
             next_publish_us: 0,
             next_host_us: 0,
+            memory_warning: MemoryWarning::default(),
             host: HostStats {
                 system_memory_bytes: host::system_memory_bytes(),
                 ..HostStats::default()
@@ -458,6 +461,12 @@ impl Reactor {
             self.parts
                 .replica
                 .set_clients_possible(descriptors::clients_possible());
+            self.memory_warning.check(&metrics);
+            for peer in self.parts.peers.statistics() {
+                self.parts
+                    .replica
+                    .set_peer_queue(raft::NodeId(peer.node), peer.queued_bytes);
+            }
         }
         let mut snapshot = Snapshot {
             replica: metrics,

@@ -220,6 +220,8 @@ pub(super) fn message_text(message: &PeerMessage) -> String {
         ),
         PeerMessage::StateHash(told) => format!("StateHash {} {:016x}", told.index, told.hash),
         PeerMessage::DiskState(state) => format!("{state:?}"),
+        PeerMessage::AskSubscribers(ask) => format!("AskSubscribers {}", ask.id),
+        PeerMessage::Subscribers(answer) => format!("Subscribers {}", answer.id),
         PeerMessage::Stopping(stopping) => match stopping.has_waiting_clients {
             true => "Stopping, clients wait".to_owned(),
             false => "Stopping".to_owned(),

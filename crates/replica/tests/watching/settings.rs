@@ -1,0 +1,175 @@
+//! Settings of the cluster, and `maxmemory` as clients see it.
+
+use replica::ClusterSetting;
+
+use crate::common::World;
+use crate::{cluster, received, run};
+
+const OOM: &str = kv::OUT_OF_MEMORY;
+
+fn assert_equal_states(world: &mut World) {
+    let hashes = [1, 2, 3].map(|id| world.replica(id).state_hash());
+    assert_eq!(hashes, [hashes[0]; 3]);
+}
+
+#[test]
+fn refused_writes_stay_out_of_the_log_and_a_delete_makes_room() {
+    let (mut world, admin, client) = cluster();
+    run(
+        &mut world,
+        admin,
+        "CONFIG SET maxmemory 1kb; SETRANGE big 2000 x",
+    );
+    let last = world.replica(admin.node).raft().last_index();
+    assert_eq!(
+        run(&mut world, client, "SET a 1; GET a; INCR a"),
+        format!("-{OOM} nil -{OOM}")
+    );
+    let replies = run(&mut world, client, "MULTI; SET a 1; EXEC");
+    assert!(
+        replies.starts_with(&format!("OK -{OOM} -EXECABORT")),
+        "{replies}"
+    );
+    assert_eq!(world.replica(admin.node).raft().last_index(), last);
+    assert_eq!(
+        run(&mut world, client, "SET a 1; DEL big; SET a 1"),
+        format!("-{OOM} 1 OK")
+    );
+}
+
+#[test]
+fn a_lagging_node_does_not_refuse_after_room_was_made() {
+    let (mut world, admin, client) = cluster();
+    run(&mut world, admin, "CONFIG SET maxmemory 1");
+    world.isolate(client.node);
+    run(&mut world, admin, "CONFIG SET maxmemory 0");
+    world.heal();
+    assert_eq!(world.show(client, &["SET", "a", "1"]), "OK");
+}
+
+#[test]
+fn a_transaction_runs_completely_or_not_at_all() {
+    let (mut world, first, second) = cluster();
+    run(&mut world, first, "CONFIG SET maxmemory 1kb");
+    run(&mut world, second, "MULTI; DEL a; SET b 1");
+    assert_eq!(
+        run(
+            &mut world,
+            first,
+            "MULTI; SETRANGE big 2000 x; SET a 1; EXEC"
+        ),
+        "OK QUEUED QUEUED [2001 OK]"
+    );
+    assert_eq!(
+        run(&mut world, second, "EXEC; MGET a b; MULTI; DEL big; EXEC"),
+        format!("-EXECABORT Transaction discarded because of: {OOM} [1 nil] OK QUEUED [1]")
+    );
+    assert_equal_states(&mut world);
+}
+
+#[test]
+fn an_idle_cluster_evicts_down_to_a_lowered_limit_and_watch_sees_it() {
+    let (mut world, admin, client) = cluster();
+    run(
+        &mut world,
+        admin,
+        "EVAL \"for i = 1, 3000 do redis.call('setex', i, 99 + i, 1) end\" 0",
+    );
+    assert_eq!(world.show(client, &["WATCH", "1"]), "OK");
+    run(
+        &mut world,
+        admin,
+        "CONFIG SET maxmemory 10000 maxmemory-policy volatile-ttl",
+    );
+    world.run_until("eviction", |world| {
+        world.replica(client.node).metrics().data_bytes <= 10_000
+    });
+    assert_eq!(
+        run(&mut world, client, "MULTI; SET a 1; EXEC"),
+        "OK QUEUED nil"
+    );
+    assert_equal_states(&mut world);
+}
+
+#[test]
+fn a_configured_value_takes_effect_only_when_it_changes() {
+    let (mut world, admin, client) = cluster();
+    for (configured, expected) in [("5000", 5_000), ("5000", 7), ("6000", 6_000)] {
+        let setting = ClusterSetting::parse("maxmemory", configured).expect("a size");
+        world.replica(admin.node).configure_cluster(vec![setting]);
+        assert_eq!(received(&mut world, admin), "");
+        assert_eq!(
+            run(
+                &mut world,
+                client,
+                "CONFIG GET maxmemory; CONFIG SET maxmemory 7"
+            ),
+            format!("[maxmemory {expected}] OK")
+        );
+    }
+}
+
+#[test]
+fn a_configured_value_needs_no_rights_of_the_default_user() {
+    let (mut world, admin, _) = cluster();
+    assert_eq!(run(&mut world, admin, "ACL SETUSER default -@all"), "OK");
+    let setting = ClusterSetting::parse("maxmemory", "5000").expect("a size");
+    world.replica(admin.node).configure_cluster(vec![setting]);
+    world.run_ms(50);
+    assert_eq!(world.replica(1).metrics().max_memory_bytes, 5_000);
+}
+
+#[test]
+fn one_config_set_changes_the_cluster_and_the_node_or_neither() {
+    let (mut world, other, client) = cluster();
+    let get = "CONFIG GET maxmemory; CONFIG GET timeout";
+    for request in [
+        "CONFIG SET maxmemory 5 timeout x",
+        "CONFIG SET maxmemory x timeout 9",
+    ] {
+        assert!(run(&mut world, client, request).starts_with("-ERR CONFIG SET failed"));
+        assert_eq!(run(&mut world, client, get), "[maxmemory 0] [timeout 0]");
+    }
+    assert_eq!(
+        run(
+            &mut world,
+            client,
+            &format!("CONFIG SET maxmemory 5 timeout 9; {get}")
+        ),
+        "OK [maxmemory 5] [timeout 9]"
+    );
+    assert_eq!(run(&mut world, other, get), "[maxmemory 5] [timeout 0]");
+}
+
+#[test]
+fn parameters_without_effect_are_accepted_and_named() {
+    let (mut world, client, _) = cluster();
+    assert_eq!(
+        run(
+            &mut world,
+            client,
+            "CONFIG SET appendonly no save '60 1'; CONFIG GET appendonly"
+        ),
+        "OK [appendonly yes]"
+    );
+    assert!(
+        run(&mut world, client, "INFO server")
+            .contains("config_without_effect:appendonly,save\r\n")
+    );
+    assert!(run(&mut world, client, "CONFIG SET min-replicas-to-write 2").contains("use WAIT"));
+}
+
+#[test]
+fn in_standalone_mode_a_follower_reports_a_primary() {
+    let (mut world, admin, client) = cluster();
+    run(&mut world, admin, "CONFIG SET redis-mode standalone");
+    let text = run(&mut world, client, "INFO; HELLO");
+    for part in [
+        "redis_mode:standalone",
+        "cluster_enabled:0",
+        "\nrole:master",
+        "mode standalone role master",
+    ] {
+        assert!(text.contains(part), "{part}");
+    }
+}

@@ -1,0 +1,61 @@
+//! The settings that belong to the whole cluster. The leader writes them into the log.
+
+use replica::ClusterSetting;
+
+use super::Config;
+use super::value::{ByteSize, Value};
+
+/// Defines the type of a setting. `$text` converts a configured value to CONFIG SET's syntax.
+macro_rules! cluster_value {
+    ($name:ident, $key:literal, $text:expr) => {
+        #[doc = concat!("A valid value of `", $key, "`.")]
+        #[derive(Debug, Clone)]
+        pub struct $name(String, ClusterSetting);
+
+        impl PartialEq for $name {
+            fn eq(&self, other: &Self) -> bool {
+                self.0 == other.0
+            }
+        }
+
+        impl Eq for $name {}
+
+        impl Value for $name {
+            fn parse(text: &str) -> Result<Self, String> {
+                let setting = ClusterSetting::parse($key, &$text(text)?);
+                let setting = setting.map_err(|reason| format!("not valid: {reason}"))?;
+                Ok($name(text.to_owned(), setting))
+            }
+
+            fn print(&self) -> Option<String> {
+                self.0.print()
+            }
+        }
+    };
+}
+
+cluster_value!(MemoryLimit, "maxmemory", size_in_bytes);
+cluster_value!(EvictionPolicy, "maxmemory-policy", <String as Value>::parse);
+cluster_value!(
+    EventClasses,
+    "notify-keyspace-events",
+    <String as Value>::parse
+);
+cluster_value!(RedisMode, "redis-mode", <String as Value>::parse);
+
+fn size_in_bytes(text: &str) -> Result<String, String> {
+    Ok(ByteSize::parse(text)?.0.to_string())
+}
+
+impl Config {
+    /// Returns the settings of the cluster that have a value here.
+    pub(crate) fn cluster_settings(&self) -> Vec<ClusterSetting> {
+        let settings = [
+            self.maxmemory.as_ref().map(|it| &it.1),
+            self.maxmemory_policy.as_ref().map(|it| &it.1),
+            self.notify_keyspace_events.as_ref().map(|it| &it.1),
+            self.redis_mode.as_ref().map(|it| &it.1),
+        ];
+        settings.into_iter().flatten().cloned().collect()
+    }
+}
