@@ -59,6 +59,8 @@ APPLICATIONS = {
     "sidekiq": Application(["ruby", SIDEKIQ], ["sidekiq", "-c", "3", "-r", SIDEKIQ]),
     "dramatiq": Application(python("dramatiq_jobs"), "python -m dramatiq dramatiq_jobs -p 1 -t 2".split(), polls=True),
     "huey": Application(python("huey_jobs"), "python -m huey.bin.huey_consumer huey_jobs.huey -w 2".split()),
+    "socket.io": Application(node("socket-io"), has_data=True),
+    "node-redis-cache": Application(node("client-cache")),
     "django-redis": Application(python("django_cache"), has_data=True),
     "leaderboard": Application(python("leaderboard"), has_data=True),
     "stream-groups": Application(
