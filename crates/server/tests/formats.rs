@@ -435,6 +435,14 @@ fn of_protocol_4() -> Vec<(&'static str, Frame)> {
     let copies = Copies {
         held: vec![(NodeId(1), LogIndex(70_000)), (NodeId(3), LogIndex(69_000))],
     };
+    let ask = replica::AskSubscribers {
+        id: 7,
+        command: "request".into(),
+    };
+    let subscribers = replica::Subscribers {
+        id: 7,
+        counts: Some("\x02\0\0\0\x01\0\0\0c".into()),
+    };
     let asked_us = 77_000_000;
     let request = ClockRequest { asked_us };
     let told = |log_ms| {
@@ -456,6 +464,8 @@ fn of_protocol_4() -> Vec<(&'static str, Frame)> {
         ),
         ("ask-copies", other(PeerMessage::AskCopies(asked))),
         ("copies", other(PeerMessage::Copies(copies))),
+        ("ask-subscribers", other(PeerMessage::AskSubscribers(ask))),
+        ("subscribers", other(PeerMessage::Subscribers(subscribers))),
         ("clock-request", other(PeerMessage::ClockRequest(request))),
         ("clock-response", told(Some(1_700_000_000_456))),
         ("clock-response-at-start", told(None)),

@@ -26,6 +26,23 @@ fn what_was_written_is_read_and_survives_a_restart() {
 }
 
 #[test]
+fn a_configured_memory_limit_is_kept_in_the_log() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let is_refused = |reply: &Value| {
+        reply
+            .as_error()
+            .is_some_and(|text| text.starts_with(b"OOM"))
+    };
+    let node = Node::start(&config(dir.path(), &[("maxmemory", "1KiB")]), options());
+    node.client()
+        .call_until(&["SETRANGE", "k", "2000", "v"], is_refused);
+    node.stop().expect("an orderly stop");
+
+    let node = Node::start(&config(dir.path(), &[]), options());
+    assert!(is_refused(&node.client().call(&["SET", "other", "v"])));
+}
+
+#[test]
 fn a_pipeline_is_answered_in_order() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::start(&config(dir.path(), &[]), options());
