@@ -267,6 +267,19 @@ fn a_node_that_restarts_without_a_quorum_knows_the_users() {
 }
 
 #[test]
+fn a_node_that_missed_a_new_password_is_not_open_when_it_returns() {
+    let (mut world, admin, ann) = with_ann("+ping");
+    world.crash(ann.node);
+    expect(&mut world, admin, &[("CONFIG SET requirepass x", "OK")]);
+    world.isolate(ann.node);
+    world.start(ann.node);
+    world.run_ms(50);
+    let early = world.client(ann.node);
+    world.send(early, &[&["PING"]]);
+    assert!(healed(&mut world, early, 1)[0].starts_with(NOAUTH));
+}
+
+#[test]
 fn a_node_that_joins_is_not_open_before_it_has_the_users() {
     let (mut world, admin, _) = with_ann("+ping");
     expect(&mut world, admin, &[("CONFIG SET requirepass x", "OK")]);

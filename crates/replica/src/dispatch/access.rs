@@ -169,14 +169,17 @@ impl Node<'_> {
         }
     }
 
-    /// Returns true if this process has never been up to date, and knows that there is more to apply.
+    /// Returns true if this process has never been up to date, and there is more to apply or no leader had time to say so.
     fn is_catching_up(&self) -> bool {
         let consensus = &self.group.consensus;
+        let has_just_started =
+            self.gateway.now.mono_us < self.gateway.started.mono_us + PATIENCE_US;
         let has_just_joined =
             self.gateway.config.is_joined && !self.group.machine.is_bootstrapped();
         !self.gateway.access.rounds.has_caught_up()
             && (consensus.leader.is_some()
                 || consensus.applied < consensus.commit
+                || has_just_started
                 || has_just_joined)
     }
 
@@ -184,7 +187,7 @@ impl Node<'_> {
     fn note_lasting(&mut self, client: ClientId, spec: &'static CommandSpec, args: &[&[u8]]) {
         let login = &mut self.session(client).login;
         match spec.name {
-            _ if spec.waits(args) => {
+            _ if spec.flags.contains(CommandFlags::BLOCKING) => {
                 login.blocking_request = args.iter().map(|arg| arg.to_vec()).collect()
             }
             "monitor" => login.feed = Some(spec),
