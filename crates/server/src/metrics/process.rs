@@ -10,7 +10,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::{gauge, seconds};
 use crate::clock::wall_ms;
-use crate::host;
+use crate::{host, memory_warning};
 
 #[derive(Debug)]
 pub(super) struct ProcessCollector {
@@ -35,6 +35,7 @@ impl Collector for ProcessCollector {
         let open = fs::read_dir("/proc/self/fd")
             .ok()
             .map(|files| files.count() as u64);
+        let cgroup = memory_warning::cgroup_bytes().unwrap_or(u64::MAX);
         for (name, help, value) in [
             (
                 "process_resident_memory_bytes",
@@ -55,7 +56,7 @@ impl Collector for ProcessCollector {
             (
                 "quorate_memory_limit_bytes",
                 "Memory that the machine or the cgroup allows",
-                Some(host::system_memory_bytes()),
+                Some(host::system_memory_bytes().min(cgroup)),
             ),
         ] {
             if let Some(value) = value {

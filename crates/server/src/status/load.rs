@@ -3,7 +3,7 @@
 use replica::Traffic;
 
 pub(super) const SAMPLE_SECONDS: u64 = 5;
-pub(super) const SAMPLES_MAX: usize = 60;
+const SAMPLES_MAX: usize = 60;
 
 /// Three series of samples, newest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 //! The admin port has no login, so the page shows no keys, values or user names. Every text that
 //! comes from a node passes through [`escape`].
 
-use super::load::SAMPLES_MAX;
-use super::text::{COLUMNS, clock_text};
+use super::load::SAMPLE_SECONDS;
+use super::text::{COLUMNS, clock_text, duration_text};
 use super::{Absence, Row, Status};
 
 pub(crate) const STYLE: &str = include_str!("page.css");
@@ -37,10 +37,11 @@ pub(crate) fn render(status: &Status, own: Option<u64>) -> String {
     let notes: String = notes
         .map(|note| format!("<p>{}</p>", escape(&note)))
         .collect();
+    let span = duration_text(status.load().commands.len() as u64 * SAMPLE_SECONDS);
     let sections = [
         section("Problems", "ul", &problems(status)),
         section("Nodes", "table", &nodes(status)) + &notes,
-        section("Last five minutes", "div", &charts(status)),
+        section(&format!("Load in the last {span}"), "div", &charts(status)),
         section("Recent events", "ol", &events(status)),
     ];
     format!(
@@ -125,17 +126,15 @@ fn charts(status: &Status) -> String {
     let load = status.load();
     let figures = load.series().map(|(name, value, samples)| {
         let peak = samples.iter().copied().fold(1, u64::max) as f64;
+        let width = samples.len();
         // Each sample is a step, so that a single one is visible too.
-        let steps = samples
-            .iter()
-            .zip((0..SAMPLES_MAX).rev())
-            .map(|(sample, x)| {
-                let y = CHART_HEIGHT * (1.0 - *sample as f64 / peak);
-                format!("{},{y:.1} {x},{y:.1} ", x + 1)
-            });
+        let steps = samples.iter().zip((0..width).rev()).map(|(sample, x)| {
+            let y = CHART_HEIGHT * (1.0 - *sample as f64 / peak);
+            format!("{},{y:.1} {x},{y:.1} ", x + 1)
+        });
         format!(
             "<figure><figcaption>{name} <strong>{value}</strong></figcaption>\
-             <svg aria-hidden=\"true\" viewBox=\"0 0 {SAMPLES_MAX} {CHART_HEIGHT}\" \
+             <svg aria-hidden=\"true\" viewBox=\"0 0 {width} {CHART_HEIGHT}\" \
              preserveAspectRatio=\"none\"><polyline points=\"{}\"/></svg></figure>",
             steps.collect::<String>()
         )

@@ -10,6 +10,9 @@ const CERTIFICATE_WARNING_DAYS: u64 = 21;
 const CERTIFICATE_ALARM_DAYS: u64 = 3;
 const MEMORY_WARNING_SHARE: f64 = 0.85;
 
+/// Free space below this, or below the size of the next snapshot, is a warning.
+const DISK_FREE_BYTES_MIN: u64 = 16 << 20;
+
 const CLOCK_OFF_MS_MAX: u64 = 1_000;
 
 /// The urgency of a problem, worst first.
@@ -59,7 +62,7 @@ impl Status {
         let mut problems = self.unreachable_nodes();
         for node in self.nodes() {
             problems.extend(differences(node));
-            problems.extend(full_disk(node));
+            problems.extend(full_disk(node).or_else(|| low_disk(node)));
             problems.extend(damage(node));
             problems.extend(self.certificate(node));
             problems.extend(clock(node));
@@ -166,6 +169,17 @@ fn full_disk(node: &NodeInfo) -> Option<Problem> {
     })
 }
 
+fn low_disk(node: &NodeInfo) -> Option<Problem> {
+    let needed = node.data_bytes.unwrap_or(0).max(DISK_FREE_BYTES_MIN);
+    (node.disk_free_bytes? < needed).then(|| {
+        Severity::Warning.problem(
+            format!("the disk of node {} is nearly full", node.id),
+            "Free or add space before the next snapshot needs it. On its machine",
+            "df -h",
+        )
+    })
+}
+
 fn damage(node: &NodeInfo) -> Option<Problem> {
     (node.damage_count > 0).then(|| {
         Severity::Alarm.problem(
@@ -194,6 +208,10 @@ fn clock(node: &NodeInfo) -> Option<Problem> {
 
 fn memory(node: &NodeInfo) -> Option<Problem> {
     let (data, limit) = (node.data_bytes?, node.max_memory_bytes?);
+    // A cache that evicts stays near its limit by design.
+    if node.keys_evicted > 0 && data <= limit {
+        return None;
+    }
     let severity = if data > limit {
         Severity::Alarm
     } else {

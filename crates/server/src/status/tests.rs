@@ -117,6 +117,10 @@ fn each_fault_is_one_problem() {
             "clock_off_ms:-3600123",
             "ALARM: the clock of node 1 is 3600.1 s behind",
         ),
+        (
+            "node_disk_free_bytes:0",
+            "WARNING: the disk of node 1 is nearly full",
+        ),
         ("node_disk_full:1", "ALARM: the disk of node 1 is full"),
         (
             "node_damage_found:1",
@@ -155,6 +159,7 @@ fn each_fault_is_one_problem() {
     }
     for harmless in [
         "clock_off_ms:-1000",
+        "node_data_bytes:90\nnode_max_memory_bytes:100\nnode_keys_evicted:1",
         "node_certificate_expiry:9000000",
         "node_data_bytes:90\nnode_max_memory_bytes:0",
     ] {
