@@ -114,7 +114,7 @@ impl Store {
         self.authorize(writer, spec, args)
             .or_else(|denial| match &*spec.full_name() {
                 // The leader writes its configuration under an empty name, which no client can send.
-                "quorate|set" if args[0].is_empty() => Ok(()),
+                "quorate|set" if matches!(args, [b"", ..]) => Ok(()),
                 // A gateway turns CONFIG SET of a cluster's setting into this command.
                 "quorate|set" => table::lookup_full_name(b"config|set")
                     .map_or(Err(denial), |sent| self.authorize(writer, sent, args)),
