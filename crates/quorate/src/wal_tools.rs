@@ -119,7 +119,14 @@ fn batch_meaning(payload: &[u8]) -> Option<String> {
         return None;
     }
     let (gateway, incarnation, sequence) = (number(1)?, number(9)?, number(17)?);
-    let id = u16::from_le_bytes(payload.get(25..27)?.try_into().ok()?);
+    let record = match payload.get(25..)? {
+        // The caller of the first record: a command of id 0xFFFD with one short argument.
+        [0xFD, 0xFF, _, 1, 0, 0, 0, length, 0, 0, 0, rest @ ..] => {
+            rest.get(usize::from(*length)..)?
+        }
+        record => record,
+    };
+    let id = u16::from_le_bytes(*record.first_chunk()?);
     let first = match kv::by_id(kv::CommandId(id)) {
         _ if id == TRANSACTION => "a transaction".to_owned(),
         Some(spec) => spec.full_name().replace('|', " ").to_ascii_uppercase(),

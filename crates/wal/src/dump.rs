@@ -13,7 +13,10 @@ use crate::segment::reader::{Reader, Step};
 use crate::verify::{OfflineError, log_dir, read_segment_header};
 
 /// As much of a body as a line shows.
-const PREVIEW_BYTES: usize = 32;
+const SHOWN_BYTES: usize = 32;
+
+/// Bytes of a body that are read, for a caller that explains them.
+const PREVIEW_BYTES: usize = 96;
 
 /// One thing found in a log. `Display` is the line that the tool prints.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -233,10 +236,11 @@ impl fmt::Display for DumpRecord {
             self.durable,
             self.body_bytes
         )?;
-        if !self.preview.is_empty() {
-            write!(formatter, " \"{}\"", self.preview.escape_ascii())?;
+        let shown = &self.preview[..self.preview.len().min(SHOWN_BYTES)];
+        if !shown.is_empty() {
+            write!(formatter, " \"{}\"", shown.escape_ascii())?;
         }
-        if self.preview.len() < self.body_bytes as usize {
+        if shown.len() < self.body_bytes as usize {
             formatter.write_str("...")?;
         }
         if self.is_chained {
