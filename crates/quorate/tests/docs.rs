@@ -66,6 +66,7 @@ fn every_command_that_the_manual_shows_runs() {
     follow(&[
         "README.md",
         "docs/backup.md",
+        "docs/certificates.md",
         "docs/coming-from-redis.md",
         "docs/commands.md",
         "docs/production.md",
