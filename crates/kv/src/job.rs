@@ -50,6 +50,8 @@ pub(crate) struct Work {
     garbage: RefCell<Garbage>,
     /// The number of commands that have ever paused.
     paused_count: Cell<u64>,
+    /// The steps of scripts that reached a limit and were undone.
+    pub(crate) undone_steps: Cell<u64>,
 }
 
 /// A command that is paused.
@@ -152,6 +154,7 @@ impl Default for Work {
             task: RefCell::default(),
             garbage: RefCell::default(),
             paused_count: Cell::new(0),
+            undone_steps: Cell::new(0),
         }
     }
 }

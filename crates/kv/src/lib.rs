@@ -83,7 +83,7 @@ pub use key_spec::{
 pub use keyspace::{Key, SLOT_COUNT, key_slot};
 pub use memory::{EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY};
 pub use notifications::Notifications;
-pub use scripts::{Kill, is_panic_caught};
+pub use scripts::{Kill, KillableScript, Verdict, is_panic_caught};
 pub use settings::{
     CONFIGURED_PREFIX, MAXMEMORY, MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS, REDIS_MODE,
     SCRIPT_STEPS_MAX, SETTINGS, Setting,

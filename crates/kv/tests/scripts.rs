@@ -79,7 +79,7 @@ fn a_script_does_the_same_however_often_it_pauses() {
          redis.call('set', KEYS[1], fib(12)) return redis.call('get', KEYS[1])",
         "local t = {} for i = 1, 50 do t[i] = math.random(1000) end table.sort(t)
          for i, v in ipairs(t) do redis.call('rpush', KEYS[1], v) redis.call('select', i % 3) end
-         return {redis.call('lrange', KEYS[1], 0, -1), redis.call('randomkey'), os.clock()}",
+         return {redis.call('lrange', KEYS[1], 0, -1), redis.call('randomkey')}",
         "redis.call('incr', KEYS[1])
          return {pcall(function() redis.call('publish', 'c', 'm') redis.call('incr', 'x', 'y') end)}",
         "redis.call('append', KEYS[1], 'x') while true do redis.call('incr', 'n') end",
@@ -104,6 +104,21 @@ fn a_script_does_the_same_however_often_it_pauses() {
     );
     for steps_per_turn in [1, 2, 3, 7, 100, 1_001] {
         assert_eq!(run(steps_per_turn), whole, "{steps_per_turn} steps a turn");
+    }
+}
+
+#[test]
+fn a_late_first_write_needs_a_verdict_or_not_however_often_the_script_pauses() {
+    for (turns, verdicts) in [(199_990, 0), (200_010, 1)] {
+        let source = format!(
+            "for i = 1, {turns} do end pcall(redis.call, 'incr', 'n') return {{redis.call('get', 'n')}}"
+        );
+        for steps_per_turn in [u64::MAX, 50_000, 997] {
+            let mut replica = Replica::new();
+            replica.steps_per_turn = steps_per_turn;
+            assert_eq!(eval(&mut replica, &source, &[]), "*1|$1|1|");
+            assert_eq!(replica.verdicts, verdicts, "{steps_per_turn} steps a turn");
+        }
     }
 }
 

@@ -52,6 +52,7 @@ fn replica_of(store: Store, like: &Replica) -> Replica {
         effects: Recorder::default(),
         seed: like.seed,
         steps_per_turn: u64::MAX,
+        verdicts: 0,
         pause_count: 0,
     }
 }

@@ -33,6 +33,8 @@ pub(crate) struct ReadBack {
     to_apply: Vec<Entry>,
     /// The last attempt to read entries to apply failed: not again before the next tick.
     apply_failed: bool,
+    /// See [`Raft::set_read_ahead`].
+    reads_ahead: bool,
 }
 
 impl ReadBack {
@@ -117,6 +119,12 @@ fn believable(log: &Log, read: &ReadEntries, mut entries: Vec<Entry>) -> Option<
 }
 
 impl Raft {
+    /// Allows one more list of committed entries to be handed out before the earlier ones are applied. A state
+    /// machine needs this if a later entry decides how the current one ends.
+    pub fn set_read_ahead(&mut self, reads_ahead: bool) {
+        self.read_back.reads_ahead = reads_ahead;
+    }
+
     /// Entries have come back from the disk; an empty list if they could not be read, in which case
     /// they are asked for again later.
     pub fn entries_read(&mut self, request: ReadRequestId, entries: Vec<Entry>) {
@@ -148,10 +156,11 @@ impl Raft {
         }
         let is_at_end = self.log.applying() == self.log.commit();
         // The state machine may take long for one entry: what it cannot use yet would only take memory.
-        let is_applying = self.log.applied() < self.log.applying();
+        let is_applying = self.log.applied() < self.log.applying() && !self.read_back.reads_ahead;
         if is_at_end || is_applying || self.read_back.reads_to_apply() {
             return Vec::new();
         }
+        self.read_back.reads_ahead = false;
         let bytes_max = match buggify::point(Point::ApplyOneEntry) {
             false => self.config.apply_bytes_max,
             true => 0,

@@ -132,6 +132,8 @@ pub enum EntryKind {
     /// The group changes to newer rules for applying entries. What that means is the state machine's:
     /// to Raft it is an entry like a batch.
     FeatureLevel = 4,
+    /// Decides the fate of a long script in an earlier entry. Raft treats it like a batch.
+    ScriptVerdict = 5,
 }
 
 /// A number that names no kind of entry: damage, or an entry from a newer version.
@@ -149,6 +151,7 @@ impl TryFrom<u8> for EntryKind {
             2 => Ok(EntryKind::Batch),
             3 => Ok(EntryKind::Membership),
             4 => Ok(EntryKind::FeatureLevel),
+            5 => Ok(EntryKind::ScriptVerdict),
             other => Err(UnknownEntryKind(other)),
         }
     }
@@ -375,6 +378,7 @@ mod tests {
             EntryKind::Batch,
             EntryKind::Membership,
             EntryKind::FeatureLevel,
+            EntryKind::ScriptVerdict,
         ];
         for (number, kind) in (0u8..).zip(kinds) {
             assert_eq!(
@@ -382,6 +386,6 @@ mod tests {
                 (Ok(kind), number)
             );
         }
-        assert_eq!(EntryKind::try_from(5), Err(UnknownEntryKind(5)));
+        assert_eq!(EntryKind::try_from(6), Err(UnknownEntryKind(6)));
     }
 }

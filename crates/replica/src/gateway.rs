@@ -108,6 +108,8 @@ pub(crate) struct Gateway {
 /// A request to the group that is neither a write nor a read.
 #[derive(Debug)]
 pub(crate) enum GroupRequest {
+    /// Kills the paused script on every replica.
+    KillScript(Deferred, kv::PausedCommand),
     /// Take a snapshot. SAVE waits for it, BGSAVE does not.
     Snapshot(Option<Deferred>),
     /// Change the members or the leader.

@@ -29,6 +29,8 @@ pub enum PeerMessage {
     Subscribers(Subscribers),
     /// The sender stops soon.
     Stopping(Stopping),
+    /// Asks the leader to kill the script with this [id](kv::KillableScript::id).
+    KillScript(u64),
     /// Clients of a follower wait for copies of their writes.
     AskCopies(AskCopies),
     /// The leader's answer.

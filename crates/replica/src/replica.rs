@@ -2,10 +2,13 @@
 
 mod apply;
 mod requests;
+mod script_kill;
 mod snapshots;
 mod stop;
 mod unfinished;
 mod users;
+
+use std::collections::VecDeque;
 
 use buggify::Point;
 use raft::{Entry, NodeId, Raft, ReadRequestId, Recovered, WriteId};
@@ -45,7 +48,9 @@ pub struct Replica {
     /// Clients in SAVE, with the name of their snapshot.
     savers: Vec<(u64, Deferred)>,
     /// Committed entries that are to be applied.
-    unapplied: std::vec::IntoIter<Entry>,
+    unapplied: VecDeque<Entry>,
+    /// Kills of scripts that wait for the log.
+    script_kills: script_kill::ScriptKills,
     /// A command that takes more than a turn: nothing else is applied or read before it is done.
     unfinished: Option<Unfinished>,
     /// True in the turn that finishes a paused entry. No other entry begins in it, so that a series of long
@@ -80,7 +85,8 @@ impl Replica {
             gateway: Gateway::new(config, now),
             member_changes: Vec::new(),
             savers: Vec::new(),
-            unapplied: Vec::new().into_iter(),
+            unapplied: VecDeque::new(),
+            script_kills: script_kill::ScriptKills::default(),
             unfinished: None,
             is_resting: false,
             deferred: Plan::default(),
@@ -170,6 +176,7 @@ impl Replica {
             PeerMessage::AskSubscribers(ask) => self.subscribers_asked(from, &ask),
             PeerMessage::Subscribers(answer) => self.subscribers_told(from, &answer),
             PeerMessage::Stopping(stopping) => self.peer_stops(from, stopping),
+            PeerMessage::KillScript(script) => self.propose_verdict(script, kv::Verdict::Kill),
             PeerMessage::AskCopies(asked) => self.asked_for_copies(from, asked),
             PeerMessage::Copies(copies) => self.copies_told(from, copies),
             PeerMessage::ClockRequest(request) => self.group.clock_asked(from, request),
@@ -312,7 +319,7 @@ impl Replica {
     pub fn has_work(&self) -> bool {
         !self.gateway.runnable.is_empty()
             || self.gateway.reads.is_to_go_on()
-            || self.is_busy()
+            || (self.is_busy() && !self.awaits_verdict())
             || self.is_resting
     }
 
@@ -326,9 +333,11 @@ impl Replica {
         loop {
             self.run_runnable();
             self.hand_over();
+            self.seek_verdict();
             self.drain_raft(output);
             let applied = self.group.consensus.applied;
             self.node().confirm_logins(applied);
+            self.deliver_verdict();
             self.run_reads();
             self.refresh_copies();
             let gateway = &mut self.gateway;
@@ -473,7 +482,7 @@ impl Replica {
             self.note_consensus();
         }
         if !progress.committed.is_empty() {
-            self.unapplied = progress.committed.into_iter();
+            self.unapplied.extend(progress.committed);
             self.apply_entries();
         }
         for (token, index) in progress.reads {

@@ -118,6 +118,12 @@ impl Stats {
         }
     }
 
+    /// Counts the error of a blocking command whose call is counted already.
+    pub(crate) fn count_late_error(&mut self, id: CommandId, reply: &[u8]) {
+        self.command(id).failed += 1;
+        self.count_error(reply);
+    }
+
     /// A command was refused before it ran: by its arguments, for lack of authentication, in the
     /// wrong mode. `reply` is the encoded error.
     pub(crate) fn count_rejection(&mut self, id: CommandId, reply: &[u8]) {

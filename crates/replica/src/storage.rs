@@ -51,9 +51,12 @@ pub enum StorageError {
 
 /// Whether an entry may be taken on a disk that is short of space: the log keeps room for a few that
 /// are small. Those are what begins a term, without which a new leader could not serve reads, and a
-/// change of members, which may be the way out.
+/// change of members, which may be the way out. A script that waits for its verdict holds up snapshots.
 pub(crate) fn always_finds_room(entry: &Entry) -> bool {
-    let is_needed = matches!(entry.kind, EntryKind::Noop | EntryKind::Membership);
+    let is_needed = matches!(
+        entry.kind,
+        EntryKind::Noop | EntryKind::Membership | EntryKind::ScriptVerdict
+    );
     is_needed && entry.payload.len() <= wal::SMALL_ENTRY_BYTES
 }
 

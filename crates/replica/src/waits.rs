@@ -177,6 +177,11 @@ impl Node<'_> {
                 order: AFTER_ENTRY,
             });
         }
+        if reply.starts_with(b"-")
+            && let Some(spec) = session.last_command
+        {
+            self.gateway.stats.count_late_error(spec.id, reply);
+        }
         if !is_silent {
             session.output.push(reply);
         }

@@ -329,16 +329,122 @@ fn a_script_that_only_reads_can_be_killed_at_its_node() {
     world.run_ms(20);
     assert!(!paused(&mut world, node));
     assert_eq!(world.show(other, &["EVAL_RO", "return 1", "0"]), "1");
-    // What every node runs is stopped by its steps alone.
-    let caller = world.client(node);
-    world.send(caller, &[&["EVAL", endless, "0"]]);
-    await_pause(&mut world, node);
-    let killed = world.show(other, &["SCRIPT", "KILL"]);
+}
+
+/// Loops for its first argument, and writes only then.
+const LATE_WRITER: &str = "for i = 1, tonumber(ARGV[1]) do end return redis.call('incr', 'n')";
+
+/// Checks the counter of [`LATE_WRITER`] on every node, also after they have replayed their logs.
+fn assert_count_everywhere(world: &mut World, expected: &str) {
+    for restarts in [false, true] {
+        if restarts {
+            (1..=3).for_each(|id| world.crash(id));
+            (1..=3).for_each(|id| world.start(id));
+        }
+        world.await_ready();
+        for id in 1..=3 {
+            let client = world.client(id);
+            assert_eq!(world.show(client, &["GET", "n"]), expected, "node {id}");
+        }
+    }
+}
+
+#[test]
+fn a_script_that_has_not_written_is_killed_on_every_node() {
+    let mut world = World::ready(3);
+    let (leader, follower) = (world.leader(), world.follower());
+    for (calling, killing) in [(leader, follower), (follower, leader)] {
+        let (caller, killer) = (world.client(calling), world.client(killing));
+        world.send(
+            caller,
+            &[&["EVAL", LATE_WRITER, "0", "1e8"], &["INCRBY", "n", "10"]],
+        );
+        await_pause(&mut world, killing);
+        assert_eq!(world.show(killer, &["FUNCTION", "KILL"]), BUSY);
+        assert_eq!(world.show(killer, &["SCRIPT", "KILL"]), "OK");
+        let replies = rest(&mut world, caller, 2);
+        assert!(
+            replies[0].starts_with("-ERR Script killed by user"),
+            "{replies:?}"
+        );
+        world.run_ms(100);
+    }
+    assert_count_everywhere(&mut world, "20");
+}
+
+#[test]
+fn a_kill_that_races_with_the_first_write_has_one_outcome() {
+    let mut outcomes = Vec::new();
+    for delay in 0..14 {
+        let mut world = World::ready(3);
+        let (leader, follower) = (world.leader(), world.follower());
+        let (caller, killer) = (world.client(leader), world.client(follower));
+        world.send(caller, &[&["EVAL", LATE_WRITER, "0", "500000"]]);
+        await_pause(&mut world, follower);
+        for _ in 0..delay {
+            world.settle_once();
+        }
+        let is_killed = world.show(killer, &["SCRIPT", "KILL"]) == "OK";
+        assert_eq!(
+            rest(&mut world, caller, 1) != ["1"],
+            is_killed,
+            "delay {delay}"
+        );
+        assert_count_everywhere(&mut world, if is_killed { "nil" } else { "1" });
+        outcomes.push(is_killed);
+    }
+    outcomes.dedup();
+    assert_eq!(outcomes, [true, false]);
+}
+
+#[test]
+fn a_new_leader_lets_a_waiting_script_write() {
+    let mut world = World::ready(3);
+    let (leader, follower) = (world.leader(), world.follower());
+    let caller = world.client(follower);
+    world.send(caller, &[&["EVAL", LATE_WRITER, "0", "500000"]]);
+    await_pause(&mut world, follower);
+    world.crash(leader);
+    assert_eq!(rest(&mut world, caller, 1), ["1"]);
+    world.start(leader);
+    assert_count_everywhere(&mut world, "1");
+}
+
+#[test]
+fn a_kill_without_a_majority_is_uncertain() {
+    let mut world = World::ready(3);
+    let (leader, follower) = (world.leader(), world.follower());
+    let (caller, killer) = (world.client(leader), world.client(follower));
+    world.send(caller, &[&["EVAL", LATE_WRITER, "0", "500000"]]);
+    await_pause(&mut world, follower);
+    world.isolate(follower);
+    let reply = world.show(killer, &["SCRIPT", "KILL"]);
+    assert!(reply.starts_with("-UNCERTAIN"), "{reply}");
     assert!(
-        killed.starts_with("-UNKILLABLE Every node runs this script"),
-        "{killed}"
+        !world.replica(follower).has_work(),
+        "it waits without spinning"
     );
-    world.crash(node);
+    world.heal();
+    assert_count_everywhere(&mut world, "1");
+}
+
+#[test]
+fn a_restart_does_not_run_a_stopped_script_again() {
+    let mut world = World::ready(1);
+    let client = world.client(1);
+    world.call(client, &["CONFIG", "SET", "script-steps-max", "6000000"]);
+    let reply = world.show(
+        client,
+        &["EVAL", "redis.call('incr', 'n') while true do end", "0"],
+    );
+    assert!(reply.contains("was stopped"), "{reply}");
+    world.run_until("a snapshot", |world| world.node(1).stored.is_some());
+    world.crash(1);
+    world.start(1);
+    world.run_until("it serves", |world| {
+        assert!(!paused(world, 1));
+        world.replica(1).is_ready()
+    });
 }
 
 #[test]

@@ -6,6 +6,7 @@ use script::{Host, Stop};
 use super::WRITTEN_BYTES_MAX;
 use super::cost::Cost;
 use super::guard;
+use super::kill::Gate;
 use crate::command::{CommandFlags, CommandSpec, Handler};
 use crate::context::{Effects, ReadContext, ReadEnv, WriteContext};
 use crate::events::KeyEvent;
@@ -34,6 +35,7 @@ pub(super) struct Commands<T> {
     pub(super) database: u8,
     /// The bytes that its commands have written, about.
     pub(super) written_bytes: u64,
+    pub(super) gate: Gate,
     /// A command is being executed: if this program fails now, it is not the engine's fault.
     pub(super) is_executing: bool,
 }
@@ -135,6 +137,15 @@ impl<T: Target> Host for Commands<T> {
             true => Err(Stop::Writes),
             false => Ok(cost.steps),
         }
+    }
+
+    fn postpones(&mut self, args: &[&[u8]]) -> bool {
+        let is_first_write = self.gate == Gate::Closed
+            && table::lookup_request(args).is_some_and(CommandSpec::is_write);
+        if is_first_write {
+            self.gate = Gate::Reached;
+        }
+        is_first_write
     }
 
     fn may_call(&mut self, args: &[&[u8]]) -> Option<bool> {

@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 
 use super::guard;
 use super::host::{Applied, Commands, Held, Served, Target};
+use super::kill::{Gate, KILLABLE_AFTER_STEPS, KillableScript, Verdict};
 use super::{Digest, MEMORY_MAX, Scripts, WRITTEN_BYTES_MAX};
 use crate::context::{ReadContext, WriteContext};
 use crate::job::{Job, PausedCommand};
@@ -60,8 +61,11 @@ pub(crate) struct Run {
     has_paused: bool,
     /// It only reads, at this node alone.
     is_served: bool,
-    /// A client has asked for its end.
-    is_killed: bool,
+    /// See [`KillableScript::id`].
+    id: u64,
+    gate: Gate,
+    /// Comes from the log, or straight from SCRIPT KILL if the script is served.
+    verdict: Option<Verdict>,
 }
 
 /// How a turn of a script ended.
@@ -89,7 +93,9 @@ impl Run {
             held: Held::default(),
             has_paused: false,
             is_served: false,
-            is_killed: false,
+            id: 0,
+            gate: Gate::Open,
+            verdict: None,
         }
     }
 
@@ -100,13 +106,22 @@ impl Run {
     }
 
     /// Begins a script that is applied.
-    pub(crate) fn begin(self, context: &mut WriteContext<'_>, out: &mut Encoder<'_>) {
+    pub(crate) fn begin(mut self, context: &mut WriteContext<'_>, out: &mut Encoder<'_>) {
+        self.id = context.version();
         context.store_mut().begin_journal();
         self.apply(context, out);
     }
 
     /// Goes on with a script that is applied.
     pub(crate) fn apply(mut self, context: &mut WriteContext<'_>, out: &mut Encoder<'_>) {
+        match self.verdict {
+            Some(Verdict::Kill) => {
+                context.store_mut().end_journal(false);
+                return self.end_killed(context.store(), out);
+            }
+            None if self.gate == Gate::Reached => return self.pause(context.store()),
+            _ => {}
+        }
         let mut commands = Commands {
             target: Applied {
                 context: &mut context.with_effects(&mut self.held),
@@ -115,12 +130,25 @@ impl Run {
             },
             database: self.database,
             written_bytes: self.written_bytes,
+            gate: self.gate,
             is_executing: false,
         };
         let ended = go_on(&mut self.runner, &mut commands, &self.name, out);
         (self.database, self.draws) = (commands.database, commands.target.draws);
         self.written_bytes = commands.written_bytes;
+        self.gate = commands.gate;
+        let steps = self.runner.engine().steps();
+        if ended == Ended::Stopped {
+            context
+                .store()
+                .work()
+                .undone_steps
+                .update(|sum| sum.saturating_add(steps));
+        }
         if ended == Ended::Paused {
+            if self.gate == Gate::Open && self.written_bytes == 0 && steps >= KILLABLE_AFTER_STEPS {
+                self.gate = Gate::Closed;
+            }
             return self.pause(context.store());
         }
         context.store_mut().end_journal(ended == Ended::Completed);
@@ -132,6 +160,15 @@ impl Run {
         }
     }
 
+    fn end_killed(mut self, store: &Store, out: &mut Encoder<'_>) {
+        let engine = self.runner.engine();
+        let (name, line, source) = (self.name.escape_ascii(), engine.line(), engine.source());
+        out.error(format!(
+            "ERR Script killed by user with SCRIPT KILL... script: {name}, on @{source}:{line}."
+        ));
+        self.runner.put_back(store);
+    }
+
     /// Leaves the rest to the next turn.
     fn pause(mut self, store: &Store) {
         let is_first = !std::mem::replace(&mut self.has_paused, true);
@@ -140,19 +177,14 @@ impl Run {
 
     /// Begins a script that only reads, or goes on with it.
     pub(crate) fn serve(mut self, context: &ReadContext<'_>, out: &mut Encoder<'_>) {
-        if self.is_killed {
-            let engine = self.runner.engine();
-            let (line, source) = (engine.line(), engine.source());
-            out.error(format!(
-                "ERR Script killed by user with SCRIPT KILL... script: {}, on @{source}:{line}.",
-                self.name.escape_ascii()
-            ));
-            return self.runner.put_back(context.store());
+        if self.verdict == Some(Verdict::Kill) {
+            return self.end_killed(context.store(), out);
         }
         let mut commands = Commands {
             target: Served(context),
             database: self.database,
             written_bytes: self.written_bytes,
+            gate: self.gate,
             is_executing: false,
         };
         let ended = go_on(&mut self.runner, &mut commands, &self.name, out);
@@ -178,11 +210,8 @@ pub enum Kill {
     OtherKind,
     /// The script has written. What it does must not be cut off.
     HasWritten,
-    /// Every replica runs the script, so that none may stop it alone.
-    Replicated {
-        /// The steps after which it is stopped at the latest.
-        steps_left: u64,
-    },
+    /// Every replica runs the script: killing it takes a [`Verdict`].
+    Replicated,
     /// The script ends in the next turn.
     Killed,
 }
@@ -198,24 +227,52 @@ impl Store {
         })
     }
 
+    /// Returns the paused script if it is killable and has no verdict.
+    pub fn killable_script(&self) -> Option<KillableScript> {
+        match self.work().job().as_ref() {
+            Some(Job::Script(run)) if run.gate != Gate::Open && run.verdict.is_none() => {
+                Some(KillableScript {
+                    id: run.id,
+                    is_waiting: run.gate == Gate::Reached,
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// Gives [`Store::killable_script`] its verdict, which must be the same on every replica.
+    pub fn decide_script(&self, verdict: Verdict) {
+        if let Some(Job::Script(run)) = self.work().job().as_mut() {
+            run.verdict = Some(verdict);
+        }
+    }
+
+    /// The steps of scripts that reached a limit and were undone. A replay of the log would repeat them.
+    pub fn undone_steps(&self) -> u64 {
+        self.work().undone_steps.get()
+    }
+
+    /// Sets [`Store::undone_steps`] to zero.
+    pub fn reset_undone_steps(&mut self) {
+        self.work().undone_steps.set(0);
+    }
+
     /// Ends the script or function that is paused, if that concerns this node alone.
     pub fn kill_script(&self, is_function: bool) -> Kill {
         let mut job = self.work().job();
         let Some(Job::Script(run)) = job.as_mut() else {
             return Kill::NotBusy;
         };
-        if self.has_changes() {
+        if !run.is_served && (run.written_bytes > 0 || run.verdict == Some(Verdict::Proceed)) {
             return Kill::HasWritten;
         }
         if run.runner.is_library() != is_function {
             return Kill::OtherKind;
         }
-        if !run.is_served {
-            let steps_max = self.setting(&SCRIPT_STEPS_MAX);
-            let steps_left = steps_max.saturating_sub(run.runner.engine().steps());
-            return Kill::Replicated { steps_left };
+        if !run.is_served && run.verdict.is_none() {
+            return Kill::Replicated;
         }
-        run.is_killed = true;
+        run.verdict = Some(Verdict::Kill);
         Kill::Killed
     }
 
@@ -252,7 +309,11 @@ fn go_on<T: Target>(
         true => before + store.setting(&SCRIPT_STEPS_MAX),
     };
     let pause_at = before.saturating_add(store.work().steps_left());
-    let pause_at = pause_at.min(steps_max);
+    let mut pause_at = pause_at.min(steps_max);
+    if before < KILLABLE_AFTER_STEPS {
+        // Every replica pauses here, so the script becomes killable at the same instruction.
+        pause_at = pause_at.min(KILLABLE_AFTER_STEPS);
+    }
     let run = guard::catch(|| engine.run(commands, pause_at));
     let steps = engine.steps() - before;
     commands.target.store().work().spend(steps);

@@ -57,6 +57,8 @@ pub(crate) struct Replica {
     pub(crate) seed: u64,
     /// The steps of a long command in a turn.
     pub(crate) steps_per_turn: u64,
+    /// The number of scripts that became killable.
+    pub(crate) verdicts: u64,
     pub(crate) pause_count: u64,
 }
 
@@ -78,6 +80,7 @@ impl Replica {
             effects: Recorder::default(),
             seed: 1,
             steps_per_turn: u64::MAX,
+            verdicts: 0,
             pause_count: 0,
         }
     }
@@ -159,6 +162,10 @@ impl Replica {
             self.pause_count += 1;
             if self.store.paused_command().is_some() {
                 assert_eq!(part, "", "the script {args:?} pauses without a reply");
+                if self.store.killable_script().is_some() {
+                    self.store.decide_script(kv::Verdict::Proceed);
+                    self.verdicts += 1;
+                }
             }
         }
     }

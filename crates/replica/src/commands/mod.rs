@@ -45,6 +45,7 @@ pub(crate) use config::{apply_local_config, check_config};
 pub(crate) use debug::wake_sleepers;
 pub(crate) use password::{is_wrong_login, log_denial};
 pub(crate) use persistence::SAVE_IN_PROGRESS;
+pub(crate) use scripting::reply_kill;
 pub(crate) use wait::waits_for_copies;
 
 use kv::CommandSpec;

@@ -1,10 +1,12 @@
-//! The parts of SCRIPT and FUNCTION that concern this node alone.
+//! The parts of SCRIPT and FUNCTION that concern the running script.
 
 use kv::Kill;
 use resp::Encoder;
 
 use crate::config::ClientId;
+use crate::deferred::Deferred;
 use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
+use crate::gateway::GroupRequest;
 use crate::node::Node;
 
 use super::reply::key;
@@ -13,7 +15,10 @@ use super::{SessionCommand, command, in_place};
 pub(super) fn find_function(name: &str) -> Option<SessionCommand> {
     Some(match name {
         "stats" => in_place(function_stats),
-        "kill" => in_place(function_kill),
+        "kill" => SessionCommand {
+            begin: Some(begin_kill),
+            ..in_place(kill)
+        },
         "help" => in_place(command::help),
         _ => return None,
     })
@@ -21,7 +26,10 @@ pub(super) fn find_function(name: &str) -> Option<SessionCommand> {
 
 pub(super) fn find_script(name: &str) -> Option<SessionCommand> {
     Some(match name {
-        "kill" => in_place(script_kill),
+        "kill" => SessionCommand {
+            begin: Some(begin_kill),
+            ..in_place(kill)
+        },
         "help" => in_place(command::help),
         _ => return None,
     })
@@ -65,33 +73,41 @@ fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut
     out.integer(functions as i64);
 }
 
-/// `SCRIPT KILL`
-fn script_kill(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    match node.group.machine.store.kill_script(false) {
-        Kill::OtherKind => out.error(BUSY_FUNCTION),
-        other => reply_kill(other, out),
+/// `SCRIPT KILL` and `FUNCTION KILL`
+fn begin_kill(node: &mut Node, client: Deferred) {
+    let is_function = client.args()[0].eq_ignore_ascii_case(b"function");
+    let store = &node.group.machine.store;
+    match (store.kill_script(is_function), store.paused_command()) {
+        (Kill::Replicated, Some(script)) => node
+            .gateway
+            .requests
+            .push(GroupRequest::KillScript(client, script)),
+        (kill, _) => node
+            .gateway
+            .answer(client, |out| reply_kill(kill, is_function, out)),
     }
 }
 
-/// `FUNCTION KILL`
-fn function_kill(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    match node.group.machine.store.kill_script(true) {
-        Kill::OtherKind => out.error(BUSY_SCRIPT),
-        other => reply_kill(other, out),
-    }
+/// The same in a transaction, which cannot wait for the log.
+fn kill(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let is_function = args[0].eq_ignore_ascii_case(b"function");
+    reply_kill(
+        node.group.machine.store.kill_script(is_function),
+        is_function,
+        out,
+    );
 }
 
-fn reply_kill(kill: Kill, out: &mut Encoder<'_>) {
+pub(crate) fn reply_kill(kill: Kill, is_function: bool, out: &mut Encoder<'_>) {
     match kill {
         Kill::Killed => out.ok(),
         Kill::HasWritten => out.error(
             "UNKILLABLE Sorry the script already executed write commands against the dataset. You can either wait \
              the script termination or kill the server in a hard way using the SHUTDOWN NOSAVE command.",
         ),
-        Kill::Replicated { steps_left } => out.error(format!(
-            "UNKILLABLE Every node runs this script, so that none may stop it alone. It is stopped after {steps_left} \
-             more steps at the latest (script-steps-max). A script called by EVAL_RO can be killed."
-        )),
-        Kill::NotBusy | Kill::OtherKind => out.error("NOTBUSY No scripts in execution right now."),
+Kill::Replicated => out.error("UNKILLABLE The script was not killed: send the command outside of MULTI."),
+Kill::OtherKind if is_function => out.error(BUSY_SCRIPT),
+Kill::OtherKind => out.error(BUSY_FUNCTION),
+Kill::NotBusy => out.error("NOTBUSY No scripts in execution right now."),
     }
 }

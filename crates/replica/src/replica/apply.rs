@@ -37,7 +37,7 @@ impl Replica {
         self.gateway.stats.entries_applied += 1;
         self.group.compaction.note_applied(entry.id.index);
         match entry.kind {
-            EntryKind::Noop => {}
+            EntryKind::Noop | EntryKind::ScriptVerdict => {}
             EntryKind::Membership => {
                 self.group.apply_membership(&entry.payload);
                 self.change_applied(entry.id);

@@ -45,6 +45,7 @@ impl Replica {
     pub(super) fn pass_requests(&mut self) {
         for request in std::mem::take(&mut self.gateway.requests) {
             match request {
+                GroupRequest::KillScript(client, script) => self.script_kills.add(client, script),
                 GroupRequest::Snapshot(saver) => match (self.group.compaction.request(), saver) {
                     (Some(name), Some(saver)) => self.savers.push((name, saver)),
                     (None, Some(saver)) => self

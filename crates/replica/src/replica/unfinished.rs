@@ -19,6 +19,9 @@ const STEPS_PER_TURN: u64 = 50_000;
 /// The same in a simulator, now and then: few enough for short scripts to pause.
 const STEPS_PER_SHORT_TURN: u64 = 20;
 
+/// Stopped scripts that took this many steps cause a snapshot, so that a restart does not run them again.
+const UNDONE_STEPS_MAX: u64 = 5_000_000;
+
 /// The work that a replica goes on with in its next turn.
 #[derive(Debug)]
 pub(super) enum Unfinished {
@@ -78,7 +81,7 @@ impl Replica {
     pub(super) fn apply_entries(&mut self) {
         while self.unfinished.is_none()
             && !self.is_resting
-            && let Some(entry) = self.unapplied.next()
+            && let Some(entry) = self.unapplied.pop_front()
         {
             self.apply(&entry);
             self.end_entry(&entry);
@@ -130,6 +133,10 @@ impl Replica {
 
     /// Ends a turn: wakes the clients that a long command has held back, if it is done.
     pub(super) fn end_busy_turn(&mut self) {
+        let store = &mut self.group.machine.store;
+        if store.undone_steps() >= UNDONE_STEPS_MAX && self.group.compaction.request().is_some() {
+            store.reset_undone_steps();
+        }
         let was_held = self.gateway.holds_requests();
         self.gateway
             .note_busy(self.group.machine.store.paused_command());
@@ -150,7 +157,7 @@ impl Replica {
 
     /// Gives up what is unfinished: a snapshot has taken the place of the state.
     pub(super) fn give_up_unfinished(&mut self) {
-        self.unapplied = Vec::new().into_iter();
+        self.unapplied.clear();
         if let Some(Unfinished::OwnBatch(_, plan, paused) | Unfinished::Reads(plan, paused)) =
             self.unfinished.take()
         {

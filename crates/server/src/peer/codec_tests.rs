@@ -217,7 +217,8 @@ fn copies() -> impl Strategy<Value = PeerMessage> {
             counts: counts.map(Into::into),
         })
     });
-    prop_oneof![copies, asked, ask_subscribers, subscribers]
+    let kill = any::<u64>().prop_map(PeerMessage::KillScript);
+    prop_oneof![copies, asked, kill, ask_subscribers, subscribers]
 }
 
 fn clocks() -> impl Strategy<Value = PeerMessage> {
