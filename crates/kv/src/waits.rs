@@ -10,7 +10,7 @@
 //!    changed keys are tried, the oldest first: [`Store::write`](crate::Store::write) executes the command of each again.
 //! 3. Elements that a command takes from a key become a *parcel*: they stay in the state until the client's node has said, in
 //!    an entry, that the client is there ([`WaitNote::Take`]). If it is gone, they go back to where they came from. So a node that dies
-//!    with clients that wait loses no element. What puts an element elsewhere, such as BLMOVE, is answered at once.
+//!    with clients that wait loses no element. XREADGROUP leaves its entries pending, and is answered at once.
 //! 4. A wait ends by log time, too, or by an entry that names it: its client has left, its node has died, CLIENT UNBLOCK.
 //!
 //! # Where it is
