@@ -54,6 +54,7 @@ APPLICATIONS = {
     "limits": Application(python("rate_limits"), judge=half_are_granted),
     "rate-limiter-flexible": Application(node("rate-limiter"), judge=half_are_granted),
     "bullmq": Application(node("bullmq"), [*node("bullmq"), "worker"], recovers_jobs=True),
+    "same-as-redis": Application(node("same-as-redis")),
     "celery": Application(python("celery_jobs"), "python -m celery -A celery_jobs worker -c 2 --without-mingle".split()),
     "rq": Application(python("rq_jobs"), [*python("rq_jobs"), "worker"]),
     "sidekiq": Application(["ruby", SIDEKIQ], ["sidekiq", "-c", "3", "-r", SIDEKIQ]),
