@@ -115,6 +115,7 @@ fn a_function_that_never_ends_is_stopped_and_taken_back() {
     let source = "#!lua name=endless\nredis.register_function('f', function()
         redis.call('set', 'k', 1) while true do end end)";
     load(&mut replica, source);
+    replica.expect(&[("QUORATE SET script-steps-max 1000000", "+OK|")]);
     let reply = replica.run("FCALL f 0");
     assert!(
         reply.contains("was stopped: nothing that it did took effect"),
