@@ -220,3 +220,12 @@ fn a_member_of_20_bytes_takes_80_bytes() {
     let bytes: usize = texts(&reply)[0][1..].parse().expect("a number");
     assert!(bytes <= 80 * COUNT, "{bytes} bytes");
 }
+
+#[test]
+fn a_range_of_names_works_if_names_rise_with_their_scores() {
+    Replica::new().expect(&[
+        ("ZADD z 1 a 2 b 3 c 4 d", ":4|"),
+        ("ZRANGE z [b [c BYLEX", "*2|$1|b|$1|c|"),
+        ("ZLEXCOUNT z (a (d", ":2|"),
+    ]);
+}

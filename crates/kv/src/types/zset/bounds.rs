@@ -122,8 +122,29 @@ fn place_of_name(zset: &ZSetValue, name: Name<'_>, is_behind: bool) -> usize {
     let Some((_, score)) = zset.at(0) else {
         return 0;
     };
+    if zset
+        .at(zset.len() - 1)
+        .is_some_and(|(_, last)| last != score)
+    {
+        return search_names(zset, |other| {
+            other < member || (is_behind && other == member)
+        });
+    }
     match zset.place(score, member) {
         Ok(place) => place + usize::from(is_behind),
         Err(place) => place,
     }
+}
+
+/// A binary search that ignores scores. It agrees with Redis if the names rise together with the scores.
+fn search_names(zset: &ZSetValue, is_before: impl Fn(&[u8]) -> bool) -> usize {
+    let (mut low, mut high) = (0, zset.len());
+    while low < high {
+        let middle = low.midpoint(high);
+        match zset.at(middle).is_some_and(|(name, _)| is_before(name)) {
+            true => low = middle + 1,
+            false => high = middle,
+        }
+    }
+    low
 }
