@@ -303,21 +303,18 @@ fn go_on<T: Target>(
 ) -> Ended {
     let engine = runner.engine();
     let before = engine.steps();
-    let mut pause_at = before.saturating_add(commands.target.store().work().steps_left());
+    let store = commands.target.store();
+    let steps_max = match buggify::canary(Canary::LimitForEachTurn) {
+        false => store.setting(&SCRIPT_STEPS_MAX),
+        true => before + store.setting(&SCRIPT_STEPS_MAX),
+    };
+    let pause_at = before.saturating_add(store.work().steps_left());
+    let mut pause_at = pause_at.min(steps_max);
     if before < KILLABLE_AFTER_STEPS {
         // Every replica pauses here, so the script becomes killable at the same instruction.
         pause_at = pause_at.min(KILLABLE_AFTER_STEPS);
     }
-    // Most scripts end below the least possible limit, and never look the setting up.
-    let mut steps_max = SCRIPT_STEPS_MAX.least;
-    let mut run = guard::catch(|| engine.run(commands, pause_at.min(steps_max)));
-    if matches!(run, Ok(Outcome::Paused)) {
-        steps_max = commands.target.store().setting(&SCRIPT_STEPS_MAX);
-        if buggify::canary(Canary::LimitForEachTurn) {
-            steps_max += before;
-        }
-        run = guard::catch(|| engine.run(commands, pause_at.min(steps_max)));
-    }
+    let run = guard::catch(|| engine.run(commands, pause_at));
     let steps = engine.steps() - before;
     commands.target.store().work().spend(steps);
     let name = name.escape_ascii();
