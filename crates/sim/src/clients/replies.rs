@@ -26,7 +26,7 @@ pub(crate) fn error_kind(text: &[u8]) -> ErrorKind {
         b"ERR value is not an integer or out of range",
         b"ERR increment or decrement would overflow",
     ];
-    const REFUSED: [&[u8]; 3] = [b"NOQUORUM ", b"DISKFULL ", b"EXECABORT "];
+    const REFUSED: [&[u8]; 4] = [b"LOADING ", b"NOQUORUM ", b"DISKFULL ", b"EXECABORT "];
     const REFUSED_ENDS: [&[u8]; 3] = [
         b"and was stopped: nothing that it did took effect",
         b", nothing was written",

@@ -71,7 +71,10 @@ impl Client {
     fn outcome(&mut self, pending: Pending, value: Value) -> Result<Outcome, String> {
         let nothing = Outcome::Open;
         let expect = pending.expect;
-        let misfit = |value: Value| format!("{value:?} is no reply to {expect:?}");
+        let misfit = |value: Value| match value {
+            Value::Error(text) => format!("-{} is no reply to {expect:?}", text.escape_ascii()),
+            value => format!("{value:?} is no reply to {expect:?}"),
+        };
         let fits = match (pending.expect, &value) {
             (Expect::Command, _) => return command_outcome(value).map_err(misfit),
             (Expect::WatchedGet, _) => {
