@@ -6,7 +6,7 @@ const OPTIONS = [{}, { delay: 20 }, { priority: 3 }, { lifo: true }, { removeOnC
 const connection = connect();
 
 if (process.argv[2] === "worker") {
-  const options = { connection, concurrency: 2, lockDuration: 15_000, stalledInterval: 1000, drainDelay: 1 };
+  const options = { connection, concurrency: 2, lockDuration: 15_000, stalledInterval: 1000, maxStalledCount: 6, drainDelay: 1 };
   new Worker("jobs", (job) => perform(job.data.job), options).on("error", console.error);
 } else {
   const queue = new Queue("jobs", { connection });

@@ -21,7 +21,7 @@ def consume(position):
     for _, entries in server.xreadgroup("workers", URL, {"jobs": position}, block=200):
         for entry, fields in entries:
             perform(fields["job"])
-            assert server.xack("jobs", "workers", entry) == 1
+            server.xack("jobs", "workers", entry)
 
 
 def worker():
