@@ -1,0 +1,153 @@
+# Prometheus alerts for Quorate. docs/monitoring.md explains each one.
+# quorate_node_info supplies the labels `cluster` and `node`: give each cluster its own cluster-name.
+groups:
+  - name: quorate
+    rules:
+      # The first part also fires when all nodes have vanished from the targets.
+      - alert: QuorateNoQuorum
+        expr: |
+          group by (cluster) (last_over_time(quorate_node_info[6h]))
+          unless max by (cluster) (quorate_ready
+            * on (job, instance) group_left (cluster, node) quorate_node_info) == 1
+          or sum by (cluster) (increase(quorate_no_quorum_total[2m])
+            * on (job, instance) group_left (cluster, node) quorate_node_info) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No node of {{ $labels.cluster }} is ready, or clients get NOQUORUM.
+          first_command: quorate status
+
+      # The survivors report it, because a dead pod is no target.
+      - alert: QuorateNodeDown
+        expr: |
+          max by (cluster) ((quorate_voters - quorate_voters_connected)
+            * on (job, instance) group_left (cluster, node) quorate_node_info) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A voter of {{ $labels.cluster }} does not answer.
+          first_command: quorate status
+
+      - alert: QuorateNoRoomForFailure
+        expr: |
+          max by (cluster) ((quorate_failures_tolerated and quorate_voters > 1)
+            * on (job, instance) group_left (cluster, node) quorate_node_info) == 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: The next failure stops {{ $labels.cluster }}.
+          first_command: quorate status
+
+      # This alert and the next last until the node restarts.
+      - alert: QuorateDataDiffers
+        expr: |
+          (quorate_state_mismatches_total > 0)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        labels: {severity: critical}
+        annotations:
+          summary: Different data on another node was found by node {{ $labels.node }} of {{ $labels.cluster }}.
+          first_command: quorate status
+
+      - alert: QuorateDiskDamage
+        expr: |
+          (quorate_wal_damage_found_total + quorate_snapshot_damage_found_total > 0)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of node {{ $labels.node }} of {{ $labels.cluster }} has damaged data.
+          first_command: quorate replace-node {{ $labels.node }}
+
+      - alert: QuorateDiskFull
+        expr: |
+          (quorate_disk_full == 1)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of node {{ $labels.node }} of {{ $labels.cluster }} is full.
+          first_command: df -h
+
+      - alert: QuorateDiskFull
+        expr: |
+          (predict_linear(quorate_disk_free_bytes[4h], 4 * 3600) < 0)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The disk of node {{ $labels.node }} of {{ $labels.cluster }} fills within four hours.
+          first_command: df -h
+
+      - alert: QuorateSlowDisk
+        expr: |
+          (histogram_quantile(0.99, rate(quorate_wal_sync_duration_seconds_bucket[5m])) > 0.25)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Syncs of node {{ $labels.node }} of {{ $labels.cluster }} take over 250 ms.
+          first_command: iostat -x 1
+
+      # A rolling update causes up to three.
+      - alert: QuorateLeaderChanges
+        expr: |
+          max by (cluster) (increase(quorate_raft_leader_changes_total[15m])
+            * on (job, instance) group_left (cluster, node) quorate_node_info) >= 4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The leader of {{ $labels.cluster }} changes often.
+          first_command: quorate status
+
+      # A cache that evicts stays near maxmemory by design.
+      - alert: QuorateMemoryHigh
+        expr: |
+          (quorate_data_bytes / (quorate_max_memory_bytes > 0) > 0.85
+            unless increase(quorate_evicted_keys_total[1h]) > 0
+            or process_resident_memory_bytes / (quorate_memory_limit_bytes > 0) > 0.9)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The memory of node {{ $labels.node }} of {{ $labels.cluster }} is nearly used up.
+          first_command: quorate cli --bigkeys
+
+      - alert: QuorateCertificateExpires
+        expr: |
+          (quorate_tls_certificate_expiry_timestamp_seconds - time() < 21 * 86400)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate of node {{ $labels.node }} of {{ $labels.cluster }} expires within 21 days.
+          first_command: quorate cert --help
+
+      - alert: QuorateCertificateExpires
+        expr: |
+          (quorate_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        for: 1h
+        labels: {severity: critical}
+        annotations:
+          summary: A certificate of node {{ $labels.node }} of {{ $labels.cluster }} expires within 3 days.
+          first_command: quorate cert --help
+
+      - alert: QuorateVersionsDiffer
+        expr: |
+          count by (cluster) (group by (cluster, version) (quorate_build_info
+            * on (job, instance) group_left (cluster, node) quorate_node_info)) > 1
+        for: 4h
+        labels: {severity: warning}
+        annotations:
+          summary: The nodes of {{ $labels.cluster }} run different versions.
+          first_command: quorate status
+
+      # A node forgets the time of its last backup when it restarts, so this looks back a week.
+      - alert: QuorateBackupOld
+        expr: |
+          time() - max by (cluster) ((max_over_time(quorate_last_backup_timestamp_seconds[7d]) > 0)
+            * on (job, instance) group_right last_over_time(quorate_node_info[7d])) > 26 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The last backup of {{ $labels.cluster }} is over 26 hours old.
+          first_command: quorate backup DIRECTORY
