@@ -1,0 +1,62 @@
+image:
+  # Required: the registry path to which you pushed the image.
+  repository: ""
+  # Empty: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# Three pods survive one failure, five survive two. Run `quorate remove-node` before you lower this.
+replicas: 3
+# The first pods, which found the cluster. Further pods join it. Never raise this afterwards.
+founders: 3
+
+auth:
+  # Required: a Secret with the clients' password under the key `password`.
+  existingSecret: ""
+
+# Peers always use TLS. Name either a Secret or an issuer.
+tls:
+  # A Secret with ca.crt, tls.crt and tls.key.
+  existingSecret: ""
+  # A cert-manager issuer that fills in ca.crt, such as {name: my-ca, kind: ClusterIssuer}.
+  issuerRef: {}
+  # Serve clients over TLS too.
+  clients: false
+
+# Request and limit of each pod, in Mi or Gi. `maxmemory` starts at 40 % of it, because a node holds
+# two copies of the data while it installs a snapshot.
+memory: 1Gi
+# Request of each pod. There is no limit, because throttling causes elections.
+cpu: 500m
+
+storage:
+  size: 8Gi
+  # Empty: the default class. Choose one with volumeBindingMode WaitForFirstConsumer.
+  className: ""
+
+# Further settings of `quorate serve`, such as {log-format: json, maxmemory-policy: volatile-ttl}.
+settings: {}
+shutdownTimeoutSeconds: 10
+clusterDomain: cluster.local
+
+# A PodMonitor for the Prometheus operator.
+podMonitor:
+  enabled: false
+  labels: {}
+
+# On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+podAnnotations: {}
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+affinity: {}
