@@ -1,0 +1,131 @@
+"""Processes, networks and waiting, for all suites."""
+
+import itertools
+import json
+import os
+import shlex
+import subprocess
+import tempfile
+import time
+import unittest
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+if os.environ.get("OUTER_NETWORK") in (None, os.readlink("/proc/self/ns/net")):
+    raise SystemExit("these tests change mounts and networks: start them with packaging/tests/run")
+
+QUORATE = os.environ["QUORATE"]
+OUTPUT = Path(os.environ["OUTPUT"])
+PACKAGING = Path(__file__).resolve().parent.parent
+DOCS = PACKAGING.parent / "docs"
+PATIENCE_SECONDS = 90
+
+
+def attempt(*command, **options):
+    """Runs a command. Its `stdout` includes standard error."""
+    return subprocess.run([str(word) for word in command], text=True, stdout=subprocess.PIPE,
+                          stderr=subprocess.STDOUT, timeout=2 * PATIENCE_SECONDS, **options)
+
+
+def run(*command, code=0, **options):
+    """Runs a command that must exit with `code`, and returns its output."""
+    result = attempt(*command, **options)
+    assert result.returncode == code, f"{shlex.join(result.args)}: exit {result.returncode}\n{result.stdout}"
+    return result.stdout
+
+
+def wait_for(look, is_good=bool):
+    """Calls `look` until its result is good, and returns that result."""
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while not is_good(seen := look()):
+        assert time.monotonic() < deadline, f"gave up waiting; last seen: {seen}"
+        time.sleep(0.2)
+    return seen
+
+
+def wait_for_text(look, *parts):
+    return wait_for(look, lambda text: all(part in text for part in parts))
+
+
+def get(url, accept="*/*"):
+    """Returns the status and the body. The status is None if nobody answers."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    try:
+        with opener.open(urllib.request.Request(url, headers={"Accept": accept}), timeout=10) as response:
+            return response.status, response.read().decode()
+    except urllib.error.HTTPError as error:
+        with error:
+            return error.code, error.read().decode()
+    except OSError as error:
+        return None, str(error)
+
+
+class Case(unittest.TestCase):
+    """A test with a directory in memory. Its processes end with it."""
+
+    maxDiff = None
+
+    def setUp(self):
+        self.directory = Path(tempfile.mkdtemp(dir="/run"))
+        self.directory.chmod(0o755)
+
+    def spawn(self, name, command):
+        with open(self.log(name), "w") as log:
+            process = subprocess.Popen([str(word) for word in command], stdout=log, stderr=log)
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        return process
+
+    def log(self, name):
+        return OUTPUT / f"{type(self).__name__}-{name}.log"
+
+
+class Host:
+    """A network namespace on a bridge that the test is connected to as well."""
+
+    numbers = itertools.count(2)
+
+    def __init__(self):
+        number = next(Host.numbers)
+        self.name, self.address = f"host{number}", f"192.0.2.{number}"
+        if number == 2:
+            run("ip", "-batch", "-", input="link add hub address 02:00:00:00:00:01 up type bridge\n"
+                "address add 192.0.2.1/24 dev hub\n")
+        run("ip", "-batch", "-", input=f"netns add {self.name}\n"
+            f"link add {self.name} up master hub type veth peer eth0 netns {self.name}\n")
+        run("ip", "-n", self.name, "-batch", "-",
+            input=f"link set lo up\nlink set eth0 up\naddress add {self.address}/24 dev eth0\n")
+        self.enter = ["nsenter", f"--net=/run/netns/{self.name}"]
+
+
+class LocalNode:
+    """One of three nodes on the loopback interface, with a small disk of its own."""
+
+    def __init__(self, case, number, *flags):
+        self.case, self.number, self.flags = case, number, flags
+        self.address, self.admin = f"127.0.0.1:700{number}", f"127.0.0.1:900{number}"
+        self.disk = case.directory / f"disk{number}"
+        run("mount", "--mkdir", "-t", "tmpfs", "-o", "size=64m", "disk", self.disk)
+        self.start()
+
+    def start(self):
+        self.process = self.case.spawn(self.number, [
+            QUORATE, "serve", "--node-id", self.number, "--cluster-name", "orders",
+            "--cluster", "1=127.0.0.1:8001,2=127.0.0.1:8002,3=127.0.0.1:8003",
+            "--bind", self.address, "--admin-bind", self.admin, "--data-dir", self.disk / "data",
+            "--wal-segment-size", "2MiB", "--max-entry-size", "1MiB", *self.flags])
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def tool(self, name, *arguments, **options):
+        return run(QUORATE, name, "--cluster", self.address, *arguments, **options)
+
+    def get(self, path, **options):
+        return get(f"http://{self.admin}{path}", **options)[1]
+
+    def settle(self):
+        """Waits until all nodes have caught up, and returns the status."""
+        return json.loads(self.tool("status", "--wait", "caught-up", "--json"))

@@ -1,0 +1,93 @@
+"""Each alert fires for its fault and for no other, and a healthy cluster beside it stays quiet."""
+
+import yaml
+
+from support import DOCS, PACKAGING, Case, run
+
+ALERTS = PACKAGING / "monitoring/alerts.yaml"
+SYNCS = "wal_sync_duration_seconds_bucket"
+EXPIRY = "tls_certificate_expiry_timestamp_seconds"
+BACKUP = "last_backup_timestamp_seconds"
+
+# The series of a healthy node in promtool's notation. A `*` repeats a value to the end.
+HEALTHY = {
+    "node_info": "1*", 'build_info version="1"': "1*", "ready": "1*", "no_quorum_total": "5*",
+    "voters": "3*", "voters_connected": "3*", "failures_tolerated": "1*",
+    "state_mismatches_total": "0*", "wal_damage_found_total": "0*", "snapshot_damage_found_total": "0*",
+    "disk_full": "0*", "disk_free_bytes": "100000-1*", "raft_leader_changes_total": "1*",
+    f'{SYNCS} le="0.1"': "0+100*", f'{SYNCS} le="1"': "0+100*", f'{SYNCS} le="+Inf"': "0+100*",
+    "data_bytes": "90*", "max_memory_bytes": "0*", "process_resident_memory_bytes": "100*",
+    "memory_limit_bytes": "1000*", EXPIRY: "9000000*", BACKUP: "0*",
+}
+
+# The name, the minute of the check, the number of affected nodes, their series, the firing alerts.
+CASES = [
+    ("healthy", 300, 0, {}, []),
+    ("one node unready", 5, 1, {"ready": "0*"}, []),
+    ("no node ready", 5, 3, {"ready": "0*"}, ["NoQuorum critical"]),
+    ("all nodes vanish", 10, 3, {"ready": "1 stale", "node_info": "1 stale"}, ["NoQuorum critical"]),
+    ("clients refused", 5, 1, {"no_quorum_total": "0+3*"}, ["NoQuorum critical"]),
+    ("a restart", 4, 2, {"voters_connected": "2*"}, []),
+    ("a node down", 6, 2, {"voters_connected": "2*"}, ["NodeDown warning"]),
+    ("no spare voter", 16, 3, {"failures_tolerated": "0*"}, ["NoRoomForFailure critical"]),
+    ("cluster of one", 16, 3, {"failures_tolerated": "0*", "voters": "1*", "voters_connected": "1*"}, []),
+    ("different data", 1, 1, {"state_mismatches_total": "0 1"}, ["DataDiffers critical"]),
+    ("damaged log", 1, 1, {"wal_damage_found_total": "0 1"}, ["DiskDamage critical"]),
+    ("damaged snapshot", 1, 1, {"snapshot_damage_found_total": "0 1"}, ["DiskDamage critical"]),
+    ("full disk", 2, 1, {"disk_full": "1*"}, ["DiskFull critical"]),
+    ("filling disk", 20, 1, {"disk_free_bytes": "1000-5*"}, ["DiskFull warning"]),
+    ("slow disk", 15, 1, {f'{SYNCS} le="0.1"': "0+90*"}, ["SlowDisk warning"]),
+    ("rolling update", 12, 3, {"raft_leader_changes_total": "1 2 3 4*"}, []),
+    ("flapping leader", 12, 3, {"raft_leader_changes_total": "1+1*"}, ["LeaderChanges warning"]),
+    ("near maxmemory", 11, 3, {"max_memory_bytes": "100*"}, ["MemoryHigh warning"]),
+    ("a full cache", 11, 3, {"max_memory_bytes": "100*", "evicted_keys_total": "0+9*"}, []),
+    ("near the cgroup's limit", 11, 1, {"memory_limit_bytes": "105*"}, ["MemoryHigh warning"]),
+    ("ten days left", 61, 1, {EXPIRY: "864000*"}, ["CertificateExpires warning"]),
+    ("one day left", 61, 1, {EXPIRY: "86400*"}, ["CertificateExpires warning", "CertificateExpires critical"]),
+    ("half an upgrade", 245, 1, {'build_info version="1"': "_", 'build_info version="2"': "1*"}, ["VersionsDiffer warning"]),
+    ("backup of 25 hours", 1500, 1, {BACKUP: "1*"}, []),
+    ("backup of 27 hours, then a restart", 1620, 1, {BACKUP: "1 0*"}, ["BackupOld warning"]),
+]
+
+
+def series_of(cluster, node, values, minutes):
+    for key, value in values.items():
+        name, *labels = key.split()
+        labels += ['job="quorate"', f'instance="{cluster}{node}"']
+        if name == "node_info":
+            labels += [f'cluster="{cluster}"', f'node="{node}"']
+        prefix = "" if name.startswith("process_") else "quorate_"
+        yield {"series": f"{prefix}{name}{{{','.join(labels)}}}", "values": value.replace("*", f"x{minutes}")}
+
+
+def scenario(name, minute, affected, changes, firing):
+    series = []
+    for node in (1, 2, 3):
+        series += series_of("well", node, HEALTHY, minute)
+        series += series_of("ill", node, HEALTHY | changes if node <= affected else HEALTHY, minute)
+    labels = '{{cluster="ill",alertname="Quorate{}",severity="{}"}}'
+    return {"name": name, "interval": "1m", "input_series": series, "promql_expr_test": [{
+        "expr": 'group by (cluster, alertname, severity) (ALERTS{alertstate="firing"})',
+        "eval_time": f"{minute}m",
+        "exp_samples": [{"labels": labels.format(*alert.split()), "value": 1} for alert in firing],
+    }]}
+
+
+class Alerts(Case):
+    def test_alerts_fire_for_their_faults_only(self):
+        for case in CASES:
+            with self.subTest(case[0]):
+                # A day is evaluated in larger steps, to save time.
+                step = "30m" if case[1] >= 300 else "1m"
+                file = self.directory / "test.yaml"
+                file.write_text(yaml.dump(
+                    {"rule_files": [str(ALERTS)], "evaluation_interval": step, "tests": [scenario(*case)]}))
+                run("promtool", "test", "rules", file)
+
+    def test_every_alert_is_tested_and_documented(self):
+        run("promtool", "check", "rules", ALERTS)
+        rules = yaml.safe_load(ALERTS.read_text())["groups"][0]["rules"]
+        self.assertEqual({f"{rule['alert']} {rule['labels']['severity']}" for rule in rules},
+                         {"Quorate" + alert for case in CASES for alert in case[-1]})
+        for rule in rules:
+            self.assertIn(rule["alert"], (DOCS / "monitoring.md").read_text())

@@ -1,0 +1,170 @@
+"""The Helm chart: its rendered objects, and real processes started from its pod template."""
+
+import json
+import os
+import re
+import shutil
+
+import yaml
+
+from image import Container, Image
+from support import PACKAGING, QUORATE, Case, get, run, wait_for
+
+CHART = PACKAGING / "helm/quorate"
+REQUIRED = {"image": {"repository": "quorate"}, "auth": {"existingSecret": "auth"}, "tls": {"existingSecret": "tls"}}
+SERVICE = "quorate.shop.svc.cluster.local"
+
+
+def template(*flags, code=0, **values):
+    return run("helm", "template", "quorate", CHART, "--namespace=shop", "--kube-version=1.31.0", "--values=-",
+               *flags, input=yaml.dump(REQUIRED | values), code=code)
+
+
+def render(*flags, **values):
+    """Returns the `spec` of each object, by its kind and the suffix of its name."""
+    objects = filter(None, yaml.safe_load_all(template(*flags, **values)))
+    return {it["kind"] + it["metadata"]["name"].removeprefix("quorate"): it["spec"] for it in objects}
+
+
+def container_of(objects):
+    return objects["StatefulSet"]["template"]["spec"]["containers"][0]
+
+
+class Rendering(Case):
+    def test_defaults_protect_the_quorum(self):
+        run("helm", "lint", "--strict", CHART, "--values=-", input=yaml.dump(REQUIRED))
+        objects = render()
+        self.assertEqual(set(objects), {"StatefulSet", "Service", "Service-peers", "PodDisruptionBudget"})
+        pods, container = objects["StatefulSet"], container_of(objects)
+        self.assertEqual((pods["replicas"], pods["podManagementPolicy"]), (3, "Parallel"))
+        self.assertTrue(objects["Service-peers"]["publishNotReadyAddresses"])
+        self.assertNotIn("publishNotReadyAddresses", objects["Service"])
+        self.assertEqual(objects["PodDisruptionBudget"]["maxUnavailable"], 1)
+        self.assertEqual(container["image"], "quorate:" + run(QUORATE, "--version").split()[1])
+
+    def test_every_selector_matches_the_pods(self):
+        objects = render(podMonitor={"enabled": True, "labels": {"release": "prometheus"}})
+        self.assertIn("PodMonitor", objects)
+        for spec in objects.values():
+            self.assertEqual(spec["selector"].get("matchLabels", spec["selector"]),
+                             objects["StatefulSet"]["template"]["metadata"]["labels"])
+
+    def test_a_stopping_pod_has_time_to_hand_over(self):
+        objects = render(shutdownTimeoutSeconds=60)
+        sleep = container_of(objects)["lifecycle"]["preStop"]["sleep"]["seconds"]
+        self.assertGreater(objects["StatefulSet"]["template"]["spec"]["terminationGracePeriodSeconds"], 60 + sleep)
+        self.assertNotIn("lifecycle", container_of(render("--kube-version=1.28.0")))
+
+    def test_scaling_restarts_no_pod(self):
+        self.assertEqual(render()["StatefulSet"]["template"], render(replicas=5)["StatefulSet"]["template"])
+
+    def test_numbers_keep_their_digits(self):
+        container = container_of(render(memory="10Gi", settings={"max-entry-size": 8388608}))
+        self.assertIn("--max-entry-size=8388608", container["args"])
+        self.assertIn({"name": "QUORATE_MAXMEMORY", "value": "4096MiB"}, container["env"])
+
+    def test_mistakes_are_named(self):
+        for values, message in [({"auth": {}}, "auth.existingSecret"), ({"tls": {}}, "tls.issuerRef"),
+                                ({"replicas": 1}, "founders"), ({"memory": "1G"}, "memory"), ({"replica": 5}, "replica")]:
+            self.assertIn(message, template(code=1, **values))
+
+
+class Pods(Case):
+    """Plays the kubelet, the DNS and cert-manager."""
+
+    def setUp(self):
+        super().setUp()
+        self.image, self.pods = Image(self.directory), {}
+        self.objects = render(tls={"issuerRef": {"name": "ca"}, "clients": True}, settings={"max-entry-size": 8388608})
+        self.container = container_of(self.objects)
+        certificate = self.objects["Certificate"]
+        certs, auth = self.directory / certificate["secretName"], self.directory / "auth"
+        run(QUORATE, "cert", "--dir", certs, *(f"--host={name}" for name in certificate["dnsNames"]))
+        for suffix in ("crt", "key"):
+            (certs / f"node.{suffix}").rename(certs / f"tls.{suffix}")
+        auth.mkdir()
+        (auth / "password").write_text("secret")
+        run("chmod", "-R", "a+rX", certs, auth)
+
+    def start(self, ordinal, host=None):
+        name, pods = f"quorate-{ordinal}", self.objects["StatefulSet"]
+        spec = pods["template"]["spec"]
+        ids = spec["securityContext"]
+        environment = {}
+        for variable in self.container["env"]:
+            value = variable.get("value") or {"metadata.name": name}[variable["valueFrom"]["fieldRef"]["fieldPath"]]
+            environment[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda match: environment[match[1]], value)
+        claim = self.directory / f"data-{name}"
+        (claim / "lost+found").mkdir(parents=True, exist_ok=True)
+        os.chown(claim, 0, ids["fsGroup"])
+        claim.chmod(0o2775)
+        volumes = {it["name"]: self.directory / it["secret"]["secretName"] for it in spec["volumes"]}
+        volumes[pods["volumeClaimTemplates"][0]["metadata"]["name"]] = claim
+        mounts = [(volumes[it["name"]], it["mountPath"], "ro" if it.get("readOnly") else "rw")
+                  for it in self.container["volumeMounts"]]
+        pod = self.pods[ordinal] = Container(self, self.image, name, environment, mounts, self.container["args"],
+                                             f"{ids['runAsUser']}:{ids['runAsGroup']}", host).start()
+        self.image.publish(f"{name}.{pods['serviceName']}.shop.svc.cluster.local", pod.host.address)
+        self.image.publish(SERVICE, self.pods[0].host.address)
+        return pod
+
+    def wait_for_probe(self, pod, probe, status):
+        request = self.container[probe]["httpGet"]
+        port = next(it["containerPort"] for it in self.container["ports"] if it["name"] == request["port"])
+
+        def look():
+            self.assertIsNone(pod.process.poll(), pod.log())
+            return get(f"http://{pod.host.address}:{port}{request['path']}")
+
+        wait_for(look, lambda answer: answer[0] == status)
+
+    def check(self, ids, count):
+        """Waits for a whole cluster of these ids, and checks that no earlier write is lost."""
+        for pod in self.pods.values():
+            self.wait_for_probe(pod, "readinessProbe", 200)
+        status = json.loads(self.pods[0].quorate("status", "--wait", "caught-up", "--json"))
+        self.assertEqual(([node["node"] for node in status["nodes"]], status["voters"]), (ids, len(ids)))
+        reply = self.pods[1].quorate("cli", "--cluster", f"{SERVICE}:6379", "--tls", "--cacert", "/certs/ca.crt",
+                                     "-a", "secret", "incr", "checks")
+        self.assertEqual(reply.split()[-1], str(count))
+
+    def test_one_template_serves_every_start(self):
+        # The first pod waits for the others, and no probe may kill it meanwhile.
+        self.start(0)
+        for probe, status in [("startupProbe", 200), ("livenessProbe", 200), ("readinessProbe", 503)]:
+            self.wait_for_probe(self.pods[0], probe, status)
+        self.start(1)
+        self.start(2)
+        self.check([1, 2, 3], 1)
+
+        # Two pods swap their addresses while the third remembers the old ones.
+        second, third = self.pods[1], self.pods[2]
+        second.stop()
+        third.stop()
+        self.wait_for_probe(self.pods[0], "readinessProbe", 503)
+        self.wait_for_probe(self.pods[0], "livenessProbe", 200)
+        self.start(1, third.host)
+        self.start(2, second.host)
+        self.check([1, 2, 3], 2)
+
+        # All pods die, and start in parallel at new addresses.
+        for pod in self.pods.values():
+            pod.process.kill()
+            pod.process.wait()
+        for ordinal in range(3):
+            self.start(ordinal)
+        self.check([1, 2, 3], 3)
+
+        # A pod with a lost volume stays out until an operator lets it in.
+        self.pods[1].stop()
+        shutil.rmtree(self.directory / "data-quorate-1")
+        self.assertEqual(self.start(1).process.wait(60), 2)
+        self.assertIn("quorate replace-node 2", self.pods[1].log())
+        self.pods[0].quorate("replace-node", "2", "--no-wait")
+        self.start(1)
+        self.check([1, 3, 4], 4)
+
+        # Two more pods join at once, although the id of the first one's ordinal is taken.
+        self.start(3)
+        self.start(4)
+        self.check([1, 3, 4, 5, 6], 5)

@@ -1,0 +1,50 @@
+"""The Containerfile and the compose file, interpreted by `image.py`."""
+
+import re
+
+import yaml
+
+from image import Container, Image
+from support import PACKAGING, QUORATE, Case, attempt, run, wait_for
+
+
+class Containers(Case):
+    def setUp(self):
+        super().setUp()
+        self.image = Image(self.directory)
+
+    def wait_until_healthy(self, container):
+        wait_for(lambda: attempt(*container.enter, *self.image.healthcheck), lambda result: result.returncode == 0)
+
+    def test_any_user_id_runs_the_image_but_not_without_a_password(self):
+        self.assertEqual(self.image.all("RUN") + self.image.all("ADD"), [], "the build needs no network")
+        mounts = [(self.image.volume(self.directory / "data", "/data"), "/data", "rw")]
+        self.assertIn("requirepass", Container(self, self.image, "open", {}, mounts).quorate("serve", code=2))
+        environment = {"QUORATE_REQUIREPASS": "secret", "QUORATE_PORT": "tcp://192.0.2.1:6379"}
+        container = Container(self, self.image, "single", environment, mounts, user="1000710000:0").start()
+        self.wait_until_healthy(container)
+        self.assertIn("1 of 1 voters answer", container.quorate("status"))
+        container.stop()
+        run(*container.enter, *self.image.healthcheck, code=1)
+
+    def service(self, name, service):
+        self.assertIn(":" + run(QUORATE, "--version").split()[1], service["image"])
+        volumes = [(volume + ":rw").split(":")[:3] for volume in service["volumes"]]
+        mounts = [(self.image.volume(self.directory / source, target), target, mode) for source, target, mode in volumes]
+        container = Container(self, self.image, name, service.get("environment", {}), mounts, service.get("command"))
+        self.image.publish(name, container.host.address)
+        return container.start()
+
+    def test_compose_cluster_survives_a_restart_at_new_addresses(self):
+        text = re.sub(r"\$\{QUORATE_PASSWORD.*?}", "secret", (PACKAGING / "container/compose.yaml").read_text())
+        services = yaml.safe_load(text)["services"]
+        certificates = services.pop("certificates")
+        for starts in ("1", "2"):
+            job = self.service("certificates", certificates)
+            self.assertEqual(job.process.wait(), 0, job.log())
+            nodes = [self.service(*service) for service in services.items()]
+            self.assertIn("3 of 3 voters answer", nodes[0].quorate("status", "--wait", "caught-up"))
+            self.wait_until_healthy(nodes[1])
+            self.assertEqual(nodes[2].quorate("cli", "-a", "secret", "incr", "starts").split()[-1], starts)
+            for node in nodes:
+                node.stop()

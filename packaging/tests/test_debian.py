@@ -1,0 +1,147 @@
+"""The Debian package, installed by dpkg on throwaway copies of this machine.
+
+QUORATE_OLD_PROGRAM may name the program of the last release, to upgrade from it.
+"""
+
+import os
+import re
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+from support import DOCS, PACKAGING, QUORATE, Case, Host, attempt, run, wait_for_text
+
+PATH = "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+CONFIG = "/etc/quorate/quorate.toml"
+
+
+class Machine:
+    """An overlay of the root file system with its own network. Its changes stay in memory."""
+
+    def __init__(self, case, name):
+        self.name, self.host = name, Host()
+        upper, work, self.root = (case.directory / name / part for part in ("upper", "work", "root"))
+        run("mkdir", "-p", upper, work, self.root)
+        run("mount", "-t", "overlay", "-o", f"lowerdir=/,upperdir={upper},workdir={work}", name, self.root)
+        run("mount", "-t", "proc", "proc", self.root / "proc")
+        for empty in ("run", "dev"):
+            run("mount", "-t", "tmpfs", empty, self.root / empty)
+        run("cp", "-a", "/dev/null", "/dev/urandom", "/dev/stdin", self.root / "dev")
+        run("mount", "--mkdir", "--bind", case.packages, self.root / "run/packages")
+        (self.root / "run/systemd/system").mkdir(parents=True)
+        (self.root / "run/home").mkdir()
+        # Container images carry this file to keep packages from starting services.
+        (self.root / "usr/sbin/policy-rc.d").unlink(missing_ok=True)
+        systemctl = Path(shutil.copy(PACKAGING / "tests/systemctl", self.root / "usr/local/bin"))
+        systemctl.write_text(systemctl.read_text().replace("/usr/bin/env python3", os.path.realpath(sys.executable)))
+        self.enter = [*self.host.enter, "chroot", self.root, "env", "-i", "-C", "/run/home", PATH, "sh", "-ec"]
+        case.addCleanup(self.sh, "systemctl stop 'quorate*'")
+
+    def sh(self, script, **options):
+        return run(*self.enter, script, **options)
+
+    def install(self, version):
+        return self.sh(f"dpkg --no-triggers --path-include='*' --install /run/packages/{version}.deb")
+
+    def process(self):
+        return (self.root / "run/systemd/quorate.service.pid").read_text()
+
+    def wait_for_status(self, *parts):
+        wait_for_text(lambda: attempt(*self.enter, "quorate status").stdout, *parts)
+
+
+def guide(heading):
+    """Returns the shell commands under a heading of the installation guide."""
+    section = (DOCS / "install.md").read_text().split(f"# {heading}\n")[1].split("\n##")[0]
+    return re.findall(r"```sh\n(.*?)```", section, re.S)
+
+
+class Debian(Case):
+    @classmethod
+    def setUpClass(cls):
+        cls.packages = Path(tempfile.mkdtemp(dir="/run"))
+        built = run(PACKAGING / "debian/build", QUORATE, cls.packages, env=os.environ | {"COMPRESSION": "none"})
+        new, tree = Path(built.strip()).rename(cls.packages / "new.deb"), cls.packages / "tree"
+        run("dpkg-deb", "--raw-extract", new, tree)
+        run("sed", "-i", "s/^Version: .*/&~old/", tree / "DEBIAN/control")
+        if old := os.environ.get("QUORATE_OLD_PROGRAM"):
+            run("install", "--strip", old, tree / "usr/bin/quorate")
+            # The first release has neither `serve --check` nor readiness notices.
+            run("sed", "-i", "s/serve --check/serve --print-config/; s/^Type=notify/Type=exec/",
+                tree / "DEBIAN/postinst", tree / "lib/systemd/system/quorate.service")
+        run("dpkg-deb", "-Znone", "--build", tree, cls.packages / "old.deb")
+
+    def test_install_upgrade_remove_and_purge(self):
+        machine = Machine(self, "single")
+        machine.install("old")
+        machine.wait_for_status("node 1 leads")
+        machine.sh(f"systemctl is-enabled quorate; quorate cli set greeting hello; echo '# edited' >>{CONFIG}")
+        old = machine.process()
+        machine.install("new")
+        self.assertNotEqual(machine.process(), old, "a cluster of one restarts")
+        self.assertEqual(machine.sh(f"systemctl reload quorate; quorate cli get greeting; tail -1 {CONFIG}"),
+                         "hello\n# edited\n")
+        self.assertEqual(machine.sh(f"stat -c '%a %U:%G' {CONFIG} /var/lib/quorate"),
+                         "640 root:quorate\n750 quorate:quorate\n")
+        self.check_files(machine)
+
+        machine.sh("echo 'bind = \"127.0.0.1:6380\"' >/etc/quorate/second.toml; systemctl start quorate@second")
+        machine.sh("quorate status --config /etc/quorate/second.toml --wait ready; ls /var/lib/quorate/second/*/wal")
+        self.assertIn("is kept", machine.sh("dpkg --no-triggers --remove quorate"))
+        machine.sh("systemctl is-active 'quorate*'", code=3)
+        machine.install("new")
+        self.assertEqual(machine.sh("quorate cli get greeting"), "hello\n")
+        self.assertIn("deleting the data", machine.sh("dpkg --no-triggers --purge quorate"))
+        self.assertEqual(machine.sh("find /etc /var/lib/quorate* -name 'quorate.*' -o -name wal 2>/dev/null || true"), "")
+
+    def check_files(self, machine):
+        self.assertNotIn("quorate", machine.sh("systemd-analyze verify --man=no quorate.service quorate@a.service"))
+        machine.sh("systemd-analyze security --offline=yes --threshold=20 quorate.service")
+        self.assertIn(r"election\-timeout", machine.sh("zcat /usr/share/man/man1/quorate-serve.1.gz"))
+        self.assertEqual(machine.sh("bash", input="""
+            . /usr/share/bash-completion/completions/quorate
+            COMP_WORDS=(quorate status --wait c) COMP_CWORD=3; _quorate quorate c --wait; echo $COMPREPLY"""), "caught-up\n")
+        # The sample's defaults are valid when they are uncommented. Placeholders have capitals or bars.
+        settings = machine.sh("""sed 's/^# \\(.* = "[a-z0-9][^|]*$\\)/\\1/' /usr/share/quorate/quorate.toml >sample.toml
+            quorate serve --config sample.toml --print-config""")
+        self.assertRegex(settings, "election-timeout = .*sample.toml")
+
+    def test_a_taken_port_is_named_and_the_installation_succeeds(self):
+        machine = Machine(self, "busy")
+        self.spawn("other", [*machine.host.enter, QUORATE, "serve", "--data-dir", self.directory / "other"])
+        run(*machine.host.enter, QUORATE, "status", "--cluster", "127.0.0.1:6379", "--wait", "ready")
+        self.assertRegex(machine.install("new"), "(?s)6379.*not started")
+
+    def test_the_guide_leads_to_three_nodes_and_keeps_them(self):
+        machines = first, second, third = [Machine(self, f"db{number}") for number in (1, 2, 3)]
+        for machine in machines:
+            (machine.root / "etc/hosts").write_text("".join(f"{it.host.address} {it.name}\n" for it in machines))
+            machine.install("new")
+        first.sh(*guide("1. Make certificates and a password"))
+        for machine in (second, third):
+            shutil.copytree(first.root / "run/home/secrets", machine.root / "run/home/secrets")
+        [configure] = guide("2. Configure each machine")
+        for number, machine in enumerate(machines, 1):
+            machine.sh(configure.replace("id=1", f"id={number}"))
+        self.assertIn("3 of 3 voters answer", first.sh(*guide("3. Check the cluster")))
+        self.assertEqual(first.sh(*guide("4. Add users")).split(), ["OK", "OK", "OK"])
+        first.sh("REDISCLI_AUTH=$(cat secrets/monitor) quorate status --user monitor --wait caught-up")
+        first.sh("quorate cli -h db1 --cacert secrets/ca.crt -a $(cat secrets/password) acl setuser blind on '>x'")
+        self.assertIn("ACL SETUSER NAME +info", first.sh("quorate status --user blind -a x", code=1))
+
+        old = first.process()
+        self.assertIn("STILL RUNS THE OLD PROGRAM", first.install("new"))
+        self.assertEqual(first.process(), old)
+        second.wait_for_status("1 of 3 nodes still run the old program: node 1")
+        self.assertNotIn("old program", first.sh(*guide("Upgrade")))
+
+        third.sh("dpkg --no-triggers --purge quorate")
+        first.wait_for_status("Serving", "quorate replace-node 3")
+        first.sh(*guide("Replace a machine"))
+        third.install("new")
+        third.sh(configure.replace("id=1", "id=3"))
+        self.assertRegex(first.sh("quorate status --wait caught-up"), r"(?s)4 +db3:6379.*3 of 3 voters answer")
+        login = "quorate cli -h db3 --tls --cacert /etc/quorate/ca.crt --user shop"
+        replies = attempt(*first.enter, f"REDISCLI_AUTH=$(cat secrets/shop) {login}", input="get shop:greeting\nget other\n")
+        self.assertRegex(replies.stdout, "(?s)hello.*NOPERM")
