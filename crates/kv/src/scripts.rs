@@ -18,6 +18,7 @@ mod cost;
 mod guard;
 mod host;
 mod kill;
+mod pause;
 mod run;
 mod source;
 mod sources;

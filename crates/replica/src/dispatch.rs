@@ -321,7 +321,7 @@ impl Node<'_> {
             }
             return taken;
         }
-        if self.is_paused(client, spec) {
+        if self.is_paused(client, spec, args) {
             return Taken::No;
         }
         let session = self.session(client);
@@ -369,14 +369,17 @@ impl Node<'_> {
 
     /// Returns true if CLIENT PAUSE holds this command back. The end of the pause wakes its client. As in
     /// Redis, what is refused anyway is refused at once, and a write is not even queued in a transaction.
-    fn is_paused(&mut self, client: ClientId, spec: &CommandSpec) -> bool {
+    fn is_paused(&mut self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> bool {
         let Some(pause) = self.gateway.pause_in_force() else {
             return false;
         };
-        let session = self.session(client);
+        let store = &self.group.machine.store;
+        let session = self.gateway.session(client);
         let writes = match &session.multi {
-            Some(multi) if spec.name == "exec" => multi.has_write,
-            _ => spec.is_write(),
+            Some(multi) if spec.name == "exec" => {
+                crate::transaction::is_paused_as_write(multi, store)
+            }
+            _ => store.is_paused_as_write(spec, args),
         };
         session.is_paused = writes || !pause.writes_only;
         session.is_paused

@@ -44,6 +44,14 @@ pub(crate) fn exceeds_memory(group: &Group, batch: &mut BatchReader<'_>, writes:
     can_grow
 }
 
+/// Returns true if a pause of writes holds back any of the queued commands.
+pub(crate) fn is_paused_as_write(multi: &Multi, store: &kv::Store) -> bool {
+    let mut reader = Reader::new(&multi.commands);
+    std::iter::from_fn(|| reader.command().ok()).any(|command| {
+        kv::by_id(command.id).is_some_and(|spec| store.is_paused_as_write(spec, &command.args))
+    })
+}
+
 /// Remembers the versions that the keys have at this point of the log.
 pub(crate) fn watch(
     node: &mut Node,

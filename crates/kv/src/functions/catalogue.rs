@@ -91,6 +91,11 @@ impl Catalogue {
         })
     }
 
+    /// Returns the flags of a function.
+    pub(crate) fn flags_of(&self, name: &[u8]) -> Option<script::Flags> {
+        Some(self.find(name)?.function.flags)
+    }
+
     /// The first function of a new library whose name a library has that stays.
     pub(super) fn taken<'a>(
         &self,

@@ -173,3 +173,12 @@ fn in_standalone_mode_a_follower_reports_a_primary() {
         assert!(text.contains(part), "{part}");
     }
 }
+
+#[test]
+fn a_pause_of_writes_lets_scripts_run_that_declare_no_writes() {
+    let (mut world, client, _) = cluster();
+    let eval = r##"EVAL "#!lua flags=no-writes\nreturn 1" 0"##;
+    let requests =
+        format!("CLIENT PAUSE 60000 WRITE; {eval}; MULTI; {eval}; EXEC; EVAL 'return 2' 0");
+    assert_eq!(run(&mut world, client, &requests), "OK 1 OK QUEUED [1]");
+}
