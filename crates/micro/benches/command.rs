@@ -3,15 +3,13 @@
 //!
 //! The allocations that are counted are those of all three replicas.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use divan::Bencher;
 use divan::counter::ItemsCount;
 use micro::key;
-use raft::{ClusterId, GroupId, NodeId, Recovered};
-use replica::{
-    ClientId, ClientInfo, Config, FeatureLevels, NodeInfo, Now, Output, PeerMessage, Replica,
-};
+use raft::{ClusterId, NodeId, Recovered};
+use replica::{ClientId, ClientInfo, Config, Now, Output, PeerMessage, Replica};
 
 #[global_allocator]
 static ALLOCATIONS: divan::AllocProfiler = divan::AllocProfiler::system();
@@ -164,37 +162,14 @@ impl Group {
 
 fn config(node: NodeId) -> Config {
     let address = |id| (NodeId(id), format!("127.0.0.1:{}", 8000 + id));
+    let members = (1..=NODES).map(address).collect();
     Config {
-        cluster: ClusterId(1),
-        group: GroupId(1),
-        node,
-        incarnation: 1,
-        members: (1..=NODES).map(address).collect(),
-        addresses: BTreeMap::new(),
-        feature_levels: FeatureLevels::OF_THIS_RELEASE,
-        feature_level_found: 0,
-        feature_level_max: 0,
-        is_joined: false,
-        serves_peers: true,
-        tick_ms: 10,
         election_timeout_ms: 500,
         heartbeat_ms: 100,
-        seed: node.0,
-        cluster_secret: [1; 16],
-        request_timeout_ms: 5_000,
-        entry_bytes_max: 16 << 20,
-        batch_bytes_max: 1 << 20,
-        unapplied_bytes_max: 64 << 20,
         // No snapshots.
         snapshot_log_bytes_min: u64::MAX,
         snapshot_log_bytes_max: u64::MAX,
-        snapshot_state_percent: Config::SNAPSHOT_STATE_PERCENT,
-        log_tail_bytes: Config::LOG_TAIL_BYTES,
-        state_check_entries: Config::STATE_CHECK_ENTRIES,
-        clients_max: 10_000,
-        output_bytes_max: 64 << 20,
-        requirepass: None,
         client_addr: format!("127.0.0.1:{}", 7000 + node.0),
-        info: NodeInfo::default(),
+        ..Config::new(ClusterId(1), node, members, [1; 16])
     }
 }

@@ -103,6 +103,47 @@ impl Config {
 
     /// A usual [`state_check_entries`](Self::state_check_entries).
     pub const STATE_CHECK_ENTRIES: u64 = 1024;
+
+    /// Returns the configuration of a founder at its first start, with the usual limits and no password.
+    pub fn new(
+        cluster: ClusterId,
+        node: NodeId,
+        members: BTreeMap<NodeId, String>,
+        cluster_secret: [u8; 16],
+    ) -> Config {
+        Config {
+            cluster,
+            node,
+            members,
+            cluster_secret,
+            group: GroupId(1),
+            incarnation: 1,
+            addresses: BTreeMap::new(),
+            feature_levels: FeatureLevels::OF_THIS_RELEASE,
+            feature_level_found: 0,
+            feature_level_max: 0,
+            is_joined: false,
+            serves_peers: true,
+            tick_ms: 10,
+            election_timeout_ms: 150,
+            heartbeat_ms: 30,
+            seed: node.0,
+            request_timeout_ms: 5_000,
+            entry_bytes_max: 16 << 20,
+            batch_bytes_max: 1 << 20,
+            unapplied_bytes_max: 64 << 20,
+            snapshot_log_bytes_min: Config::SNAPSHOT_LOG_BYTES_MIN,
+            snapshot_log_bytes_max: Config::SNAPSHOT_LOG_BYTES_MAX,
+            snapshot_state_percent: Config::SNAPSHOT_STATE_PERCENT,
+            log_tail_bytes: Config::LOG_TAIL_BYTES,
+            state_check_entries: Config::STATE_CHECK_ENTRIES,
+            clients_max: 10_000,
+            output_bytes_max: 64 << 20,
+            requirepass: None,
+            client_addr: String::new(),
+            info: NodeInfo::default(),
+        }
+    }
 }
 
 /// Facts about this process that INFO, CONFIG GET and HELLO report.

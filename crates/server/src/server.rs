@@ -9,7 +9,6 @@
 
 mod recover;
 
-use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -517,15 +516,11 @@ fn replica_config(
             "the limit of open files allows fewer clients than max-clients"
         );
     }
+    let members = identity.members.clone();
     replica::Config {
-        cluster: ClusterId(identity.cluster),
         group: GROUP,
-        node: NodeId(identity.node),
         incarnation: data_dir.incarnation(),
-        members: identity.members.clone(),
-        addresses: BTreeMap::new(),
         feature_levels: config.feature_levels(),
-        feature_level_found: 0,
         feature_level_max: config.feature_level_max,
         is_joined: identity.is_joined,
         serves_peers: config.serves_peers(),
@@ -533,7 +528,6 @@ fn replica_config(
         election_timeout_ms: millis(config.election_timeout),
         heartbeat_ms: millis(config.heartbeat_interval),
         seed: drawn.seed,
-        cluster_secret: drawn.cluster_secret,
         request_timeout_ms: millis(config.request_timeout),
         entry_bytes_max: entry_bytes,
         batch_bytes_max: config.max_batch_size.bytes(),
@@ -552,6 +546,12 @@ fn replica_config(
             .map(|password| password.expose().to_owned()),
         client_addr: announced.to_string(),
         info: node_info(config, identity, drawn, announced.port),
+        ..replica::Config::new(
+            ClusterId(identity.cluster),
+            NodeId(identity.node),
+            members,
+            drawn.cluster_secret,
+        )
     }
 }
 

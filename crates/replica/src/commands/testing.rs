@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use raft::{ClusterId, GroupId, LogIndex, NodeId, Role, Term};
+use raft::{ClusterId, LogIndex, NodeId, Role, Term};
 use resp::{Encoder, Protocol};
 
 use crate::config::{ClientId, ClientInfo, Config, NodeInfo, Now};
-use crate::features::FeatureLevels;
 use crate::gateway::Gateway;
 use crate::group::{Consensus, Group, Member};
 use crate::membership::Wish;
@@ -173,37 +172,11 @@ pub(crate) fn escape(bytes: &[u8]) -> String {
 }
 
 pub(crate) fn config(count: u64) -> Config {
+    let members = (1..=count)
+        .map(|id| (NodeId(id), format!("10.0.0.{id}:8000")))
+        .collect::<BTreeMap<_, _>>();
     Config {
-        cluster: ClusterId(42),
-        group: GroupId(1),
-        node: NodeId(1),
-        incarnation: 1,
-        members: (1..=count)
-            .map(|id| (NodeId(id), format!("10.0.0.{id}:8000")))
-            .collect::<BTreeMap<_, _>>(),
-        addresses: BTreeMap::new(),
-        feature_levels: FeatureLevels::OF_THIS_RELEASE,
-        feature_level_found: 0,
-        feature_level_max: 0,
-        is_joined: false,
-        serves_peers: true,
-        tick_ms: 10,
-        election_timeout_ms: 150,
-        heartbeat_ms: 30,
         seed: 1,
-        cluster_secret: [7; 16],
-        request_timeout_ms: 5_000,
-        entry_bytes_max: 16 << 20,
-        batch_bytes_max: 1 << 20,
-        unapplied_bytes_max: 64 << 20,
-        snapshot_log_bytes_min: Config::SNAPSHOT_LOG_BYTES_MIN,
-        snapshot_log_bytes_max: Config::SNAPSHOT_LOG_BYTES_MAX,
-        snapshot_state_percent: Config::SNAPSHOT_STATE_PERCENT,
-        log_tail_bytes: Config::LOG_TAIL_BYTES,
-        state_check_entries: Config::STATE_CHECK_ENTRIES,
-        clients_max: 10_000,
-        output_bytes_max: 64 << 20,
-        requirepass: None,
         client_addr: "10.0.0.1:7000".to_owned(),
         info: NodeInfo {
             process_id: 4_242,
@@ -219,5 +192,6 @@ pub(crate) fn config(count: u64) -> Config {
             lacks_client_host: false,
             cluster_name: "quorate".to_owned(),
         },
+        ..Config::new(ClusterId(42), NodeId(1), members, [7; 16])
     }
 }

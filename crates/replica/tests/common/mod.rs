@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use raft::{ClusterId, EntryId, GroupId, NodeId, SendSnapshot, SnapshotMeta};
 use replica::{
-    ClientId, ClientInfo, Config, Disconnect, FeatureLevels, LoadedSnapshot, NodeInfo, Now, Output,
-    PeerInfo, PeerMessage, Replica, Snapshot, SnapshotLoader, StartError, Witness, Write, storage,
+    ClientId, ClientInfo, Config, Disconnect, FeatureLevels, LoadedSnapshot, Now, Output, PeerInfo,
+    PeerMessage, Replica, Snapshot, SnapshotLoader, StartError, Witness, Write, storage,
 };
 use resp::{ReplyBuffer, Value};
 use vfs::{Crash, MemVfs};
@@ -240,40 +240,21 @@ impl World {
         node.incarnation = dir.incarnation();
         let recovered = storage::recovered(recovery.groups.get(&GROUP)).expect("readable");
         node.log = Some((dir, log));
+        let members = (1..=first)
+            .chain([id])
+            .map(|id| (NodeId(id), format!("127.0.0.1:{}", 8000 + id)))
+            .collect();
         let mut config = Config {
-            cluster: ClusterId(7),
             group: GroupId(GROUP),
-            node: NodeId(id),
             incarnation: node.incarnation,
-            members: (1..=first)
-                .chain([id])
-                .map(|id| (NodeId(id), format!("127.0.0.1:{}", 8000 + id)))
-                .collect(),
-            addresses: BTreeMap::new(),
             feature_levels: node.levels,
             feature_level_found: storage::feature_level(recovery.groups.get(&GROUP)),
-            feature_level_max: 0,
             is_joined: id > first,
-            serves_peers: true,
             tick_ms: TICK_MS,
-            election_timeout_ms: 150,
-            heartbeat_ms: 30,
             seed: id * 31 + node.incarnation,
-            cluster_secret: [id as u8; 16],
-            request_timeout_ms: 5_000,
-            entry_bytes_max: 16 << 20,
-            batch_bytes_max: 1 << 20,
-            unapplied_bytes_max: 64 << 20,
-            snapshot_log_bytes_min: Config::SNAPSHOT_LOG_BYTES_MIN,
-            snapshot_log_bytes_max: Config::SNAPSHOT_LOG_BYTES_MAX,
-            snapshot_state_percent: Config::SNAPSHOT_STATE_PERCENT,
-            log_tail_bytes: Config::LOG_TAIL_BYTES,
             state_check_entries: 16,
-            clients_max: 10_000,
-            output_bytes_max: 64 << 20,
-            requirepass: None,
             client_addr: format!("127.0.0.1:{}", 7000 + id),
-            info: NodeInfo::default(),
+            ..Config::new(ClusterId(7), NodeId(id), members, [id as u8; 16])
         };
         change(&mut config);
         let snapshot = node.stored.as_ref().map(Stored::load);

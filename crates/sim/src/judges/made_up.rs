@@ -5,7 +5,7 @@ use raft::{
     ConfChange, ConfState, EntryId, EntryKind, HardState, LogIndex, Message, NodeId, Role, Term,
     WriteId,
 };
-use replica::{Config, NodeInfo, Now, Output, PeerMessage, Replica, Write};
+use replica::{Config, Now, Output, PeerMessage, Replica, Write};
 use wal::Record;
 
 use crate::judges::{Fact, Judge, Shadow, View, Violation};
@@ -211,37 +211,15 @@ pub(super) fn state(term: u64, vote: Option<u64>, commit: u64) -> Record {
 
 /// A replica of a cluster of one that has done nothing.
 pub(super) fn replica() -> Replica {
+    let members = [(NodeId(1), String::new())].into();
     let config = Config {
-        cluster: raft::ClusterId(7),
-        group: raft::GroupId(1),
-        node: NodeId(1),
-        incarnation: 1,
-        members: [(NodeId(1), String::new())].into(),
-        addresses: std::collections::BTreeMap::new(),
-        feature_levels: replica::FeatureLevels::OF_THIS_RELEASE,
-        feature_level_found: 0,
-        feature_level_max: 0,
-        is_joined: false,
-        serves_peers: true,
-        tick_ms: 10,
-        election_timeout_ms: 150,
-        heartbeat_ms: 30,
         seed: 1,
-        cluster_secret: [1; 16],
-        request_timeout_ms: 5_000,
         entry_bytes_max: 1 << 20,
-        batch_bytes_max: 1 << 20,
         unapplied_bytes_max: 1 << 20,
-        snapshot_log_bytes_min: Config::SNAPSHOT_LOG_BYTES_MIN,
-        snapshot_log_bytes_max: Config::SNAPSHOT_LOG_BYTES_MAX,
-        snapshot_state_percent: Config::SNAPSHOT_STATE_PERCENT,
-        log_tail_bytes: Config::LOG_TAIL_BYTES,
         state_check_entries: 16,
         clients_max: 10,
         output_bytes_max: 1 << 20,
-        requirepass: None,
-        client_addr: String::new(),
-        info: NodeInfo::default(),
+        ..Config::new(raft::ClusterId(7), NodeId(1), members, [1; 16])
     };
     Replica::new(config, raft::Recovered::default(), None, Now::default()).expect("it is valid")
 }

@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use raft::{ClusterId, EntryId, GroupId, LogIndex, NodeId, ReadEntries, Role, Term};
 use replica::founding::{Founding, LISTEN_US, must_listen};
-use replica::{
-    ClientId, Config, FeatureLevels, Membership, NodeInfo, Now, Output, Replica, Write, storage,
-};
+use replica::{ClientId, Config, Membership, Now, Output, Replica, Write, storage};
 use vfs::MemVfs;
 use wal::data_dir::DataDir;
 use wal::known_peers::PeerRun;
@@ -326,27 +324,19 @@ impl Node {
     fn config(&self, swarm: &Swarm, incarnation: u64, tape: &mut Tape) -> Config {
         let site = Site::new(SiteKind::Seed, 64 + self.id.0 as usize);
         let seed = tape.below(site, u64::MAX) ^ (self.id.0 << 32) ^ incarnation;
+        let members = match (&self.charter, &self.astray) {
+            (Some(charter), _) => charter.clone(),
+            (None, Some(astray)) => astray.plan.founders.clone(),
+            (None, None) => self.plan(Command::Usual, swarm.nodes).founders,
+        };
         Config {
-            cluster: ClusterId(CLUSTER),
             group: GroupId(GROUP),
-            node: self.process_id(),
             incarnation,
-            members: match (&self.charter, &self.astray) {
-                (Some(charter), _) => charter.clone(),
-                (None, Some(astray)) => astray.plan.founders.clone(),
-                (None, None) => self.plan(Command::Usual, swarm.nodes).founders,
-            },
-            addresses: BTreeMap::new(),
-            feature_levels: FeatureLevels::OF_THIS_RELEASE,
-            feature_level_found: 0,
-            feature_level_max: 0,
             is_joined: self.charter.is_some(),
-            serves_peers: true,
             tick_ms: swarm.tick_ms,
             election_timeout_ms: swarm.election_timeout_ms,
             heartbeat_ms: swarm.heartbeat_ms,
             seed,
-            cluster_secret: [self.id.0 as u8; 16],
             request_timeout_ms: swarm.request_timeout_ms,
             entry_bytes_max: 1 << 20,
             batch_bytes_max: swarm.batch_bytes_max,
@@ -358,9 +348,13 @@ impl Node {
             state_check_entries: 16,
             clients_max: 100,
             output_bytes_max: 1 << 20,
-            requirepass: None,
             client_addr: format!("127.0.0.1:{}", 7000 + self.id.0),
-            info: NodeInfo::default(),
+            ..Config::new(
+                ClusterId(CLUSTER),
+                self.process_id(),
+                members,
+                [self.id.0 as u8; 16],
+            )
         }
     }
 
