@@ -132,6 +132,7 @@ pub use message::{
 };
 pub use metrics::Metrics;
 pub use output::{Output, Shutdown, Write};
+pub use output_limits::{Backlog, OutputLimits};
 pub use replica::Replica;
 pub use snapshot::{LoadedSnapshot, Retired, Snapshot, SnapshotError, SnapshotLoader};
 pub use stats::{ACL_REASONS, Latencies, Traffic};

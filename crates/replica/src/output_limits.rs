@@ -1,4 +1,4 @@
-//! The limits on a client's unread output. All of them follow from `client-output-limit`.
+//! The limits on a client's unread output. The replica and the shell both ask here.
 
 /// Unread bytes that a client may have before it authenticates.
 const UNAUTHENTICATED_BYTES_MAX: usize = 1 << 10;
@@ -13,13 +13,61 @@ const REPLY_FACTOR: usize = 8;
 
 /// Decides when unread output stops a client's requests or ends its connection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OutputLimits {
+pub struct OutputLimits {
     bytes_max: usize,
+    soft_bytes_max: usize,
+    soft_us: u64,
+}
+
+/// The state of a client's unread output after a write to its socket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Backlog {
+    /// Within the soft limit.
+    Small,
+    /// Above the soft limit, but the client is reading its replies. Its time starts again.
+    Shrinking,
+    /// Above the soft limit. The client's time runs: see [`OutputLimits::is_too_slow`].
+    Large,
+    /// Above the hard limit. The client must be disconnected.
+    TooLarge,
 }
 
 impl OutputLimits {
-    pub(crate) fn new(bytes_max: usize) -> Self {
-        OutputLimits { bytes_max }
+    /// Returns the limits that follow from `client-output-limit`, without a soft limit.
+    pub fn new(bytes_max: usize) -> Self {
+        OutputLimits {
+            bytes_max,
+            soft_bytes_max: usize::MAX,
+            soft_us: u64::MAX,
+        }
+    }
+
+    /// Adds a limit that a client may exceed for `soft_us` microseconds.
+    pub fn with_soft_limit(self, soft_bytes_max: usize, soft_us: u64) -> Self {
+        OutputLimits {
+            soft_bytes_max,
+            soft_us,
+            ..self
+        }
+    }
+
+    /// Judges the bytes that the socket did not take. Messages arrive even if a subscriber does not read, so
+    /// they have a hard limit. A reply may have any size, as long as the client keeps reading.
+    pub fn judge(self, unread_bytes: usize, has_read: bool, is_subscriber: bool) -> Backlog {
+        if is_subscriber && unread_bytes > self.bytes_max {
+            Backlog::TooLarge
+        } else if unread_bytes <= self.soft_bytes_max {
+            Backlog::Small
+        } else if has_read && !is_subscriber {
+            Backlog::Shrinking
+        } else {
+            Backlog::Large
+        }
+    }
+
+    /// Returns true if a client has been above the soft limit for too long.
+    pub fn is_too_slow(self, above_us: u64) -> bool {
+        above_us >= self.soft_us
     }
 
     /// Returns true if the client must read before another of its requests starts.

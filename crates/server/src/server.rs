@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use mio::{Interest, Poll, Waker};
 use raft::{ClusterId, ConfState, GroupId, NodeId};
 use replica::founding::{LISTEN_US, must_listen};
-use replica::{NodeInfo, Replica};
+use replica::{NodeInfo, OutputLimits, Replica};
 use rustix::fs::{Access, access};
 use tracing::{error, info, warn};
 use vfs::Vfs;
@@ -36,7 +36,7 @@ use crate::peer::handshake::{
     Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Purpose, RefusalReason,
 };
 use crate::peer::{PeerSettings, PeerTls, Peers};
-use crate::reactor::{Clients, OutputLimits, Parts, Reactor, Stopper};
+use crate::reactor::{Clients, Parts, Reactor, Stopper};
 use crate::reload::{Loader, Reload};
 use crate::signals::Signals;
 use crate::snapshots::{SnapshotSettings, Snapshots};
@@ -756,11 +756,10 @@ fn check_peer_port(
 }
 
 fn output_limits(config: &Config) -> OutputLimits {
-    OutputLimits {
-        hard_bytes: config.client_output_limit.bytes(),
-        soft_bytes: config.client_output_soft_limit.bytes(),
-        soft_us: micros(config.client_output_soft_time),
-    }
+    OutputLimits::new(config.client_output_limit.bytes()).with_soft_limit(
+        config.client_output_soft_limit.bytes(),
+        micros(config.client_output_soft_time),
+    )
 }
 
 fn millis(duration: Duration) -> u64 {

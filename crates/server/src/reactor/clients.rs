@@ -13,7 +13,7 @@ use std::sync::Arc;
 use mio::Registry;
 use mio::event::Event;
 use mio::net::TcpStream;
-use replica::{ClientId, ClientInfo, Now, Replica};
+use replica::{Backlog, ClientId, ClientInfo, Now, OutputLimits, Replica};
 use tracing::{debug, info, warn};
 
 use crate::descriptors;
@@ -30,17 +30,6 @@ const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
 /// read its last.
 const LINGER_US: u64 = 60_000_000;
 const CLOSE_TIMEOUT_US: u64 = 2_000_000;
-
-/// Bounds on what may wait for a client that does not read.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct OutputLimits {
-    /// Closed at once beyond this.
-    pub(crate) hard_bytes: usize,
-    /// Closed when it has been beyond this for `soft_us`.
-    pub(crate) soft_bytes: usize,
-    /// See `soft_bytes`.
-    pub(crate) soft_us: u64,
-}
 
 /// All client connections, by the slot of their id.
 #[derive(Debug)]
@@ -428,9 +417,6 @@ impl Connection {
         Ok(())
     }
 
-    /// Messages come whether a subscriber reads or not, so what waits for it is bounded. Replies come
-    /// only while earlier ones are taken, so a client may read a reply larger than any bound, as
-    /// long as it does read.
     fn judge_output(
         &mut self,
         waiting: usize,
@@ -439,17 +425,17 @@ impl Connection {
         limits: OutputLimits,
         now: Now,
     ) -> Fate {
-        if waiting > limits.hard_bytes && is_subscriber {
-            warn!(
-                client = ?self.id, bytes = waiting,
-                "a client does not read its replies and is disconnected"
-            );
-            return Fate::Ends;
-        }
-        if waiting <= limits.soft_bytes {
-            self.soft_since_us = None;
-        } else if self.soft_since_us.is_none() || (sent > 0 && !is_subscriber) {
-            self.soft_since_us = Some(now.mono_us);
+        match limits.judge(waiting, sent > 0, is_subscriber) {
+            Backlog::Small => self.soft_since_us = None,
+            Backlog::Shrinking => self.soft_since_us = Some(now.mono_us),
+            Backlog::Large => self.soft_since_us = self.soft_since_us.or(Some(now.mono_us)),
+            Backlog::TooLarge => {
+                warn!(
+                    client = ?self.id, bytes = waiting,
+                    "a client does not read its replies and is disconnected"
+                );
+                return Fate::Ends;
+            }
         }
         Fate::Stays
     }
@@ -459,7 +445,7 @@ impl Connection {
             return true;
         }
         let since = self.soft_since_us;
-        let is_slow = since.is_some_and(|since| now.mono_us - since >= limits.soft_us);
+        let is_slow = since.is_some_and(|since| limits.is_too_slow(now.mono_us - since));
         if is_slow {
             info!(client = ?self.id, "a client reads its replies too slowly and is disconnected");
         }

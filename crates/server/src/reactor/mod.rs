@@ -22,7 +22,7 @@ use replica::{HostStats, Now, Output, Replica};
 use rustix::io::Errno;
 use tracing::{error, info, warn};
 
-pub(crate) use self::clients::{Clients, OutputLimits};
+pub(crate) use self::clients::Clients;
 use self::snapshots::Desk;
 use crate::clock::Clock;
 use crate::descriptors;
