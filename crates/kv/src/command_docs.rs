@@ -13,7 +13,7 @@ use resp::Encoder;
 use crate::command::{AclCategories, CommandSpec};
 use crate::errors;
 use crate::glob;
-use crate::key_spec::{KeysError, command_keys_and_flags};
+use crate::request_keys::{KeysError, command_keys_and_flags};
 use crate::table::{all, lookup_full_name, lookup_request};
 
 pub use help::help_reply;

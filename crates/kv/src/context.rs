@@ -13,6 +13,7 @@ use resp::Encoder;
 use crate::database::{Database, Expiry, Updated};
 use crate::errors;
 use crate::events::KeyEvent;
+pub use crate::job::ReadEnv;
 use crate::job::Work;
 use crate::keyspace::Entry;
 use crate::store::Store;
@@ -45,15 +46,6 @@ pub trait Effects {
     fn wait_event(&mut self, gateway: u64, wait: WaitId, event: WaitEvent) {
         let _ = (gateway, wait, event);
     }
-}
-
-/// What a read may depend on besides the data set: where and when it is served.
-#[derive(Clone, Copy, Debug)]
-pub struct ReadEnv {
-    /// The log's time now, as the serving node estimates it, in milliseconds since the epoch.
-    pub wall_ms: u64,
-    /// A number that differs from read to read, for RANDOMKEY and its kin.
-    pub seed: u64,
 }
 
 /// What became of a read.

@@ -158,3 +158,12 @@ impl Default for Work {
         }
     }
 }
+
+/// What a read may depend on besides the data set: where and when it is served.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadEnv {
+    /// The log's time now, as the serving node estimates it, in milliseconds since the epoch.
+    pub wall_ms: u64,
+    /// A number that differs from read to read, for RANDOMKEY and its kin.
+    pub seed: u64,
+}

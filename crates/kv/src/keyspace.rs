@@ -15,6 +15,7 @@
 
 mod builder;
 mod directory;
+mod entry;
 mod key;
 mod pages;
 mod position;
@@ -26,16 +27,15 @@ use std::sync::Arc;
 use buggify::Point;
 
 use crate::memory::entry_bytes;
-use crate::rolling;
 use crate::tree::Garbage;
 use crate::types::Value;
 
 pub(crate) use builder::{Builder, PushError};
 use directory::{At, Directory, Shelf};
+pub(crate) use entry::Entry;
 pub use key::Key;
 pub(crate) use position::{Placement, Position};
 pub use position::{SLOT_COUNT, key_slot};
-pub(crate) use segment::Entry;
 use segment::{SEGMENT_KEYS_MAX, Segment};
 
 /// A segment with fewer keys is merged with a neighbour, when they fit together.
@@ -89,7 +89,7 @@ impl Keyspace {
             rank,
         } = place;
         self.settle();
-        self.sum = self.sum.wrapping_add(rolling::of_entry(&entry));
+        self.sum = self.sum.wrapping_add(entry.rolling_hash());
         self.data_bytes += entry_bytes(&entry);
         let changed = self.directory.get_mut(segment);
         changed.insert(rank, position, entry);
@@ -108,7 +108,7 @@ impl Keyspace {
         let entry = segment.remove(place.rank, &self.placement, range);
         let is_small = segment.len() < SEGMENT_KEYS_MIN;
         self.key_count -= 1;
-        self.sum = self.sum.wrapping_sub(rolling::of_entry(&entry));
+        self.sum = self.sum.wrapping_sub(entry.rolling_hash());
         self.data_bytes -= entry_bytes(&entry);
         if is_small {
             self.merge(place.segment);
@@ -120,7 +120,7 @@ impl Keyspace {
     pub(crate) fn entry_mut(&mut self, place: Place) -> &mut Entry {
         self.settle();
         let entry = self.directory.get_mut(place.segment).entry_mut(place.rank);
-        self.sum = self.sum.wrapping_sub(rolling::of_entry(entry));
+        self.sum = self.sum.wrapping_sub(entry.rolling_hash());
         self.data_bytes -= entry_bytes(entry);
         self.open = Some(place);
         entry
@@ -140,7 +140,7 @@ impl Keyspace {
     pub(crate) fn sum(&self) -> u64 {
         let open = self
             .open
-            .map_or(0, |place| rolling::of_entry(self.entry(place)));
+            .map_or(0, |place| self.entry(place).rolling_hash());
         self.sum.wrapping_add(open)
     }
 
@@ -283,7 +283,7 @@ impl Keyspace {
     fn settle(&mut self) {
         if let Some(place) = self.open.take() {
             let entry = self.directory.get(place.segment).entry(place.rank);
-            self.sum = self.sum.wrapping_add(rolling::of_entry(entry));
+            self.sum = self.sum.wrapping_add(entry.rolling_hash());
             self.data_bytes += entry_bytes(entry);
         }
     }

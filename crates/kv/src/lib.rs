@@ -47,6 +47,7 @@ mod job;
 mod keyspace;
 mod memory;
 mod notifications;
+mod request_keys;
 mod rolling;
 mod scripts;
 mod settings;
@@ -77,12 +78,11 @@ pub use command::{
 pub use context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 pub use events::KeyEvent;
 pub use job::PausedCommand;
-pub use key_spec::{
-    BeginSearch, FindKeys, KeyFlags, KeySpec, KeysError, command_keys, command_keys_and_flags,
-};
+pub use key_spec::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use keyspace::{Key, SLOT_COUNT, key_slot};
 pub use memory::{EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY};
 pub use notifications::Notifications;
+pub use request_keys::{KeysError, command_keys, command_keys_and_flags};
 pub use scripts::{Kill, KillableScript, Verdict, is_panic_caught};
 pub use settings::{
     CONFIGURED_PREFIX, MAXMEMORY, MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS, REDIS_MODE,

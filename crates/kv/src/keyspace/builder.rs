@@ -8,7 +8,6 @@ use super::directory::Directory;
 use super::segment::{SEGMENT_KEYS_LIMIT, SEGMENT_KEYS_MAX, Segment};
 use super::{Entry, Keyspace, Placement, Position};
 use crate::memory::entry_bytes;
-use crate::rolling;
 
 /// The keys of each segment that is built. Full segments would all be cut by the first insertions; at
 /// three quarters a fifth more keys fit first, and the arrays have no unused room at all.
@@ -66,7 +65,7 @@ impl Builder {
             return Err(PushError::Crowded);
         }
         let sum = self.keyspace.sum;
-        self.keyspace.sum = sum.wrapping_add(rolling::of_entry(&entry));
+        self.keyspace.sum = sum.wrapping_add(entry.rolling_hash());
         self.keyspace.data_bytes += entry_bytes(&entry);
         self.filling.push(position, entry);
         self.keyspace.key_count += 1;

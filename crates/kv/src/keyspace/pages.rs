@@ -11,7 +11,7 @@ use std::array;
 use std::iter;
 use std::sync::Arc;
 
-use super::segment::Entry;
+use super::entry::Entry;
 use crate::tree::Garbage;
 use crate::types::Value;
 

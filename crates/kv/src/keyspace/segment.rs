@@ -8,9 +8,7 @@
 //! from there. It reads one or two cache lines of places and then the entry. Where positions are
 //! not even (a few slots filled by hash tags), the gallop degrades to a binary search, never to a walk.
 
-use std::num::NonZeroU64;
-
-use super::key::Key;
+use super::entry::Entry;
 use super::pages::Pages;
 use super::position::{Placement, Position};
 use crate::tree::Garbage;
@@ -37,45 +35,11 @@ struct Place {
     slot: u16,
 }
 
-/// What the keyspace holds for a key.
-#[derive(Clone, Debug)]
-pub(crate) struct Entry {
-    /// The key.
-    pub(crate) key: Key,
-    /// Its value.
-    pub(crate) value: Value,
-    /// The log position of the last change, never 0.
-    pub(crate) version: u64,
-    /// When the key expires, in milliseconds since the epoch, of log time.
-    pub(crate) expire_at: Option<NonZeroU64>,
-}
-
 impl Entry {
-    /// No entry: what stands where a page has room.
-    pub(super) const EMPTY: Entry = Entry {
-        key: Key::EMPTY,
-        value: Value::EMPTY,
-        version: 0,
-        expire_at: None,
-    };
-
-    /// When the key expires.
-    pub(crate) fn expire_at(&self) -> Option<u64> {
-        self.expire_at.map(NonZeroU64::get)
-    }
-
     /// The bytes that this entry takes: its part of the segment, and what key and value allocate.
     pub(crate) fn used_bytes(&self) -> usize {
         let in_segment = size_of::<Entry>() + size_of::<Place>();
         in_segment + self.key.heap_bytes() + self.value.heap_bytes()
-    }
-
-    /// Whether the key is expired at a time. Expiry is inclusive: a key that expires at `t` is gone
-    /// at `t`. So is one whose value has nothing left.
-    pub(crate) fn is_expired(&self, time_ms: u64) -> bool {
-        self.expire_at
-            .is_some_and(|expire_at| expire_at.get() <= time_ms)
-            || self.value.is_expired(time_ms)
     }
 }
 

@@ -40,9 +40,9 @@ impl Keyspace {
     /// Checks every invariant that the fields state.
     fn check(&self) {
         self.directory.check();
-        let sum = self.entries().fold(0, |sum: u64, entry| {
-            sum.wrapping_add(rolling::of_entry(entry))
-        });
+        let sum = self
+            .entries()
+            .fold(0, |sum: u64, entry| sum.wrapping_add(entry.rolling_hash()));
         assert_eq!(self.sum(), sum);
         let mut key_count = 0;
         let mut last: Option<(Position, Key)> = None;

@@ -7,8 +7,8 @@
 use std::sync::LazyLock;
 
 use crate::command::CommandSpec;
-use crate::key_spec::command_keys;
 use crate::number::parse_integer;
+use crate::request_keys::command_keys;
 use crate::store::Store;
 use crate::table;
 

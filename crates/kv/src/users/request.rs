@@ -6,7 +6,8 @@
 use std::ops::Range;
 
 use crate::command::CommandSpec;
-use crate::key_spec::{KeyFlags, command_keys_and_flags};
+use crate::key_spec::KeyFlags;
+use crate::request_keys::command_keys_and_flags;
 
 /// The options of a command that take values, with the number of values.
 type Options = &'static [(&'static str, usize)];

@@ -1,0 +1,108 @@
+//! Finds the keys of a request, by the key specifications of its command.
+
+use thiserror::Error;
+
+use crate::command::{CommandFlags, CommandSpec};
+use crate::key_spec::KeyFlags;
+use crate::types::bitmap;
+
+/// Why the keys of a command line cannot be told. The texts are those of COMMAND GETKEYS.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+#[non_exhaustive]
+pub enum KeysError {
+    /// The command takes no keys.
+    #[error("The command has no key arguments")]
+    NoKeys,
+    /// The number of arguments is not one that the command takes.
+    #[error("Invalid number of arguments specified for command")]
+    WrongArgumentCount,
+    /// The arguments end before the keys do.
+    #[error("Invalid arguments specified for command")]
+    BadArguments,
+}
+
+/// The places of the keys in a command line, whose command (for a container: whose subcommand)
+/// is `spec`.
+pub fn command_keys(spec: &CommandSpec, args: &[&[u8]]) -> Result<Vec<usize>, KeysError> {
+    let keys = command_keys_and_flags(spec, args)?;
+    Ok(keys.into_iter().map(|(place, _)| place).collect())
+}
+
+/// The places of the keys in a command line, and what the command does with each.
+pub fn command_keys_and_flags(
+    spec: &CommandSpec,
+    args: &[&[u8]],
+) -> Result<Vec<(usize, KeyFlags)>, KeysError> {
+    if !takes_keys(spec) {
+        return Err(KeysError::NoKeys);
+    }
+    if !spec.accepts_argument_count(args.len()) {
+        return Err(KeysError::WrongArgumentCount);
+    }
+    let mut keys = Vec::new();
+    for key_spec in spec.key_specs {
+        if key_spec.flags.contains(KeyFlags::NOT_KEY) {
+            continue;
+        }
+        let flags = actual_flags(spec, key_spec.flags, args);
+        let places = match key_spec.places(args) {
+            Some(places) => places,
+            None if spec.flags.contains(CommandFlags::NO_MANDATORY_KEYS) => return Ok(Vec::new()),
+            None => return Err(KeysError::BadArguments),
+        };
+        keys.extend(places.into_iter().map(|place| (place, flags)));
+    }
+    if spec.name == "sort" {
+        let flags = KeyFlags::OW.union(KeyFlags::UPDATE);
+        keys.extend(sort_destination(args).map(|place| (place, flags)));
+    }
+    if keys.is_empty() {
+        Err(KeysError::NoKeys)
+    } else {
+        Ok(keys)
+    }
+}
+
+/// Whether the command has keys; the channels that are routed like keys do not count.
+fn takes_keys(spec: &CommandSpec) -> bool {
+    spec.key_specs
+        .iter()
+        .any(|key_spec| !key_spec.flags.contains(KeyFlags::NOT_KEY))
+}
+
+/// Resolves [`KeyFlags::VARIABLE_FLAGS`]: SET overwrites blindly unless it is to reply the old
+/// value or to compare it, and BITFIELD may do nothing but read.
+fn actual_flags(spec: &CommandSpec, flags: KeyFlags, args: &[&[u8]]) -> KeyFlags {
+    if !flags.contains(KeyFlags::VARIABLE_FLAGS) {
+        return flags;
+    }
+    let looks = || {
+        args.iter().skip(3).any(|option| {
+            let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
+            is("get") || is("ifeq") || is("ifne")
+        })
+    };
+    match spec.name {
+        "set" if !looks() => KeyFlags::OW.union(KeyFlags::UPDATE),
+        "bitfield" if bitmap::only_reads(&args[2..]) => KeyFlags::RO.union(KeyFlags::ACCESS),
+        _ => flags.difference(KeyFlags::VARIABLE_FLAGS),
+    }
+}
+
+/// The place of the key behind the last STORE of SORT, which no specification describes.
+fn sort_destination(args: &[&[u8]]) -> Option<usize> {
+    let (mut destination, mut at) = (None, 2);
+    while at < args.len() {
+        let is = |name: &str| args[at].eq_ignore_ascii_case(name.as_bytes());
+        let value_count = match () {
+            () if is("limit") => 2,
+            () if is("by") || is("get") => 1,
+            () => 0,
+        };
+        if is("store") && at + 1 < args.len() {
+            destination = Some(at + 1);
+        }
+        at += 1 + value_count;
+    }
+    destination
+}
