@@ -21,6 +21,11 @@ const COMMANDS: &[&str] = &[
     "HGETALL h",
     "HKEYS h",
     "HVALS h",
+    "HRANDFIELD h -300 WITHVALUES",
+    "SRANDMEMBER s 300",
+    "ZRANDMEMBER z 9999",
+    "SPOP d 400",
+    "SPOP d 400",
     "LRANGE l 3 -3",
     "LPOS l 3 COUNT 0",
     "LPOS l 3 RANK -100",
@@ -176,4 +181,18 @@ fn a_script_gets_the_whole_reply_of_a_long_command() {
         ("EVAL return#redis.call('smembers','d') 0", ":1200|"),
         ("EVAL_RO return#redis.call('smembers','d') 0", ":1200|"),
     ]);
+}
+
+#[test]
+fn a_huge_number_of_random_picks_is_refused() {
+    let mut replica = Replica::new();
+    replica.expect(&[
+        ("SADD s a", ":1|"),
+        ("HSET h a 1", ":1|"),
+        ("ZADD z 1 a", ":1|"),
+    ]);
+    for command in ["SRANDMEMBER s", "HRANDFIELD h", "ZRANDMEMBER z"] {
+        let reply = replica.run(&format!("{command} -9223372036854775807"));
+        assert!(reply.starts_with("-ERR value is out of range"), "{reply}");
+    }
 }

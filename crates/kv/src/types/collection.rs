@@ -1,11 +1,14 @@
 //! Parts that collections share: the hash that places members, random picks, cursors, and pieces of snapshots.
 
+use std::collections::BTreeSet;
+
 use resp::Encoder;
 
 use crate::errors;
 use crate::glob;
 use crate::number::parse_integer;
 use crate::rolling;
+use crate::task::{Task, steps};
 
 /// The hash by which large hashes, sets and sorted sets order their members. It is part of the state: cursors
 /// name it, and replies come in its order.
@@ -22,7 +25,7 @@ pub(crate) fn is_same_member(left: &[u8], right: &[u8]) -> bool {
 
 /// Random numbers for one command: SplitMix64 (Steele, Lea, Flood: "Fast Splittable Pseudorandom Number Generators",
 /// 2014).
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
@@ -38,29 +41,50 @@ impl Random {
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         mixed ^ (mixed >> 31)
     }
+}
 
-    /// The places that a command with a count picks of `length`: different ones, or, if the count is negative, any.
-    pub(crate) fn places(&mut self, count: i64, length: usize) -> Vec<usize> {
-        match usize::try_from(count) {
-            Ok(count) if count >= length => (0..length).collect(),
-            Ok(count) => self.distinct(count, length),
-            Err(_) => {
-                let count = count.unsigned_abs();
-                (0..count).map(|_| self.below(length)).collect()
-            }
+/// The places that SPOP, SRANDMEMBER, HRANDFIELD or ZRANDMEMBER picks.
+#[derive(Debug, Default)]
+pub(crate) struct Picks {
+    pub(crate) places: Vec<usize>,
+    distinct: BTreeSet<usize>,
+    random: Random,
+}
+
+impl Picks {
+    /// Returns the error for a negative count whose reply could exhaust the node's memory.
+    pub(crate) fn check_count(count: i64) -> Result<(), &'static str> {
+        match count >= -10_000_000 {
+            true => Ok(()),
+            false => Err("ERR value is out of range, a negative count must be at least -10000000"),
         }
     }
 
-    /// `count` different numbers below `limit`, in ascending order. (Floyd's algorithm.)
-    pub(crate) fn distinct(&mut self, count: usize, limit: usize) -> Vec<usize> {
-        let mut chosen = std::collections::BTreeSet::new();
-        for last in limit - count..limit {
-            let drawn = self.below(last + 1);
-            if !chosen.insert(drawn) {
-                chosen.insert(last);
+    /// Picks distinct places below `length`, in ascending order. A negative count picks any, in any order.
+    pub(crate) fn draw(&mut self, task: &mut Task, seed: u64, count: i64, length: usize) {
+        task.once(|| self.random = Random(seed));
+        match usize::try_from(count) {
+            Ok(count) if count >= length => {
+                task.repeat(0..length, steps::VISIT, |part| self.places.extend(part));
             }
+            Ok(count) => {
+                // Floyd's algorithm.
+                task.repeat(length - count..length, steps::LOOKUP, |part| {
+                    for last in part {
+                        if !self.distinct.insert(self.random.below(last + 1)) {
+                            self.distinct.insert(last);
+                        }
+                    }
+                });
+                task.repeat(0..count, steps::VISIT, |part| {
+                    self.places
+                        .extend(part.filter_map(|_| self.distinct.pop_first()));
+                });
+            }
+            Err(_) => task.repeat(0..count.unsigned_abs() as usize, steps::VISIT, |part| {
+                self.places.extend(part.map(|_| self.random.below(length)));
+            }),
         }
-        chosen.into_iter().collect()
     }
 }
 
@@ -141,10 +165,14 @@ mod tests {
 
     #[test]
     fn distinct_numbers_are_distinct_and_may_be_any() {
-        let mut random = Random(1);
+        let distinct = |seed, count| {
+            let (mut task, mut picks) = Task::resume::<Picks>(&Default::default(), false);
+            picks.draw(&mut task, seed, count, 10);
+            picks.places
+        };
         let mut seen = [0; 10];
-        for _ in 0..1_000 {
-            let chosen = random.distinct(3, 10);
+        for seed in 0..1_000 {
+            let chosen = distinct(seed, 3);
             assert_eq!(chosen.len(), 3);
             assert!(chosen.is_sorted_by(|left, right| left < right));
             chosen.iter().for_each(|number| seen[*number] += 1);
@@ -153,6 +181,6 @@ mod tests {
             seen.iter().all(|count| (200..400).contains(count)),
             "{seen:?}"
         );
-        assert_eq!(random.distinct(10, 10), Vec::from_iter(0..10));
+        assert_eq!(distinct(1, 10), Vec::from_iter(0..10));
     }
 }

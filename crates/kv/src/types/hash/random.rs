@@ -6,7 +6,8 @@ use super::commands::look_up;
 use crate::context::ReadContext;
 use crate::errors;
 use crate::number::parse_integer;
-use crate::types::collection::Random;
+use crate::task::steps;
+use crate::types::collection::{Picks, Random};
 
 /// `HRANDFIELD key [count [WITHVALUES]]`
 pub(crate) fn hrandfield(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -45,20 +46,29 @@ pub(crate) fn hrandfield(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
     let Some(hash) = hash.filter(|_| count != 0) else {
         return out.array(0);
     };
-    let places = random.places(count, hash.len());
+    if let Err(error) = Picks::check_count(count) {
+        return out.error(error);
+    }
+    let (mut task, mut picks) = context.task::<Picks>();
+    picks.draw(&mut task, context.seed(), count, hash.len());
+    let places = &picks.places;
+
     let has_pairs = with_values && out.protocol() == Protocol::Resp3;
     let per_field = if with_values && !has_pairs { 2 } else { 1 };
-    out.array(per_field * places.len());
-    for place in places {
-        let Some((field, value)) = hash.range(place..place + 1).next() else {
-            continue;
-        };
-        if has_pairs {
-            out.array(2);
+    task.once(|| out.array(per_field * places.len()));
+    task.repeat(0..places.len(), steps::LOOKUP, |part| {
+        for &place in &places[part] {
+            let Some((field, value)) = hash.range(place..place + 1).next() else {
+                continue;
+            };
+            if has_pairs {
+                out.array(2);
+            }
+            out.bulk(field);
+            if with_values {
+                out.bulk(value);
+            }
         }
-        out.bulk(field);
-        if with_values {
-            out.bulk(value);
-        }
-    }
+    });
+    task.finish(context.work(), picks);
 }

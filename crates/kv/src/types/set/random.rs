@@ -1,5 +1,7 @@
 //! SPOP and SRANDMEMBER.
 
+use std::ops::Range;
+
 use resp::Encoder;
 
 use super::SetValue;
@@ -7,42 +9,54 @@ use crate::context::{ReadContext, WriteContext};
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
-use crate::types::collection::Random;
+use crate::task::{Task, mirror, steps};
+use crate::types::collection::{Picks, Random};
 
 const SPOP: KeyEvent = KeyEvent::Set("spop");
 
 /// `SPOP key [count]`. Every replica takes the same members.
 pub(crate) fn spop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let mut random = Random(context.seed(0));
     let count = match args[2..] {
         [] => None,
-        [count] => match parse_integer(count).and_then(|count| usize::try_from(count).ok()) {
+        [count] => match parse_integer(count).filter(|count| *count >= 0) {
             Some(count) => Some(count),
             None => return out.error("ERR value is out of range, must be positive"),
         },
         _ => return out.error(errors::SYNTAX),
     };
-    let updated = context.update(args[1], out, |set: &mut SetValue| {
-        let taken = count.unwrap_or(1).min(set.len());
-        let places = random.distinct(taken, set.len());
-        let members = places.iter().filter_map(|place| set.at(*place));
-        let members: Vec<Vec<u8>> = members.map(std::borrow::Cow::into_owned).collect();
-        members.iter().for_each(|member| {
-            set.remove(member);
-        });
-        (members, (taken > 0).then_some(SPOP))
-    });
-    match (updated, count) {
-        (Ok(members), None) => match members.first() {
-            Some(member) => out.bulk(member),
-            None => out.null(),
-        },
-        (Ok(members), Some(_)) => {
-            out.set(members.len());
-            members.iter().for_each(|member| out.bulk(member));
-        }
-        (Err(_), _) => {}
+    let set = match context.lookup::<SetValue>(args[1], out) {
+        Ok(Some(set)) => set,
+        Ok(None) if count.is_some() => return out.set(0),
+        Ok(None) => return out.null(),
+        Err(_) => return,
+    };
+    let (mut task, (mut picks, mut length)) = context.task::<(Picks, usize)>();
+    task.once(|| length = set.len());
+    picks.draw(&mut task, context.seed(0), count.unwrap_or(1), length);
+    if count.is_some() {
+        task.once(|| out.set(picks.places.len()));
     }
+    reply_members(&mut task, set, &picks.places, out);
+    let all = 0..picks.places.len();
+    // The last members go first, so the places of the others stay valid.
+    let remove = |set: &mut SetValue, part: Range<usize>| {
+        for place in picks.places[mirror(part, &all)].iter().rev() {
+            let member = set.at(*place).unwrap_or_default().into_owned();
+            set.remove(&member);
+        }
+        true
+    };
+    let updated = context.update_in_parts(&mut task, args[1], all.clone(), SPOP, out, remove);
+    updated.expect("the key holds a set");
+    task.finish(context.work(), (picks, length));
+}
+
+fn reply_members(task: &mut Task, set: &SetValue, places: &[usize], out: &mut Encoder<'_>) {
+    task.repeat(0..places.len(), steps::LOOKUP, |part| {
+        for place in &places[part] {
+            out.bulk(&set.at(*place).unwrap_or_default());
+        }
+    });
 }
 
 /// `SRANDMEMBER key [count]`
@@ -69,9 +83,13 @@ pub(crate) fn srandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
     let Some(set) = set.filter(|_| count != 0) else {
         return out.array(0);
     };
-    let places = random.places(count, set.len());
-    out.array(places.len());
-    for place in places {
-        out.bulk(&set.at(place).unwrap_or_default());
+    if let Err(error) = Picks::check_count(count) {
+        return out.error(error);
     }
+    let (mut task, mut picks) = context.task::<Picks>();
+    picks.draw(&mut task, context.seed(), count, set.len());
+    let places = &picks.places;
+    task.once(|| out.array(places.len()));
+    reply_members(&mut task, set, places, out);
+    task.finish(context.work(), picks);
 }

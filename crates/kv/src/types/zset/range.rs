@@ -119,16 +119,7 @@ fn reply(
     task.finish(context.work(), ());
 }
 
-/// Replies members, and their scores if asked for: in pairs where the protocol has doubles.
-pub(super) fn reply_members<'a>(
-    members: impl ExactSizeIterator<Item = (&'a [u8], f64)>,
-    with_scores: bool,
-    out: &mut Encoder<'_>,
-) {
-    begin_members(members.len(), with_scores, out);
-    members.for_each(|member| reply_member(member, with_scores, out));
-}
-
+/// Begins a reply of members. With scores, RESP3 has a pair for each and RESP2 a flat array.
 pub(super) fn begin_members(count: usize, with_scores: bool, out: &mut Encoder<'_>) {
     let is_flat = with_scores && out.protocol() == Protocol::Resp2;
     out.array(if is_flat { 2 * count } else { count });

@@ -3,12 +3,12 @@
 use resp::Encoder;
 
 use super::ZSetValue;
-use super::range::reply_members;
+use super::range::{begin_members, reply_member};
 use crate::commands::scan::parse_cursor;
 use crate::context::ReadContext;
 use crate::errors;
 use crate::number::parse_integer;
-use crate::types::collection::{Random, Scan, reply_page};
+use crate::types::collection::{Picks, Random, Scan, reply_page};
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
 pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -80,9 +80,19 @@ pub(crate) fn zrandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
     let Some(zset) = zset.filter(|_| count != 0) else {
         return out.array(0);
     };
-    let places = random.places(count, zset.len()).into_iter();
+    if let Err(error) = Picks::check_count(count) {
+        return out.error(error);
+    }
+    let (mut task, mut picks) = context.task::<Picks>();
+    picks.draw(&mut task, context.seed(), count, zset.len());
+    let places = &picks.places;
+    task.once(|| begin_members(places.len(), with_scores, out));
     // Redis begins at the end if it replies all.
-    let members = places.rev().filter_map(|place| zset.at(place));
-    let members: Vec<_> = members.collect();
-    reply_members(members.into_iter(), with_scores, out);
+    task.walk(
+        0..places.len(),
+        true,
+        |part| places[part].iter().filter_map(|place| zset.at(*place)),
+        |member| reply_member(member, with_scores, out),
+    );
+    task.finish(context.work(), picks);
 }
