@@ -1,4 +1,4 @@
-//! What a command is: the row of the command table.
+//! A row of the command table.
 //!
 //! One row says everything anybody needs to know about a command: how to check it (arity), where
 //! its keys are, what it may do (flags, ACL categories), how to describe it (COMMAND DOCS, hints of
@@ -28,7 +28,7 @@ impl fmt::Display for CommandId {
 }
 
 bitflags! {
-    /// What a command may do and where it may run: the flags that Redis lists in COMMAND INFO.
+    /// The flags that Redis lists in COMMAND INFO.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub struct CommandFlags: u32 {
         /// Changes the data set: goes through the log.
@@ -271,7 +271,7 @@ pub type WriteHandler = fn(&mut WriteContext<'_>, &[&[u8]], &mut Encoder<'_>);
 /// gets them.
 pub type ArgumentsLevel = fn(&[&[u8]]) -> u32;
 
-/// Who executes a command.
+/// The code that executes a command.
 ///
 /// Handlers get the arguments with the name (of the container, then of the subcommand) in front, as
 /// they were typed, and rely on arity having been checked.
@@ -297,7 +297,7 @@ pub struct CommandSpec {
     pub id: CommandId,
     /// The exact number of arguments with the name, or minus the least number.
     pub arity: i32,
-    /// What the command may do.
+    /// The command's flags.
     pub flags: CommandFlags,
     /// Where the keys are and what happens to them.
     pub key_specs: &'static [KeySpec],
@@ -316,7 +316,7 @@ pub struct CommandSpec {
     pub deprecation: Option<Deprecation>,
     /// How the cost grows, for COMMAND DOCS.
     pub complexity: &'static str,
-    /// What the command does, in one line.
+    /// A summary in one line.
     pub summary: &'static str,
     /// The ACL categories.
     pub acl: AclCategories,
@@ -326,7 +326,7 @@ pub struct CommandSpec {
     pub subcommands: &'static [CommandSpec],
     /// The syntax of what follows the name, for hints, such as `key value [NX | XX]`.
     pub arguments: &'static str,
-    /// Who executes it.
+    /// The code that executes the command.
     pub handler: Handler,
     /// The least feature level of a cluster that serves the command.
     pub feature_level: u32,
@@ -341,12 +341,12 @@ pub struct CommandSpec {
     pub refusal: Option<&'static str>,
 }
 
-/// What to use instead of a deprecated command.
+/// The replacement of a deprecated command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Deprecation {
     /// The Redis version that deprecated the command.
     pub since: &'static str,
-    /// What replaces it.
+    /// The command to use instead.
     pub instead: &'static str,
 }
 
@@ -359,8 +359,8 @@ impl CommandSpec {
         }
     }
 
-    /// Whether a request with this many arguments, the name (and that of the container, in front of
-    /// a subcommand) among them, passes the arity check.
+    /// Returns true if a request with this many arguments, the name (and that of the container, in
+    /// front of a subcommand) among them, passes the arity check.
     pub fn accepts_argument_count(&self, argument_count: usize) -> bool {
         let count = i64::try_from(argument_count).unwrap_or(i64::MAX);
         let arity = i64::from(self.arity);
@@ -382,7 +382,7 @@ impl CommandSpec {
         self.flags.contains(CommandFlags::BLOCKING) && stream::waits(args)
     }
 
-    /// Whether the command goes through the log.
+    /// Returns true if the command goes through the log.
     pub fn is_write(&self) -> bool {
         matches!(self.handler, Handler::Write(_))
     }

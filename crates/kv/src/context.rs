@@ -1,4 +1,4 @@
-//! What a command's handler can see and do.
+//! The contexts through which handlers reach the data.
 //!
 //! Handlers are functions of (state, arguments, log time) and of nothing else. A context is all they
 //! get: it resolves expiry, stamps versions and collects effects, so that no handler can forget to.
@@ -22,7 +22,7 @@ use crate::tree::Garbage;
 use crate::types::{DataType, NewValue, Replied, Value, typed};
 use crate::waits::{Parcel, Request, WaitEvent, WaitId, WaitingClient};
 
-/// What applying a command does besides changing keys.
+/// The effects of a command other than changed keys.
 pub trait Effects {
     /// A message was published, to a channel or to a sharded channel. Returns the number of
     /// receivers on this node.
@@ -48,7 +48,7 @@ pub trait Effects {
     }
 }
 
-/// What became of a read.
+/// The result of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub enum ReadOutcome {
@@ -62,7 +62,7 @@ pub enum ReadOutcome {
     Paused,
 }
 
-/// What became of a write.
+/// The result of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteOutcome {
     /// It has its effects, and the reply is valid.
@@ -154,7 +154,7 @@ impl<'a> ReadContext<'a> {
         entry
     }
 
-    /// Whether an entry that a walk met is to be shown.
+    /// Returns true if an entry that a walk met is to be shown.
     pub(crate) fn shows(&self, entry: &Entry) -> bool {
         if entry.is_expired(self.store.time_ms()) {
             return false;
@@ -500,7 +500,7 @@ impl<'a> WriteContext<'a> {
         self.store.database(self.database).live(key, self.now_ms())
     }
 
-    /// Whether a key is there.
+    /// Returns true if a key is there.
     pub(crate) fn exists(&self, key: &[u8]) -> bool {
         self.entry(key).is_some()
     }

@@ -339,7 +339,7 @@ impl Store {
         scripts::count(self.database(SYSTEM_DATABASE))
     }
 
-    /// What happened since the start of the process.
+    /// Returns the counters of the keyspace.
     pub fn stats(&self) -> Stats {
         Stats {
             keyspace_hits: self.counters.hits.get(),
@@ -581,7 +581,7 @@ impl Default for Store {
     }
 }
 
-/// What happened in a [`Store`] since the start of the process, or since the last reset.
+/// The counters of a [`Store`], since the start of the process or the last reset.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Stats {
     /// Reads that found their key.

@@ -1,4 +1,4 @@
-//! What the shell tells a replica: its configuration, and the facts that come with each input.
+//! A replica's configuration, and the facts that come with each input.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub struct Now {
     pub mono_us: u64,
 }
 
-/// What a replica is born with.
+/// The configuration of a replica.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The cluster this node belongs to; every message and record names it.
@@ -41,10 +41,10 @@ pub struct Config {
     pub feature_level_found: u32,
     /// The highest feature level to which this node raises the cluster while it leads; 0: any.
     pub feature_level_max: u32,
-    /// Whether this node joined a cluster that was there before: it is none of the first members, and
-    /// belongs to no configuration before its log says so.
+    /// True if this node joined a cluster that was there before: it is none of the first members,
+    /// and belongs to no configuration before its log says so.
     pub is_joined: bool,
-    /// Whether other nodes can reach this one at its address in [`members`](Self::members).
+    /// True if other nodes can reach this one at its address in [`members`](Self::members).
     pub serves_peers: bool,
     /// The period at which the shell calls [`crate::Replica::tick`], in milliseconds.
     pub tick_ms: u64,
@@ -175,18 +175,18 @@ pub struct NodeInfo {
     pub cluster_name: String,
 }
 
-/// What a client's connection looks like from the outside.
+/// The addresses and transport of a client's connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientInfo {
     /// The client's address, `host:port`.
     pub peer_addr: String,
     /// The address it connected to.
     pub local_addr: String,
-    /// Whether the connection is encrypted.
+    /// True if the connection is encrypted.
     pub tls: bool,
 }
 
-/// What a peer says of itself when it connects.
+/// A peer's description of itself, from the handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerInfo {
     /// Where clients reach it.
@@ -201,7 +201,7 @@ pub struct PeerInfo {
     pub peer_addr: String,
 }
 
-/// Who belongs to the cluster, as the shell needs to know it.
+/// The members of the cluster, for the shell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
     /// The peer addresses of all with whom a connection is to stand, this node included if it is a
@@ -211,7 +211,7 @@ pub struct Membership {
     /// to a node that was removed, for good; ids from here on may belong to nodes that this one has
     /// not heard of yet.
     pub ids_used_below: u64,
-    /// Whether this node was removed, by a committed entry: it has to stop, for good.
+    /// True if this node was removed, by a committed entry: it has to stop, for good.
     pub is_removed: bool,
     /// True if this node leads and has applied what earlier leaders have committed: it knows every id that was
     /// ever given away.
@@ -224,7 +224,7 @@ pub struct Membership {
     pub history: u64,
 }
 
-/// Why a connection to a peer ended.
+/// The reason why a peer's connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disconnect {
     /// Reset, end of stream, or connection refused: its process is gone.

@@ -21,14 +21,14 @@ impl Deferred {
         self.args.iter().map(Vec::as_slice).collect()
     }
 
-    /// How long it has waited, in milliseconds.
+    /// Returns the time since the command arrived.
     pub(crate) fn waited_ms(&self, now_us: u64) -> u64 {
         now_us.saturating_sub(self.since_us) / 1000
     }
 }
 
 impl Gateway {
-    /// Lets a connection, on which nothing else is in flight, wait for the answer to a command.
+    /// Makes an idle connection wait for the answer to a command.
     pub(crate) fn defer(
         &mut self,
         client: ClientId,
@@ -48,7 +48,7 @@ impl Gateway {
         }
     }
 
-    /// Answers it, if the client is still there.
+    /// Answers a deferred command, if its client is still connected.
     pub(crate) fn answer(&mut self, deferred: Deferred, write: impl FnOnce(&mut Encoder<'_>)) {
         self.answer_with_args(deferred, |_, out| write(out));
     }

@@ -45,38 +45,37 @@ type Request<'a> = SmallVec<[&'a [u8]; 8]>;
 #[derive(Debug, Default)]
 struct Run {
     target: Target,
-    /// Where it begins in the plan of reads.
+    /// The start of the run in the plan of reads.
     mark: Mark,
     /// The node has just applied a read index for this input.
     has_caught_up: bool,
 }
 
-/// Where a run goes.
+/// The destination of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Target {
-    /// Nothing has been put into it.
+    /// The run is empty.
     #[default]
     Undecided,
-    /// It has no write so far.
+    /// The run has only reads so far.
     Reads,
-    /// It has one.
+    /// The run has a write.
     Log,
 }
 
-/// Whether a request was taken.
+/// The result of trying to start a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Taken {
     Yes,
-    /// It has to wait: it stays in the input. The client's own runs wake it when they end; what
-    /// waits for anything else is noted for the ticks.
+    /// The request stays in the input. The end of the client's runs, or a tick, wakes the client.
     No,
 }
 
-/// What came of a client's input.
+/// The result of parsing a client's input.
 struct Started {
-    /// How many bytes of it were taken.
+    /// The number of bytes consumed.
     bytes: usize,
-    /// Whether the rest may not be started yet, as opposed to not being complete.
+    /// True if the rest must wait. False if it is only incomplete.
     stalled: bool,
 }
 
@@ -108,7 +107,7 @@ impl Node<'_> {
         }
     }
 
-    /// Keeps what was not taken, from `start` on, and decides whether the socket is read on.
+    /// Stores the unconsumed input, and resumes reading the socket if there is room.
     fn store_input(
         &mut self,
         client: ClientId,
@@ -205,7 +204,7 @@ impl Node<'_> {
         self.start(client, run, &request)
     }
 
-    /// An empty request right behind CLIENT REPLY SKIP is what that leaves without an answer, as in Redis.
+    /// Counts an empty request as the one that CLIENT REPLY SKIP skips, as Redis does.
     fn skip_nothing(&mut self, client: ClientId, run: &Run) {
         let session = self.session(client);
         if run.target == Target::Undecided && session.runs_in_flight == 0 {
@@ -214,7 +213,7 @@ impl Node<'_> {
         }
     }
 
-    /// Whether any request of this client may be started now.
+    /// Returns true if this client may start a request now.
     fn may_start(&mut self, client: ClientId) -> bool {
         let now_us = self.gateway.now.mono_us;
         let limits = self.gateway.output_limits;
@@ -385,7 +384,7 @@ impl Node<'_> {
         session.is_paused
     }
 
-    /// Why the client may not run this command now, if it may not.
+    /// Returns the error reply if the client may not run this command now.
     fn refusal(&mut self, client: ClientId, spec: &CommandSpec) -> Option<String> {
         let session = self.session(client);
         if !session.authenticated && !commands::allowed_without_authentication(spec) {
@@ -414,7 +413,7 @@ impl Node<'_> {
         }
     }
 
-    /// Makes the run one that goes into the log, moving what it has so far.
+    /// Sends the run through the log, with the steps that it already has.
     fn target_log(&mut self, run: &mut Run) {
         if run.target == Target::Reads {
             let plan = &mut self.gateway.outbox.gathering().plan;
@@ -423,7 +422,7 @@ impl Node<'_> {
         run.target = Target::Log;
     }
 
-    /// Makes the run one of reads, unless it has a write already.
+    /// Marks an empty run as a run of reads.
     fn target_reads(&mut self, run: &mut Run) {
         if run.target == Target::Undecided {
             run.target = Target::Reads;
@@ -431,14 +430,14 @@ impl Node<'_> {
         }
     }
 
-    /// Whether something that is not a write may be put into the run.
+    /// Returns true if a request other than a write may join the run.
     fn may_join(&mut self, client: ClientId, run: &Run) -> bool {
         run.target != Target::Undecided
             || self.session(client).runs_in_flight == 0
             || buggify::canary(Canary::ReadOvertakesWrites)
     }
 
-    /// Whether a write may be put into the run: behind writes in flight, not behind reads.
+    /// Returns true if a write may join the run. It may follow writes in flight, but not reads.
     fn may_write(&mut self, client: ClientId, run: &Run) -> bool {
         let session = self.session(client);
         session.runs_in_flight == 0 || session.writes_in_flight || run.target == Target::Log

@@ -166,9 +166,9 @@ struct PartialReply {
 struct Begun {
     /// The step that makes it.
     step: usize,
-    /// Where the bytes of that step begin in the plan's buffer.
+    /// The offset of that step in the plan's buffer.
     byte: usize,
-    /// Where the reply begins in the client's output.
+    /// The offset of the reply in the client's output.
     length: usize,
 }
 
@@ -180,7 +180,7 @@ struct Transaction {
     order: u32,
 }
 
-/// Where in the log a plan runs.
+/// The log position at which a plan runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Point {
     /// At its own entry: time is the entry's.
@@ -203,7 +203,7 @@ struct Runner<'a> {
     batch: Option<BatchReader<'a>>,
     /// The next step.
     step: usize,
-    /// Where its bytes begin in the plan's buffer.
+    /// The offset of the next step in the plan's buffer.
     byte: usize,
     /// The client whose steps are being run, if it is still there.
     client: Option<ClientId>,
@@ -211,16 +211,15 @@ struct Runner<'a> {
     protocol: Protocol,
     /// The client's output, taken out of its session while its steps run.
     out: Vec<u8>,
-    /// How long the output was before.
+    /// The length of the output before the client's steps began.
     out_start: usize,
     /// CLIENT REPLY silences the client now.
     is_silent: bool,
-    /// When the plan's commands arrived.
+    /// The arrival time of the plan's commands.
     arrived_us: u64,
-    /// How many records of the batch were begun.
+    /// The number of records of the batch that have begun.
     records: u32,
-    /// Where the command that makes the next reply was executed, if it was: its
-    /// [`Witness::order`].
+    /// The [`Witness::order`] of the current command, once it has been executed.
     executed: Option<u32>,
     transaction: Option<Transaction>,
     partial: PartialReply,
@@ -405,8 +404,8 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Whether a client that reads is to take what it was made before more is. What goes through the log
-    /// cannot wait: it is read at its place there.
+    /// Returns true if the client must read its pending replies before more are produced. Reads in
+    /// the log cannot wait.
     fn has_made_enough(&self) -> bool {
         let made_bytes = self.out.len() - self.out_start;
         let is_enough = self.gateway.output_limits.stops_reads(made_bytes)
@@ -425,8 +424,8 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Gives a client up to whom more is owed than may wait for it. One reply may be larger: only what
-    /// is made behind it counts, so that a long pipeline of large reads has a bound.
+    /// Disconnects a client whose pipeline produces too much output. The check runs before each
+    /// reply, so a single reply may be larger.
     fn limit_output(&mut self) {
         let Some(client) = self.client else { return };
         let made_bytes = self.out.len() - self.out_start;
@@ -720,7 +719,7 @@ impl<'a> Runner<'a> {
         outcome
     }
 
-    /// Counts a command of a client that is there; nobody's own figures change for others' clients.
+    /// Counts a command in the statistics, if its client is connected here.
     fn count(&mut self, command: &Command<'_>, length: usize) {
         let Some(client) = self.client else { return };
         let duration_us = self.gateway.now.mono_us.saturating_sub(self.arrived_us);
@@ -877,8 +876,8 @@ impl<'a> Runner<'a> {
         ReadOutcome::Done
     }
 
-    /// Writes what stands before the replies of a transaction's commands, or in their place. Returns true
-    /// if they are to be run.
+    /// Checks a transaction's watches, and writes the array header or the refusal. Returns true if
+    /// its commands must run.
     fn begin_exec(&mut self, steps: u32, watches: Option<&'a [u8]>) -> bool {
         if let Point::Failed(failure) = self.point {
             self.gateway.stats.count_failure(failure);

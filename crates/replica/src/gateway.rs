@@ -34,11 +34,11 @@ use crate::waits::LocalWaits;
 use crate::watchers::Watchers;
 use crate::witness::Witness;
 
-/// A command may take so long before requests are held at their gateways. Until then they go their way, so that they
-/// are applied right behind it.
+/// Gateways hold new requests once a script has run this long. Earlier requests enter the log behind
+/// it.
 const HELD_AFTER_US: u64 = 50_000;
 
-/// How long a client may stay connected without authenticating, where a password is required.
+/// The time in which a client must authenticate, if a password is required.
 const AUTHENTICATION_DEADLINE_US: u64 = 10_000_000;
 
 /// This node's clients and their requests. None of it is replicated.
@@ -121,9 +121,9 @@ pub(crate) enum GroupRequest {
 /// CLIENT PAUSE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pause {
-    /// When it ends, in [`Now::mono_us`].
+    /// The end of the pause, in [`Now::mono_us`].
     pub(crate) until_us: u64,
-    /// Whether only writes wait (CLIENT PAUSE … WRITE).
+    /// True if only writes wait (CLIENT PAUSE … WRITE).
     pub(crate) writes_only: bool,
 }
 
@@ -248,7 +248,7 @@ impl Gateway {
         }
     }
 
-    /// Ends a turn: looks whether a command is paused.
+    /// Records the script that is paused at the end of a turn.
     pub(crate) fn note_busy(&mut self, paused: Option<PausedCommand>) {
         if self.busy.map(|(command, _)| command) != paused {
             self.busy = paused.map(|command| (command, self.now.mono_us));

@@ -193,7 +193,7 @@ impl Group {
         }
     }
 
-    /// How many messages wait for the disk.
+    /// Returns the number of messages that wait for the disk.
     pub(crate) fn held_messages(&self) -> usize {
         self.held.iter().map(|(_, envelopes)| envelopes.len()).sum()
     }

@@ -1,4 +1,4 @@
-//! What the path of a command needs to know of each command, by its number.
+//! Classifies commands for dispatch, by their numbers.
 
 use std::sync::LazyLock;
 
@@ -6,7 +6,7 @@ use kv::{CommandId, CommandSpec, Handler};
 
 use crate::commands::{self, SessionCommand};
 
-/// How a command travels.
+/// The path that a command takes.
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
     /// Reads the keyspace at a confirmed point of the log.
@@ -61,7 +61,7 @@ fn set(kinds: &mut Vec<Kind>, spec: &CommandSpec, container: Option<&CommandSpec
     };
 }
 
-/// How the command of this number travels.
+/// Returns the path of the command with this number.
 pub(crate) fn kind(id: CommandId) -> Kind {
     KINDS
         .get(usize::from(id.0))

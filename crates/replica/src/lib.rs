@@ -20,6 +20,7 @@
 //!
 //! | module | what happens there |
 //! |---|---|
+//! | `gateway`, `group` | the two parts of a replica: its clients, and Raft with the state machine |
 //! | `session` | a connection: its state, its raw input, its output |
 //! | `dispatch` | requests are parsed, checked, and cut into runs |
 //! | `encoding`, `batch`, `plan` | a write becomes bytes of a batch; what is to be replied becomes a plan |

@@ -20,7 +20,7 @@ use crate::bootstrap::Bootstrap;
 use crate::head::Head;
 use crate::membership::Roster;
 
-/// What every replica holds equal copies of.
+/// The state that is equal on all replicas.
 #[derive(Debug)]
 pub(crate) struct Machine {
     /// The keyspace.
@@ -29,20 +29,20 @@ pub(crate) struct Machine {
     gateways: BTreeMap<NodeId, LastBatch>,
     /// The record that the log begins with, once applied.
     bootstrap: Option<Bootstrap>,
-    /// Who belongs to the cluster, and where each is reached.
+    /// The members and their addresses.
     pub(crate) roster: Roster,
 }
 
 /// The last batch of a gateway that was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastBatch {
-    /// How often the gateway's node had been started when it made the batch.
+    /// The number of starts of the gateway's node when it made the batch.
     pub(crate) incarnation: u64,
     /// Its number in that incarnation.
     pub(crate) sequence: u64,
 }
 
-/// What is to be done with a batch that stands in the log.
+/// The decision about a batch in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
     /// It is the next of its gateway: apply it.
@@ -99,7 +99,8 @@ impl Machine {
         })
     }
 
-    /// Whether a member has certainly run before: it is a founder, or a batch of it was applied.
+    /// Returns true if a member has certainly run before: it is a founder, or a batch of it was
+    /// applied.
     pub(crate) fn was_ever_active(&self, node: NodeId) -> bool {
         self.gateways.contains_key(&node) || self.founders().contains(node)
     }
@@ -186,7 +187,7 @@ impl Machine {
         is_higher
     }
 
-    /// Whether the bootstrap record has been applied: before it, no key may be placed.
+    /// Returns true if the bootstrap record has been applied: before it, no key may be placed.
     pub(crate) fn is_bootstrapped(&self) -> bool {
         self.bootstrap.is_some()
     }

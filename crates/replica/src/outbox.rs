@@ -38,17 +38,17 @@ pub(crate) struct Outbox {
     /// Batches that are closed and not applied, oldest first.
     /// Invariant: the numbered ones come first, without a gap.
     unapplied: VecDeque<Unapplied>,
-    /// Bytes they hold.
+    /// The total size of the unapplied batches.
     unapplied_bytes: usize,
     /// Bytes of all batches that were ever closed.
     closed_bytes: u64,
     /// The number of the last batch that was applied here, or that a snapshot contained.
     last_applied: u64,
-    /// How many of the first of them have been handed to `target`.
+    /// The number of unapplied batches that `target` has been sent.
     handed: usize,
     /// The leader, and its term, that batches are handed to.
     target: Option<(NodeId, Term)>,
-    /// When a batch of ours was last applied or handed over again.
+    /// The time at which a batch was last applied or sent again.
     progress_us: u64,
     /// Hand over again if nothing is applied for so long. Doubles each time nothing was, up to
     /// [`PATIENCE_GROWTH_MAX`] times the least.
@@ -62,7 +62,7 @@ pub(crate) struct Outbox {
     target_resigned: bool,
     /// `target` said that its disk is full, and nothing of ours has been applied since.
     target_disk_full: bool,
-    /// How many unapplied batches were refused for certain and are not answered.
+    /// The number of refused batches whose clients are not answered yet.
     refused_count: usize,
 }
 
@@ -79,7 +79,7 @@ const HANDED_BYTES_MAX: u64 = 4 << 20;
 pub(crate) struct Gathering {
     /// Room for the header, then the records.
     pub(crate) payload: Vec<u8>,
-    /// What to do for the clients at apply.
+    /// The steps that answer the clients at apply.
     pub(crate) plan: Plan,
     /// The notes about waiting clients among the records.
     pub(crate) notes: Vec<WaitNote>,
@@ -99,9 +99,9 @@ struct Unapplied {
     bytes: usize,
     deadline_us: u64,
     created_us: u64,
-    /// How often it was handed over. Only what was handed over once can be refused for certain.
+    /// The number of times it was sent. A refusal is certain only if that is 1.
     hands: u32,
-    /// Why it certainly never takes effect, if that is known: its payload has been emptied.
+    /// The reason for a certain refusal. The clients' commands have been removed from the payload.
     refused: Option<Failure>,
 }
 
@@ -113,7 +113,7 @@ enum Payload {
     Sealed(Bytes),
 }
 
-/// What applying an own batch came to.
+/// The result of looking up an applied batch.
 #[derive(Debug)]
 pub(crate) enum OwnBatch {
     /// It was the oldest unapplied one; its plan makes the replies, if they are still wanted.
@@ -135,7 +135,7 @@ impl Gathering {
         &mut self.payload
     }
 
-    /// How large the batch is.
+    /// Returns the size of the batch.
     pub(crate) fn bytes(&self) -> usize {
         self.payload.len()
     }
@@ -179,18 +179,18 @@ impl Outbox {
         self.unapplied_bytes + self.gathering.bytes()
     }
 
-    /// How many batches are not applied.
+    /// Returns the number of unapplied batches.
     pub(crate) fn unapplied_count(&self) -> usize {
         self.unapplied.len()
     }
 
-    /// Whether the leader has no room on its disk, as far as is known here. Then some batch of ours
-    /// is unapplied and is being handed over again, so that this ends when there is room.
+    /// Returns true if the leader has no room on its disk, as far as is known here. Then some batch
+    /// of ours is unapplied and is being handed over again, so that this ends when there is room.
     pub(crate) fn target_disk_full(&self) -> bool {
         self.target_disk_full
     }
 
-    /// Whether some client still waits for a batch.
+    /// Returns true if some client still waits for a batch.
     pub(crate) fn has_waiting_clients(&self) -> bool {
         !self.gathering.is_empty() || self.unapplied.iter().any(|batch| batch.plan.is_some())
     }
@@ -246,7 +246,7 @@ impl Outbox {
         std::mem::take(&mut self.awaits_inherited) && self.handed < self.unapplied.len()
     }
 
-    /// What was sent to this peer may be lost.
+    /// Notes that batches sent to this peer may be lost.
     pub(crate) fn connection_restored(&mut self, peer: NodeId) {
         if self.target.is_some_and(|(leader, _)| leader == peer) {
             self.handed = 0;
@@ -369,7 +369,7 @@ impl Outbox {
         self.next_sequence
     }
 
-    /// Whether a batch of this number waits to be applied.
+    /// Returns true if a batch of this number waits to be applied.
     pub(crate) fn is_unapplied(&self, sequence: u64) -> bool {
         self.unapplied
             .iter()

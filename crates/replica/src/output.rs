@@ -1,4 +1,4 @@
-//! What leaves a replica: filled by [`crate::Replica::drain`], carried out by the shell.
+//! The output of a turn. [`crate::Replica::drain`] fills it, and the shell carries it out.
 
 use raft::{NodeId, ReadEntries, SendSnapshot, WriteId};
 
@@ -27,8 +27,7 @@ pub struct Output {
     /// Followers that lag behind the log, each to be sent the newest snapshot. When the transfer has
     /// ended, one way or the other, say so by [`crate::Replica::snapshot_sent`].
     pub send_snapshots: Vec<SendSnapshot>,
-    /// What clients want of snapshot files, each to be answered by
-    /// [`crate::Replica::answer_backup`].
+    /// Requests for snapshot files. [`crate::Replica::answer_backup`] answers each.
     pub backups: Vec<BackupRequest>,
     /// Clients that have output to be written.
     pub flush: Vec<ClientId>,
@@ -36,7 +35,7 @@ pub struct Output {
     pub close: Vec<ClientId>,
     /// Clients whose sockets may be read again after [`crate::Replica::client_wants_input`] said no.
     pub resumed: Vec<ClientId>,
-    /// Who belongs to the cluster, if that has changed, and in the first turn.
+    /// The members, in the first turn and after each change.
     pub membership: Option<Membership>,
     /// A client asked this node to stop.
     pub shutdown: Option<Shutdown>,
@@ -44,8 +43,7 @@ pub struct Output {
     pub fatal: Option<String>,
     /// Proof that this node has lost entries that it acknowledged. It must stop for good, and send nothing more.
     pub outdated: Option<Refused>,
-    /// Where the replies of this turn were made, in the order in which they were made. Only for a
-    /// simulator: always empty unless [`buggify::ENABLED`].
+    /// The log positions of this turn's replies, in order. Empty unless [`buggify::ENABLED`].
     pub witnesses: Vec<Witness>,
 }
 
@@ -56,7 +54,7 @@ pub struct Write {
     pub id: WriteId,
     /// The records, in order.
     pub records: Vec<wal::Record>,
-    /// Whether anything waits for it to be durable.
+    /// True if anything waits for it to be durable.
     pub sync: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What a gateway does for its clients when a batch is applied or a read is confirmed.
+//! The steps that answer clients when a batch is applied or a read is confirmed.
 //!
 //! The commands of a connection are cut into *runs*. A run without a write waits for a confirmed
 //! read index; a run with one goes into the log, its writes in the batch, all else in the plan
@@ -41,13 +41,12 @@ pub(crate) enum Step {
 /// Steps in order, for any number of clients.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Plan {
-    /// What is to be done, in order.
     pub(crate) steps: Vec<Step>,
     /// The steps' bytes, one after the other.
     pub(crate) buffer: Vec<u8>,
-    /// When its first run was cut, if it was said.
+    /// The arrival time of the first run.
     pub(crate) arrived_us: Option<u64>,
-    /// Whose steps are being added, so that it is named once.
+    /// The client of the last step, so that a run names it only once.
     client: Option<ClientId>,
 }
 
@@ -166,7 +165,7 @@ impl Plan {
 }
 
 impl Step {
-    /// How many bytes of the plan's buffer are the step's.
+    /// Returns the number of the step's bytes in the plan's buffer.
     pub(crate) fn length(self) -> usize {
         match self {
             Step::Read { length }

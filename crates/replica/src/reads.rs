@@ -14,11 +14,11 @@ use crate::plan::Plan;
 /// Runs of reads on their way.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
-    /// What arrived in this turn.
+    /// The reads of this turn.
     gathering: Plan,
-    /// What waits, oldest first.
+    /// Reads that wait for their index, oldest first.
     waiting: VecDeque<Waiting>,
-    /// What was confirmed and begun before, and may go on.
+    /// Runs that may continue, because their clients have read the earlier replies.
     begun: VecDeque<Plan>,
     /// The last token used.
     last_token: u64,
@@ -49,12 +49,12 @@ impl Reads {
         &mut self.gathering
     }
 
-    /// Whether any client waits for a read.
+    /// Returns true if any client waits for a read.
     pub(crate) fn is_empty(&self) -> bool {
         self.gathering.is_empty() && self.waiting.is_empty() && self.begun.is_empty()
     }
 
-    /// How many groups of reads wait.
+    /// Returns the number of waiting groups of reads.
     pub(crate) fn waiting_count(&self) -> usize {
         self.waiting.len()
     }
@@ -130,7 +130,7 @@ impl Reads {
         self.begun.push_back(rest);
     }
 
-    /// Whether a run may go on.
+    /// Returns true if a run may go on.
     pub(crate) fn is_to_go_on(&self) -> bool {
         !self.begun.is_empty()
     }

@@ -47,22 +47,22 @@ pub struct Replica {
     member_changes: Vec<Waiting>,
     /// Clients in SAVE, with the name of their snapshot.
     savers: Vec<(u64, Deferred)>,
-    /// Committed entries that are to be applied.
+    /// Committed entries that wait to be applied.
     unapplied: VecDeque<Entry>,
     /// Kills of scripts that wait for the log.
     script_kills: script_kill::ScriptKills,
-    /// A command that takes more than a turn: nothing else is applied or read before it is done.
+    /// The paused work. Nothing else is applied or read until it is done.
     unfinished: Option<Unfinished>,
     /// True in the turn that finishes a paused entry. No other entry begins in it, so that a series of long
     /// entries cannot starve reads and snapshots.
     is_resting: bool,
     /// Runs of reads that met a key due by the clock: they go through the log.
     deferred: Plan,
-    /// When idle clients were last looked for.
+    /// The time of the last search for idle clients.
     clients_checked_us: u64,
-    /// No input of clients is taken any more.
+    /// True while the node stops: it takes no more client input.
     draining: bool,
-    /// The snapshot that the end of the process waits for: the one asked for because it is cheap.
+    /// The snapshot that must end before the process exits.
     exit_snapshot: Option<u64>,
 }
 
@@ -132,7 +132,7 @@ impl Replica {
         commands::wake_sleepers(&mut self.gateway);
         self.node().end_due_reads();
         commands::resume_paused(&mut self.node());
-        // What looks at every client is done once a second, however short the tick.
+        // Checks of all clients run once a second, however short the tick is.
         if now.mono_us.saturating_sub(self.clients_checked_us) >= 1_000_000 {
             self.clients_checked_us = now.mono_us;
             if buggify::point(Point::ResignUnasked) {
@@ -163,7 +163,7 @@ impl Replica {
         self.group.peer_disconnected(peer, reason);
     }
 
-    /// A message of a peer. Whatever it says, it does no harm: what makes no sense is dropped.
+    /// Handles a peer's message. Invalid messages are dropped.
     pub fn peer_message(&mut self, now: Now, from: NodeId, message: PeerMessage) {
         self.set_now(now);
         match message {
@@ -222,7 +222,7 @@ impl Replica {
         self.group.compaction.is_running()
     }
 
-    /// A client connected. `None`: there are too many, disconnect it.
+    /// Adds a client. Returns `None` if there are too many, and the shell must disconnect it.
     pub fn client_connected(&mut self, now: Now, info: ClientInfo) -> Option<ClientId> {
         self.set_now(now);
         if self.gateway.sessions.count() >= self.gateway.settings.clients_max {
@@ -234,8 +234,8 @@ impl Replica {
         Some(client)
     }
 
-    /// Bytes of a client. Whole requests are started where they stand; only an incomplete rest, or
-    /// what has to wait, is copied.
+    /// Handles a client's bytes. Requests are parsed in place; only incomplete or stalled ones are
+    /// copied.
     pub fn client_received(&mut self, now: Now, client: ClientId, bytes: &[u8]) {
         self.set_now(now);
         if !self.draining {
@@ -243,7 +243,7 @@ impl Replica {
         }
     }
 
-    /// A client is gone. What it has in the log takes effect; nobody hears the replies.
+    /// Removes a client. Its writes in the log still take effect.
     pub fn client_disconnected(&mut self, client: ClientId) {
         self.gateway.stop_watching(client);
         if let Some(mut session) = self.gateway.sessions.remove(client) {
@@ -260,7 +260,7 @@ impl Replica {
         }
     }
 
-    /// What waits to be written to a client.
+    /// Returns a client's unwritten output.
     pub fn client_output(&self, client: ClientId) -> &[u8] {
         self.gateway
             .sessions
@@ -284,7 +284,8 @@ impl Replica {
         }
     }
 
-    /// Whether the client's socket is to be read. After a no, wait for [`Output::resumed`].
+    /// Returns true if the shell may read the client's socket. Otherwise it waits for
+    /// [`Output::resumed`].
     pub fn client_wants_input(&mut self, client: ClientId) -> bool {
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return false;
@@ -295,8 +296,8 @@ impl Replica {
         session.input.wants_more()
     }
 
-    /// Whether a client is owed nothing: all its requests are answered and the replies written. A
-    /// client that has ended its half of the connection can then be disconnected.
+    /// Returns true if all of a client's requests are answered and the replies are written. The
+    /// shell may then close a half-closed connection.
     pub fn client_is_idle(&self, client: ClientId) -> bool {
         self.gateway
             .sessions
@@ -304,7 +305,7 @@ impl Replica {
             .is_none_or(Session::is_idle)
     }
 
-    /// Whether messages may come to a client at any time, whether it reads them or not.
+    /// Returns true if the client receives messages that it has not requested.
     pub fn client_is_subscriber(&self, client: ClientId) -> bool {
         self.gateway.sessions.find(client).is_some_and(|session| {
             session.is_listener()
@@ -315,7 +316,7 @@ impl Replica {
         })
     }
 
-    /// Whether requests may be started, or gone on with, without any further input: a turn is owed.
+    /// Returns true if the replica needs another turn, even without new input.
     pub fn has_work(&self) -> bool {
         !self.gateway.runnable.is_empty()
             || self.gateway.reads.is_to_go_on()
@@ -374,8 +375,8 @@ impl Replica {
         self.gateway.host = host;
     }
 
-    /// Whether this node can serve reads now: it knows a leader, has applied what it knows to be
-    /// committed, and does not stop.
+    /// Returns true if this node knows a leader, has applied all entries that it knows are
+    /// committed, and is not stopping.
     pub fn is_ready(&self) -> bool {
         !self.draining
             && !self.group.is_behind_on_full_disk()
@@ -389,13 +390,13 @@ impl Replica {
         self.group.log_clock.time_ms()
     }
 
-    /// How far a member's wall clock is ahead of the median of the voters' clocks, if this node knows both.
+    /// Returns how far a member's wall clock is ahead of the voters' median, if both are known.
     pub fn clock_off_ms(&self, member: NodeId) -> Option<i64> {
         let voters = &self.group.raft.conf().voters;
         self.group.log_clock.off_ms(member, voters)
     }
 
-    /// Consensus, to look at.
+    /// Returns the Raft state, for inspection.
     pub fn raft(&self) -> &Raft {
         &self.group.raft
     }
@@ -405,7 +406,7 @@ impl Replica {
         Metrics::of(self)
     }
 
-    /// What it was made with.
+    /// Returns the configuration.
     pub fn config(&self) -> &Config {
         &self.gateway.config
     }

@@ -1,4 +1,4 @@
-//! One client's connection: what is known of it, its input not yet run, its output not yet sent.
+//! The state of a client's connection.
 
 mod buffers;
 
@@ -24,9 +24,9 @@ pub(crate) struct Session {
     pub(crate) id: u64,
     /// Its addresses.
     pub(crate) info: ClientInfo,
-    /// When it connected.
+    /// The time at which the client connected.
     pub(crate) connected_us: u64,
-    /// When it last sent a command.
+    /// The time of the client's last command.
     pub(crate) active_us: u64,
     /// The last command, for CLIENT LIST.
     pub(crate) last_command: Option<&'static CommandSpec>,
@@ -40,7 +40,7 @@ pub(crate) struct Session {
     pub(crate) client_library_name: Bytes,
     /// Set by CLIENT SETINFO.
     pub(crate) client_library_version: Bytes,
-    /// Whether it may run commands: true from the start where no password is required.
+    /// True if the client has authenticated, or needs no password.
     pub(crate) authenticated: bool,
     pub(crate) login: Login,
     /// CLIENT NO-EVICT.
@@ -51,7 +51,7 @@ pub(crate) struct Session {
     pub(crate) reply_mode: ReplyMode,
     /// Open between MULTI and EXEC or DISCARD.
     pub(crate) multi: Option<Multi>,
-    /// What WATCH saw: cleared by EXEC, DISCARD, UNWATCH.
+    /// The watched keys. EXEC, DISCARD and UNWATCH clear them.
     pub(crate) watches: Vec<Watch>,
     /// Channels of SUBSCRIBE.
     pub(crate) channels: BTreeSet<Bytes>,
@@ -71,7 +71,7 @@ pub(crate) struct Session {
     pub(crate) local_config: Vec<Vec<u8>>,
     /// Nothing more is read from it; it is disconnected once its output is written.
     pub(crate) closing: bool,
-    /// No command of it is started before this time (DEBUG SLEEP), in microseconds.
+    /// The end of a DEBUG SLEEP that ran in a transaction. No request starts before it.
     pub(crate) asleep_until_us: u64,
     /// CLIENT PAUSE holds back the command that comes first in the input.
     pub(crate) is_paused: bool,
@@ -92,12 +92,12 @@ pub(crate) struct Session {
     pub(crate) put_aside: Option<Plan>,
     /// Runs started and not yet answered.
     pub(crate) runs_in_flight: u32,
-    /// Whether the runs in flight are in the log, so that writes may follow them.
+    /// True if the runs in flight are in the log, so writes may follow them.
     pub(crate) writes_in_flight: bool,
     /// The run in flight must be answered before another may start. Invariant: a run is in flight
     /// or being cut.
     pub(crate) solo: bool,
-    /// Whether it stands in the list of sessions to go on with.
+    /// True if the session is in the gateway's list of runnable sessions.
     pub(crate) queued: bool,
 }
 
@@ -150,7 +150,6 @@ impl ReplyMode {
 pub(crate) struct Multi {
     /// The queued commands, encoded one after the other (see [`crate::encoding`]).
     pub(crate) commands: Vec<u8>,
-    /// How many there are.
     pub(crate) count: u32,
     /// A command was refused while queueing: EXEC answers EXECABORT.
     pub(crate) aborted: bool,
@@ -230,7 +229,8 @@ impl Session {
         self.is_monitor || self.subscription_count() + self.shard_channels.len() > 0
     }
 
-    /// Whether only subscription commands may be run: RESP2 cannot tell a message from a reply.
+    /// Returns true if only subscription commands are allowed, because RESP2 cannot tell a message
+    /// from a reply.
     pub(crate) fn in_subscriber_mode(&self) -> bool {
         self.protocol == Protocol::Resp2
             && self.subscription_count() + self.shard_channels.len() > 0
@@ -241,8 +241,8 @@ impl Session {
         self.is_paused || self.wait.is_some() || self.waits.is_some()
     }
 
-    /// Whether nothing is in flight, waiting or unsent. Input that is left and not stalled is half
-    /// a request. A client that waits for a key is owed nothing: if it ends its half of the connection, it has left.
+    /// Returns true if nothing is in flight, stalled or unsent. A client that waits for a key counts
+    /// as idle: if it half-closes its connection, it has left.
     pub(crate) fn is_idle(&self) -> bool {
         let has_ended =
             self.runs_in_flight == 0 && !self.input.has_stalled_request() && !self.queued;
@@ -333,12 +333,11 @@ impl Sessions {
         })
     }
 
-    /// How many there are.
     pub(crate) fn count(&self) -> usize {
         self.count
     }
 
-    /// How many there have ever been.
+    /// Returns the number of sessions since the start.
     pub(crate) fn total(&self) -> u64 {
         self.next_id
     }

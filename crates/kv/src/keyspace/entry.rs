@@ -6,7 +6,7 @@ use super::key::Key;
 use crate::rolling::{SEEDS, mix, of_bytes};
 use crate::types::Value;
 
-/// What the keyspace holds for a key.
+/// A key with its value, version and expiry.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     /// The key.
@@ -33,8 +33,8 @@ impl Entry {
         self.expire_at.map(NonZeroU64::get)
     }
 
-    /// Whether the key is expired at a time. Expiry is inclusive: a key that expires at `t` is gone
-    /// at `t`. So is one whose value has nothing left.
+    /// Returns true if the key is expired at a time. Expiry is inclusive: a key that expires at `t`
+    /// is gone at `t`. So is one whose value has nothing left.
     pub(crate) fn is_expired(&self, time_ms: u64) -> bool {
         self.expire_at
             .is_some_and(|expire_at| expire_at.get() <= time_ms)

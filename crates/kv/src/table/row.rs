@@ -158,7 +158,7 @@ pub(crate) mod category {
     pub(crate) const ADMIN: AclCategories = AclCategories::ADMIN;
 }
 
-/// What commands do with their keys: the combinations of flags that occur.
+/// The combinations of key flags that occur.
 pub(crate) mod access {
     use crate::key_spec::KeyFlags;
 

@@ -65,14 +65,13 @@ pub(crate) type Handler = fn(&mut Node, ClientId, &[&[u8]], &mut Encoder<'_>);
 /// Begins a command that is answered later, by [`Gateway::answer`](crate::gateway::Gateway::answer).
 pub(crate) type Begin = fn(&mut Node, Deferred);
 
-/// When a session command may run, relative to its neighbours on the connection.
+/// The order of a session command among the other requests of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Schedule {
     /// In its place, at no particular point of the log: it neither needs the keyspace nor changes
     /// what later commands of the connection mean (PING, INFO, CONFIG GET).
     InPlace,
-    /// When nothing before it is in flight, and nothing behind it is started before it is done: it
-    /// changes the session (HELLO, SELECT).
+    /// Runs alone on its connection, because it changes the session (HELLO, SELECT).
     Alone,
     /// In its place, at a point of the log that was confirmed after it arrived, and nothing behind it
     /// is started before it is done. A subscription begins there: a node that is still applying the

@@ -209,7 +209,7 @@ impl Session {
     }
 }
 
-/// Whether a command is run at once although a transaction is being queued.
+/// Returns true if the command runs at once inside MULTI, instead of being queued.
 pub(super) fn leaves_queue(spec: &CommandSpec, kind: Kind) -> bool {
     matches!(kind, Kind::Exec | Kind::Discard | Kind::Multi)
         || matches!(spec.name, "quit" | "reset")

@@ -124,7 +124,7 @@ impl Group {
         }
         Message::Heartbeat(Heartbeat {
             term: append.term,
-            // How far the logs agree is not examined here.
+            // The logs are not compared here, so nothing may be committed.
             commit: LogIndex(0),
             round: append.round,
             session: append.session,

@@ -26,7 +26,7 @@ impl Group {
             return;
         }
         self.raise = None;
-        // Whoever is just being added may know less than those who are there.
+        // A node that is being added may know a lower level.
         if self.is_changing() || !self.machine.is_bootstrapped() {
             return;
         }
@@ -53,8 +53,8 @@ impl Group {
         }
     }
 
-    /// Whether a program that knows these levels can take part: by the level that is applied, and by the
-    /// one that this leader is raising the cluster to.
+    /// Returns true if a program that knows these levels can take part: by the level that is
+    /// applied, and by the one that this leader is raising the cluster to.
     pub(super) fn check_levels(&self, levels: FeatureLevels) -> Result<(), FeatureLevelError> {
         let raised = self.raise.map_or(0, |raise| raise.level);
         levels.check(raised.max(self.machine.feature_level()))

@@ -11,29 +11,29 @@ use super::Group;
 /// A member of the cluster as seen from this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
-    /// Where peers reach it.
+    /// The member's peer address.
     pub(crate) peer_addr: String,
-    /// Where peers reach it, as it says itself: empty until it has been heard from.
+    /// The peer address that the member announces. Empty before its first handshake.
     pub(crate) told_addr: String,
-    /// Where clients reach it: empty until it has been heard from.
+    /// The member's client address. Empty before its first handshake.
     pub(crate) client_addr: String,
     /// Its software version: empty until it has been heard from.
     pub(crate) version: String,
     /// The highest feature level that it knows: 0 until it has been heard from.
     pub(crate) feature_level: u32,
-    /// Whether a connection to it stands. True of this node itself.
+    /// True if the member is connected, or is this node.
     pub(crate) connected: bool,
     /// Its last message about its own stop.
     pub(crate) stopping: Option<Stopping>,
-    /// Whether it votes; otherwise it is a learner.
+    /// True for a voter, false for a learner.
     pub(crate) votes: bool,
-    /// What is to become of it.
+    /// The pending change of its role.
     pub(crate) wish: Wish,
-    /// Whether it was heard from lately (on the leader; true elsewhere).
+    /// True if the leader has heard from it recently. Always true on other nodes.
     pub(crate) is_alive: bool,
     /// The last index known to be in its log (on the leader; 0 elsewhere).
     pub(crate) matched: u64,
-    /// How long ago it was last heard from (on the leader; 0 elsewhere).
+    /// The time since the leader last heard from it. 0 on other nodes.
     pub(crate) quiet_ms: u64,
     /// It needs a snapshot, because the log does not reach back far enough for it (on the leader).
     pub(crate) needs_snapshot: bool,
@@ -52,7 +52,7 @@ pub(crate) struct Consensus {
     pub(crate) last: LogIndex,
     /// The last entry on this node's disk.
     pub(crate) durable: LogIndex,
-    /// How often this node has seen the leader change.
+    /// The number of leader changes that this node has seen.
     pub(crate) leader_changes: u64,
     /// The log refuses writes for lack of space on this node's disk.
     pub(crate) disk_full: bool,
@@ -142,13 +142,13 @@ impl Group {
             .map(|(id, _)| *id)
     }
 
-    /// Whether this node votes.
+    /// Returns true if this node votes.
     pub(crate) fn is_voter(&self) -> bool {
         let own = self.members.get(&self.config.node);
         own.is_some_and(|member| member.votes)
     }
 
-    /// Where clients reach the leader or, while there is none, the last one: empty if it is not known.
+    /// Returns the client address of the current or last leader, or an empty string.
     pub(crate) fn last_leader_addr(&self) -> &str {
         let last = self.last_leader.filter(|id| *id != self.config.node);
         let last = last.and_then(|id| self.members.get(&id));

@@ -19,16 +19,16 @@ use super::Group;
 
 pub(crate) use self::requests::{Answer, Begun, Goal};
 
-/// What is under way, and what waits for it.
+/// Membership changes in progress.
 #[derive(Debug)]
 pub(crate) struct Changes {
     /// Rosters in the log that are not applied.
     rosters: Rosters,
     /// The latest configuration or roster is another than the one that was told.
     is_dirty: bool,
-    /// What the shell was told last.
+    /// The membership that the shell last received.
     told: Membership,
-    /// Whether it was told anything.
+    /// True once the shell has received a membership.
     is_told: bool,
     /// A member may have moved since the roster was compared with what the members say.
     may_have_moved: bool,
@@ -53,7 +53,7 @@ impl Changes {
         self.may_have_moved = true;
     }
 
-    /// What the shell was told may not be so any more.
+    /// Notes that the shell's membership may be out of date.
     pub(super) fn mark_dirty(&mut self) {
         self.is_dirty = true;
     }
@@ -163,8 +163,9 @@ impl Group {
         Some(membership)
     }
 
-    /// Whether this node was removed: its id was given away by an applied entry, and is no member's by
-    /// a committed one. (One that joins is no member before the entry that gives its id away.)
+    /// Returns true if this node was removed: its id was given away by an applied entry, and is no
+    /// member's by a committed one. (One that joins is no member before the entry that gives its id
+    /// away.)
     fn is_removed(&self) -> bool {
         let own = self.config.node;
         let is_given = own.0 < self.machine.roster.next_id;
@@ -186,7 +187,7 @@ impl Group {
             .collect()
     }
 
-    /// Where a member is reached: as the roster says, or as this node was told at its start.
+    /// Returns a member's address from the roster, or else from the configuration.
     fn address_of(&self, id: NodeId) -> String {
         let config = &self.config;
         let configured = || {
@@ -260,7 +261,7 @@ impl Group {
         self.changes.strangers.remove(&peer);
     }
 
-    /// Whether a change is not committed, or its joint configuration not left.
+    /// Returns true if a change is not committed, or its joint configuration not left.
     pub(super) fn is_changing(&self) -> bool {
         self.raft.conf() != self.raft.conf_committed().1 || self.raft.conf().is_joint()
     }

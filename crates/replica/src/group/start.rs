@@ -1,4 +1,4 @@
-//! What a replica starts from, out of its configuration.
+//! Derives a group's initial state from the configuration.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::membership::Wish;
 /// Bytes of entries under way to one follower.
 const INFLIGHT_BYTES_MAX: usize = 8 << 20;
 
-/// How Raft is to behave.
+/// Returns Raft's configuration.
 pub(super) fn raft_config(config: &Config) -> raft::Config {
     let ticks = |ms: u64| {
         u32::try_from(ms / config.tick_ms)
@@ -39,7 +39,7 @@ pub(super) fn raft_config(config: &Config) -> raft::Config {
         election_timeout_ticks_max: election_ticks * 2,
         heartbeat_ticks: ticks(config.heartbeat_ms),
         append_bytes_max: config.batch_bytes_max,
-        // What is under way to a follower stands before its heartbeats.
+        // Entries in flight delay a follower's heartbeats.
         inflight_bytes_max: INFLIGHT_BYTES_MAX,
         uncommitted_bytes_max: config.unapplied_bytes_max * 2,
         log_cache_bytes_max: config.unapplied_bytes_max,
@@ -58,7 +58,7 @@ fn first_conf(config: &Config) -> ConfState {
     }
 }
 
-/// What is known of the members before any has been heard from.
+/// Returns the members as configured, before any has connected.
 pub(super) fn members(config: &Config) -> BTreeMap<NodeId, Member> {
     let member = |(&node, peer_addr): (&NodeId, &String)| {
         let is_self = node == config.node;

@@ -1,4 +1,5 @@
-//! Committed entries, applied: the same on every replica, with replies on one.
+//! Applies committed entries. Every replica makes the same changes, and the client's node also
+//! replies.
 
 use buggify::Canary;
 use raft::{Entry, EntryKind, LogIndex, NodeId};
@@ -14,8 +15,8 @@ use crate::plan::Plan;
 use super::Replica;
 use super::unfinished::Unfinished;
 
-/// Why a replica stops that finds batches of its own applied which it has not made. Raft's promises
-/// are broken by such a disk too: it has forgotten entries that it has acknowledged.
+/// The error of a replica that finds its own batch numbers already used. Its disk is an old copy,
+/// which has also forgotten acknowledged entries.
 pub(super) const NUMBERS_USED: &str = "this node has been started under its present incarnation before: its \
      data directory is an old copy. Restore no copies; replace the node by `quorate serve --join HOST:PORT --replace ID` with another \
      --data-dir";
@@ -85,7 +86,7 @@ impl Replica {
         }
     }
 
-    /// A mistake that a simulator makes: never otherwise.
+    /// Returns true only when the simulator injects a known mistake.
     fn skips_effects(&self, index: LogIndex) -> bool {
         let is_wrong =
             buggify::canary(Canary::EffectsSkipped) || buggify::canary(Canary::DifferenceUnseen);

@@ -115,7 +115,7 @@ impl Replica {
         }
     }
 
-    /// Answers those who wait for what time decides: deadlines, lost entries, transfers.
+    /// Answers clients after a deadline, a lost entry or a finished transfer.
     pub(super) fn tick_changes(&mut self) {
         let now_us = self.gateway.now.mono_us;
         let applied = self.group.consensus.applied;
@@ -149,7 +149,7 @@ impl Replica {
         }
     }
 
-    /// Answers those who wait for a node to be gone, if it is, by a committed entry.
+    /// Answers clients whose removal of a node is committed.
     pub(super) fn answer_gone(&mut self) {
         let conf = self.group.raft.conf_committed().1;
         let is_gone = |waiting: &mut Waiting| matches!(waiting.goal, Goal::Gone(node) if !conf.contains(node));

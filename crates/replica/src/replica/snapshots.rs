@@ -21,8 +21,7 @@ impl Replica {
         self.group.compaction.request();
     }
 
-    /// The snapshot is durable under its final name, and holds so many bytes. The log is cut behind
-    /// it.
+    /// Reports that a snapshot is durable under its final name. The log is cut behind it.
     pub fn snapshot_written(&mut self, now: Now, meta: SnapshotMeta, bytes: u64) {
         self.set_now(now);
         if !self.group.compaction.succeed(meta.last, bytes, now) {
@@ -33,9 +32,8 @@ impl Replica {
         self.gateway.stats.snapshots_taken += 1;
     }
 
-    /// What the log on disk held at the start, so that this run goes on counting where the one before
-    /// it ended: see [`wal::GroupLog::places`]. Without it the log is bounded by what is written to it
-    /// from now on.
+    /// Reports the size of the log at the start: see [`wal::GroupLog::places`]. Without this call,
+    /// only new writes count towards the next snapshot.
     pub fn log_recovered(&mut self, places: &[(u64, u64)]) {
         let last = self.group.raft.status().last.index;
         self.group.compaction.note_recovered(places, last);
@@ -65,9 +63,8 @@ impl Replica {
         self.group.sending.insert(to, last.index);
     }
 
-    /// The transfer of a snapshot to a follower has ended: that of the entries up to `last`, if it
-    /// came so far that one was chosen. Whether the follower has installed it. That the base of its
-    /// log is durable too, it says by itself, as it accepts entries.
+    /// Reports the end of a transfer of the snapshot up to `last`. The follower confirms its new log
+    /// base later, by accepting entries.
     pub fn snapshot_sent(&mut self, now: Now, to: NodeId, last: EntryId, is_installed: bool) {
         self.set_now(now);
         self.group.sending.remove(&to);
@@ -154,7 +151,7 @@ impl Replica {
         }
     }
 
-    /// Answers what a snapshot contains of this gateway's batches.
+    /// Fails this gateway's batches that a snapshot contains, because their replies are unknown.
     fn fail_contained(&mut self) {
         let (node, incarnation) = (self.gateway.config.node, self.gateway.config.incarnation);
         let last = self.group.machine.last_batch(node);
@@ -173,7 +170,7 @@ impl Replica {
         self.answer_refused();
     }
 
-    /// Messages published in entries that the snapshot stands for never come.
+    /// Disconnects subscribers, because they have missed the messages that a snapshot skips.
     fn disconnect_subscribers(&mut self) {
         let subscribers: Vec<ClientId> = self
             .gateway

@@ -30,11 +30,10 @@ impl Replica {
         self.go_on_stopping();
     }
 
-    /// Returns true if all that clients wait for is answered, here and at the others that stop; another node
-    /// leads, if one is left that can; and the snapshot is written that
-    /// [`Replica::begin_shutdown`] has asked for. One that was under way by itself is given up with the
-    /// process: the log has what it would hold. The shell has a deadline: a leader whose peers lag far
-    /// behind is not rid of its office until then.
+    /// Returns true if the process may exit. All clients are answered, here and at other stopping
+    /// nodes. Another node leads, if one can. The snapshot that [`Replica::begin_shutdown`]
+    /// requested has ended. The shell needs its own deadline, because a leader cannot hand over to
+    /// peers that lag far behind.
     pub fn shutdown_finished(&self) -> bool {
         let own = self.gateway.config.node;
         let others = || {

@@ -1,4 +1,4 @@
-//! What clients of the leader ask for: whether it may be, and how it begins.
+//! Checks requests for membership changes, and proposes them.
 
 use buggify::Canary;
 use raft::{EntryId, MembershipChange, NodeId};
@@ -12,7 +12,7 @@ use super::wishes::{next_change, set_wish, wish_to_vote};
 /// How far above the next free id that of a new node may be.
 const ID_LEAP_MAX: u64 = 1000;
 
-/// How many voters answer, beyond the majority that everything needs: what may fail.
+/// The numbers of voters and of live voters, which tell how many may still fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Spare {
     voters: usize,
@@ -148,9 +148,8 @@ impl Group {
         Ok(Begun::Proposed(Goal::Applied(entry), answer))
     }
 
-    /// What is to become of a new node that takes the place of `old`: a voter votes when it has caught
-    /// up, and then the old one goes; a learner has no vote to hand over and goes at once, and what it
-    /// was to become the new one becomes.
+    /// Returns the wish of a node that replaces `old`. An old voter leaves once the new node has
+    /// caught up. An old learner leaves at once, and the new node inherits its wish.
     fn take_place(&self, old: NodeId, roster: &mut Roster) -> Result<Wish, String> {
         self.must_be_member(old, roster)?;
         if self.is_alive(old) {
@@ -303,7 +302,7 @@ impl Group {
         Ok(())
     }
 
-    /// Whether a member is connected and was heard from lately. The leader's word.
+    /// Returns true if a member is connected and was heard from lately. The leader's word.
     fn is_alive(&self, id: NodeId) -> bool {
         let member = self.members.get(&id);
         let is_there = member.is_some_and(|member| member.connected && member.is_alive);
@@ -311,7 +310,7 @@ impl Group {
     }
 }
 
-/// What came of a change that was asked for.
+/// The immediate result of a valid request.
 pub(crate) enum Begun {
     /// It is so already.
     Already(Answer),
@@ -339,23 +338,23 @@ fn new_id(wanted: Option<NodeId>, next_id: u64) -> Result<NodeId, String> {
     Ok(NodeId(id))
 }
 
-/// When a change is done.
+/// The event that completes a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Goal {
-    /// When this entry is applied.
+    /// This entry is applied.
     Applied(EntryId),
-    /// When the entry is applied, and then one that takes the node away.
+    /// This entry is applied, and then one that removes the node.
     Removed { first: EntryId, node: NodeId },
     /// The same, with the first entry applied.
     Gone(NodeId),
-    /// When the node leads.
+    /// The node leads.
     Leads(NodeId),
 }
 
-/// What a client is told of a change that was made.
+/// The reply to a successful change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// That it was.
+    /// `OK`.
     Done,
     /// The id of the new node.
     Id(NodeId),

@@ -1,4 +1,4 @@
-//! What is still to be done with members: whoever leads goes on with it, one change at a time.
+//! Continues unfinished membership changes on the leader, one at a time.
 
 use raft::{ConfState, MembershipChange, NodeId};
 
@@ -62,8 +62,9 @@ impl Group {
         }
     }
 
-    /// Whether a learner holds any of the log. One that was just added counts as alive until it has
-    /// been silent for long enough, and may lack little: it must not get a vote before it was started.
+    /// Returns true if a learner holds any of the log. One that was just added counts as alive until
+    /// it has been silent for long enough, and may lack little: it must not get a vote before it was
+    /// started.
     pub(super) fn was_heard(&self, id: NodeId) -> bool {
         let member = self.members.get(&id);
         member.is_some_and(|member| member.matched > 0)
@@ -74,8 +75,8 @@ pub(super) fn set_wish(roster: &mut Roster, id: NodeId, wish: Wish) {
     roster.members.entry(id).or_default().wish = wish;
 }
 
-/// What is wished for a node that is to vote now: one that stands for a replacement takes that place,
-/// and no seat of its own, or else the dead voter would stay one.
+/// Returns the wish of a promoted node. A replacement takes the old voter's seat, or else the dead
+/// voter would stay.
 pub(super) fn wish_to_vote(roster: &Roster, id: NodeId) -> Wish {
     match roster.wish(id) {
         place @ Wish::Replace(_) => place,
