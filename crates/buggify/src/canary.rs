@@ -3,8 +3,7 @@
 /// Declares the canaries: name, row of the catalogue, what the mistake is.
 macro_rules! canaries {
     ($($(#[doc = $doc:literal])+ $name:ident = $row:literal;)+) => {
-        /// A bug that a serious system shipped, kept as a switch. The number is its row in the catalogue
-        /// of `docs/proof.md`.
+        /// A known mistake, kept as a switch. Mistakes of one kind share a row number.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Canary {

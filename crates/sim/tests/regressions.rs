@@ -1,7 +1,7 @@
 //! Seeds in which a property once broke, run again.
 //!
 //! A seed makes other runs whenever the world changes, so each finding in the product also has a
-//! test of its own, named in docs/proof.md. These are run because they cost little.
+//! test of its own. These are run because they cost little.
 #![cfg(feature = "world")]
 
 use buggify::Canary;
