@@ -29,7 +29,6 @@ pub struct Envelope {
 
 /// The kinds of messages.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "each variant is documented at its struct")]
 pub enum Message {
     RequestPreVote(RequestPreVote),
     RequestPreVoteResponse(RequestPreVoteResponse),

@@ -12,7 +12,6 @@
     dead_code,
     unused_imports,
     unreachable_pub,
-    missing_docs,
     reason = "each test file uses a part of this"
 )]
 
