@@ -10,8 +10,8 @@ use crate::raft::{Raft, State};
 use crate::types::{Entry, EntryId, LogIndex, NodeId, Round, Session};
 
 impl Raft {
-    /// Refuses an append that would change what is committed. An honest leader's never does: it
-    /// holds every committed entry (Leader Completeness, section 5.4.3).
+    /// Refuses an append that would change a committed entry. A correct leader never sends one,
+    /// because it holds every committed entry (Leader Completeness, section 5.4.3).
     pub(crate) fn refuse_conflict_below_commit(
         &self,
         append: &AppendEntries,
@@ -28,7 +28,7 @@ impl Raft {
         Ok(())
     }
 
-    /// Takes entries of the leader. The message has passed all checks.
+    /// Handles a validated append from the current leader.
     pub(crate) fn on_append_entries(&mut self, from: NodeId, append: AppendEntries) {
         let AppendEntries {
             term,
@@ -39,7 +39,7 @@ impl Raft {
             entries,
         } = append;
         self.begin_session(session);
-        // What a snapshot has replaced is committed, hence equal.
+        // Entries before the base are committed, so they match the leader's.
         let is_below_base = prev.index < self.log.base().index;
         if !is_below_base && !self.log.contains(prev) {
             let hint = match buggify::point(Point::RejectionWithoutHint) {
@@ -64,7 +64,7 @@ impl Raft {
         let end = entries.last().map_or(prev, |entry| entry.id).index;
         self.take_entries(entries);
         let match_index = end.max(self.log.base().index);
-        // Only as far as this message has checked: what is behind it may be anybody's.
+        // Commit only as far as this message proves a match. Later entries may be stale.
         match buggify::canary(Canary::CommitBeyondAppend) {
             false => self.commit_up_to(commit.min(match_index)),
             true => self.commit_up_to(commit.min(self.log.last().index)),
@@ -87,10 +87,10 @@ impl Raft {
         );
     }
 
-    /// Adds what the log lacks. Entries that are there already are left alone, and so is what is
-    /// behind them: this may be a late message, and truncating on it would drop entries that were
-    /// acknowledged since. Only an entry of another term at the same position shows that the rest
-    /// is not the leader's.
+    /// Appends the entries that the log lacks.
+    ///
+    /// Only a conflict truncates the log: an entry with the same index but another term. The
+    /// message may be delayed, so truncating in any other case could drop acknowledged entries.
     fn take_entries(&mut self, entries: Vec<Entry>) {
         let last = self.log.last().index;
         let base = self.log.base().index;
@@ -120,8 +120,8 @@ impl Raft {
         }
     }
 
-    /// A leader that waits for a round need not wait for this node's disk: an acceptance will be
-    /// late, so the round is answered ahead of it.
+    /// Answers a new round before the entries are durable, so that the leader's reads do not wait
+    /// for this node's disk.
     fn echo_round_early(&mut self, from: NodeId, round: Round, session: Session) {
         if let State::Follower(follower) = &mut self.state
             && round > follower.round_echoed
@@ -139,9 +139,9 @@ impl Raft {
         }
     }
 
-    /// Whether an acceptance up to `match_index` or further waits for the disk already. One is
-    /// enough: a leader that asks again and again while the disk hangs must not make answers pile up.
-    /// Otherwise, from now on one does.
+    /// Records an acceptance up to `match_index`. Returns true if an earlier one already covers it.
+    ///
+    /// This keeps responses from piling up when the leader retries while this node's disk hangs.
     fn owes_acceptance(&mut self, match_index: LogIndex) -> bool {
         let State::Follower(follower) = &mut self.state else {
             return false;
@@ -151,8 +151,8 @@ impl Raft {
         is_owed
     }
 
-    /// The leader has taken this node for a new member since: what is owed to an earlier session is
-    /// of no use to it, so it is said anew.
+    /// Switches to a newer session, if the leader has started one. The leader ignores responses
+    /// from older sessions, so this node must send them again.
     fn begin_session(&mut self, session: Session) {
         if let State::Follower(follower) = &mut self.state
             && session > follower.session

@@ -1,13 +1,12 @@
-//! Changes of the members: what can be asked for, what configuration it leads to, and the payload
-//! of the entry that brings it.
+//! Membership changes: the requests, the resulting configurations, and their log entries.
 //!
-//! A change of one voter is made in one step: any majority of the old voters and any majority of
-//! the new ones then have a node in common (thesis, section 4.1). A change of several goes through
-//! a joint configuration, in which both majorities are needed (paper, section 6), and which the
-//! leader leaves by itself. Learners, which count for nothing, come and go in one step.
+//! A change of one voter takes one step, because every old majority overlaps every new majority
+//! (thesis, section 4.1). A change of several voters passes through a joint configuration, which
+//! needs both majorities (paper, section 6). The leader leaves it automatically. Learners are part
+//! of no quorum, so they come and go in one step.
 //!
-//! A voter is never simply taken away: it becomes a learner first, and is removed in a later change.
-//! So it goes on receiving the log until it is known that the others can do without it.
+//! A voter must become a learner before it is removed. It thus keeps receiving the log until the
+//! others can do without it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,37 +17,33 @@ use crate::error::MembershipError;
 use crate::membership::{ConfDecodeError, ConfState, Fields};
 use crate::types::NodeId;
 
-/// What may be asked of [`Raft::propose_membership`](crate::Raft::propose_membership).
+/// A request for [`Raft::propose_membership`](crate::Raft::propose_membership).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum MembershipChange {
-    /// A new node receives the log, and counts for nothing.
+    /// Adds a node that receives the log but is part of no quorum.
     AddLearner(NodeId),
     /// A learner that has caught up becomes a voter.
     Promote(NodeId),
     /// A voter becomes a learner.
     Demote(NodeId),
-    /// A learner ceases to be a member.
     RemoveLearner(NodeId),
     /// A learner that has caught up takes the place of a voter, which becomes a learner.
     Replace {
-        /// The voter.
         old: NodeId,
-        /// The learner.
         new: NodeId,
     },
-    /// The voters and learners of the given configuration, however many differ. (Its other fields
-    /// are not looked at.)
+    /// Switches to the voters and learners of this configuration. Its other fields are ignored.
     To(ConfState),
-    /// Nobody comes, goes or votes otherwise: the entry brings a context and nothing else.
+    /// Keeps all members and their roles. The entry carries only a context.
     Keep,
 }
 
 impl MembershipChange {
-    /// The configuration to be put in force, in one step or as the first of two.
+    /// Returns the configuration that follows `conf`: the target, or the joint one that leads to
+    /// it.
     ///
-    /// # Errors
-    /// If the change makes no sense here, or would be dangerous. Whether nodes are alive and have
-    /// caught up is not asked.
+    /// Fails if the change is invalid or dangerous. It does not check that nodes are alive or have
+    /// caught up.
     pub fn apply_to(&self, conf: &ConfState) -> Result<ConfState, MembershipError> {
         if conf.is_joint() {
             return Err(MembershipError::Joint);
@@ -61,7 +56,7 @@ impl MembershipChange {
         Ok(step_towards(conf, target))
     }
 
-    /// The configuration that is wanted in the end.
+    /// Returns the final configuration.
     fn target(&self, conf: &ConfState) -> Result<ConfState, MembershipError> {
         let mut target = ConfState {
             voters: conf.voters.clone(),
@@ -97,7 +92,6 @@ impl MembershipChange {
 }
 
 impl fmt::Display for MembershipChange {
-    /// Such as `promote n4`.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             MembershipChange::AddLearner(id) => write!(formatter, "add {id} as a learner"),
@@ -127,7 +121,7 @@ fn demote(target: &mut ConfState, id: NodeId) -> Result<(), MembershipError> {
     Ok(())
 }
 
-/// Refuses what must not be reached from `conf`.
+/// Checks that `target` is valid and may be reached from `conf`.
 fn check_target(conf: &ConfState, target: &ConfState) -> Result<(), MembershipError> {
     if target.voters.is_empty() {
         return Err(MembershipError::NoVoters);
@@ -148,7 +142,7 @@ fn check_target(conf: &ConfState, target: &ConfState) -> Result<(), MembershipEr
     Ok(())
 }
 
-/// The target, if it may follow `conf` at once; otherwise the joint configuration in between.
+/// Returns `target` if it may follow `conf` directly, otherwise the joint configuration.
 fn step_towards(conf: &ConfState, target: ConfState) -> ConfState {
     if conf.voters.symmetric_difference(&target.voters).count() <= 1 {
         return target;
@@ -170,17 +164,17 @@ fn step_towards(conf: &ConfState, target: ConfState) -> ConfState {
 /// The payload of an [`EntryKind::Membership`](crate::EntryKind::Membership) entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfChange {
-    /// In force from this entry on.
+    /// The configuration in force from this entry on.
     pub conf: ConfState,
-    /// What the caller of [`Raft::propose_membership`](crate::Raft::propose_membership) gave.
-    /// Empty in the entry that leaves a joint configuration, which the leader makes itself: what
-    /// the entry before it said still holds.
+    /// Opaque data from the caller of
+    /// [`Raft::propose_membership`](crate::Raft::propose_membership). It is empty in the entry that
+    /// leaves a joint configuration; the previous context then still applies.
     pub context: Bytes,
 }
 
 impl ConfChange {
-    /// The payload: the length of the configuration in four bytes, little-endian, the configuration
-    /// ([`ConfState::encode`], which begins with its version), and the context.
+    /// Encodes the payload: the configuration's length as a little-endian `u32`, the configuration
+    /// ([`ConfState::encode`]), and the context.
     pub fn encode(&self) -> Bytes {
         let conf = self.conf.encode();
         let length = u32::try_from(conf.len()).expect("fewer than 2^32 bytes of members");
@@ -191,10 +185,8 @@ impl ConfChange {
         Bytes::from(bytes)
     }
 
-    /// Reads back what [`ConfChange::encode`] wrote. The context shares the payload's memory.
-    ///
-    /// # Errors
-    /// For bytes that are no change of members, or one of a newer version.
+    /// Decodes a payload written by [`ConfChange::encode`]. The context shares the payload's
+    /// memory.
     pub fn decode(payload: &Bytes) -> Result<ConfChange, ConfDecodeError> {
         let length = ConfDecodeError::Length {
             found: payload.len(),

@@ -1,11 +1,12 @@
-//! Which configuration is in force at which position of the log.
+//! The configuration in force at each log position.
 //!
-//! A configuration is in force from the moment its entry is appended, committed or not (thesis,
-//! section 4.1): a node always uses the latest one in its log. So configurations are part of the
-//! log and share its fate. When entries are truncated, theirs are undone; when a snapshot replaces
-//! the head of the log, the one in force there becomes the base; when it replaces all of it, what
-//! was learned from the dropped entries goes with them (or a phantom voter stays: openraft issue
-//! 1808).
+//! A node always uses the latest configuration in its log, committed or not (thesis, section 4.1).
+//! The history must therefore follow every change of the log:
+//!
+//! - Truncation undoes the configurations of the dropped entries.
+//! - Compaction makes the configuration at the cut the new base.
+//! - A snapshot that replaces the whole log replaces the whole history. Otherwise a phantom voter
+//!   could remain (openraft issue 1808).
 
 use std::borrow::Cow;
 
@@ -16,20 +17,19 @@ use crate::log::Log;
 use crate::membership::ConfState;
 use crate::types::{LogIndex, NodeId};
 
-/// See the module.
-///
-/// Invariant: positions rise, and all are above that of the base.
+/// Invariant: indexes increase, and all lie above the base index.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct ConfHistory {
-    /// In force at the base of the log: the snapshot's, or the one the group is born with.
+    /// The configuration at the log's base: the snapshot's, or the group's initial one.
     base: (LogIndex, ConfState),
-    /// Those of the entries behind the base.
+    /// The configurations of the entries after the base.
     later: Vec<(LogIndex, ConfState)>,
 }
 
 impl ConfHistory {
-    /// From what the disk remembers: the snapshot's configuration, or `born` if there is none, and
-    /// those of the log behind it, unless `log`, which meets the snapshot, was reset to do so.
+    /// Rebuilds the history at startup. It begins with the snapshot's configuration, or with `born`
+    /// if there is no snapshot. The log's later configurations follow, unless recovery has reset
+    /// the log.
     pub(crate) fn recover(
         born: &ConfState,
         recovered: &Recovered,
@@ -46,7 +46,6 @@ impl ConfHistory {
         ConfHistory::new(base.clone(), base_index, log.last().index, &behind)
     }
 
-    /// From the configuration at the base of the log, and those found in the entries behind it.
     pub(crate) fn new(
         base: ConfState,
         base_index: LogIndex,
@@ -74,8 +73,8 @@ impl ConfHistory {
         self.later.last().map_or(&self.base.1, |(_, conf)| conf)
     }
 
-    /// The configuration that a leader commits by. It counts itself only as its entry says: when it
-    /// removes itself, the others commit that without it (thesis, section 4.2.2).
+    /// Returns the configuration whose quorum commits entries. A leader that removes itself does
+    /// not count towards that quorum (thesis, section 4.2.2).
     pub(crate) fn counted_by(&self, leader: NodeId) -> Cow<'_, ConfState> {
         let mut conf = Cow::Borrowed(self.latest());
         if buggify::canary(Canary::RemovedLeaderCountsItself) {
@@ -84,12 +83,12 @@ impl ConfHistory {
         conf
     }
 
-    /// The position of the entry that brought it; of the base if none did since.
+    /// Returns the index of the latest configuration, which may be the base index.
     pub(crate) fn latest_index(&self) -> LogIndex {
         self.later.last().map_or(self.base.0, |&(index, _)| index)
     }
 
-    /// The configuration in force at `index`, and the position that brought it.
+    /// Returns the configuration in force at `index`, and the index at which it began.
     pub(crate) fn at(&self, index: LogIndex) -> (LogIndex, &ConfState) {
         let before = self.later.partition_point(|&(found, _)| found <= index);
         let found = before.checked_sub(1).and_then(|last| self.later.get(last));
@@ -103,7 +102,6 @@ impl ConfHistory {
         std::iter::once(self.at(index).1).chain(later.map(|(_, conf)| conf))
     }
 
-    /// The entry at `index` brings a configuration.
     pub(crate) fn append(&mut self, index: LogIndex, conf: ConfState) {
         assert!(
             index > self.latest_index(),
@@ -113,25 +111,25 @@ impl ConfHistory {
         self.later.push((index, conf));
     }
 
-    /// The entries from `index` on are dropped, and their configurations undone.
+    /// Undoes the configurations from `index` on.
     pub(crate) fn truncate_from(&mut self, index: LogIndex) {
         self.later.retain(|&(found, _)| found < index);
     }
 
-    /// The log begins behind `base` now.
+    /// Moves the base forward after a compaction.
     pub(crate) fn cut_to(&mut self, base: LogIndex) {
         let conf = self.at(base).1.clone();
         self.base = (base.max(self.base.0), conf);
         self.later.retain(|&(found, _)| found > base);
     }
 
-    /// A snapshot replaces the log up to `base`, where `conf` is in force; what is behind it stays.
+    /// Replaces the history up to `base` with a snapshot's `conf`, and keeps the rest.
     pub(crate) fn replace_to(&mut self, base: LogIndex, conf: ConfState) {
         self.base = (base, conf);
         self.later.retain(|&(found, _)| found > base);
     }
 
-    /// The log is empty behind `base`, where `conf` is in force.
+    /// Replaces the whole history with a snapshot's `conf`.
     pub(crate) fn reset(&mut self, base: LogIndex, conf: ConfState) {
         *self = ConfHistory {
             base: (base, conf),

@@ -1,4 +1,4 @@
-//! What a replica is started with: its settings, and what the disk remembers.
+//! The settings and the recovered state from which a replica starts.
 
 use bytes::Bytes;
 
@@ -9,49 +9,47 @@ use crate::types::{ClusterId, EntryId, GroupId, HardState, LogIndex, NodeId, Ter
 /// The settings of one replica. Times are counted in calls of [`Raft::tick`](crate::Raft::tick).
 #[derive(Clone, Debug, Hash)]
 pub struct Config {
-    /// The cluster; messages of others are refused.
+    /// Messages from other clusters are refused.
     pub cluster: ClusterId,
-    /// The group; messages of others are refused.
+    /// Messages from other groups are refused.
     pub group: GroupId,
     /// This node.
     pub id: NodeId,
-    /// The members that the group is born with, this node among them. Empty at a node that joined
-    /// a group later: it neither votes for itself nor leads before its log says that it belongs.
+    /// The group's initial members, including this node. Empty on a node that joins later: it does
+    /// not campaign until its log makes it a voter.
     pub conf: ConfState,
-    /// The shortest silence of a leader after which an election may start. Also how long a leader
-    /// goes on without hearing a quorum, and how long a leadership transfer may take.
+    /// The shortest election timeout. It also limits how long a leader stays without hearing from a
+    /// quorum, and how long a leadership transfer takes.
     pub election_timeout_ticks_min: u32,
-    /// The longest silence before an election starts; each node draws anew between the two.
+    /// The longest election timeout. Each timeout is drawn at random between the two bounds.
     pub election_timeout_ticks_max: u32,
-    /// The time between heartbeats.
     pub heartbeat_ticks: u32,
-    /// The most a single [`AppendEntries`](crate::AppendEntries) carries (one entry always fits).
+    /// Size limit of one [`AppendEntries`](crate::AppendEntries). One entry always fits.
     pub append_bytes_max: usize,
-    /// The most appends under way to one follower.
+    /// Limit on unacknowledged appends to one follower.
     pub inflight_messages_max: usize,
-    /// The most bytes of appends under way to one follower (one append is always allowed).
+    /// Limit on unacknowledged bytes to one follower. One append is always allowed.
     pub inflight_bytes_max: usize,
-    /// Proposals are refused while so many bytes of them are not committed yet, or not written by
-    /// this leader's own disk. The one that reaches the bound may exceed it.
+    /// Limit on proposed bytes that are uncommitted or not yet durable on the leader. The proposal
+    /// that reaches the limit may exceed it; later ones are refused.
     pub uncommitted_bytes_max: usize,
-    /// The most bytes of durable entries kept in memory. Entries that are not durable are kept
-    /// beyond it: they exist nowhere else.
+    /// Size limit of the entry cache. Entries that are not durable yet stay cached even above it.
     pub log_cache_bytes_max: usize,
-    /// The most bytes handed out for application at once (one entry always fits).
+    /// Limit on the bytes handed to the state machine at once. One entry always fits.
     pub apply_bytes_max: usize,
-    /// How many entries a learner may lack to be promoted.
+    /// The number of entries by which a learner may lag and still be promoted.
     pub promotion_lag_max: u64,
-    /// The source of all randomness. It should differ between nodes, or elections collide; and
-    /// between starts of one node (mix the incarnation in), because it also makes the names of
-    /// read requests unique across a restart.
+    /// The source of all randomness. Use different seeds on different nodes, so that elections do
+    /// not collide. Use a new seed at each start, because it also makes read request ids unique
+    /// across restarts.
     pub seed: u64,
     /// The payload of the first entry, if this node is the first leader.
     pub bootstrap: Bytes,
 }
 
 impl Config {
-    /// Usual settings for a member of a group of voters: with a tick of 50 ms, heartbeats each
-    /// 50 ms and elections after 500 to 1,000 ms of silence.
+    /// Returns default settings. With a tick of 50 ms, they give a heartbeat every 50 ms and an
+    /// election timeout of 500 to 1,000 ms.
     pub fn new(id: NodeId, voters: impl IntoIterator<Item = NodeId>) -> Config {
         Config {
             cluster: ClusterId(0),
@@ -73,7 +71,6 @@ impl Config {
         }
     }
 
-    /// Checks the settings against each other.
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         if self.conf.members().iter().any(|node| node.0 == 0) || self.id.0 == 0 {
             return Err(ConfigError::ZeroNode);
@@ -104,19 +101,19 @@ impl Config {
     }
 }
 
-/// What the disk remembers. The default is an empty disk.
+/// The state read from disk at startup. The default value describes an empty disk.
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
     /// The last durable hard state.
     pub hard_state: HardState,
-    /// The newest good snapshot, which the state machine is loaded from.
+    /// The newest intact snapshot, from which the state machine is loaded.
     pub snapshot: Option<SnapshotMeta>,
-    /// The entry up to which a snapshot replaces the log on the disk (see
-    /// [`Persist::base`](crate::Persist::base)); zero if the log is whole.
+    /// The last entry that was compacted out of the log, or zero. See
+    /// [`Persist::base`](crate::Persist::base).
     pub base: EntryId,
-    /// The terms of the log behind `base`, as runs: the first index of each, and the term.
+    /// The first index of each term after `base`.
     pub term_runs: Vec<(LogIndex, Term)>,
-    /// The last entry; equal to `base` if there is none behind it.
+    /// The last entry, or `base` if the log is empty.
     pub last: EntryId,
     /// The time of the last entry.
     pub last_time_ms: u64,
@@ -124,92 +121,58 @@ pub struct Recovered {
     /// ([`EntryKind::Membership`](crate::EntryKind::Membership)), in order. Those that the snapshot
     /// covers may be left out.
     pub confs: Vec<(LogIndex, ConfState)>,
-    /// How far the state machine's own durable state has come; the snapshot's last entry counts in
-    /// any case. Zero while state lives in memory, and is rebuilt from snapshot and log.
+    /// The applied index of a state machine that persists its own state. Zero for one that is
+    /// rebuilt from snapshot and log. The snapshot's last entry always counts as applied.
     pub applied: LogIndex,
 }
 
-/// Why a replica cannot be started. The fault is in the settings or in what the shell recovered.
+/// An error in the settings or the recovered state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// Node 0 means "none" and cannot be a member.
     #[error("node id 0 is reserved")]
     ZeroNode,
-    /// This node does not belong to the group it is started in.
     #[error("{id} is not a member of the group")]
-    NotAMember {
-        /// This node.
-        id: NodeId,
-    },
-    /// A group without voters can decide nothing.
+    NotAMember { id: NodeId },
     #[error("the group has no voters")]
     NoVoters,
-    /// Heartbeats must come more often than elections.
     #[error(
         "need 0 < heartbeat ({heartbeat}) < shortest election timeout ({min}) <= longest ({max})"
     )]
-    Timeouts {
-        /// Ticks between heartbeats.
-        heartbeat: u32,
-        /// Shortest election timeout in ticks.
-        min: u32,
-        /// Longest election timeout in ticks.
-        max: u32,
-    },
-    /// A window of no messages never sends any.
+    Timeouts { heartbeat: u32, min: u32, max: u32 },
     #[error("the in-flight window allows no message")]
     NoWindow,
-    /// The term runs do not describe a log that begins behind the base and ends at the last entry.
+    /// The term runs do not describe a log from the base to the last entry.
     #[error("the recovered terms do not describe a log from {base} to {last}")]
-    TermRuns {
-        /// The snapshot point.
-        base: EntryId,
-        /// The last entry.
-        last: EntryId,
-    },
-    /// A recovered configuration stands outside the log, or before another.
+    TermRuns { base: EntryId, last: EntryId },
+    /// A recovered configuration lies outside the log or is out of order.
     #[error(
         "a configuration was recovered at {index}, out of order or behind the last entry {last}"
     )]
-    Configurations {
-        /// Where it is said to stand.
-        index: LogIndex,
-        /// The last entry.
-        last: LogIndex,
-    },
-    /// The log begins behind an entry that no snapshot reaches: the state in between is gone.
+    Configurations { index: LogIndex, last: LogIndex },
+    /// Entries are missing between the snapshot and the log.
     #[error(
         "the log begins behind {base}, but the newest good snapshot ends at {snapshot}: the \
          snapshot that the log continues is missing or damaged"
     )]
     Gap {
-        /// What the log begins behind.
         base: EntryId,
-        /// What the snapshot ends with; zero if there is none.
+        /// The snapshot's last entry, or zero if there is no snapshot.
         snapshot: EntryId,
     },
     /// The snapshot contradicts an entry that the log knows to be committed.
     #[error("the snapshot ends with {snapshot}, but the log has committed {commit}")]
-    SnapshotConflict {
-        /// What the snapshot ends with.
-        snapshot: EntryId,
-        /// How far the log is committed.
-        commit: LogIndex,
-    },
+    SnapshotConflict { snapshot: EntryId, commit: LogIndex },
     /// Entries that were known to be durable are gone.
     #[error(
         "recovered positions contradict each other: base {base}, applied {applied}, \
          commit {commit}, last {last}"
     )]
     Positions {
-        /// The snapshot point.
         base: LogIndex,
-        /// The applied index.
         applied: LogIndex,
-        /// The commit index.
         commit: LogIndex,
-        /// The last entry.
         last: LogIndex,
     },
 }

@@ -1,4 +1,4 @@
-//! What comes out: everything an input has set in motion, gathered into one [`Ready`].
+//! Collects the effects of all inputs into a [`Ready`].
 
 use buggify::Canary;
 
@@ -7,7 +7,7 @@ use crate::raft::Raft;
 use crate::ready::{Persist, Ready, SoftState};
 
 impl Raft {
-    /// What is to be done now. To be called after an input, or several, until it returns `None`.
+    /// Returns the pending work. After one or more inputs, call this until it returns `None`.
     pub fn ready(&mut self) -> Option<Ready> {
         self.drive_membership();
         self.replicate();
@@ -36,7 +36,7 @@ impl Raft {
         if is_empty { None } else { Some(ready) }
     }
 
-    /// The next write, if there is anything to write, or anything that waits for a write.
+    /// Returns the next write, if state has changed or messages must wait for the disk.
     fn take_persist(&mut self) -> Option<Persist> {
         let messages = self.take_waiting_messages();
         let promise = self.promise();
@@ -45,8 +45,8 @@ impl Raft {
         if !sync && messages.is_empty() {
             return None;
         }
-        // A commit index is worth writing when a write takes place anyway. Not one beyond what is
-        // durable: whatever a torn write leaves behind, the log then reaches as far as it says.
+        // The commit index is written only along with other data. It is capped at the durable
+        // index, so that it never points past the end of the log after a torn write.
         let durable = match buggify::canary(Canary::CommitBeyondDurable) {
             false => self.log.durable(),
             true => self.log.last().index,
@@ -75,17 +75,14 @@ impl Raft {
         })
     }
 
-    /// Takes the messages that must not leave before what they claim is durable. This is the one
-    /// place that decides it:
+    /// Takes the messages that must wait for the disk. No other function decides this.
     ///
-    /// - While this node's term or vote is not durable, every message waits: all of them speak for
-    ///   a member of that term.
-    /// - An acceptance of entries waits until the entries are durable.
-    /// - Everything else leaves at once; above all a leader's appends, which its own disk writes
-    ///   meanwhile (thesis, section 10.2.1).
+    /// - While the term or vote is not durable, every message waits, because each carries the term.
+    /// - An acceptance waits until its entries are durable.
+    /// - All other messages leave at once. In particular, a leader sends entries while its own disk
+    ///   writes them (thesis, section 10.2.1).
     ///
-    /// Messages of a term that was left since they were said are dropped: they could only claim
-    /// what is no longer so.
+    /// Messages from an earlier term are dropped, because they may no longer be true.
     fn take_waiting_messages(&mut self) -> Vec<Envelope> {
         let promise_is_durable = self.writes.durable_promise() == self.promise();
         let (term, durable) = (self.term, self.log.durable());

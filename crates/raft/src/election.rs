@@ -14,23 +14,22 @@ use crate::quorum::{self, VoteOutcome};
 use crate::raft::{Follower, Raft, State};
 use crate::types::{EntryId, NodeId, Round, Session};
 
-/// Votes by voter: granted or refused.
+/// Each voter's answer: true if granted.
 pub(crate) type Votes = BTreeMap<NodeId, bool>;
 
-/// The voters' early elections after a reset are this far apart, so that they do not split the
-/// vote. Two ticks, because a tick of the others may be just about to end.
+/// The delay between the voters' early elections, which avoids split votes. One tick is too short,
+/// because another node's tick may be about to end.
 const EARLY_ELECTION_STAGGER_TICKS: u32 = 2;
 
 impl Raft {
-    /// Starts an election now, whatever the timer says. A leader goes on leading, and a learner, or
-    /// one who does not belong (any more, or yet), has nobody to lead. A node that stops leaves it to
-    /// the others.
+    /// Starts an election without waiting for the timeout. Does nothing on a leader, a learner, a
+    /// non-member or a stopping node.
     pub fn campaign(&mut self) {
         self.start_election();
         self.check();
     }
 
-    /// Time goes on by one tick, without a leader's being heard from.
+    /// Advances the election timer, and starts an election when one is due.
     pub(crate) fn tick_election(&mut self) {
         self.election_elapsed = self.election_elapsed.saturating_add(1);
         let is_alone = self.confs.latest().is_only_voter(self.config.id);
@@ -50,20 +49,22 @@ impl Raft {
         }
     }
 
-    /// Whether this node is a voter: in the configuration in force, or in the committed one. One that
-    /// a change removes may be the only one that has the change, and is needed until it is committed
-    /// (thesis, section 4.2.2 and figure 4.6); its own vote does not count then.
+    /// Returns true if this node is a voter in the committed configuration or a later one.
+    ///
+    /// A voter that is being removed may hold the only copy of that change. It must be able to lead
+    /// until the change commits, although its own vote does not count (thesis, section 4.2.2 and
+    /// figure 4.6).
     pub(crate) fn may_campaign(&self) -> bool {
         let id = self.config.id;
         let mut confs = self.confs.since(self.log.commit());
         confs.any(|conf| conf.is_voter(id))
     }
 
-    /// Asks whether an election can be won, before it disturbs a leader that others still hear.
+    /// Asks for pre-votes, so that a node that cannot win does not disturb the leader.
     fn start_election(&mut self) {
         let promise_is_durable = self.writes.durable_promise() == self.promise();
-        // One whose last vote is not durable yet has a slow disk, not a lost election: more terms
-        // would only queue up behind it.
+        // If the last vote is not durable yet, the disk is slow. Further terms would only queue up
+        // behind that write.
         let may_stand = self.may_campaign() && self.may_lead();
         if !may_stand || self.is_leader() || !promise_is_durable {
             return;
@@ -79,8 +80,8 @@ impl Raft {
         self.on_pre_vote(self.config.id, true);
     }
 
-    /// Campaigns in a new term. The candidate's vote for itself counts like any other: when it is
-    /// durable (`count_own_vote`).
+    /// Campaigns in a new term. The candidate's own vote counts once it is durable
+    /// (`count_own_vote`).
     fn start_campaign(&mut self, transfer: bool) {
         self.term = self.term.next();
         self.vote = Some(self.config.id);
@@ -103,8 +104,8 @@ impl Raft {
         }
     }
 
-    /// Whether this node has reason to believe that a leader is alive: then it neither helps to
-    /// replace it nor adopts the term of someone who tries (thesis, section 4.2.3).
+    /// Returns true if this node believes that a leader is alive. It then ignores vote requests and
+    /// their terms (thesis, section 4.2.3).
     pub(crate) fn follows_live_leader(&self) -> bool {
         if buggify::canary(Canary::LiveLeaderDeposed) {
             return self.is_leader();
@@ -127,8 +128,7 @@ impl Raft {
             granted: false,
         };
         if message.term <= self.term {
-            // The sender has fallen behind, and must learn it, or it would block everybody
-            // (etcd issue 8243).
+            // Tell the sender the current term, or it could block all elections (etcd issue 8243).
             if !buggify::canary(Canary::LowerTermPreVoteIgnored) {
                 self.outbox.send(from, refusal);
             }
@@ -160,7 +160,7 @@ impl Raft {
             leader_reset: true, ..
         }) = self.state
         {
-            // The leader is dead, and this log is better than that of the one who asks.
+            // The leader is dead, and this node's log is more up to date than the sender's.
             self.start_election();
         }
     }
@@ -171,7 +171,7 @@ impl Raft {
         }
     }
 
-    /// Refused by a voter in the same term.
+    /// Counts a refusal from a voter in the same term.
     pub(crate) fn on_pre_vote_refused(&mut self, from: NodeId) {
         self.on_pre_vote(from, false);
     }
@@ -188,7 +188,8 @@ impl Raft {
         }
     }
 
-    /// One vote a term, first come, first served, and only for a log that is not behind this one.
+    /// Grants one vote per term, to the first candidate whose log is at least as up to date as
+    /// ours.
     pub(crate) fn on_request_vote(&mut self, from: NodeId, message: RequestVote) {
         let is_free = match self.vote {
             Some(vote) => vote == from,
@@ -218,15 +219,15 @@ impl Raft {
         note_vote(votes, from, granted, self.confs.latest(), self.config.id);
         let own_vote_counts = votes.contains_key(&self.config.id);
         match quorum::vote_outcome(self.confs.latest(), votes) {
-            // Others may make a quorum while the own vote is still on its way to the disk; a leader
-            // speaks in its term at once, so it waits.
+            // The others may form a quorum before our own vote is durable. Wait for it, because a
+            // leader sends messages in its term at once.
             VoteOutcome::Won if own_vote_counts => self.become_leader(),
             VoteOutcome::Lost => self.become_follower(self.term, None),
             VoteOutcome::Won | VoteOutcome::Pending => {}
         }
     }
 
-    /// The disk has made progress: if a candidate's vote for itself is durable, it counts.
+    /// Counts a candidate's own vote once it is durable.
     pub(crate) fn count_own_vote(&mut self) {
         if matches!(self.state, State::Candidate(_))
             && self.writes.durable_promise() == self.promise()
@@ -235,20 +236,23 @@ impl Raft {
         }
     }
 
-    /// A mistake: to vote only if this node's own configuration, which may be old, says so.
+    /// A deliberate bug for the simulator: refuses to vote unless the local configuration, which
+    /// may be outdated, lists this node as a voter.
     fn refuses_as_learner(&self) -> bool {
         buggify::canary(Canary::LearnerRefusesVote) && !self.confs.latest().is_voter(self.config.id)
     }
 
-    /// Whether a log that ends with `last` holds everything that this one may have helped to commit
-    /// (paper, section 5.4.1).
+    /// Returns true if a log that ends with `last` is at least as up to date as ours (paper,
+    /// section 5.4.1).
     fn is_up_to_date(&self, last: EntryId) -> bool {
         last >= self.log.last()
     }
 
-    /// The leader asks this node to take over. One that stops declines. A leader that asks a second
-    /// time cannot know that it stops (releases before feature level 2 do not), and would take no
-    /// proposals while it goes on asking: then it takes over after all.
+    /// Handles the leader's request to take over.
+    ///
+    /// A stopping node declines the first request but accepts the second. A leader that asks twice
+    /// does not know that this node is stopping, as in releases before feature level 2. It would
+    /// refuse proposals for as long as it keeps asking.
     pub(crate) fn on_timeout_now(&mut self, leader: NodeId) {
         if !self.may_campaign() {
             return;
@@ -261,8 +265,8 @@ impl Raft {
         }
     }
 
-    /// The process of `leader` is dead. The voters take turns, the lowest id first, so that one
-    /// election is likely to do.
+    /// Schedules an election after the leader's process has died. Voters take turns in order of
+    /// their ids, so that one election usually suffices.
     pub(crate) fn start_early_election(&mut self, leader: NodeId) {
         let id = self.config.id;
         let turn = self
@@ -284,9 +288,10 @@ impl Raft {
         }
     }
 
-    /// A message from a term that is over. Its sender must learn so when it asks for something, or
-    /// when it leads: with votes being ignored under a live leader, a node that got ahead of the
-    /// leader's term would otherwise be shut out for ever (etcd pull request 5468).
+    /// Answers a candidate or leader of an earlier term, so that it learns the current one.
+    ///
+    /// Followers of a live leader ignore vote requests. Without this answer, a node whose term is
+    /// ahead of the leader's could never rejoin (etcd pull request 5468).
     pub(crate) fn answer_lower_term(&mut self, from: NodeId, message: &Message) {
         let term = self.term;
         if message.is_from_leader() && buggify::canary(Canary::LowerTermLeaderIgnored) {
@@ -332,12 +337,14 @@ impl Raft {
     }
 }
 
-/// Notes a vote. It is the candidate's configuration that says who votes: the voter may not know yet
-/// that it is one (etcd pull request 10998). The candidate's own is noted even if it does not count,
-/// because nobody leads before its vote is durable.
+/// Records a vote.
 ///
-/// Who has granted once has granted. A refusal of a pre-vote does not say which question it answers: it
-/// may come late, and the voter think otherwise of what is asked now.
+/// The candidate's configuration decides whose vote counts, because a voter may not know of its
+/// promotion yet (etcd pull request 10998). The candidate's own vote is always recorded, because it
+/// must be durable before the candidate leads.
+///
+/// A refusal never overrides a grant. A refused pre-vote does not identify its request, so it may
+/// answer an older one.
 fn note_vote(votes: &mut Votes, from: NodeId, granted: bool, conf: &ConfState, id: NodeId) {
     let is_of_old_half = from == id && !conf.voters.contains(&id);
     if is_of_old_half && buggify::canary(Canary::CandidateOfOldHalfNoSelfVote) {

@@ -1,5 +1,5 @@
-//! What of a replica's state decides its future, as a number: so that a search through all states
-//! knows where it has been.
+//! A hash of a replica's state, by which an exhaustive search recognizes states that it has
+//! visited.
 
 use std::hash::{Hash, Hasher};
 
@@ -7,15 +7,14 @@ use crate::raft::{Raft, State};
 use crate::random::Random;
 
 impl Raft {
-    /// Feeds the state to the hasher, in a canonical form: what only counts time or names things is
-    /// made equal first. Two replicas of equal fingerprints react alike to all inputs, as long as
-    /// neither is given so many ticks that a timeout expires; timeouts themselves are inputs then
-    /// ([`Raft::campaign`]).
+    /// Feeds the state to `hasher` in a canonical form.
     ///
-    /// Left out are timers and the dice they are drawn with, names of writes and of requests to read
-    /// back, and, unless `resets` says that connections are reset ([`Raft::peer_reset`]), what a
-    /// follower remembers for that case only. A field that nobody thought of here is in: that makes
-    /// a search longer, never wrong.
+    /// Replicas with equal fingerprints react alike to all inputs, as long as no timeout expires. A
+    /// search models timeouts as calls of [`Raft::campaign`].
+    ///
+    /// The hash omits timers, the random generator, and the ids of disk requests. Unless `resets`
+    /// is true, it also omits state that only [`Raft::peer_reset`] uses. New fields are included
+    /// automatically, which can make a search longer but never wrong.
     pub fn fingerprint(&self, resets: bool, hasher: &mut impl Hasher) {
         self.canonical(resets).hash(hasher);
     }
@@ -69,7 +68,7 @@ mod tests {
         Raft::new(config, Recovered::default()).expect("an empty disk")
     }
 
-    /// The name of the next request for a read index is drawn from the seed, and is told to others.
+    /// Fixes the next read request id, which depends on the seed and is part of the fingerprint.
     fn with_equal_request_names(mut raft: Raft) -> Raft {
         raft.next_read_request = 1;
         raft

@@ -1,6 +1,7 @@
-//! What must hold between inputs. A violation is a bug in this crate: the process must stop before
-//! it spreads, so these are assertions, with the values in the message. Nothing here depends on
-//! what a peer has sent but was not accepted.
+//! Invariants that hold between inputs.
+//!
+//! A violation is a bug in this crate, so the process stops before the damage spreads. A refused
+//! message cannot cause one.
 
 use crate::quorum;
 use crate::raft::{Leader, Raft, State};
@@ -92,8 +93,8 @@ fn check_leader(raft: &Raft, leader: &Leader) {
     check_commit(raft, leader);
 }
 
-/// Committed in this term means durable on a quorum (QuorumLogInv of the Raft proof): of the
-/// configuration in force then, which is the one at the commit index or a later one.
+/// Checks that an entry committed in this term is durable on a quorum (QuorumLogInv in the Raft
+/// proof). The quorum belongs to the configuration at the commit index, or to a later one.
 fn check_commit(raft: &Raft, leader: &Leader) {
     let (id, commit) = (raft.config.id, raft.log.commit());
     if commit < leader.term_start {

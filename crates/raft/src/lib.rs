@@ -1,36 +1,37 @@
-//! The Raft consensus algorithm, sans-IO: one replica of one group.
+//! The Raft consensus algorithm for one replica of one group, without I/O.
 //!
-//! This crate decides; it does nothing. It has no clock, no socket, no file, no thread and no
-//! chance of its own: time comes in as ticks, messages and disk completions as calls, randomness
-//! as a seed, and everything that is to be done comes out in a [`Ready`]. The same inputs in the
-//! same order therefore always have the same effect, which is what makes it possible to test
-//! whole groups in one thread, and to repeat a failure from a number.
+//! This crate uses no clock, socket, file or thread. Time arrives as ticks, messages and disk
+//! completions as method calls, and randomness as a seed. All work for the caller comes out in a
+//! [`Ready`]. The same inputs always produce the same outputs, so tests can run a whole group in
+//! one thread and replay a failure from its seed.
 //!
-//! It is written to be read beside the paper ("In Search of an Understandable Consensus
-//! Algorithm", Ongaro and Ousterhout, 2014) and the thesis ("Consensus: Bridging Theory and
-//! Practice", Ongaro, 2014): "paper" and "thesis" in the comments are these two. A good order to
-//! read in is `types`, `message`, `raft`, `election`, `append`, `replication`, `drain`. The README
-//! beside this crate maps the sections of both to functions, and to the tests that show them.
+//! Comments cite the *paper* ("In Search of an Understandable Consensus Algorithm", Ongaro and
+//! Ousterhout, 2014) and the *thesis* ("Consensus: Bridging Theory and Practice", Ongaro, 2014).
+//! The crate's README maps their sections to functions and tests. Read the modules in this order:
+//! `types`, `message`, `raft`, `election`, `append`, `replication`, `drain`.
 //!
 //! # The contract
 //!
-//! 1. Give the replica an input: [`Raft::tick`], [`Raft::step`], [`Raft::propose`],
-//!    [`Raft::read_index`], [`Raft::transfer_leadership`], or one of the completions
-//!    [`Raft::persisted`], [`Raft::entries_read`], [`Raft::applied`], [`Raft::snapshot_taken`],
-//!    [`Raft::install_snapshot`], [`Raft::snapshot_sent`]. It changes the state and nothing else.
-//!    (Several inputs may be given before the next step: that is how a thousand
-//!    proposals become one write and one append.)
-//! 2. Drain: call [`Raft::ready`] until it returns `None`, and each time
-//!    - send [`Ready::messages`] at once;
-//!    - hand [`Ready::persist`] to the disk, which completes writes in the order in which they were
-//!      handed out. When one is durable, call [`Raft::persisted`], and send [`Persist::messages`];
-//!    - apply [`Ready::apply`] in order, and call [`Raft::applied`];
-//!    - serve [`Ready::reads`] once their index is applied;
-//!    - bring a snapshot to those whom [`Ready::send_snapshots`] names, and call
-//!      [`Raft::snapshot_sent`] when that has succeeded or failed.
+//! The caller alternates between two steps.
 //!
-//! Messages may be lost, doubled, reordered and delayed without limit. The disk may be as slow as
-//! it likes, but what it reported durable it must keep.
+//! First, give the replica an input: [`Raft::tick`], [`Raft::step`], [`Raft::propose`],
+//! [`Raft::read_index`] or [`Raft::transfer_leadership`]. Completions are inputs too:
+//! [`Raft::persisted`], [`Raft::entries_read`], [`Raft::applied`], [`Raft::snapshot_taken`],
+//! [`Raft::install_snapshot`] and [`Raft::snapshot_sent`]. An input only changes state. Give
+//! several in a row to batch them: a thousand proposals then become one write and one append.
+//!
+//! Second, *drain* the replica: call [`Raft::ready`] until it returns `None`. For each result:
+//!
+//! - Send [`Ready::messages`] at once.
+//! - Write [`Ready::persist`] to disk. Writes must complete in order. When one is durable, call
+//!   [`Raft::persisted`] and send [`Persist::messages`].
+//! - Apply [`Ready::apply`] in order, then call [`Raft::applied`].
+//! - Serve [`Ready::reads`] once their index is applied.
+//! - Send a snapshot to each follower in [`Ready::send_snapshots`], and report the outcome with
+//!   [`Raft::snapshot_sent`].
+//!
+//! The network may lose, duplicate, reorder and delay messages. The disk may be arbitrarily slow,
+//! but it must keep whatever it reported as durable.
 //!
 //! ```
 //! use bytes::Bytes;
@@ -62,57 +63,53 @@
 //! # }
 //! ```
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! The five properties of the paper's figure 3: Election Safety, Leader Append-Only, Log Matching,
-//! Leader Completeness, State Machine Safety. Beyond them:
+//! The five properties of the paper's figure 3 hold: Election Safety, Leader Append-Only, Log
+//! Matching, Leader Completeness and State Machine Safety. In addition:
 //!
-//! - *No message claims what is not durable.* Votes, terms and acknowledgements wait for the disk;
-//!   which message waits is decided in one place, when draining. The leader's own disk counts in a
-//!   quorum like any other, and only when it has written.
-//! - *A completion never speaks for a later write.* Each write has a name of its own, so an entry
-//!   that was truncated while it was being written is never taken for the one in its place.
-//! - *Reads are linearizable.* A read index is given out only after a quorum has shown, by what it sent
-//!   after the read arrived, to be of the leader's term, and only by a leader that has committed in it.
-//! - *Nothing a peer can send makes it panic.* Impossible messages are refused with a typed
-//!   [`StepError`] and change nothing. Assertions guard what this crate itself, or its caller, must
-//!   never do; they stay on in release builds, because stopping is better than lying.
-//! - *Everything is bounded*: what is in flight to a follower, what is uncommitted, what is cached,
-//!   what is handed out at once.
+//! - *Messages report only durable state.* Votes, terms and acknowledgements wait for the disk. The
+//!   leader counts towards a quorum only for entries on its own disk.
+//! - *A completion covers only its own write and earlier ones.* Each write has an id. An entry that
+//!   is truncated during its write is never mistaken for its replacement.
+//! - *Reads are linearizable.* A quorum must confirm the leader's term after the read arrives, and
+//!   the leader must have committed an entry in that term.
+//! - *No message causes a panic.* An impossible message returns a [`StepError`] and changes
+//!   nothing. Assertions catch only bugs in this crate or its caller, and stay on in release
+//!   builds.
+//! - *Memory is bounded.* There are limits on entries in flight, uncommitted entries, the cache,
+//!   and the entries handed out at once.
 //!
-//! # Beyond the paper
+//! # Beyond the basic algorithm
 //!
-//! *Pre-votes and CheckQuorum* (thesis, sections 9.6 and 6.2): a node that was cut off does not
-//! disturb the others when it returns, and a leader that is cut off steps down.
+//! *Pre-votes and CheckQuorum* (thesis, sections 9.6 and 6.2). A partitioned node does not disturb
+//! the others when it returns, and a partitioned leader steps down.
 //!
-//! *Early elections.* A silent leader may be slow or partitioned, so followers wait for an election
-//! timeout. But a connection that is *reset* says that the leader's process is dead. A follower
-//! that sees one may ask for pre-votes at once ([`Raft::peer_reset`]), and those whose own
-//! connection was reset too may grant; whoever still hears the leader refuses as ever, and whoever
-//! hears it again forgets the reset. So a crash costs a few round trips instead of a timeout, a mere
-//! hiccup between two nodes costs nothing, and a leader that lives is replaced only if a majority
-//! has lost it within one heartbeat interval, or does not hear it anyway. Safety does not depend on
-//! any of it: votes are votes. (It would not be sound beside leader leases, which count on the
-//! timeout; there are none.)
+//! *Early elections.* A silent leader may only be slow, so followers wait for the election timeout.
+//! A connection reset, however, suggests that the leader's process is dead. A follower that sees
+//! one asks for pre-votes at once ([`Raft::peer_reset`]), and followers that saw one too may grant
+//! them. A follower that still hears the leader grants nothing, and one that hears it again forgets
+//! the reset. A crash thus costs a few round trips instead of a timeout. A live leader is replaced
+//! only if a majority loses contact within one heartbeat interval. Safety is unaffected, because
+//! the voting rules stay the same.
 //!
-//! *Asynchronous storage* (thesis, section 10.2.1): the leader sends before it has written, and a
-//! replica goes on taking input while its disk works.
+//! *Asynchronous storage* (thesis, section 10.2.1). The leader sends entries before it has written
+//! them, and a replica accepts inputs while its disk works.
 //!
-//! *The log is mostly on disk.* Memory holds the terms of all entries, as runs, and a bounded
-//! number of recent entries. Older ones are asked for through [`Ready::read_entries`], whether to
-//! bring up a follower or to apply after a restart.
+//! *A log that is mostly on disk.* Memory holds the terms of all entries and a cache of recent
+//! entries. The replica requests older ones through [`Ready::read_entries`], for a lagging follower
+//! or to apply them after a restart.
 //!
-//! *Snapshots* (paper, section 7): see `snapshot`.
+//! *Snapshots* (paper, section 7). See `snapshot`.
 //!
-//! *Members may change* (paper, section 6; thesis, chapter 4): learners, one voter at a time or
-//! several through a joint configuration that is left by itself, and no voter removed before it was
-//! a learner. The configuration in force is the latest in the log ([`Raft::conf`]); a change is
-//! asked for with [`Raft::propose_membership`]. `membership`, `conf_change`, `conf_history` and
-//! `reconfigure` tell the story in that order.
+//! *Membership changes* (paper, section 6; thesis, chapter 4). [`Raft::propose_membership`] changes
+//! learners, one voter, or several voters through a joint configuration. The latest configuration
+//! in the log is in force ([`Raft::conf`]). See `membership`, `conf_change`, `conf_history` and
+//! `reconfigure`, in that order.
 //!
-//! # What is left out
+//! # Not included
 //!
-//! Lease reads.
+//! There are no lease reads. Leases rely on the election timeout, which early elections skip.
 
 mod append;
 mod conf_change;

@@ -1,18 +1,14 @@
-//! The log as the algorithm sees it: the term of every entry, the recent entries themselves, and
-//! how far it is durable, committed and applied.
+//! The in-memory view of the log, with its durable, committed and applied positions.
 //!
-//! The log proper is on disk. In memory are
+//! The full log is on disk. Memory holds two structures:
 //!
-//! - the *term runs*: the first index of each stretch of entries of one term. A log of a billion
-//!   entries has as many runs as it has seen leaders, so the term of any entry is a binary search
-//!   away and no consistency check ever waits for the disk;
-//! - a *cache* of the newest entries, contiguous up to the last. An entry that is not durable is
-//!   always in it, as it exists nowhere else. Durable ones are dropped from the front to keep the
-//!   cache within its bound, and read back when a lagging follower, or application after a
-//!   restart, needs them.
+//! - The *term runs* give the first index of each term. A binary search finds the term of any
+//!   entry, so a consistency check never waits for the disk.
+//! - The *cache* holds the newest entries, including all that are not durable yet. Durable entries
+//!   are evicted from the front, and read back from disk when needed.
 //!
-//! Runs and cache change in the same calls, so that the cache cannot keep an entry the log has
-//! dropped (the divergence of cockroach issues 36383 and 63302).
+//! Both change in the same calls, so the cache cannot keep an entry that the log has dropped
+//! (cockroach issues 36383 and 63302).
 
 mod base;
 mod check;
@@ -24,51 +20,47 @@ use buggify::{Canary, Point};
 
 use crate::types::{Entry, EntryId, LogIndex, Term};
 
-/// A stretch of entries of one term: up to the next run, or the end of the log.
+/// Consecutive entries of one term. A run ends at the next run or at the end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct TermRun {
     first: LogIndex,
     term: Term,
 }
 
-/// See the module.
-///
 /// Invariant: `base <= applied <= applying <= commit <= last`, and `durable <= handed_out <= last`.
-/// A commit index may be ahead of `durable`: a leader may commit what a majority of others holds.
+/// `commit` may exceed `durable`, because the other nodes can form a majority.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Log {
-    /// The entry up to which a snapshot replaces the log.
+    /// The last entry that a snapshot has replaced. The log begins after it.
     base: EntryId,
-    /// The disk has not been told of `base`.
+    /// True if `base` still has to be handed to the disk.
     base_unwritten: bool,
-    /// Invariant: indexes and terms rise; the first begins right behind `base`.
+    /// Invariant: indexes and terms increase, and the first run begins right after `base`.
     runs: Vec<TermRun>,
     /// The last entry, or `base`.
     last: EntryId,
-    /// The time of the last entry; or, while that is not cached, one not below it.
+    /// The time of the last entry. It may be later than that if the entry is not cached.
     last_time_ms: u64,
     /// The newest entries. Invariant: contiguous, and ends at `last` unless it is empty.
     cache: VecDeque<Entry>,
     /// The sum of the sizes in `cache`.
     cache_bytes: usize,
-    /// The bound of `cache_bytes`, as far as the cached entries are durable.
+    /// The limit for `cache_bytes`. Only entries that are not durable may exceed it.
     cache_bytes_max: usize,
     /// The last entry handed to the disk, durable or not.
     handed_out: LogIndex,
     /// The last entry that is durable here.
     durable: LogIndex,
-    /// The disk holds, or has been handed, entries from here on that the log has dropped.
+    /// A pending truncation: the disk must drop its entries from this index on.
     truncate_from: Option<LogIndex>,
     /// The last entry known to be committed.
     commit: LogIndex,
     /// The last entry handed out for application.
     applying: LogIndex,
-    /// The last entry that was applied.
     applied: LogIndex,
 }
 
 impl Log {
-    /// Adds an entry at the end.
     pub(crate) fn append(&mut self, entry: Entry) {
         assert!(
             entry.id.index == self.last.index.next() && entry.id.term >= self.last.term,
@@ -89,7 +81,7 @@ impl Log {
         self.evict();
     }
 
-    /// Drops `index` and everything behind it.
+    /// Drops the entries from `index` on.
     pub(crate) fn truncate_from(&mut self, index: LogIndex) {
         assert!(
             index > self.commit && index <= self.last.index,
@@ -125,7 +117,7 @@ impl Log {
         self.durable = self.durable.min(kept);
     }
 
-    /// The log is known to be committed up to here. Never goes back.
+    /// Advances the commit index, which never decreases.
     pub(crate) fn commit_to(&mut self, index: LogIndex) {
         assert!(
             index <= self.last.index,
@@ -135,7 +127,6 @@ impl Log {
         self.commit = self.commit.max(index);
     }
 
-    /// The log is durable up to here.
     pub(crate) fn durable_to(&mut self, index: LogIndex) {
         assert!(
             index <= self.handed_out,
@@ -146,7 +137,6 @@ impl Log {
         self.evict();
     }
 
-    /// The state machine has applied everything up to here.
     pub(crate) fn applied_to(&mut self, index: LogIndex) {
         assert!(
             index <= self.applying,
@@ -156,7 +146,7 @@ impl Log {
         self.applied = self.applied.max(index);
     }
 
-    /// Where to cut the disk's log and what to add to it, to make it equal to this one.
+    /// Takes the truncation and the new entries that bring the disk up to date.
     pub(crate) fn take_unwritten(&mut self) -> (Option<LogIndex>, Vec<Entry>) {
         let entries = if self.handed_out < self.last.index {
             self.cached(self.handed_out.next(), self.last.index, usize::MAX)
@@ -168,17 +158,17 @@ impl Log {
         (self.truncate_from.take(), entries)
     }
 
-    /// Where the disk's log is to begin, if that has changed.
+    /// Takes the base, if it has changed since the last write.
     pub(crate) fn take_unwritten_base(&mut self) -> Option<EntryId> {
         std::mem::take(&mut self.base_unwritten).then_some(self.base)
     }
 
-    /// Whether the log is nothing but a base that the disk has not been told of.
+    /// Returns true if the log is empty and its base has not been written yet.
     pub(crate) fn is_reset(&self) -> bool {
         self.base_unwritten && self.base == self.last
     }
 
-    /// Whether the disk lacks something of this log.
+    /// Returns true if some change has not been handed to the disk.
     pub(crate) fn has_unwritten(&self) -> bool {
         self.base_unwritten || self.truncate_from.is_some() || self.handed_out < self.last.index
     }
@@ -194,7 +184,7 @@ impl Log {
         Some(entries)
     }
 
-    /// Committed entries up to here have been handed out for application.
+    /// Records that entries up to `index` were handed to the state machine.
     pub(crate) fn applying_to(&mut self, index: LogIndex) {
         assert!(
             index <= self.commit,
@@ -204,8 +194,8 @@ impl Log {
         self.applying = self.applying.max(index);
     }
 
-    /// Entries from the cache, from `first` up to `last` or `bytes_max` (but at least one).
-    /// `None` if `first` is not cached.
+    /// Returns cached entries from `first` to `last`, limited to `bytes_max` but at least one.
+    /// Returns `None` if `first` is not cached.
     pub(crate) fn cached(
         &self,
         first: LogIndex,
@@ -233,7 +223,6 @@ impl Log {
         Some(entries.take(count).cloned().collect())
     }
 
-    /// The first cached entry.
     pub(crate) fn cache_first(&self) -> Option<LogIndex> {
         self.cache.front().map(|entry| entry.id.index)
     }
@@ -272,13 +261,15 @@ impl Log {
         })
     }
 
-    /// Whether the log holds this very entry.
+    /// Returns true if the log has an entry with this index and term.
     pub(crate) fn contains(&self, id: EntryId) -> bool {
         self.term(id.index) == Some(id.term)
     }
 
-    /// The last entry at or below `index` whose term is at most `term`: all that can be equal in
-    /// the log of someone who has `term` at `index`, because terms never fall along a log.
+    /// Returns the last entry at or before `index` whose term is at most `term`.
+    ///
+    /// Terms never decrease along a log. So this is the last entry up to `index` that can match a
+    /// log with `term` at `index`.
     pub(crate) fn last_at_most(&self, index: LogIndex, term: Term) -> EntryId {
         let runs = self.runs.partition_point(|run| run.term <= term);
         if runs == 0 {

@@ -1,55 +1,41 @@
-//! Who belongs to the group: one configuration, and its bytes.
+//! A group's configuration and its encoding.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::types::NodeId;
 
-/// The members of a group, in the form that joint consensus needs (paper, section 6; thesis,
-/// section 4.3): a plain configuration, or the passage from one to the next, in which a majority of
-/// *each* half is needed for everything.
+/// The members of a group (paper, section 6; thesis, section 4.3).
 ///
-/// Without any members, it is what a node has that is still to be told who belongs.
+/// A joint configuration has two sets of voters, and every decision needs a majority of each. A
+/// joining node has an empty configuration until it learns the members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ConfState {
     /// Members whose votes and disks count. In a joint configuration, the incoming half.
     pub voters: BTreeSet<NodeId>,
-    /// Members that receive the log, but count for nothing.
+    /// Members that receive the log but are part of no quorum.
     pub learners: BTreeSet<NodeId>,
     /// In a joint configuration, the outgoing half; otherwise empty.
     pub voters_outgoing: BTreeSet<NodeId>,
     /// Outgoing voters that become learners when the joint configuration is left.
     pub learners_next: BTreeSet<NodeId>,
-    /// Whether the leader leaves the joint configuration by itself. Set in every joint
-    /// configuration there is: one that must be left by hand can be forgotten (openraft's ends in
-    /// joint for good when two changes race).
+    /// True if the leader leaves the joint configuration automatically. Every joint configuration
+    /// sets this, because a manual second step can be forgotten.
     pub auto_leave: bool,
 }
 
-/// Bytes that are not a configuration.
+/// The reason why a configuration could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfDecodeError {
-    /// The bytes end too early, or too late.
+    /// The input is too short or too long.
     #[error("a configuration of another length than its {found} bytes")]
-    Length {
-        /// Bytes found.
-        found: usize,
-    },
-    /// Written by a version we do not know.
+    Length { found: usize },
     #[error("configuration of version {found}, newer than the {known} that is known here")]
-    Version {
-        /// Version found.
-        found: u8,
-        /// Version known.
-        known: u8,
-    },
+    Version { found: u8, known: u8 },
     /// The sets contradict each other.
     #[error("not a configuration: {what}")]
-    Contradiction {
-        /// What is wrong.
-        what: &'static str,
-    },
+    Contradiction { what: &'static str },
 }
 
 impl ConfState {
@@ -61,17 +47,16 @@ impl ConfState {
         }
     }
 
-    /// Whether this is the passage between two configurations.
     pub fn is_joint(&self) -> bool {
         !self.voters_outgoing.is_empty()
     }
 
-    /// Whether nobody belongs.
     pub fn is_empty(&self) -> bool {
         self.members().is_empty()
     }
 
-    /// The configuration that a joint one is left for. A plain one is its own.
+    /// Returns the configuration that results from leaving this joint one. A plain configuration
+    /// stays the same.
     #[must_use]
     pub fn left(&self) -> ConfState {
         ConfState {
@@ -81,12 +66,12 @@ impl ConfState {
         }
     }
 
-    /// Whether the node is a voter in either half.
+    /// Returns true if the node is a voter in either half.
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters.contains(&node) || self.voters_outgoing.contains(&node)
     }
 
-    /// Whether the node is a member of any kind.
+    /// Returns true if the node is a voter or a learner.
     pub fn contains(&self, node: NodeId) -> bool {
         self.is_voter(node) || self.learners.contains(&node) || self.learners_next.contains(&node)
     }
@@ -107,7 +92,6 @@ impl ConfState {
         self.voters.union(&self.voters_outgoing).copied()
     }
 
-    /// Whether the node is the only voter, so that it decides alone.
     pub fn is_only_voter(&self, node: NodeId) -> bool {
         self.all_voters().eq([node])
     }
@@ -115,9 +99,10 @@ impl ConfState {
     /// The version that [`ConfState::encode`] writes.
     pub const VERSION: u8 = 1;
 
-    /// The bytes for disk and peers: the version, a byte of flags (bit 0: `auto_leave`), then for
-    /// each of the four sets, in the order of the fields, the count in two bytes and the ids in
-    /// eight each, ascending. Little-endian.
+    /// Encodes the configuration for disks and peers, in little-endian order.
+    ///
+    /// A version byte and a flags byte (bit 0: `auto_leave`) come first. The four sets follow in
+    /// field order, each as a `u16` count and ascending `u64` ids.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![ConfState::VERSION, u8::from(self.auto_leave)];
         for set in self.sets() {
@@ -128,10 +113,7 @@ impl ConfState {
         bytes
     }
 
-    /// Reads back what [`ConfState::encode`] wrote.
-    ///
-    /// # Errors
-    /// For bytes that are no configuration, one that contradicts itself, or one of a newer version.
+    /// Decodes and validates bytes written by [`ConfState::encode`].
     pub fn decode(bytes: &[u8]) -> Result<ConfState, ConfDecodeError> {
         let length = ConfDecodeError::Length { found: bytes.len() };
         let mut rest = Fields(bytes);
@@ -182,7 +164,7 @@ impl ConfState {
         ]
     }
 
-    /// What no configuration can be, if this is so.
+    /// Returns the reason why this configuration is invalid, if it is.
     pub(crate) fn contradiction(&self) -> Option<&'static str> {
         let is_voter = |node: &NodeId| self.is_voter(*node);
         let first = |set: &BTreeSet<NodeId>| set.first().is_some_and(|node| node.0 == 0);
@@ -207,8 +189,8 @@ impl ConfState {
 }
 
 impl fmt::Display for ConfState {
-    /// Such as `voters {n1 n2} learners {n3}`; in a joint configuration
-    /// `voters {n1 n4} and {n1 n2} learners {n3} then {n2}`.
+    /// Formats as `voters {n1 n2} learners {n3}`, or if joint as
+    /// `voters {n1 n4} and {n1 n2} learners {n3} then learners {n2}`.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "voters {}", Ids(&self.voters))?;
         if self.is_joint() {
@@ -224,7 +206,6 @@ impl fmt::Display for ConfState {
     }
 }
 
-/// Shows a set of nodes.
 struct Ids<'a>(&'a BTreeSet<NodeId>);
 
 impl fmt::Display for Ids<'_> {
@@ -238,7 +219,7 @@ impl fmt::Display for Ids<'_> {
     }
 }
 
-/// Bytes that are read from the front.
+/// A cursor that reads fixed-size fields.
 pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
 
 impl Fields<'_> {

@@ -1,7 +1,7 @@
-//! What nodes say to each other: one struct a kind, by the paper's names, own fields only.
+//! Messages between nodes, named as in the paper.
 //!
-//! Every kind has a `term`. Except where its documentation says otherwise, it is the sender's
-//! current term, and a receiver with a lower one adopts it (paper, section 5.1).
+//! Every message has a `term`. Unless noted otherwise, it is the sender's current term, and a
+//! receiver with a lower term adopts it (paper, section 5.1).
 
 use std::fmt;
 
@@ -11,23 +11,16 @@ use crate::types::{
     ClusterId, Entry, EntryId, EntryKind, GroupId, LogIndex, NodeId, Round, Session, Term,
 };
 
-/// A message with its address. Cluster and group are part of it, so that a message that strays
-/// into another cluster is refused and not believed.
+/// An addressed message. It names its cluster and group, so that other clusters can refuse it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Envelope {
-    /// The cluster of sender and receiver.
     pub cluster: ClusterId,
-    /// The group of sender and receiver.
     pub group: GroupId,
-    /// The sender.
     pub from: NodeId,
-    /// The receiver.
     pub to: NodeId,
-    /// What is said.
     pub message: Message,
 }
 
-/// The kinds of messages.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
     RequestPreVote(RequestPreVote),
@@ -44,7 +37,6 @@ pub enum Message {
 }
 
 impl Message {
-    /// The term the message names.
     pub fn term(&self) -> Term {
         match self {
             Message::RequestPreVote(message) => message.term,
@@ -61,7 +53,6 @@ impl Message {
         }
     }
 
-    /// The name of the kind.
     fn kind(&self) -> &'static str {
         match self {
             Message::RequestPreVote(_) => "RequestPreVote",
@@ -78,8 +69,8 @@ impl Message {
         }
     }
 
-    /// The highest term and the highest index anywhere in the message, apart from entries (which
-    /// [`AppendEntries::validate`] holds to what is around them).
+    /// Returns the highest term and index in the message. Entries are excluded, because
+    /// [`AppendEntries::validate`] checks them.
     pub(crate) fn highest_claim(&self) -> EntryId {
         let term = self.term();
         match self {
@@ -123,7 +114,7 @@ impl Message {
         }
     }
 
-    /// The session that is answered, if this is an answer to a leader.
+    /// Returns the session that a response to the leader echoes.
     pub(crate) fn answered_session(&self) -> Option<Session> {
         match self {
             Message::AppendEntriesResponse(response) => Some(response.session),
@@ -141,7 +132,7 @@ impl Message {
         }
     }
 
-    /// Whether only the leader of the message's term can have sent it.
+    /// Returns true for messages that only a leader sends.
     pub fn is_from_leader(&self) -> bool {
         matches!(
             self,
@@ -153,10 +144,11 @@ impl Message {
     }
 }
 
-/// "Could I win an election?" (thesis, section 9.6). Changes nothing at the receiver.
+/// Asks whether the sender could win an election (thesis, section 9.6). It changes neither the
+/// receiver's term nor its vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestPreVote {
-    /// The term the sender would campaign in: its own plus one. Not adopted by the receiver.
+    /// The sender's term plus one. The receiver does not adopt it.
     pub term: Term,
     /// The last entry of the sender's log.
     pub last: EntryId,
@@ -165,56 +157,49 @@ pub struct RequestPreVote {
 /// The answer to [`RequestPreVote`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestPreVoteResponse {
-    /// If granted, the term that was asked for; if not, the voter's own, so that a sender that has
-    /// fallen behind learns it (etcd issue 8243).
+    /// The requested term if granted. Otherwise the voter's term, so that an outdated sender learns
+    /// it (etcd issue 8243).
     pub term: Term,
-    /// Whether the sender would vote for the receiver.
     pub granted: bool,
 }
 
-/// "Vote for me" (paper, section 5.2).
+/// A candidate's request for a vote (paper, section 5.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestVote {
-    /// The candidate's term.
     pub term: Term,
     /// The last entry of the candidate's log.
     pub last: EntryId,
-    /// The leader itself asked for this election, so its being alive is no reason to refuse
-    /// (thesis, section 4.2.3).
+    /// True if the leader requested this election. Voters then answer even though the leader is
+    /// alive (thesis, section 4.2.3).
     pub transfer: bool,
 }
 
 /// The answer to [`RequestVote`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestVoteResponse {
-    /// The voter's term.
     pub term: Term,
-    /// Whether the receiver has the vote.
     pub granted: bool,
 }
 
-/// Replicates entries, and says how far the log is committed (paper, section 5.3). Without entries
-/// it probes, or brings only news of the commit index.
+/// Replicates entries (paper, section 5.3). Without entries, it probes the follower's log or
+/// announces a new commit index.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AppendEntries {
-    /// The leader's term.
     pub term: Term,
     /// The entry before `entries`.
     pub prev: EntryId,
-    /// The leader's commit index. The receiver takes it only as far as this message reaches.
+    /// The leader's commit index. The receiver caps it at this message's last entry.
     pub commit: LogIndex,
-    /// The round this message belongs to.
     pub round: Round,
-    /// The session of the receiver with the leader.
     pub session: Session,
     /// Entries at consecutive positions after `prev`.
     pub entries: Vec<Entry>,
 }
 
 impl AppendEntries {
-    /// Checks that the entries follow `prev` without a gap, in terms that never fall and are not
-    /// above the message's own: what every log looks like, whoever wrote it. And that changes of
-    /// members can be read, because they are in force as soon as they are taken.
+    /// Checks that the entries follow `prev` without gaps, and that their terms neither decrease
+    /// nor exceed the message's term. Membership entries must decode, because they take effect as
+    /// soon as they are appended.
     pub(crate) fn validate(&self) -> Result<(), StepError> {
         let mut previous = self.prev;
         if previous.term > self.term {
@@ -251,89 +236,75 @@ impl AppendEntries {
     }
 }
 
-/// The answer to [`AppendEntries`]. An acceptance leaves only when what it claims is durable.
+/// The answer to [`AppendEntries`]. An acceptance is sent only after its entries are durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct AppendEntriesResponse {
-    /// The follower's term.
     pub term: Term,
-    /// The round of the message that is answered.
+    /// Echoes the request's round.
     pub round: Round,
-    /// The session that message named.
+    /// Echoes the request's session.
     pub session: Session,
-    /// What became of it.
     pub outcome: AppendOutcome,
 }
 
-/// What became of an [`AppendEntries`].
+/// The result of the follower's consistency check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AppendOutcome {
-    /// The follower's log equals the leader's up to here, durably.
-    Accepted {
-        /// The position up to which the logs are equal.
-        match_index: LogIndex,
-    },
+    /// The follower's durable log matches the leader's up to `match_index`.
+    Accepted { match_index: LogIndex },
     /// The follower's log has another entry, or none, at `prev`.
     Rejected {
-        /// The index of the `prev` that was refused, which tells the leader what is answered.
+        /// The index of the rejected `prev`, which identifies the request.
         prev: LogIndex,
-        /// The follower's best guess where the logs might meet: its last entry at or below `prev`
-        /// whose term is not above that of `prev`. One refusal skips a whole term, as in the
-        /// closing remark of paper section 5.3.
+        /// The follower's last entry at or before `prev` whose term does not exceed that of `prev`.
+        /// It lets the leader skip a whole term per rejection (paper, end of section 5.3).
         hint: EntryId,
     },
 }
 
-/// "I am still the leader" (paper, section 5.2).
+/// Maintains the leader's authority (paper, section 5.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Heartbeat {
-    /// The leader's term.
     pub term: Term,
-    /// The commit index, at most what the receiver is known to hold: a heartbeat checks no entry,
-    /// so it may not commit one that was not checked before.
+    /// The commit index, capped at the receiver's match index because a heartbeat has no
+    /// consistency check.
     pub commit: LogIndex,
-    /// The round this message belongs to.
     pub round: Round,
-    /// The session of the receiver with the leader.
     pub session: Session,
 }
 
-/// The answer to [`Heartbeat`]; also sent ahead of an [`AppendEntriesResponse`] that waits for the
-/// disk while the leader waits for the round.
+/// The answer to [`Heartbeat`]. It also confirms a round early, while an [`AppendEntriesResponse`]
+/// waits for the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct HeartbeatResponse {
-    /// The follower's term.
     pub term: Term,
-    /// The round of the message that is answered.
+    /// Echoes the request's round.
     pub round: Round,
-    /// The session that message named.
+    /// Echoes the request's session.
     pub session: Session,
 }
 
 /// A follower asks for a read index (thesis, section 6.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ReadIndex {
-    /// The follower's term.
     pub term: Term,
-    /// Names the request to the one who asks.
+    /// An id that the follower chooses and the response echoes.
     pub request: u64,
 }
 
 /// The leader's answer to [`ReadIndex`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ReadIndexResponse {
-    /// The leader's term.
     pub term: Term,
-    /// The request that is answered.
     pub request: u64,
-    /// State that has applied this position is recent enough for every read that began before the
-    /// request was sent.
+    /// Once this index is applied, the follower may serve every read that arrived before it sent
+    /// the request.
     pub index: LogIndex,
 }
 
-/// The leader hands over: start an election now (thesis, section 3.10).
+/// Tells the target of a leadership transfer to start an election at once (thesis, section 3.10).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TimeoutNow {
-    /// The leader's term.
     pub term: Term,
 }
 
@@ -419,7 +390,7 @@ impl fmt::Display for Message {
     }
 }
 
-/// One entry by its id, several by the ids of the first and the last.
+/// Writes the ids of the first and the last entry.
 fn write_entries(formatter: &mut fmt::Formatter<'_>, entries: &[Entry]) -> fmt::Result {
     match entries {
         [] => Ok(()),

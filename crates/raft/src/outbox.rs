@@ -1,10 +1,9 @@
-//! Messages on their way out.
+//! Outgoing messages.
 
 use crate::message::{AppendEntriesResponse, AppendOutcome, Envelope, Message};
 use crate::types::{ClusterId, GroupId, NodeId};
 
-/// Messages said since the last drain. Which of them may leave at once, and which wait for the
-/// disk, is decided there and nowhere else (`drain`).
+/// Messages queued since the last drain. `drain` decides which of them wait for the disk.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Outbox {
     cluster: ClusterId,
@@ -40,7 +39,7 @@ impl Outbox {
         });
     }
 
-    /// Sends an acceptance. One that follows another directly takes its place: it says more.
+    /// Queues an acceptance, merging it with one that directly precedes it.
     pub(crate) fn send_acceptance(&mut self, to: NodeId, response: AppendEntriesResponse) {
         if let Some(Envelope {
             to: last_to,

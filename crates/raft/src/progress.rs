@@ -1,4 +1,4 @@
-//! What the leader knows of one follower, and how much it may send to it.
+//! The leader's view of one follower, and flow control.
 //!
 //! ```text
 //!              accepted
@@ -12,10 +12,12 @@
 //!                to Replicate when an acceptance shows that the log continues what is held
 //! ```
 //!
-//! In `Probe` the leader does not know where the follower's log agrees with its own: it sends one
-//! append and waits for the answer. In `Replicate` it does, and streams: `next_index` runs ahead
-//! of `match_index` by what is in flight. In `Snapshot` the follower lacks entries that the leader
-//! has dropped: nothing but heartbeats is sent to it while a snapshot is brought to it.
+//! - In `Probe`, the leader does not know where the logs match. It sends one append and waits for
+//!   the answer.
+//! - In `Replicate`, it streams entries. Those between `match_index` and `next_index` are in
+//!   flight.
+//! - In `Snapshot`, the follower needs entries that the leader has compacted. It gets only
+//!   heartbeats until the snapshot has been sent.
 
 use std::collections::VecDeque;
 
@@ -23,50 +25,50 @@ use buggify::{Canary, Point};
 
 use crate::types::{LogIndex, ReadRequestId, Round, Session};
 
-/// See the module.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Progress {
-    /// The follower holds the leader's log up to here, durably. Never falls within a term.
+    /// The follower's durable log matches the leader's up to this index. It never decreases within
+    /// a term.
     pub(crate) match_index: LogIndex,
-    /// The next entry to send. Invariant: above `match_index`, at most one behind the last entry.
+    /// The next entry to send. Invariant: `match_index < next_index <= last + 1`.
     pub(crate) next_index: LogIndex,
     pub(crate) state: ProgressState,
-    /// The highest commit index the follower can have taken from what was sent to it.
+    /// The highest commit index that the follower can have learned from the messages sent.
     pub(crate) commit_sent: LogIndex,
-    /// Names what is said to the follower while it is a member, so that answers from before it left
-    /// and came again are known as such.
+    /// Distinguishes current responses from those sent before the follower was removed and added
+    /// again.
     pub(crate) session: Session,
-    /// Set when the follower is no longer a member: it is told that, then dropped.
+    /// Set once the follower has been removed.
     pub(crate) leaving: Option<Leaving>,
     /// Ticks since the follower was last heard from in this term and session.
     pub(crate) quiet_ticks: u32,
-    /// The follower has said that it stops soon: it does not take over.
+    /// The follower has announced its shutdown, so it must not become the leader.
     pub(crate) is_stopping: bool,
     /// The latest round the follower has answered.
     pub(crate) round: Round,
-    /// It was among the first to answer when everybody was asked last: rounds ask it.
+    /// The follower was among the fastest in the last round that asked everybody. Later rounds ask
+    /// only such followers.
     pub(crate) is_near: bool,
-    /// Entries for the follower are being read back from the disk.
+    /// The pending disk read for this follower.
     pub(crate) reading: Option<ReadRequestId>,
-    /// The last attempt to read entries back failed: not again before the next heartbeat.
+    /// The last disk read failed. It is retried after the next heartbeat.
     pub(crate) read_failed: bool,
-    /// What the next answer to a heartbeat is to set in motion. At most one thing per heartbeat
-    /// interval, however many heartbeats read rounds cause in between.
+    /// The repair that the next heartbeat response triggers. There is at most one per heartbeat
+    /// interval, even if read rounds send more heartbeats.
     pub(crate) on_heartbeat_response: OnHeartbeatResponse,
-    /// An append without entries is due, beyond the window if need be: its answer repairs whatever
-    /// was lost.
+    /// An empty append is due, even if the window is full. Its response reveals any lost messages.
     pub(crate) check_due: bool,
     /// `match_index` when the last heartbeat was sent.
     match_at_heartbeat: LogIndex,
 }
 
-/// What keeps one that was removed among those who are sent to. The removal may not be committed, and
-/// the one it concerns should hear that it is: it would wait for a leader for ever.
+/// A removed member that still receives messages. It should learn that its removal is committed, or
+/// it would wait for a leader forever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Leaving {
     /// The entry that removes it.
     pub(crate) index: LogIndex,
-    /// Ticks since that was committed.
+    /// Ticks since that entry was committed.
     pub(crate) ticks: u32,
 }
 
@@ -75,37 +77,37 @@ pub(crate) struct Leaving {
 pub(crate) enum ProgressState {
     /// One append at a time, until one is accepted.
     Probe {
-        /// The append is under way.
+        /// True while the probe is unanswered.
         waiting: bool,
     },
-    /// As many as the window allows.
+    /// As many appends as the window allows.
     Replicate(Inflight),
-    /// None: the follower needs a snapshot.
+    /// No appends, because the follower needs a snapshot.
     Snapshot(Delivery),
 }
 
-/// How it stands with the snapshot that a follower needs.
+/// The state of a snapshot transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Delivery {
-    /// It is to be asked for.
+    /// The next drain asks the caller to send a snapshot.
     Due,
-    /// It was asked for.
+    /// The caller is sending it.
     Asked,
-    /// It has failed: after so many ticks the follower is probed again, and rejects if it still
-    /// needs one.
+    /// The transfer failed. After this many ticks, a probe checks whether the follower still needs
+    /// a snapshot.
     Failed(u32),
 }
 
-/// What an answer to a heartbeat, which proves the follower alive, says about the silence before.
+/// The action to take when a heartbeat response shows that the follower is alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum OnHeartbeatResponse {
     /// Nothing is overdue.
     Nothing,
     /// The probe, or its answer, may be lost: send it again.
     Probe,
-    /// Nothing that was in flight has been acknowledged for a whole heartbeat interval: appends or
-    /// their answers may be lost, which would keep the window full for ever (etcd raft PR 31,
-    /// hashicorp raft issue 612).
+    /// Send an empty append, because nothing was acknowledged for a whole heartbeat interval. Lost
+    /// messages would otherwise keep the window full forever (etcd raft PR 31, hashicorp raft issue
+    /// 612).
     Check,
 }
 
@@ -123,7 +125,7 @@ impl Inflight {
         self.bytes += bytes;
     }
 
-    /// Everything up to `index` has arrived.
+    /// Releases the appends acknowledged up to `index`.
     fn free_to(&mut self, index: LogIndex) {
         while let Some(&(last, bytes)) = self.appends.front()
             && last <= index
@@ -141,14 +143,13 @@ impl Inflight {
         self.bytes
     }
 
-    /// Whether nothing more may be sent.
     pub(crate) fn is_full(&self, messages_max: usize, bytes_max: usize) -> bool {
         self.appends.len() >= messages_max || (self.bytes >= bytes_max && !self.appends.is_empty())
     }
 }
 
 impl Progress {
-    /// A new leader knows nothing: it probes, optimistically, from the end of its log.
+    /// Starts in `Probe`. A new leader guesses that the follower has its whole log.
     pub(crate) fn new(next_index: LogIndex, session: Session) -> Progress {
         Progress {
             match_index: LogIndex(0),
@@ -169,7 +170,8 @@ impl Progress {
         }
     }
 
-    /// Appends up to `last` (which is the index before them if they are empty) are being sent.
+    /// Records an append that ends at `last`. For an empty append, `last` is the index of its
+    /// `prev`.
     pub(crate) fn sent(&mut self, last: LogIndex, bytes: usize, commit: LogIndex) {
         self.check_due = false;
         self.commit_sent = self.commit_sent.max(commit.min(last));
@@ -183,8 +185,8 @@ impl Progress {
         }
     }
 
-    /// The follower holds everything up to `index`, and the leader's log begins behind `base`.
-    /// Returns whether that is news.
+    /// Records an acceptance up to `index`, and returns true if `match_index` advanced. `base` is
+    /// the base of the leader's log.
     pub(crate) fn accepted(&mut self, index: LogIndex, base: LogIndex) -> bool {
         if index < self.match_index {
             return false;
@@ -198,8 +200,7 @@ impl Progress {
                 self.state = ProgressState::Replicate(Inflight::default());
             }
             ProgressState::Replicate(inflight) => inflight.free_to(index),
-            // Whether it is the snapshot that was asked for, or an older one, or none: the log
-            // continues it.
+            // The follower has reached the log, with or without the requested snapshot.
             ProgressState::Snapshot(_) if index >= base => {
                 self.next_index = index.next();
                 self.state = ProgressState::Replicate(Inflight::default());
@@ -209,9 +210,10 @@ impl Progress {
         is_news
     }
 
-    /// Whether a rejection of an append after `prev` concerns what was sent last, rather than
-    /// something long since overtaken. One who rejects what it has acknowledged has lost its disk:
-    /// no probe will make that good, so it is not heeded.
+    /// Returns true if a rejection of `prev` answers an outstanding append.
+    ///
+    /// A rejection of acknowledged entries is ignored. Either it is stale, or the follower has lost
+    /// its disk, which no probe can repair.
     pub(crate) fn is_current_rejection(&self, prev: LogIndex) -> bool {
         prev > self.match_index
             && match self.state {
@@ -221,14 +223,14 @@ impl Progress {
             }
     }
 
-    /// The follower lacks what the leader has dropped.
+    /// Enters `Snapshot`, because the follower needs compacted entries.
     pub(crate) fn needs_snapshot(&mut self) {
         self.state = ProgressState::Snapshot(Delivery::Due);
         self.check_due = false;
         self.reading = None;
     }
 
-    /// Whether a snapshot is to be asked for now; from then on it is.
+    /// Returns true once for each snapshot that the caller must send.
     pub(crate) fn take_snapshot_due(&mut self) -> bool {
         let is_due = matches!(self.state, ProgressState::Snapshot(Delivery::Due));
         if is_due {
@@ -237,8 +239,8 @@ impl Progress {
         is_due
     }
 
-    /// The transfer of a snapshot that ends with `last` has ended. A failed one is not tried again
-    /// for `patience_ticks`.
+    /// Records the outcome of sending a snapshot that ends with `last`. A failure is retried after
+    /// `patience_ticks`.
     pub(crate) fn snapshot_sent(
         &mut self,
         last: LogIndex,
@@ -255,7 +257,6 @@ impl Progress {
         }
     }
 
-    /// Time goes on by one tick.
     pub(crate) fn tick(&mut self) {
         self.quiet_ticks = self.quiet_ticks.saturating_add(1);
         if let ProgressState::Snapshot(Delivery::Failed(ticks)) = &mut self.state {
@@ -266,7 +267,7 @@ impl Progress {
         }
     }
 
-    /// The logs may meet at `meeting`, or below: probe there, at once.
+    /// Probes at `meeting`, the highest index at which the logs may match.
     pub(crate) fn probe_from(&mut self, meeting: LogIndex) {
         self.next_index = meeting.max(self.match_index).next();
         self.state = ProgressState::Probe { waiting: false };
@@ -274,14 +275,13 @@ impl Progress {
         self.reading = None;
     }
 
-    /// The connection is gone, and with it what was in flight: probe, but not before something is
-    /// heard.
+    /// Treats the appends in flight as lost. Probing resumes when the follower answers again.
     pub(crate) fn disconnected(&mut self) {
         self.probe_from(self.match_index);
         self.state = ProgressState::Probe { waiting: true };
     }
 
-    /// A heartbeat is being sent, as one is at regular intervals.
+    /// Records a periodic heartbeat, and chooses the repair that its response will trigger.
     pub(crate) fn heartbeat(&mut self) {
         self.read_failed = false;
         if self.is_replicating() && buggify::point(Point::ProbeUnasked) {
@@ -302,7 +302,7 @@ impl Progress {
         self.match_at_heartbeat = self.match_index;
     }
 
-    /// A message of the leader's round `round` was answered; `latest` is the round it is in now.
+    /// Records a response to `round`. `latest` is the leader's current round.
     pub(crate) fn answered(&mut self, round: Round, latest: Round) {
         let round = match buggify::canary(Canary::LateAnswerConfirmsRound) {
             false => round.min(latest),
@@ -311,12 +311,11 @@ impl Progress {
         self.round = self.round.max(round);
     }
 
-    /// Whether an answer to this session is one to what is said now.
     pub(crate) fn is_of_session(&self, session: Session) -> bool {
         session == self.session || buggify::canary(Canary::LateAnswerOfOldSession)
     }
 
-    /// A heartbeat was answered.
+    /// Triggers the repair chosen at the last periodic heartbeat.
     pub(crate) fn heartbeat_answered(&mut self) {
         if buggify::canary(Canary::LostAppendNotRepaired) {
             return;
@@ -340,12 +339,12 @@ impl Progress {
         matches!(self.state, ProgressState::Snapshot(_))
     }
 
-    /// Whether nothing may be sent before something is heard.
+    /// Returns true if appends are paused until the follower answers.
     pub(crate) fn is_silent(&self) -> bool {
         matches!(self.state, ProgressState::Probe { waiting: true })
     }
 
-    /// Makes equal what only counts time.
+    /// Normalizes the timers for a fingerprint.
     pub(crate) fn forget_time(&mut self) {
         self.quiet_ticks = 0;
         if let Some(leaving) = &mut self.leaving {
@@ -356,7 +355,6 @@ impl Progress {
         }
     }
 
-    /// Asserts what must always hold.
     pub(crate) fn check(&self, last: LogIndex) {
         let Progress {
             match_index,

@@ -1,9 +1,8 @@
-//! Counting majorities, in plain and in joint configurations.
+//! Majorities in plain and joint configurations.
 //!
-//! Everything that needs a quorum (votes, commit, read rounds, the leader's own liveness) asks
-//! here, so that a joint configuration (paper, section 6) is honoured everywhere alike: what
-//! counts must hold in a majority of *each* half. A read barrier that counted otherwise than
-//! commit did was a bug others shipped (scylladb PR 29226).
+//! Votes, commits, read rounds and CheckQuorum all count through this module. So in a joint
+//! configuration they all require a majority of each half (paper, section 6). Counting reads
+//! differently from commits is a known bug (scylladb PR 29226).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +14,7 @@ use crate::types::NodeId;
 /// Groups larger than this are counted on the heap.
 const VOTERS_ON_STACK_MAX: usize = 9;
 
-/// The highest value that a quorum has reached, where `value` tells what each voter has reached.
+/// Returns the highest value that a quorum has reached. `value` gives each voter's value.
 pub(crate) fn reached<T: Ord + Copy + Default>(conf: &ConfState, value: impl Fn(NodeId) -> T) -> T {
     let incoming = match buggify::canary(Canary::LearnerCounts) {
         false => reached_by_majority(&conf.voters, &value),
@@ -46,22 +45,20 @@ fn reached_by_majority<T: Ord + Copy + Default>(
         *slot = value(voter);
     }
     values.sort_unstable();
-    // Ascending: everyone from the middle to the end, a majority, has reached the middle value.
+    // The voters from the middle to the end form a majority, and all have reached the middle value.
     values.get(values.len().checked_sub(1)? / 2).copied()
 }
 
-/// How an election stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VoteOutcome {
     /// A quorum has granted.
     Won,
     /// A quorum can no longer grant.
     Lost,
-    /// Neither yet.
     Pending,
 }
 
-/// Counts votes. Those of nodes that are not voters are not counted.
+/// Counts the votes, ignoring nodes that are not voters.
 pub(crate) fn vote_outcome(conf: &ConfState, votes: &BTreeMap<NodeId, bool>) -> VoteOutcome {
     let granted = reached(conf, |voter| votes.get(&voter) == Some(&true));
     let possible = reached(conf, |voter| votes.get(&voter) != Some(&false));
@@ -76,7 +73,7 @@ pub(crate) fn vote_outcome(conf: &ConfState, votes: &BTreeMap<NodeId, bool>) -> 
 mod tests {
     use super::*;
 
-    /// Whether more than half of `voters` satisfy `holds`; an empty set asks for nothing.
+    /// Returns true if `voters` is empty or more than half of them satisfy `holds`.
     fn majority_by_counting(voters: &BTreeSet<NodeId>, holds: impl Fn(NodeId) -> bool) -> bool {
         voters.is_empty() || 2 * voters.iter().filter(|&&voter| holds(voter)).count() > voters.len()
     }
@@ -88,7 +85,7 @@ mod tests {
             .collect()
     }
 
-    /// Every pair of halves over five nodes, without the one that has no voters at all.
+    /// Returns every configuration of five nodes that has incoming voters.
     fn configurations() -> impl Iterator<Item = ConfState> {
         (1..32).flat_map(|voters| {
             (0..32).map(move |outgoing| ConfState {

@@ -1,7 +1,7 @@
-//! The replica: its state, its inputs, and the way from one role to the next.
+//! The replica's state, inputs and role changes.
 //!
-//! What happens within a role is told by `election`, `append` (the follower's side of replication),
-//! `replication` (the leader's side), `read_index` and `transfer`; what comes out by `drain`.
+//! The behaviour within each role is in `election`, `append` (follower), `replication` (leader),
+//! `read_index` and `transfer`. `drain` produces the outputs.
 
 use std::collections::BTreeMap;
 
@@ -30,18 +30,18 @@ use crate::types::{
 };
 use crate::writes::{Promise, Writes};
 
-/// How many of its longest election timeouts a leader waits for its own disk before it yields: one
-/// that cannot write can still send heartbeats, and would lead for ever without ever being able to
-/// (the zombie leader of hashicorp raft issue 503).
+/// The number of maximum election timeouts that a leader waits for its disk before it steps down. A
+/// leader with a hung disk still sends heartbeats, so no follower would replace it (hashicorp raft
+/// issue 503).
 const DISK_PATIENCE_TIMEOUTS: u32 = 2;
 
 /// One replica of one group. See the crate's documentation for the contract.
 #[derive(Clone, Debug, Hash)]
 pub struct Raft {
     pub(crate) config: Config,
-    /// The latest term this node has seen. Never falls.
+    /// The latest term that this node has seen (`currentTerm` in the paper). It never decreases.
     pub(crate) term: Term,
-    /// Who got this node's vote in `term`. Cleared only when the term rises.
+    /// This node's vote in `term` (`votedFor` in the paper). Only a new term clears it.
     pub(crate) vote: Option<NodeId>,
     pub(crate) state: State,
     pub(crate) log: Log,
@@ -50,7 +50,7 @@ pub struct Raft {
     pub(crate) writes: Writes,
     /// Ticks since the leader was heard from, a vote was granted, or a campaign began.
     pub(crate) election_elapsed: u32,
-    /// When `election_elapsed` reaches this, an election starts. Drawn anew each time.
+    /// An election starts when `election_elapsed` reaches this value. Each reset draws a new one.
     pub(crate) election_timeout: u32,
     /// See [`Raft::begin_stop`].
     pub(crate) is_stopping: bool,
@@ -59,24 +59,23 @@ pub struct Raft {
     pub(crate) random: Random,
     pub(crate) outbox: Outbox,
     pub(crate) read_back: ReadBack,
-    /// Reads to be handed out.
+    /// Confirmed reads for the next drain.
     pub(crate) reads_ready: Vec<(ReadToken, LogIndex)>,
     pub(crate) reads_failed: Vec<ReadToken>,
-    /// The name of the next request for a read index. Starts at random, so that an answer to an
-    /// earlier process of this node is not taken for one to this; in the lower half of the numbers,
-    /// so that it always rises.
+    /// The id of the next read index request. It starts at a random value, so that responses from
+    /// before a restart do not match. That value is below 2^63, so the id never wraps.
     pub(crate) next_read_request: u64,
     /// The newest durable snapshot of this node.
     pub(crate) snapshot: SnapshotMeta,
-    /// Followers that need a snapshot, to be handed out.
+    /// Snapshot requests for the next drain.
     pub(crate) snapshots_to_send: Vec<SendSnapshot>,
     /// The soft state last handed out.
     pub(crate) soft_state_told: SoftState,
-    /// The time for entries that this crate makes.
+    /// The timestamp for new entries.
     pub(crate) wall_ms: u64,
 }
 
-/// The role, with what belongs to it and ends with it.
+/// The current role and its state, which is dropped when the role ends.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum State {
     Follower(Follower),
@@ -85,39 +84,39 @@ pub(crate) enum State {
     Leader(Box<Leader>),
 }
 
-/// What a follower knows.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Follower {
-    /// Who leads the term. Changes at most once in a term: from `None`.
+    /// The leader of this term. Once set, it does not change.
     pub(crate) leader: Option<NodeId>,
-    /// The connection to the leader was reset since it was last heard from: its process is dead.
+    /// The connection to the leader was reset after its last message, so its process is presumed
+    /// dead.
     pub(crate) leader_reset: bool,
     /// Ticks until the early election after a reset.
     pub(crate) early_election: Option<u32>,
-    /// A pre-vote that was ignored because the leader seemed alive. If its connection turns out to
-    /// be reset a moment later, it is answered after all.
+    /// A pre-vote request that was ignored because the leader seemed alive. It is answered if the
+    /// leader's connection is reset next.
     pub(crate) ignored_pre_vote: Option<Envelope>,
-    /// The session in which the leader speaks to this node.
+    /// The latest session seen in the leader's appends.
     pub(crate) session: Session,
     /// The latest round of the leader that was echoed.
     pub(crate) round_echoed: Round,
-    /// The furthest acceptance that was said; if it is not durable, it waits for the disk.
+    /// The highest index for which an acceptance was queued to wait for the disk.
     pub(crate) acceptance_said: LogIndex,
     pub(crate) reads: ForwardedReads,
 }
 
-/// What a leader knows.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Leader {
-    /// The first entry of this leader's own. Until it is committed, nothing is known to be.
+    /// The index of this term's first entry. The leader knows the group's commit index only once
+    /// this entry commits.
     pub(crate) term_start: LogIndex,
-    /// Every other member, and those that were removed lately.
+    /// All other members, including recently removed ones.
     pub(crate) progress: BTreeMap<NodeId, Progress>,
     /// The current round of messages.
     pub(crate) round: Round,
-    /// A round has begun in this tick that no quorum has answered: reads gather for the next one.
+    /// A round began in this tick and has no quorum yet. New reads wait for the next round.
     pub(crate) is_round_open: bool,
-    /// A round that asked the nearest was not answered in time: another is to ask everybody.
+    /// The nearest followers did not answer in time, so the next round asks everybody.
     pub(crate) is_round_late: bool,
     /// The last round that asked everybody, until a quorum has answered it.
     pub(crate) asked_everybody: Option<Round>,
@@ -125,23 +124,20 @@ pub(crate) struct Leader {
     pub(crate) heartbeat_elapsed: u32,
     pub(crate) uncommitted: Uncommitted,
     pub(crate) transfer: Option<Transfer>,
-    /// This leader is no voter any more, and has begun to hand over.
+    /// This leader is no longer a voter and has begun to transfer its leadership.
     pub(crate) is_resigning: bool,
     pub(crate) reads: ReadQueue,
 }
 
 impl Raft {
-    /// Starts a replica from its settings and what its disk remembers. It starts as a follower
-    /// that knows no leader.
-    ///
-    /// # Errors
-    /// If the settings contradict each other, or what was recovered contradicts itself.
+    /// Starts a replica as a follower without a known leader. Fails if the settings or the
+    /// recovered state are inconsistent.
     pub fn new(config: Config, recovered: Recovered) -> Result<Raft, ConfigError> {
         config.validate()?;
         let log = Log::new(&recovered, config.log_cache_bytes_max)?;
         let confs = ConfHistory::recover(&config.conf, &recovered, &log)?;
-        // The disk may have torn the write that held both a new term and its first entry. The vote
-        // in that term was then never sent, so it need not be known.
+        // A torn write may have kept an entry but lost its new term. No vote in that term was sent
+        // then, so it is safe to forget the vote.
         let mut promise = Promise {
             term: recovered.hard_state.term,
             vote: recovered.hard_state.vote,
@@ -187,7 +183,7 @@ impl Raft {
         Ok(raft)
     }
 
-    /// Time goes on by one tick.
+    /// Advances time by one tick.
     pub fn tick(&mut self) {
         self.writes.tick();
         self.read_back.tick();
@@ -202,11 +198,10 @@ impl Raft {
         self.check();
     }
 
-    /// A message has arrived.
+    /// Handles a message from a peer. Stale or unexpected messages are ignored.
     ///
-    /// # Errors
-    /// If the message is not for this replica, or says what no honest peer can say. Nothing has
-    /// changed then. Messages that are merely late or out of place are ignored without an error.
+    /// Returns an error, and changes nothing, if the message is misaddressed or no correct peer
+    /// could have sent it.
     pub fn step(&mut self, envelope: Envelope) -> Result<(), StepError> {
         self.admit(&envelope)?;
         let result = self.step_admitted(envelope);
@@ -214,7 +209,7 @@ impl Raft {
         result
     }
 
-    /// The write, and all before it, is durable.
+    /// Reports that `write` and all earlier writes are durable.
     pub fn persisted(&mut self, write: WriteId) {
         if let Some(index) = self.writes.complete(write) {
             self.log.durable_to(index);
@@ -226,16 +221,16 @@ impl Raft {
         self.check();
     }
 
-    /// The state machine has applied everything up to this index.
+    /// Reports that the state machine has applied all entries up to `index`.
     ///
     /// # Panics
-    /// If it was never handed out.
+    /// Panics if that entry was never handed out.
     pub fn applied(&mut self, index: LogIndex) {
         self.log.applied_to(index);
         self.check();
     }
 
-    /// The time for the entries that Raft itself makes. To be set before other inputs.
+    /// Sets the timestamp for entries that Raft itself appends. Call this before other inputs.
     pub fn set_wall_ms(&mut self, wall_ms: u64) {
         self.wall_ms = wall_ms;
     }
@@ -245,10 +240,10 @@ impl Raft {
         self.log.last_time_ms()
     }
 
-    /// The connection to a peer was reset, or refused: its process died.
+    /// Reports that the connection to `peer` was reset or refused, which suggests that its process
+    /// died. Do not call this for a timeout.
     ///
-    /// If the peer leads, an election need not wait for its silence (see the crate's documentation,
-    /// "Early elections"). Not to be called for a connection that merely timed out.
+    /// If the peer is the leader, this starts an early election; see the crate documentation.
     pub fn peer_reset(&mut self, peer: NodeId) {
         match &mut self.state {
             State::Leader(leader) => {
@@ -268,11 +263,11 @@ impl Raft {
         self.check();
     }
 
-    /// The connection to a peer is there, or there again. What was in flight before is taken for
-    /// lost, so the leader probes at once.
+    /// Reports a new connection to `peer`. A leader treats earlier appends as lost and probes at
+    /// once.
     ///
-    /// A follower forgets that its leader was reset only when it hears from it: the process behind
-    /// the new connection may be a new one, which no longer leads.
+    /// A follower keeps suspecting its leader until a message arrives, because the peer may have
+    /// restarted and no longer lead.
     pub fn peer_connected(&mut self, peer: NodeId) {
         if let State::Leader(leader) = &mut self.state
             && let Some(progress) = leader.progress.get_mut(&peer)
@@ -283,17 +278,12 @@ impl Raft {
         self.check();
     }
 
-    /// The settings this replica was started with.
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// Asserts every invariant of the replica's state, at a cost that grows with the cache. Meant
-    /// for tests and simulators, after every input; the cheap part runs after every input of any
-    /// build with debug assertions.
-    ///
-    /// # Panics
-    /// If an invariant does not hold: a bug in this crate.
+    /// Asserts every invariant, at a cost that grows with the cache. Tests and simulators call this
+    /// after each input. Debug builds always run the cheap checks.
     pub fn check_invariants(&self) {
         invariants::check(self);
         self.log.check_thoroughly();
@@ -305,7 +295,7 @@ impl Raft {
         }
     }
 
-    /// Refuses what no honest peer of this replica can have sent, whatever its state.
+    /// Refuses misaddressed and malformed messages.
     fn admit(&self, envelope: &Envelope) -> Result<(), StepError> {
         let Config {
             cluster, group, id, ..
@@ -326,8 +316,8 @@ impl Raft {
         if to != id {
             return Err(StepError::NotForUs { to: *to, id: *id });
         }
-        // Not only members: a node that joins knows nobody yet, and one that was away may hear from
-        // members it has not heard of. Who counts is decided where things are counted.
+        // Accept non-members too: a joining or lagging node may not know the current members.
+        // Membership matters only when a quorum is counted.
         if from == id || from.0 == 0 {
             return Err(StepError::NotAPeer { from: *from });
         }
@@ -344,19 +334,19 @@ impl Raft {
         Ok(())
     }
 
-    /// Whether a term and an index that come from outside are so high that no honest peer can have
-    /// reached them. To go along would leave none for elections and entries to come.
+    /// Returns true if a term or index is too high to come from a correct peer. Adopting it could
+    /// exhaust the range of numbers.
     pub(crate) fn is_absurd(&self, claim: EntryId) -> bool {
         let term_max = Term(self.term.0.saturating_add(Term::LEAP_MAX));
         claim.term > term_max || claim.index > LogIndex::CLAIM_MAX
     }
 
-    /// Compares terms (paper, section 5.1), then hands the message to its kind.
+    /// Applies the rules for terms (paper, section 5.1), then dispatches the message.
     fn step_admitted(&mut self, envelope: Envelope) -> Result<(), StepError> {
         let from = envelope.from;
         let term = envelope.message.term();
         match envelope.message {
-            // Pre-votes are about a term that nobody is in yet.
+            // Pre-votes carry a future term, which must not be adopted.
             Message::RequestPreVote(message) => {
                 self.on_request_pre_vote(envelope, message);
                 return Ok(());
@@ -383,7 +373,7 @@ impl Raft {
         self.dispatch(from, envelope.message)
     }
 
-    /// A message of the current term.
+    /// Handles a message of the current term.
     fn dispatch(&mut self, from: NodeId, message: Message) -> Result<(), StepError> {
         if let State::Leader(leader) = &mut self.state
             && let Some(progress) = leader.progress.get_mut(&from)
@@ -418,8 +408,8 @@ impl Raft {
         Ok(())
     }
 
-    /// Refuses what contradicts this replica's state, in a message of its term or a later one,
-    /// before any of it is believed.
+    /// Refuses a message of this or a later term that contradicts the replica's state. This runs
+    /// before any state changes.
     fn refuse_impossible(&self, from: NodeId, message: &Message) -> Result<(), StepError> {
         if message.is_from_leader()
             && message.term() == self.term
@@ -445,7 +435,7 @@ impl Raft {
         }
     }
 
-    /// The leader of the current term is alive.
+    /// Records contact with the current leader and restarts the election timer.
     fn hear_leader(&mut self, from: NodeId) {
         if self.leader() != Some(from) {
             self.become_follower(self.term, Some(from));
@@ -458,7 +448,7 @@ impl Raft {
         }
     }
 
-    /// Follows `leader`, or nobody yet, in a term that is the current or a later one.
+    /// Becomes a follower in the current or a later term.
     pub(crate) fn become_follower(&mut self, term: Term, leader: Option<NodeId>) {
         assert!(
             term >= self.term,
@@ -476,7 +466,7 @@ impl Raft {
         }));
     }
 
-    /// Leads the term (paper, section 5.2).
+    /// Becomes the leader after winning an election (paper, section 5.2).
     pub(crate) fn become_leader(&mut self) {
         let id = self.config.id;
         assert!(
@@ -493,7 +483,7 @@ impl Raft {
         let term_start = self.log.last().index.next();
         let mut progress = self.initial_progress(term_start);
         if let Some(peer) = self.declined.and_then(|(node, _)| progress.get_mut(&node)) {
-            // It insisted on handing over to a node that stops: so it stops as well.
+            // The old leader insisted on a transfer to a stopping node, so it must be stopping too.
             peer.is_stopping = true;
         }
         self.change_state(State::Leader(Box::new(Leader {
@@ -509,8 +499,8 @@ impl Raft {
             is_resigning: false,
             reads: ReadQueue::default(),
         })));
-        // An entry of its own term lets the leader commit what it inherited, and know how far the
-        // log is committed (sections 5.4.2 and 8).
+        // Committing an entry of its own term lets the leader commit earlier entries and learn the
+        // commit index (sections 5.4.2 and 8).
         if self.log.last() == EntryId::ZERO {
             self.append_own(EntryKind::Bootstrap, self.config.bootstrap.clone());
         } else {
@@ -518,7 +508,7 @@ impl Raft {
         }
     }
 
-    /// Ends one role, with all that belongs to it, and begins another.
+    /// Switches roles. Pending reads of the old role fail.
     pub(crate) fn change_state(&mut self, next: State) {
         let last = std::mem::replace(&mut self.state, next);
         match last {
@@ -548,7 +538,6 @@ impl Raft {
         self.election_timeout = self.random.between(election_timeout_ticks_min, longest);
     }
 
-    /// What this node promises now.
     pub(crate) fn promise(&self) -> Promise {
         Promise {
             term: self.term,
@@ -575,7 +564,7 @@ impl Raft {
         id
     }
 
-    /// Whether this node's disk has completed nothing for so long that it should not lead others.
+    /// Returns true if the disk has stalled for so long that this node should not lead.
     pub(crate) fn disk_hangs(&self) -> bool {
         let patience = self
             .config
@@ -606,7 +595,7 @@ impl Raft {
             || buggify::canary(Canary::NoCheckQuorum);
         let is_alone = self.confs.latest().is_only_voter(id);
         if !hears_quorum || (disk_hangs && !is_alone) {
-            // CheckQuorum (thesis, section 6.2): who cannot commit makes room.
+            // CheckQuorum (thesis, section 6.2): a leader that cannot make progress steps down.
             self.become_follower(self.term, None);
             return;
         }
@@ -621,7 +610,7 @@ impl Raft {
     }
 }
 
-/// Whether a mistake is being made with answers to an earlier term.
+/// A deliberate bug for the simulator: accepts responses from an earlier term.
 fn takes_old_answer(message: &Message) -> bool {
     match message {
         Message::RequestVoteResponse(_) => buggify::canary(Canary::VoteOfOldTermCounts),

@@ -1,4 +1,4 @@
-//! The only source of chance: a generator seeded at construction, so that a run can be repeated.
+//! The crate's only source of randomness. It is seeded, so that runs are repeatable.
 
 use crate::types::NodeId;
 
@@ -9,7 +9,7 @@ pub(crate) struct Random {
 }
 
 impl Random {
-    /// The node is mixed in, so that a group given one seed does not draw equal timeouts.
+    /// Mixes in the node id, so that nodes with the same seed draw different timeouts.
     pub(crate) fn new(seed: u64, node: NodeId) -> Random {
         let mut random = Random { state: seed };
         random.state = random.next() ^ node.0;

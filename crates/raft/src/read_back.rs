@@ -1,9 +1,7 @@
-//! Entries that have left memory and are read back from the disk: to bring up a lagging follower,
-//! and to apply what was committed before a restart.
+//! Reads evicted entries back from disk, for a lagging follower or to apply them after a restart.
 //!
-//! Reading takes time, and the world may have moved on when the entries come: the leader may have
-//! been deposed, the log truncated. So a completion is believed only as far as it fits the log as
-//! it is then.
+//! The log may be truncated, or the leader deposed, while a read is pending. Each result is
+//! therefore checked against the current log.
 
 use buggify::Point;
 
@@ -12,26 +10,23 @@ use crate::raft::Raft;
 use crate::ready::ReadEntries;
 use crate::types::{Entry, LogIndex, NodeId, ReadRequestId};
 
-/// What entries are read back for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Purpose {
-    /// To be applied here.
     Apply,
-    /// To be sent to a follower.
     Replicate(NodeId),
 }
 
-/// Requests under way.
+/// Pending disk reads.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct ReadBack {
     last_request: u64,
-    /// At most one to apply, and few per follower.
+    /// At most one read for the state machine, and a few for each follower.
     under_way: Vec<(ReadEntries, Purpose)>,
-    /// Requests to be handed out.
+    /// Requests for the next drain.
     pub(crate) unsent: Vec<ReadEntries>,
     /// Committed entries that have come back.
     to_apply: Vec<Entry>,
-    /// The last attempt to read entries to apply failed: not again before the next tick.
+    /// The last read for the state machine failed. It is retried after the next tick.
     apply_failed: bool,
     /// See [`Raft::set_read_ahead`].
     reads_ahead: bool,
@@ -59,20 +54,18 @@ impl ReadBack {
         request
     }
 
-    /// Time goes on by one tick.
     pub(crate) fn tick(&mut self) {
         self.apply_failed = false;
     }
 
-    /// Begins the names of requests anew, if none is under way.
+    /// Normalizes request ids for a fingerprint, if no read is pending.
     pub(crate) fn rename(&mut self) {
         if self.under_way.is_empty() {
             self.last_request = 0;
         }
     }
 
-    /// The log now begins behind `base`: what is under way for entries up to it is called off.
-    /// Returns for which followers.
+    /// Cancels reads of entries up to the new `base`. Returns the affected followers.
     pub(crate) fn begins_behind(&mut self, base: LogIndex) -> Vec<NodeId> {
         let is_gone = |read: &ReadEntries| read.first <= base;
         self.unsent.retain(|read| !is_gone(read));
@@ -104,8 +97,8 @@ impl ReadBack {
     }
 }
 
-/// The entries as far as they are what was asked for and what the log has there now; `None` if
-/// that is nothing.
+/// Returns the prefix of `entries` that matches both the request and the current log, or `None` if
+/// it is empty.
 fn believable(log: &Log, read: &ReadEntries, mut entries: Vec<Entry>) -> Option<Vec<Entry>> {
     let fits = |(index, entry): (u64, &Entry)| {
         entry.id.index.0 == index && entry.id.index <= read.last && log.contains(entry.id)
@@ -125,8 +118,8 @@ impl Raft {
         self.read_back.reads_ahead = reads_ahead;
     }
 
-    /// Entries have come back from the disk; an empty list if they could not be read, in which case
-    /// they are asked for again later.
+    /// Delivers the result of a disk read. Pass an empty list if it failed; it is then requested
+    /// again later.
     pub fn entries_read(&mut self, request: ReadRequestId, entries: Vec<Entry>) {
         let Some((read, purpose)) = self.read_back.take(request) else {
             return;
@@ -149,7 +142,7 @@ impl Raft {
         self.check();
     }
 
-    /// Committed entries to hand out: from memory, or as they come back from the disk.
+    /// Takes the next committed entries to apply, or requests them from disk.
     pub(crate) fn take_apply(&mut self) -> Vec<Entry> {
         if !self.read_back.to_apply.is_empty() {
             return std::mem::take(&mut self.read_back.to_apply);

@@ -1,28 +1,26 @@
-//! Linearizable reads without writing to the log (thesis, section 6.4).
+//! Linearizable reads that do not write to the log (thesis, section 6.4).
 //!
-//! A read may be served from state that has applied the leader's commit index as of the read's
-//! arrival, provided that the leader was still the leader then. Three rules make this safe:
+//! A read's *read index* is the leader's commit index when the read arrives. A node may serve the
+//! read once it has applied that index, provided that the leader had not been replaced. The leader
+//! confirms this with a *round* of messages. Three rules make it safe:
 //!
-//! 1. *The leader mints.* Reads are ordered by the round numbers of the leader, not by names that
-//!    callers or followers choose: a duplicate or a late message can then only ever confirm what
-//!    it was sent after. (etcd keyed reads by the caller's context until 2026, and a retried
-//!    context could be confirmed by the answer to its first attempt: a stale read.)
-//! 2. *Rounds start after arrival.* A read that arrives in round `r` waits for a quorum to answer
-//!    messages of round `r + 1` or later. Every append and heartbeat carries the current round, so
-//!    under load a confirmation costs no message.
-//! 3. *Own term first.* A leader does not know how far its log is committed before an entry of its
-//!    own term is (section 6.4, step 1): until then reads wait.
+//! 1. *The leader numbers the rounds.* A late or duplicate response can then confirm only reads
+//!    that arrived before its round. If callers chose the ids, the response to a first attempt
+//!    could confirm a retry, and cause a stale read.
+//! 2. *The round starts after the read arrives.* A read that arrives in round `r` waits until a
+//!    quorum answers round `r + 1` or later. Every append and heartbeat carries the current round,
+//!    so a busy leader sends no extra messages.
+//! 3. *The leader first commits an entry of its own term.* Until then it does not know the commit
+//!    index (section 6.4, step 1).
 //!
-//! Reads gather while a round is under way, as writes do while a disk syncs: the next round begins
-//! when the last one is answered, so that many readers cost no more messages than one. It asks no more
-//! followers than a quorum needs, those who answered first when everybody was asked; if they have not
-//! answered by the next tick, another round asks everybody.
+//! Reads that arrive during a round share the next one. A round asks only as many followers as a
+//! quorum needs, and picks those that were fastest before. If they have not answered by the next
+//! tick, another round asks everybody.
 //!
-//! A follower gathers its reads and asks the leader for an index on behalf of all of them. As the
-//! answer to a request is good for every read that began before the request was sent, it also
-//! answers all earlier requests; a lost one is made good by asking again. The request is an answer
-//! itself: who sent it was in the leader's term after its reads had arrived, which is all that an
-//! answer to a round tells. With the leader it is a majority of three, and no round is needed.
+//! A follower requests one index for a batch of reads, and repeats the request if it gets no
+//! answer. A response also covers all earlier requests. The request itself proves that the follower
+//! was in the leader's term after the reads arrived. In a group of three, that makes a majority, so
+//! the leader needs no round.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -35,8 +33,8 @@ use crate::quorum;
 use crate::raft::{Follower, Leader, Raft, State};
 use crate::types::{LogIndex, NodeId, ReadToken, Round};
 
-/// Groups of reads that may wait on a leader on behalf of others. Honest followers gather, and need
-/// a few each.
+/// Limit on forwarded requests that wait at the leader. A correct follower batches its reads and
+/// needs only a few.
 const REMOTE_READS_WAITING_MAX: usize = 4096;
 
 /// Reads on the leader that wait for confirmation, in the order of their arrival.
@@ -85,14 +83,14 @@ impl ReadQueue {
         });
     }
 
-    /// The leader's first commit in its term tells the index of reads that came before it.
+    /// Assigns the term's first commit index to the reads that arrived before it.
     pub(crate) fn first_commit(&mut self, commit: LogIndex) {
         for group in &mut self.groups {
             group.index.get_or_insert(commit);
         }
     }
 
-    /// Whether a read waits for a round that has not begun.
+    /// Returns true if a read waits for a round that has not begun.
     fn needs_round_after(&self, round: Round) -> bool {
         self.groups.back().is_some_and(|group| group.round > round)
     }
@@ -127,7 +125,7 @@ impl ReadQueue {
 pub(crate) struct ForwardedReads {
     /// Reads that came since the last request was sent.
     gathering: Vec<ReadToken>,
-    /// Reads by the request that was sent for them.
+    /// Reads by the id of their request.
     asked: BTreeMap<u64, Vec<ReadToken>>,
     /// Ticks since a request was sent or answered.
     ticks: u32,
@@ -136,24 +134,24 @@ pub(crate) struct ForwardedReads {
 }
 
 impl ForwardedReads {
-    /// Time goes on by one tick.
     pub(crate) fn tick(&mut self, patience_ticks: u32) {
         self.ticks = self.ticks.saturating_add(1);
         self.ask_again = !self.asked.is_empty() && self.ticks > patience_ticks;
     }
 
-    /// Whether a request was sent in this tick that is not answered: reads gather for the next one.
+    /// Returns true if a request from this tick is unanswered. New reads then wait for the next
+    /// request.
     fn is_under_way(&self) -> bool {
         !self.asked.is_empty() && self.ticks == 0
     }
 
-    /// Forgets how long requests have been waiting.
+    /// Normalizes the timer for a fingerprint.
     pub(crate) fn forget_time(&mut self) {
         self.ticks = 0;
     }
 
-    /// The reads that the answer to `request` serves: its own and all that were asked for before.
-    /// None if there is no such request (any more): an answer from the past proves nothing.
+    /// Takes the reads of `request` and of all earlier requests. Returns none for an unknown
+    /// request, because a stale response proves nothing.
     fn answered(&mut self, request: u64) -> Vec<ReadToken> {
         if !self.asked.contains_key(&request) {
             return Vec::new();
@@ -177,12 +175,11 @@ impl ForwardedReads {
 }
 
 impl Raft {
-    /// Asks for a read index. The answer comes in [`Ready::reads`](crate::Ready::reads), or, if the
-    /// leader is lost meanwhile, in [`Ready::reads_failed`](crate::Ready::reads_failed). It may
-    /// take for ever if no quorum answers: the caller has a deadline.
+    /// Requests a read index. Fails if no leader is known.
     ///
-    /// # Errors
-    /// If no leader is known.
+    /// The result appears in [`Ready::reads`](crate::Ready::reads), or in
+    /// [`Ready::reads_failed`](crate::Ready::reads_failed) if the leader is lost. Without a quorum
+    /// there may be no result, so the caller needs a deadline.
     pub fn read_index(&mut self, token: ReadToken) -> Result<(), ReadError> {
         let result = match &mut self.state {
             State::Leader(leader) => {
@@ -206,7 +203,7 @@ impl Raft {
         result
     }
 
-    /// A follower asks for an index.
+    /// Handles a follower's request for a read index.
     pub(crate) fn on_read_index(
         &mut self,
         from: NodeId,
@@ -246,7 +243,6 @@ impl Raft {
         Ok(())
     }
 
-    /// The leader answers.
     pub(crate) fn on_read_index_response(&mut self, from: NodeId, message: ReadIndexResponse) {
         if let State::Follower(follower) = &mut self.state
             && follower.leader == Some(from)
@@ -261,7 +257,7 @@ impl Raft {
         }
     }
 
-    /// On the leader: lets the reads go that a quorum has confirmed.
+    /// Releases the reads that a quorum has confirmed to this leader.
     pub(crate) fn release_reads(&mut self) {
         let State::Leader(leader) = &mut self.state else {
             return;
@@ -303,7 +299,7 @@ impl Raft {
         }
     }
 
-    /// On a follower: asks the leader for an index, for all reads that have gathered.
+    /// Requests one read index from the leader for all of this follower's new reads.
     pub(crate) fn forward_reads(&mut self) {
         let State::Follower(Follower {
             leader: Some(leader),
@@ -319,7 +315,7 @@ impl Raft {
         }
         let gathered = std::mem::take(&mut reads.gathering);
         let request = match reads.asked.last_key_value() {
-            // Whichever copy of a request the leader sees, it sees it after it was first sent.
+            // A retry can reuse the id, because every copy was sent after the reads arrived.
             Some((&latest, _)) if gathered.is_empty() => latest,
             _ => {
                 let request = self.next_read_request;
@@ -341,17 +337,18 @@ impl Raft {
     }
 }
 
-/// Whom a round asks.
+/// The followers that a round asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Audience {
-    /// Those who answered first when everybody was asked last. With the leader they are a quorum.
+    /// The fastest followers of the last round that asked everybody. With the leader they form a
+    /// quorum.
     Nearest,
     Everybody,
 }
 
 impl Leader {
-    /// Begins a round if a read waits for one and none is under way, or if it costs nothing, because
-    /// appends leave anyway. Returns whom to ask if no append tells them.
+    /// Begins a round if reads need one. An open round delays it, unless appends are leaving that
+    /// can carry it for free. Returns the followers that need a heartbeat if they get no append.
     pub(crate) fn begin_round(
         &mut self,
         id: NodeId,
@@ -376,14 +373,14 @@ impl Leader {
         Some(Audience::Everybody)
     }
 
-    /// The round under way is not waited for any longer. If it has asked the nearest alone, another is
-    /// to ask everybody.
+    /// Stops waiting for the open round. If it asked only the nearest followers, the next asks
+    /// everybody.
     pub(crate) fn give_up_round(&mut self) {
         let is_open = std::mem::take(&mut self.is_round_open);
         self.is_round_late |= is_open && self.asked_everybody != Some(self.round);
     }
 
-    /// A quorum has answered this round, and all before it.
+    /// Records that a quorum has answered all rounds up to `confirmed`.
     fn round_confirmed(&mut self, confirmed: Round) {
         self.is_round_open &= confirmed < self.round;
         if self.asked_everybody.is_some_and(|round| round <= confirmed) {
@@ -394,7 +391,7 @@ impl Leader {
         }
     }
 
-    /// The round that confirms what arrives now: the first that begins afterwards.
+    /// Returns the first round that can confirm a read that arrives now.
     fn round_after_arrival(&self) -> Round {
         if buggify::canary(Canary::ReadWithoutRound) {
             return Round(0);
@@ -405,8 +402,7 @@ impl Leader {
         Round(self.round.0 + 1)
     }
 
-    /// The commit index, if an entry of this term is committed, so that it is known to be the
-    /// cluster's.
+    /// Returns `commit` if an entry of this term is committed. Before that, it may be outdated.
     fn known_commit(&self, commit: LogIndex) -> Option<LogIndex> {
         let is_known =
             commit >= self.term_start || buggify::canary(Canary::ReadBeforeOwnTermCommit);

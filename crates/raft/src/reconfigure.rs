@@ -1,4 +1,4 @@
-//! The leader's side of a change of members (thesis, chapter 4; paper, section 6).
+//! The leader's side of a membership change (thesis, chapter 4; paper, section 6).
 //!
 //! ```text
 //!              propose                  commit
@@ -8,17 +8,16 @@
 //!                         joint                leader itself
 //! ```
 //!
-//! 1. *Begin* (`propose_membership`). Only if nothing else is under way, the new voters were heard from,
-//!    have caught up and answer, and the voters that are there make a quorum of what is to come.
-//! 2. *In force at once* (`append_conf`). From here on the leader sends to the new members, and counts
-//!    votes, commits, read rounds and its own being heard by the new configuration, whether it is
-//!    committed or not: a majority of it has a node in common with any majority of the last one, so
-//!    the two cannot decide apart. A leader that is no longer a voter does not count itself.
-//! 3. *Go on* (`drive_membership`), at every drain of every leader: a committed joint configuration
-//!    is left; members that are gone are told, then forgotten; a leader that is gone hands over.
+//! 1. `propose_membership` checks the change. No other change may be in progress, new voters must
+//!    be reachable and caught up, and the new configuration must have a reachable quorum.
+//! 2. `append_conf` puts it in force at once. The leader replicates to the new members and counts
+//!    all quorums by the new configuration. This is safe because old and new majorities overlap. A
+//!    leader that is no longer a voter does not count itself.
+//! 3. `drive_membership` finishes it. It leaves a committed joint configuration, forgets removed
+//!    members, and makes a demoted leader resign.
 //!
-//! What may be lost on the way is lost as a whole: a leader that dies before its change is committed
-//! leaves it to the next one, in whose log it is or is not.
+//! If the leader dies before the change commits, the next leader either has the entry and
+//! continues, or lacks it and the change is lost.
 
 use std::collections::BTreeMap;
 
@@ -39,8 +38,8 @@ impl Raft {
         self.confs.latest()
     }
 
-    /// The latest configuration known to be committed, and the position of its entry: 0 if the group
-    /// is born with it, or the base of the log if a snapshot holds it.
+    /// Returns the latest committed configuration and its index. The index is 0 for the initial
+    /// configuration, and the log's base for one from a snapshot.
     pub fn conf_committed(&self) -> (LogIndex, &ConfState) {
         self.confs.at(self.log.commit())
     }
@@ -54,15 +53,14 @@ impl Raft {
         }
     }
 
-    /// Appends a change of members to the leader's log. It is in force from then on, and done when
-    /// an entry with the returned id comes out to be applied; if one with the same index and another
-    /// term does, it is lost. One that changes several voters is followed by another entry that
-    /// leaves the joint configuration, which the leader makes by itself.
+    /// Appends a membership change, which is in force at once. `context` is stored in the entry's
+    /// [`ConfChange`].
     ///
-    /// `context` is handed back in the entry's payload ([`ConfChange`]).
+    /// The change is committed when an entry with the returned id is handed out to be applied. It
+    /// is lost if another entry takes that index. If several voters change, the leader later
+    /// appends a second entry to leave the joint configuration.
     ///
-    /// # Errors
-    /// If it cannot be begun now, makes no sense, or would be dangerous. Nothing was appended.
+    /// Fails, and appends nothing, if the change is invalid, dangerous or not possible yet.
     pub fn propose_membership(
         &mut self,
         change: MembershipChange,
@@ -77,8 +75,8 @@ impl Raft {
         if let Some(transfer) = &leader.transfer {
             return Err(MembershipError::Transferring { to: transfer.to });
         }
-        // Only one that is alone leads on such a disk. With company it would have to make room, and the
-        // others could not go on without it.
+        // Only a sole voter still leads with a hung disk. With a second voter it would step down,
+        // and the other could not continue alone.
         if self.disk_hangs() {
             let ticks = self.writes.stalled_ticks();
             return Err(MembershipError::DiskHangs { ticks });
@@ -91,11 +89,14 @@ impl Raft {
         Ok(id)
     }
 
-    /// One change at a time, and none before an entry of the own term is committed: what a former
-    /// leader has left behind may be a change that is still under way. (The error of the thesis that
-    /// Ongaro corrected in 2015: two changes by two leaders whose majorities share nobody.) It must be
-    /// applied, too: whoever proposes a change goes by the state, such as the ids that are used up, and
-    /// after a restart that may be far behind what is committed.
+    /// Allows one change at a time, and none before an entry of this term is applied.
+    ///
+    /// That entry must be committed, because an earlier leader may have left an uncommitted change.
+    /// Two changes by two leaders could have disjoint majorities (Ongaro's 2015 correction to the
+    /// thesis).
+    ///
+    /// It must also be applied, because the caller bases a change on its state, such as the ids
+    /// already used. After a restart, that state may lag far behind the commit index.
     fn refuse_second_change(&self) -> Result<(), MembershipError> {
         let commit = self.log.commit();
         let knows_all =
@@ -111,7 +112,7 @@ impl Raft {
         Ok(())
     }
 
-    /// New voters must have been heard from, be there and have caught up, and there must be a quorum afterwards.
+    /// Checks that new voters are reachable and caught up, and that `next` has a reachable quorum.
     fn refuse_unready(&self, leader: &Leader, next: &ConfState) -> Result<(), MembershipError> {
         let patience = self.config.election_timeout_ticks_min;
         let last = self.log.last().index;
@@ -122,7 +123,8 @@ impl Raft {
             let Some(peer) = leader.progress.get(&id) else {
                 return Err(MembershipError::NotALearner { id });
             };
-            // The first append that it accepts says so; every log has an entry by now, the leader's own.
+            // The log holds at least the leader's first entry, so a node that replicates has a
+            // match index above 0.
             if peer.match_index == LogIndex(0) {
                 return Err(MembershipError::NeverHeard { id });
             }
@@ -152,7 +154,7 @@ impl Raft {
         }
     }
 
-    /// An entry of the leader is being taken: if it brings a configuration, that is in force at once.
+    /// Puts the configuration of a received membership entry in force.
     pub(crate) fn take_conf(&mut self, entry: &Entry) {
         if entry.kind == EntryKind::Membership {
             let change = ConfChange::decode(&entry.payload).expect("checked with its message");
@@ -170,13 +172,13 @@ impl Raft {
         let id = self.append_own(EntryKind::Membership, payload);
         self.confs.append(id.index, conf);
         self.follow_conf();
-        // A smaller quorum may hold already what a larger one did not.
+        // A smaller quorum may already hold more entries.
         self.advance_commit();
         id
     }
 
-    /// What a new leader knows of the others: nothing. Those that a change removes which may not be
-    /// committed are among them.
+    /// Returns a new leader's initial view of the other members, including those whose removal may
+    /// be uncommitted.
     pub(crate) fn initial_progress(&self, next_index: LogIndex) -> BTreeMap<NodeId, Progress> {
         let index = self.confs.latest_index();
         let mut all = BTreeMap::new();
@@ -192,8 +194,7 @@ impl Raft {
         all
     }
 
-    /// A configuration has been appended: new members are sent to from now on, and those that are
-    /// not in it until they can know that.
+    /// Starts replicating to new members, and marks removed ones as leaving.
     fn follow_conf(&mut self) {
         let (conf, index) = (self.confs.latest(), self.confs.latest_index());
         let State::Leader(leader) = &mut self.state else {
@@ -217,9 +218,8 @@ impl Raft {
         }
     }
 
-    /// Takes the steps of a change that are due. Looked at whenever something may have changed, by
-    /// every leader, so that no change can be left half done by a leader that is replaced, or that
-    /// was busy handing over when it became due.
+    /// Advances a membership change. Every leader runs this at every drain, so neither an election
+    /// nor a transfer can leave a change half done.
     pub(crate) fn drive_membership(&mut self) {
         let State::Leader(leader) = &mut self.state else {
             return;
@@ -241,9 +241,8 @@ impl Raft {
         }
     }
 
-    /// This leader is no voter any more, and all that led to that is committed (thesis, section
-    /// 4.2.2). It hands over to the voter that is furthest, so that nobody has to wait for its
-    /// silence; if that fails, it just stops.
+    /// Gives up leadership once this node's demotion is committed (thesis, section 4.2.2). It first
+    /// tries a transfer, which saves an election timeout. If that fails, it steps down.
     fn resign(&mut self) {
         let State::Leader(leader) = &mut self.state else {
             return;
@@ -259,7 +258,7 @@ impl Raft {
 }
 
 impl Leader {
-    /// Time goes on by one tick for those that were removed, if that is committed.
+    /// Advances the timers of members whose removal is committed.
     pub(crate) fn tick_leaving(&mut self, commit: LogIndex) {
         for progress in self.progress.values_mut() {
             if let Some(leaving) = &mut progress.leaving
@@ -270,7 +269,7 @@ impl Leader {
         }
     }
 
-    /// Those that were removed have had the time to hear of it, if they hear anything.
+    /// Forgets removed members after they have had `ticks` to learn of their removal.
     fn drop_departed(&mut self, ticks: u32) {
         let stays =
             |progress: &Progress| progress.leaving.is_none_or(|leaving| leaving.ticks < ticks);

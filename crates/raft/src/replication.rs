@@ -1,9 +1,8 @@
 //! The leader's side of replication (paper, section 5.3) and commitment (section 5.4.2).
 //!
-//! Inputs only change the log and what is known of the followers. What follows from that for each
-//! follower is found out once per drain, in `replicate`: so a thousand proposals make one append,
-//! and an append that leaves anyway carries the commit index and the round that would otherwise
-//! have taken messages of their own.
+//! Inputs change only the log and the followers' progress. `replicate` then decides once per drain
+//! what to send. Many proposals thus share one append, which also carries the commit index and the
+//! read round.
 
 use std::collections::VecDeque;
 
@@ -25,9 +24,8 @@ use crate::read_index::Audience;
 use crate::snapshot::SendSnapshot;
 use crate::types::{Entry, EntryId, EntryKind, LogIndex, NodeId, ReadRequestId, Round, Term};
 
-/// The sizes of this leader's proposals that are not committed, or not on its own disk. (The
-/// followers may commit what a slow disk of the leader has yet to write. Such entries are bounded
-/// too: they are held in memory.)
+/// The sizes of proposals that are uncommitted or not yet on the leader's disk. Followers can
+/// commit entries before a slow leader writes them, but those entries still occupy its memory.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Uncommitted {
     proposals: VecDeque<(LogIndex, usize)>,
@@ -40,7 +38,7 @@ impl Uncommitted {
         self.bytes += bytes;
     }
 
-    /// Everything up to `settled` is committed, and durable here.
+    /// Releases the proposals up to `settled`, which are committed and locally durable.
     fn settle(&mut self, settled: LogIndex) {
         while let Some(&(index, bytes)) = self.proposals.front()
             && index <= settled
@@ -64,12 +62,11 @@ impl Uncommitted {
 }
 
 impl Raft {
-    /// Appends an entry to the leader's log. Its time is `wall_ms`, or that of the entry before if
-    /// it is later. The entry is committed if one with the returned id comes out to be applied;
-    /// if one with the same index and another term does, it is lost.
+    /// Appends an entry to the leader's log. On error, nothing is appended.
     ///
-    /// # Errors
-    /// If this node cannot append now. Nothing was appended.
+    /// The entry's time is `wall_ms`, but never earlier than the previous entry's. It is committed
+    /// when an entry with the returned id is handed out to be applied. It is lost if another entry
+    /// takes that index.
     pub fn propose(
         &mut self,
         kind: EntryKind,
@@ -92,8 +89,8 @@ impl Raft {
         }
         let bytes = payload.len() + Entry::OVERHEAD_BYTES;
         let uncommitted_bytes = leader.uncommitted.bytes();
-        // The size of what is proposed does not matter: otherwise a large proposal could be refused
-        // for ever while small ones, which always find room, keep the log busy.
+        // Ignore the size of this proposal. Otherwise a stream of small proposals could starve a
+        // large one.
         let is_full =
             uncommitted_bytes > 0 && uncommitted_bytes >= self.config.uncommitted_bytes_max;
         if is_full && !buggify::canary(Canary::UncommittedWithoutBound) {
@@ -106,7 +103,7 @@ impl Raft {
         Ok(id)
     }
 
-    /// Brings every follower as far as it may be brought now.
+    /// Sends each follower as much as its progress allows.
     pub(crate) fn replicate(&mut self) {
         let State::Leader(leader) = &mut self.state else {
             return;
@@ -150,7 +147,7 @@ impl Raft {
         }
     }
 
-    /// Heartbeats for everybody, at regular intervals.
+    /// Sends the periodic heartbeat to all followers.
     pub(crate) fn send_heartbeats(&mut self) {
         let State::Leader(leader) = &mut self.state else {
             return;
@@ -214,8 +211,8 @@ impl Raft {
                 if is_too_far_behind {
                     progress.needs_snapshot();
                 } else {
-                    // Below the hint the follower's terms are not above the hint's, so neither
-                    // can the meeting point be where this log's are.
+                    // The follower's terms up to the hint are at most the hint's term. Skip our
+                    // entries with higher terms, since they cannot match.
                     let meeting = self.log.last_at_most(hint.index.min(prev), hint.term);
                     progress.probe_from(meeting.index.min(prev.previous()));
                 }
@@ -240,9 +237,10 @@ impl Raft {
         self.release_reads();
     }
 
-    /// Commits what a quorum holds durably, this node's own disk being one of them. Only entries of
-    /// the leader's own term are committed by counting; those before them are committed with them
-    /// (section 5.4.2 and figure 8).
+    /// Commits the entries that are durable on a quorum.
+    ///
+    /// Only entries of the current term are committed by counting replicas. Earlier entries commit
+    /// with them (section 5.4.2 and figure 8).
     pub(crate) fn advance_commit(&mut self) {
         let State::Leader(leader) = &mut self.state else {
             return;
@@ -275,7 +273,7 @@ impl Raft {
         }
     }
 
-    /// Entries for a follower have come back from the disk.
+    /// Sends a follower the entries that were read from disk for it.
     pub(crate) fn send_read_back(&mut self, node: NodeId, entries: Option<Vec<Entry>>) {
         let State::Leader(leader) = &mut self.state else {
             return;
@@ -304,7 +302,7 @@ impl Raft {
 }
 
 impl State {
-    /// Whether the leader still waits for this very request on behalf of a follower.
+    /// Returns true if the leader still needs this disk read for `node`.
     pub(crate) fn is_reading_for(&self, node: NodeId, request: ReadRequestId) -> bool {
         let State::Leader(leader) = self else {
             return false;
@@ -316,7 +314,7 @@ impl State {
     }
 }
 
-/// What it takes to send to followers.
+/// The parts of a leader that are needed to send to followers.
 struct Sender<'a> {
     term: Term,
     round: Round,
@@ -327,7 +325,7 @@ struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    /// Sends all that may be sent now. Returns whether anything was.
+    /// Sends the appends that `progress` allows. Returns true if there were any.
     fn append(&mut self, node: NodeId, progress: &mut Progress) -> bool {
         if !progress.is_silent() && !progress.is_snapshot() {
             self.skip_to_base(progress);
@@ -340,8 +338,8 @@ impl Sender<'_> {
         }
     }
 
-    /// What is to be sent next must not be before the beginning of the log. The entry there can
-    /// still be asked after: only a follower that rejects it needs a snapshot.
+    /// Probes at the base if the next entry was compacted. The follower needs a snapshot only if it
+    /// rejects that probe.
     fn skip_to_base(&mut self, progress: &mut Progress) {
         let base = self.log.base().index;
         if progress.next_index <= base {
@@ -349,8 +347,8 @@ impl Sender<'_> {
         }
     }
 
-    /// One append, to find out where the logs agree. It carries entries if they are at hand: more
-    /// often than not the guess is right.
+    /// Sends one append to find where the logs match. It includes cached entries, because the guess
+    /// is usually right.
     fn probe(&mut self, node: NodeId, progress: &mut Progress) -> bool {
         let bytes_max = self.append_bytes_max();
         let last = self.log.last().index;
@@ -361,7 +359,7 @@ impl Sender<'_> {
         self.send(node, progress, entries)
     }
 
-    /// As much as the window allows; if nothing is left to send, news of the commit index.
+    /// Fills the window. If no entries remain, announces a new commit index.
     fn stream(&mut self, node: NodeId, progress: &mut Progress) -> bool {
         let inflight_bytes_max = self.config.inflight_bytes_max;
         let inflight_messages_max = match buggify::point(Point::WindowOfOne) {
@@ -399,7 +397,7 @@ impl Sender<'_> {
         }
     }
 
-    /// Sends one append. Returns whether it could: not if a snapshot has replaced what is before.
+    /// Sends one append. Returns false if its `prev` has been compacted.
     fn send(&mut self, node: NodeId, progress: &mut Progress, entries: Vec<Entry>) -> bool {
         let Some(prev) = self.log.id(progress.next_index.previous()) else {
             return false;
@@ -423,7 +421,7 @@ impl Sender<'_> {
         true
     }
 
-    /// The entries a lagging follower needs have left memory.
+    /// Requests uncached entries from disk for a lagging follower.
     fn read_entries(&mut self, node: NodeId, progress: &mut Progress) {
         if progress.reading.is_some() || progress.read_failed {
             return;

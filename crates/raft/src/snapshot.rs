@@ -1,43 +1,40 @@
-//! Snapshots (paper, section 7; thesis, chapter 5): a log cannot grow for ever, so now and then the
-//! state itself is written down, and the entries that led to it are dropped.
+//! Snapshots and log compaction (paper, section 7; thesis, chapter 5).
 //!
-//! This crate never sees a snapshot's content. It knows what a snapshot *stands for*
-//! ([`SnapshotMeta`]): the state after one entry of the log. Cutting, writing, sending, checking and
-//! loading are the shell's; here is decided what may be dropped, who needs a snapshot, and whether
-//! one that came is news.
+//! A snapshot stores the state after one log entry, so that the log up to that entry can be
+//! dropped. This crate sees only its [`SnapshotMeta`]. It decides which entries to drop, which
+//! followers need a snapshot, and whether to install a received one. The caller writes, sends,
+//! verifies and loads the files.
 //!
-//! # Order on the disk
+//! # Order on disk
 //!
-//! 1. The snapshot is durable. Then the shell calls [`Raft::snapshot_taken`] or
+//! 1. The snapshot becomes durable. The caller then calls [`Raft::snapshot_taken`] or
 //!    [`Raft::install_snapshot`].
-//! 2. [`Persist::base`](crate::Persist::base) is durable: the log begins behind that entry.
-//! 3. Only now may files be removed that hold older entries, or older snapshots.
+//! 2. The log's new [`Persist::base`](crate::Persist::base) becomes durable.
+//! 3. The files with older entries may be deleted.
 //!
-//! Whatever the moment of a crash, a start therefore finds a snapshot that meets the log, or one
-//! that is ahead of it. The second is a crash in the midst of an installation: `Log::meet` finishes
-//! it. (Redisraft and openraft could each be left with a gap between the two: redisraft issue 43,
-//! openraft issues 559 and 561.)
+//! No crash can thus leave a gap between snapshot and log (compare redisraft issue 43, openraft
+//! issues 559 and 561). A crash during an installation leaves the snapshot ahead of the log, and
+//! `Log::meet` completes the installation.
 //!
-//! # A follower that is too far behind
+//! # Lagging followers
 //!
-//! A leader that has dropped what a follower lacks learns so when the follower rejects a probe at
-//! the base of the leader's log. It then stops appending to it, and asks for a snapshot to be sent
-//! ([`Ready::send_snapshots`](crate::Ready::send_snapshots)). Heartbeats go on. The transfer is the
-//! shell's; it ends with [`Raft::snapshot_sent`], or earlier, when the follower acknowledges what
-//! it has installed.
+//! A follower needs a snapshot if it rejects a probe at the base of the leader's log. The leader
+//! then sends it only heartbeats, and lists it in
+//! [`Ready::send_snapshots`](crate::Ready::send_snapshots). Appends resume after
+//! [`Raft::snapshot_sent`], or earlier if the follower acknowledges the installation.
 //!
-//! # Beside figure 13 of the paper
+//! # Figure 13 of the paper
 //!
 //! | Figure 13 | Here |
 //! |---|---|
-//! | term, leader, offset, data, done | the shell's: a snapshot is the same whoever brings it, so it needs no leader, and one that was begun under another may be completed |
+//! | term, leader, offset, data, done | left to the caller; a transfer may finish under another leader |
 //! | lastIncludedIndex, lastIncludedTerm | [`SnapshotMeta::last`] |
-//! | 1. refuse an old term | [`Raft::install_snapshot`] refuses what is not news instead: what is committed is so in every term |
-//! | 2 to 5. gather the chunks, keep the newest file | the shell's |
+//! | 1. refuse an old term | [`Raft::install_snapshot`] refuses an old index instead, because committed state is valid in every term |
+//! | 2 to 5. collect the chunks, keep the newest file | left to the caller |
 //! | 6. if the log has the last included entry, retain what follows it | `Log::install` returns true |
 //! | 7. discard the entire log | `Log::install` returns false |
-//! | 8. reset the state machine, load the configuration | the shell's, when [`Raft::install_snapshot`] returns true; the configuration is taken there |
-//! | the answer | an [`AppendEntriesResponse`] that accepts the last included entry |
+//! | 8. reset the state machine, load the configuration | [`Raft::install_snapshot`] loads the configuration; the caller resets the state machine |
+//! | the response | an [`AppendEntriesResponse`] that accepts the last included entry |
 
 use buggify::{Canary, Point};
 
@@ -46,30 +43,27 @@ use crate::message::{AppendEntriesResponse, AppendOutcome};
 use crate::raft::{Raft, State};
 use crate::types::{EntryId, LogIndex, NodeId, Round};
 
-/// What a snapshot stands for: the state after `last`.
+/// The position and configuration of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SnapshotMeta {
-    /// The last entry whose effects the state holds. It is committed.
+    /// The last entry that the snapshot includes. It is committed.
     pub last: EntryId,
-    /// The time of the state in milliseconds since 1970: not below that of any entry up to `last`.
+    /// The state's time in Unix milliseconds. No included entry has a later time.
     pub time_ms: u64,
-    /// The members as of `last`: the latest configuration among the entries up to it, not one that
-    /// follows (a later one may never be committed: openraft issue 1808).
+    /// The configuration in force at `last`. A later one might never commit (openraft issue 1808).
     pub conf: ConfState,
 }
 
-/// A follower needs a snapshot, because the log no longer holds what it lacks.
+/// A request to send a snapshot to a follower that needs compacted entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SendSnapshot {
-    /// The follower.
     pub to: NodeId,
-    /// The snapshot's last entry must be this or a later one, so that the log continues it.
+    /// The snapshot must reach at least this index, so that the log can continue it.
     pub least: LogIndex,
 }
 
 impl Raft {
-    /// What a snapshot stands for that is cut now, of state that has applied everything up to
-    /// [`Raft::applied_index`]. `time_ms` is the time of the state.
+    /// Describes a snapshot of the state at [`Raft::applied_index`]. `time_ms` is the state's time.
     pub fn snapshot_meta(&self, time_ms: u64) -> SnapshotMeta {
         let applied = self.log.applied();
         SnapshotMeta {
@@ -79,19 +73,18 @@ impl Raft {
         }
     }
 
-    /// The newest durable snapshot of this node, as far as this replica was told; all zero if there
-    /// is none.
+    /// Returns the newest snapshot reported as durable, or the default value if there is none.
     pub fn snapshot(&self) -> &SnapshotMeta {
         &self.snapshot
     }
 
-    /// A snapshot that was cut here is durable: entries up to `cut_to` may go (entries behind it
-    /// are kept for followers that are a little behind). Nothing goes beyond the newest durable
-    /// snapshot, nor beyond what is durable in the log. A snapshot that is not newer than the
-    /// newest known changes nothing but where to cut.
+    /// Reports a durable local snapshot, and compacts the log up to `cut_to`.
+    ///
+    /// Choose an earlier `cut_to` to keep entries for lagging followers. The cut never passes the
+    /// newest snapshot or the durable index. An older snapshot does not replace a newer one.
     ///
     /// # Panics
-    /// If the snapshot is ahead of what was applied, or does not belong to this log.
+    /// Panics if the snapshot is ahead of the applied index or conflicts with the log.
     pub fn snapshot_taken(&mut self, snapshot: SnapshotMeta, cut_to: LogIndex) {
         let SnapshotMeta { last, .. } = snapshot;
         assert!(
@@ -117,7 +110,7 @@ impl Raft {
         self.check();
     }
 
-    /// Drops the log up to `cut`, and whatever was to be read of that part of it.
+    /// Drops the log up to `cut`, and cancels disk reads of those entries.
     fn compact_to(&mut self, cut: LogIndex) {
         self.log.compact_to(cut);
         self.confs.cut_to(self.log.base().index);
@@ -131,14 +124,14 @@ impl Raft {
         }
     }
 
-    /// Another node's snapshot is durable here, complete and checked. Returns whether it is news:
-    /// then the state machine must become the snapshot's at once, before it is given anything else
-    /// to apply. Otherwise it is to be ignored: what is committed here is not behind it (two
-    /// snapshots may come close together, in the wrong order: etcd issue 18055), or its term or index
-    /// is one that no honest node can have reached.
+    /// Installs another node's snapshot, which must be verified and durable here.
     ///
-    /// The log is reset to begin behind it; or, if it holds the snapshot's last entry, only what is
-    /// before that goes.
+    /// If this returns true, the caller must switch the state machine to the snapshot before it
+    /// applies anything else. The log now begins after the snapshot; later entries stay only if
+    /// they follow from it.
+    ///
+    /// Returns false on a leader, if the term or index is absurd, or if the snapshot is not ahead
+    /// of the commit index. Snapshots can arrive out of order (etcd issue 18055).
     pub fn install_snapshot(&mut self, snapshot: SnapshotMeta) -> bool {
         let SnapshotMeta { last, time_ms, .. } = snapshot;
         let commit = self.log.commit();
@@ -150,7 +143,7 @@ impl Raft {
             return false;
         }
         if last.term > self.term {
-            // It proves that somebody led this term.
+            // The snapshot proves that this term had a leader.
             self.become_follower(last.term, None);
         }
         let conf = match buggify::canary(Canary::SnapshotKeepsOldConf) {
@@ -161,7 +154,7 @@ impl Raft {
             self.confs.replace_to(last.index, conf);
         } else {
             self.confs.reset(last.index, conf);
-            // What is under way to the disk belongs to the old log.
+            // Pending writes belong to the discarded log.
             self.writes.truncated(commit);
         }
         self.read_back.begins_behind(last.index);
@@ -171,8 +164,8 @@ impl Raft {
         true
     }
 
-    /// Tells the leader, which may then go on with appends. Like any acceptance it waits until what
-    /// it claims is durable: the base of the log.
+    /// Acknowledges the snapshot, so that the leader resumes appends. The message waits until the
+    /// log's new base is durable.
     fn tell_installed(&mut self, match_index: LogIndex) {
         let State::Follower(follower) = &mut self.state else {
             return;
@@ -189,9 +182,8 @@ impl Raft {
         }
     }
 
-    /// The transfer of a snapshot to a follower has ended. If the follower has installed it (or did
-    /// not need it), appends go on behind `last`; if the transfer failed, it is tried again, but
-    /// not at once.
+    /// Reports the end of a snapshot transfer. If the follower installed it or did not need it,
+    /// appends resume after `last`. A failed transfer is retried after a delay.
     pub fn snapshot_sent(&mut self, to: NodeId, last: EntryId, is_installed: bool) {
         let end = self.log.last().index;
         if let State::Leader(leader) = &mut self.state

@@ -1,26 +1,20 @@
-//! What operators and tests may see of a replica.
+//! Read-only views of a replica, for operators and tests.
 
 use crate::membership::ConfState;
 use crate::progress::{Progress, ProgressState};
 use crate::raft::{Raft, State};
 use crate::types::{EntryId, LogIndex, NodeId, Role, Term};
 
-/// A copy of the state worth seeing.
+/// A copy of a replica's observable state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// This node.
     pub id: NodeId,
-    /// What it is.
     pub role: Role,
-    /// The current term.
     pub term: Term,
-    /// Whom it follows, itself included.
+    /// The known leader, which may be this node.
     pub leader: Option<NodeId>,
-    /// Whom it voted for in the current term.
     pub vote: Option<NodeId>,
-    /// The commit index.
     pub commit: LogIndex,
-    /// The last entry the state machine has applied.
     pub applied: LogIndex,
     /// The last entry that is durable on this node.
     pub durable: LogIndex,
@@ -32,17 +26,17 @@ pub struct Status {
     pub last: EntryId,
     /// The configuration in force: the latest in the log, committed or not.
     pub conf: ConfState,
-    /// The entry that brought it; 0 if the group is born with it.
+    /// The index of `conf`, or 0 for the initial configuration.
     pub conf_index: LogIndex,
-    /// On the leader, how far every other member is.
+    /// On the leader, the progress of every other member.
     pub peers: Vec<PeerStatus>,
-    /// On the leader, to whom leadership is being transferred.
+    /// On the leader, the target of a leadership transfer.
     pub transferring: Option<NodeId>,
     /// On the leader, bytes proposed and not committed, or not durable here.
     pub uncommitted_bytes: usize,
     /// On the leader, bytes of the newest of these proposals.
     pub uncommitted_newest_bytes: usize,
-    /// On the leader, how many proposals these are.
+    /// On the leader, the number of these proposals.
     pub uncommitted_proposals: usize,
     /// Ticks since this node's disk last completed a write, while writes are under way.
     pub disk_stalled_ticks: u32,
@@ -52,28 +46,24 @@ pub struct Status {
     pub reads_waiting: usize,
 }
 
-/// How far the leader has brought one member.
+/// The leader's view of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// The member.
     pub id: NodeId,
-    /// Whether it counts in quorums. If not, it is a learner, or `leaving`.
+    /// False for a learner or a removed member.
     pub voter: bool,
-    /// The last entry it is known to hold durably.
+    /// The last entry that the member is known to hold durably.
     pub match_index: LogIndex,
-    /// The next entry to send to it.
     pub next_index: LogIndex,
-    /// Whether entries are streamed to it, rather than probing where its log agrees.
+    /// True if the leader streams entries to the member.
     pub replicating: bool,
-    /// Whether it needs a snapshot, which has been asked for.
+    /// True if the member needs entries that were compacted.
     pub needs_snapshot: bool,
-    /// Appends under way to it.
     pub inflight_messages: usize,
-    /// Bytes under way to it.
     pub inflight_bytes: usize,
-    /// Ticks since it was last heard from.
+    /// Ticks since the member's last message.
     pub quiet_ticks: u32,
-    /// It was removed, and is being told so.
+    /// True if the member was removed and is still being told so.
     pub leaving: bool,
 }
 
@@ -99,7 +89,6 @@ impl PeerStatus {
 }
 
 impl Raft {
-    /// Everything worth seeing.
     pub fn status(&self) -> Status {
         let leader = match &self.state {
             State::Leader(leader) => Some(leader),
@@ -143,7 +132,6 @@ impl Raft {
         }
     }
 
-    /// What this node is.
     pub fn role(&self) -> Role {
         match self.state {
             State::Follower(_) => Role::Follower,
@@ -153,7 +141,7 @@ impl Raft {
         }
     }
 
-    /// On the leader, for how many ticks leadership has been in transfer.
+    /// Returns the age of this leader's leadership transfer, if one is in progress.
     pub fn transfer_ticks(&self) -> Option<u32> {
         match &self.state {
             State::Leader(leader) => leader.transfer.as_ref().map(|transfer| transfer.ticks),
@@ -161,12 +149,11 @@ impl Raft {
         }
     }
 
-    /// Whether this node leads.
     pub fn is_leader(&self) -> bool {
         matches!(self.state, State::Leader(_))
     }
 
-    /// Whom this node follows, itself included.
+    /// Returns the known leader, which may be this node.
     pub fn leader(&self) -> Option<NodeId> {
         match &self.state {
             State::Follower(follower) => follower.leader,
@@ -175,12 +162,11 @@ impl Raft {
         }
     }
 
-    /// The current term.
     pub fn term(&self) -> Term {
         self.term
     }
 
-    /// Whom this node voted for in the current term.
+    /// Returns this node's vote in the current term.
     pub fn vote(&self) -> Option<NodeId> {
         self.vote
     }
@@ -190,12 +176,11 @@ impl Raft {
         self.log.durable()
     }
 
-    /// The last entry that the state machine has applied.
     pub fn applied_index(&self) -> LogIndex {
         self.log.applied()
     }
 
-    /// The entry that the log begins behind: a snapshot replaces what is up to it.
+    /// Returns the last compacted entry. The log begins after it.
     pub fn base(&self) -> EntryId {
         self.log.base()
     }
@@ -215,7 +200,6 @@ impl Raft {
         self.log.commit()
     }
 
-    /// The last entry of the log.
     pub fn last_index(&self) -> LogIndex {
         self.log.last().index
     }

@@ -1,12 +1,12 @@
-//! Handing leadership over (thesis, section 3.10).
+//! Leadership transfer (thesis, section 3.10).
 //!
-//! The leader stops taking proposals, brings the target up to its last entry, and tells it to start
-//! an election at once. If the target has not won within an election timeout, the leader goes on as
-//! before. The state of a transfer lives in the leader's own, so that it cannot outlive the
-//! leadership (hashicorp raft issue 696: writes blocked for ever).
+//! The leader stops accepting proposals, brings the target up to date, and tells it to start an
+//! election. If the target has not won within an election timeout, the leader resumes. A transfer
+//! is part of the leader's role state, so it cannot outlive the role and block later writes
+//! (hashicorp raft issue 696).
 //!
-//! A node that stops soon is no target. Nodes that stop together would otherwise hand leadership
-//! to each other until the last one is gone, a new term each time.
+//! A stopping node is never the target. Otherwise nodes that stop together would pass leadership
+//! around, with a new term each time.
 
 use buggify::Canary;
 
@@ -19,23 +19,22 @@ use crate::types::NodeId;
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Transfer {
     pub(crate) to: NodeId,
-    /// Ticks since it began.
     pub(crate) ticks: u32,
-    /// The target was told.
+    /// True once `TimeoutNow` has been sent.
     told: bool,
 }
 
 impl Raft {
-    /// This node stops soon: from now on it starts no election, and declines to take over. It still
-    /// votes, a leader goes on leading until somebody else does, and a candidate, who may have been
-    /// told to take over, goes on with its election. The only voter is exempt, because nobody else
-    /// could finish what is under way.
+    /// Marks this node as stopping: it starts no more elections and declines transfers.
+    ///
+    /// It still votes. A leader keeps leading, and a candidate finishes its election. A sole voter
+    /// is exempt, because no other node could finish the pending work.
     pub fn begin_stop(&mut self) {
         self.is_stopping = true;
     }
 
-    /// A peer stops soon: this leader does not hand over to it. To be said again to each new
-    /// leader, and after each new connection to the peer, whose process may be another one.
+    /// Tells the leader that `peer` is stopping and must not become its successor. Repeat this for
+    /// each new leader and each new connection, because the peer may have restarted.
     pub fn peer_stops(&mut self, peer: NodeId) {
         if buggify::canary(Canary::StoppingNodeTakesOver) {
             return;
@@ -55,19 +54,18 @@ impl Raft {
         self.is_stopping
     }
 
-    /// Returns false if this node leaves leadership to the others, because it stops.
+    /// Returns false if this node is stopping and another voter exists.
     pub(crate) fn may_lead(&self) -> bool {
         !self.is_stopping
             || self.confs.latest().is_only_voter(self.config.id)
             || buggify::canary(Canary::StoppingNodeTakesOver)
     }
 
-    /// Hands leadership to `to`, or to the most up-to-date of the voters that were heard from lately
-    /// and do not stop. Returns the target. That it has succeeded shows in the soft state; until then, or until an election
-    /// timeout has passed, proposals are refused.
+    /// Starts a leadership transfer and returns its target.
     ///
-    /// # Errors
-    /// If this node does not lead, or the target cannot.
+    /// Without `to`, the target is the most up-to-date voter that is reachable and not stopping.
+    /// Proposals are refused until the transfer succeeds or an election timeout passes. Success
+    /// shows in the soft state.
     pub fn transfer_leadership(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
         let known_leader = self.leader();
         let State::Leader(leader) = &mut self.state else {
@@ -78,7 +76,7 @@ impl Raft {
         if let Some(transfer) = &leader.transfer {
             return Err(TransferError::InProgress { to: transfer.to });
         }
-        // In a joint configuration, one that is to stay: the others would hand over again.
+        // Choose among the incoming voters. An outgoing one would have to transfer again.
         let conf = self.confs.latest();
         let to = match to {
             Some(to) if to == self.config.id || !conf.voters.contains(&to) => {
@@ -111,7 +109,7 @@ impl Raft {
         Ok(to)
     }
 
-    /// Tells the target, once it holds everything.
+    /// Sends `TimeoutNow` once the target has the whole log.
     pub(crate) fn hand_over(&mut self) {
         let last = self.log.last().index;
         let State::Leader(leader) = &mut self.state else {
@@ -138,7 +136,7 @@ impl Raft {
 }
 
 impl Leader {
-    /// Time goes on by one tick: a transfer that takes too long is given up.
+    /// Advances the transfer's timer, and aborts the transfer after `ticks_max`.
     pub(crate) fn tick_transfer(&mut self, ticks_max: u32) {
         if let Some(transfer) = &mut self.transfer {
             transfer.ticks += 1;

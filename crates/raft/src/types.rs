@@ -1,9 +1,7 @@
-//! Names for the things Raft counts: nodes, terms, log positions, entries, and the three values a
-//! node must never forget.
+//! Basic types: ids, terms, log positions, entries and the hard state.
 //!
-//! Each is a newtype, so that a term cannot be passed where an index is meant. Their insides are
-//! public because the codecs of peers and disk live in other crates; arithmetic goes through the
-//! few methods here.
+//! Numbers are newtypes, so that a term cannot be passed as an index. Their fields are public
+//! because the network and disk codecs live in other crates.
 
 use std::fmt;
 
@@ -17,8 +15,10 @@ pub struct ClusterId(pub u64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u64);
 
-/// A member of the cluster. Never 0 (so that 0 can mean "none" on the wire and on disk), and never
-/// reused after a removal: a node that lost its disk has lost its promises and needs a new id.
+/// A member of the cluster. 0 is reserved for "none" in encodings.
+///
+/// Ids are never reused. A node that lost its disk has forgotten its votes and entries, so it needs
+/// a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
@@ -33,18 +33,16 @@ impl fmt::Display for NodeId {
 pub struct Term(pub u64);
 
 impl Term {
-    /// The term after this one.
-    ///
-    /// # Panics
-    /// When the terms run out, which takes longer than the universe is expected to last. How far a
-    /// peer can raise the term with one message is bounded (see [`Term::LEAP_MAX`]).
+    /// Returns the next term. Panics on overflow, which [`Term::LEAP_MAX`] keeps out of practical
+    /// reach.
     pub fn next(self) -> Term {
         Term(self.0.checked_add(1).expect("terms are exhausted"))
     }
 
-    /// How far ahead of the receiver's a term in a message may be. A peer that claimed `u64::MAX`,
-    /// or any fixed bound, would leave no term to hold an election in; by leaps, it would take it
-    /// billions of them. An honest peer is ahead by the elections the receiver has missed.
+    /// The most by which one message may raise the term.
+    ///
+    /// With an absolute limit, a faulty peer could jump to it and leave no term for the next
+    /// election. With this relative limit, that takes billions of messages.
     pub const LEAP_MAX: u64 = 1 << 32;
 }
 
@@ -59,10 +57,7 @@ impl fmt::Display for Term {
 pub struct LogIndex(pub u64);
 
 impl LogIndex {
-    /// The position after this one.
-    ///
-    /// # Panics
-    /// When the positions run out.
+    /// Returns the next position. Panics on overflow.
     pub fn next(self) -> LogIndex {
         LogIndex(self.0.checked_add(1).expect("log positions are exhausted"))
     }
@@ -82,15 +77,14 @@ impl fmt::Display for LogIndex {
     }
 }
 
-/// What makes an entry the same entry everywhere: two logs that hold an entry with the same id
-/// are equal up to and including it (the Log Matching property, paper section 5.3).
+/// The identity of an entry. Two logs that contain the same id are identical up to that entry (Log
+/// Matching, paper section 5.3).
 ///
-/// Ordered by term first, then index: the order of "more up to date" in elections (section 5.4.1).
+/// Ids are ordered by term, then index. This is the "more up to date" order of elections (section
+/// 5.4.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntryId {
-    /// The term of the leader that created the entry.
     pub term: Term,
-    /// The position of the entry.
     pub index: LogIndex,
 }
 
@@ -101,7 +95,6 @@ impl EntryId {
         index: LogIndex(0),
     };
 
-    /// An id from plain numbers.
     pub fn new(term: u64, index: u64) -> EntryId {
         EntryId {
             term: Term(term),
@@ -116,27 +109,26 @@ impl fmt::Display for EntryId {
     }
 }
 
-/// What an entry is for. The numbers are part of the disk and peer formats: never renumber.
+/// The kind of an entry. The numbers are part of the disk and peer formats and must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum EntryKind {
-    /// Carries nothing but its time. A leader opens its term with one (section 5.4.2 and thesis
-    /// section 6.4); proposed in between, it makes log time advance.
+    /// An entry with only a timestamp. A leader begins its term with one (section 5.4.2; thesis,
+    /// section 6.4). Callers propose one to advance the log's time.
     Noop = 0,
-    /// The first entry of a log, always at index 1: what the group is born with.
+    /// The entry at index 1, which holds the group's initial data.
     Bootstrap = 1,
     /// A batch of commands.
     Batch = 2,
     /// A change of members: the payload is a [`ConfChange`](crate::ConfChange).
     Membership = 3,
-    /// The group changes to newer rules for applying entries. What that means is the state machine's:
-    /// to Raft it is an entry like a batch.
+    /// Switches the state machine to newer rules. Raft treats it like a batch.
     FeatureLevel = 4,
     /// Decides the fate of a long script in an earlier entry. Raft treats it like a batch.
     ScriptVerdict = 5,
 }
 
-/// A number that names no kind of entry: damage, or an entry from a newer version.
+/// An entry kind that is damaged or comes from a newer release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0} is no kind of entry")]
 pub struct UnknownEntryKind(pub u8);
@@ -163,72 +155,56 @@ impl From<EntryKind> for u8 {
     }
 }
 
-/// One entry of the log.
-///
-/// A clone shares the payload: memory, disk and every peer hold the same bytes.
+/// One entry of the log. Clones share the payload.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
-    /// Term and position.
     pub id: EntryId,
-    /// What it is for.
     pub kind: EntryKind,
-    /// The time that the leader gave it when it appended the entry, never below that of the entry before.
+    /// The leader's timestamp. It never decreases along the log.
     pub time_ms: u64,
     /// Opaque to Raft.
     pub payload: Bytes,
 }
 
 impl Entry {
-    /// What an entry is charged for beside its payload, wherever bytes are bounded.
+    /// Bytes that each entry counts in addition to its payload.
     pub const OVERHEAD_BYTES: usize = 64;
 
-    /// What the entry counts for wherever bytes are bounded: messages, window, cache, apply.
+    /// Returns the size that counts towards the limits on messages, window, cache and apply.
     pub fn size_bytes(&self) -> usize {
         self.payload.len() + Entry::OVERHEAD_BYTES
     }
 }
 
-/// What a node must remember across a crash, besides its log (paper, figure 2; the commit index is
-/// only a hint that saves time after a restart).
+/// The persistent state apart from the log (paper, figure 2). The commit index is only a hint that
+/// speeds up a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HardState {
     /// The latest term this node has seen. It never falls.
     pub term: Term,
-    /// Who got this node's vote in `term`. It changes only together with the term, or from `None`.
+    /// The vote in `term`. Once cast, it changes only with the term.
     pub vote: Option<NodeId>,
     /// A position known to be committed, and durable here when this was written.
     pub commit: LogIndex,
 }
 
-/// Bytes on disk that are not a [`HardState`].
+/// The reason why a [`HardState`] could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HardStateError {
-    /// The record has the wrong length.
     #[error("a hard state has {expected} bytes, not {found}")]
-    Length {
-        /// Bytes found.
-        found: usize,
-        /// Bytes of the version we write.
-        expected: usize,
-    },
-    /// The record was written by a version we do not know.
+    Length { found: usize, expected: usize },
     #[error("hard state of version {found}, newer than the {known} that is known here")]
-    Version {
-        /// Version found.
-        found: u8,
-        /// Version known.
-        known: u8,
-    },
+    Version { found: u8, known: u8 },
 }
 
 impl HardState {
     /// The version that [`HardState::encode`] writes.
     pub const VERSION: u8 = 1;
-    /// The length of what [`HardState::encode`] returns: version, term, vote (0 for none), commit.
+    /// The encoded length: version, term, vote (0 for none) and commit index.
     pub const ENCODED_BYTES: usize = 25;
 
-    /// The bytes for the disk, little-endian.
+    /// Encodes the state for the disk, in little-endian order.
     pub fn encode(&self) -> [u8; HardState::ENCODED_BYTES] {
         let mut bytes = [0; HardState::ENCODED_BYTES];
         bytes[0] = HardState::VERSION;
@@ -238,10 +214,7 @@ impl HardState {
         bytes
     }
 
-    /// Reads back what [`HardState::encode`] wrote.
-    ///
-    /// # Errors
-    /// For bytes that are no hard state, or one of a newer version.
+    /// Decodes bytes written by [`HardState::encode`].
     pub fn decode(bytes: &[u8]) -> Result<HardState, HardStateError> {
         let length = HardStateError::Length {
             found: bytes.len(),
@@ -269,33 +242,34 @@ impl HardState {
     }
 }
 
-/// Names one write of this process to its disk, counted from 1. Because every write has its own,
-/// a completion can never be mistaken for that of a later write to the same positions.
+/// Identifies a disk write, counting from 1 in each process. Unique ids keep apart the completions
+/// of writes to the same log positions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WriteId(pub u64);
 
-/// Names a read that waits for its read index. Chosen by the caller, unique while in use.
+/// Identifies a read that waits for its read index. The caller chooses it, and keeps it unique
+/// while in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadToken(pub u64);
 
-/// Names a request to read entries back from the disk.
+/// Identifies a request to read entries from disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadRequestId(pub u64);
 
-/// Counts the rounds of messages a leader sends in its term. A response echoes the round of the
-/// message it answers, so that the leader knows *when* it was still followed (see `read_index`).
+/// Numbers a leader's rounds of messages within its term. Responses echo the round, so the leader
+/// knows how recent each confirmation is (see `read_index`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Round(pub u64);
 
-/// Names the stretch of a leader's term during which a peer is a member: 0 if it is one when the term
-/// begins, otherwise the position of the entry that added it. A response echoes the session of the
-/// message it answers, so that one from before the peer left and joined again is known as such
-/// (raft-rs issue 571).
+/// Identifies one period of a peer's membership within a leader's term.
+///
+/// It is 0 for a member since the start of the term, otherwise the index of the entry that added
+/// it. Responses echo the session, so the leader can ignore those from before a removal (raft-rs
+/// issue 571).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Session(pub u64);
 
-/// What a node is doing in its term (paper, figure 4, with the pre-candidate of thesis section
-/// 9.6 in between).
+/// A node's role (paper, figure 4; the pre-candidate is from thesis section 9.6).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Role {
     /// Answers others, starts an election when it hears no leader.

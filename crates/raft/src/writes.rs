@@ -1,10 +1,9 @@
-//! What this node has asked its disk to write, and what of it is durable.
+//! Tracks pending disk writes and the state that they make durable.
 //!
-//! The disk answers "write w, and all before it, is durable". To know what that means for the log,
-//! each write remembers how far the log reached when it was handed out. If the log is truncated
-//! meanwhile, the writes under way are cut back with it: their completion then says nothing about
-//! the entries that have taken the place of the dropped ones. This is the ABA problem that etcd
-//! solved with its `newStorageAppendRespMsg`; names that are never used twice make it go away.
+//! The disk reports that a write and all earlier ones are durable. Each write records where the log
+//! ended when it was handed out. A truncation lowers these positions, so an old write cannot vouch
+//! for the entries that replaced its own. This avoids the ABA problem described at etcd's
+//! `newStorageAppendRespMsg`.
 
 use std::collections::VecDeque;
 
@@ -16,13 +15,13 @@ use crate::types::{HardState, LogIndex, NodeId, Term, WriteId};
 #[derive(Clone, Debug, Hash)]
 struct Write {
     id: WriteId,
-    /// The log is durable up to here when the write is.
+    /// The log is durable up to this index once the write completes.
     log_end: LogIndex,
-    /// Term and vote are durable as of then.
+    /// The term and vote that are durable once the write completes.
     promise: Promise,
 }
 
-/// What a node promises and must not forget: the term it is in, and its vote in that term.
+/// The term and vote, which a node must not forget after it has told others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Promise {
     pub(crate) term: Term,
@@ -39,14 +38,13 @@ impl Promise {
     }
 }
 
-/// See the module.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Writes {
-    /// Oldest first. Invariant: ids and log ends rise.
+    /// Pending writes, oldest first. Invariant: ids increase, and log ends never decrease.
     under_way: VecDeque<Write>,
     last_id: WriteId,
     durable_promise: Promise,
-    /// What the latest hard state handed out contained.
+    /// The term and vote in the latest hard state handed to the disk.
     written_promise: Promise,
     written_commit: LogIndex,
     /// Ticks since the disk last completed anything, while writes are under way.
@@ -65,7 +63,7 @@ impl Writes {
         }
     }
 
-    /// A write is handed out; the log reaches to `log_end` with it.
+    /// Registers a write that extends the log to `log_end`.
     pub(crate) fn start(&mut self, log_end: LogIndex) -> WriteId {
         self.last_id = WriteId(self.last_id.0 + 1);
         let promise = self.written_promise;
@@ -77,14 +75,14 @@ impl Writes {
         self.last_id
     }
 
-    /// A hard state is handed out with the next write.
+    /// Records the hard state that the next write carries.
     pub(crate) fn write_hard_state(&mut self, promise: Promise, commit: LogIndex) {
         self.written_promise = promise;
         self.written_commit = commit;
     }
 
-    /// A write, and all before it, is durable. Returns how far the log is durable with it; `None`
-    /// if this was known already.
+    /// Completes `id` and all earlier writes. Returns the durable index, or `None` if they were
+    /// already complete.
     pub(crate) fn complete(&mut self, id: WriteId) -> Option<LogIndex> {
         assert!(
             id <= self.last_id,
@@ -104,7 +102,7 @@ impl Writes {
         log_end
     }
 
-    /// The log was cut: writes under way do not make more than `kept` durable.
+    /// Caps pending writes at `kept` after a truncation.
     pub(crate) fn truncated(&mut self, kept: LogIndex) {
         if buggify::canary(Canary::WriteOfDroppedEntriesCounts) {
             return;
@@ -119,7 +117,6 @@ impl Writes {
         }
     }
 
-    /// Time goes on by one tick.
     pub(crate) fn tick(&mut self) {
         let ticks = if self.under_way.is_empty() {
             0
@@ -129,8 +126,7 @@ impl Writes {
         self.stalled_ticks = ticks;
     }
 
-    /// Renames the writes under way from 1 on, and forgets how long they have been so: what is left
-    /// is all that decides what happens when they complete.
+    /// Normalizes write ids and the timer for a fingerprint.
     pub(crate) fn rename(&mut self) {
         let count = self.under_way.len() as u64;
         for (id, write) in (1..).zip(&mut self.under_way) {

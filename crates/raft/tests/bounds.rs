@@ -1,5 +1,4 @@
-//! "Everything is bounded": what a hung disk, a slow disk or a dead link make pile up must have an
-//! end, or a node that is merely in trouble dies of it.
+//! Tests that queues stay bounded when a disk hangs, a disk is slow or a link is dead.
 
 #[allow(dead_code, reason = "each test program uses a part of it")]
 mod common;
@@ -30,8 +29,8 @@ fn heartbeat_intervals(cluster: &mut Cluster, count: u32) {
     }
 }
 
-/// The followers commit what the leader's own disk has not written, so counting what is not
-/// committed would not hold the leader back: its memory would take all that its disk cannot.
+/// Followers can commit entries before the leader writes them. Limiting only uncommitted bytes
+/// would let those entries fill its memory.
 #[test]
 fn a_leader_whose_disk_falls_behind_the_followers_refuses_proposals() {
     let mut cluster = group(|config| config.uncommitted_bytes_max = 1000);
@@ -62,8 +61,7 @@ fn a_leader_whose_disk_falls_behind_the_followers_refuses_proposals() {
     );
 }
 
-/// A large proposal is refused only when a small one would be, too: else small ones, which come and
-/// are committed all the time, would keep it out for ever.
+/// A large proposal is refused only when a small one would be too.
 #[test]
 fn a_large_proposal_is_not_starved_by_small_ones() {
     let mut cluster = group(|config| config.uncommitted_bytes_max = 1000);
@@ -75,8 +73,7 @@ fn a_large_proposal_is_not_starved_by_small_ones() {
     assert!(cluster.propose(LEADER, "small").is_none());
 }
 
-/// A leader asks a follower that owes an answer again and again. The answers that wait for its disk
-/// must not pile up behind it.
+/// The leader keeps retrying, but the responses must not pile up behind the follower's disk.
 #[test]
 fn a_follower_whose_disk_hangs_owes_one_acceptance() {
     let mut cluster = group(|_| {});
@@ -101,7 +98,7 @@ fn a_follower_whose_disk_hangs_owes_one_acceptance() {
     );
 }
 
-/// A follower that hears the leader, and cannot reach it, asks for its read index for ever.
+/// A follower that hears the leader but cannot reach it retries its read index forever.
 #[test]
 fn a_follower_that_cannot_reach_the_leader_keeps_one_request() {
     let mut cluster = group(|_| {});

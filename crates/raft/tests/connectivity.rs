@@ -1,6 +1,5 @@
-//! Partial connectivity (pitfall 11): whichever of the directed links between three nodes are cut,
-//! a group in which some node reaches, and hears, a quorum comes to have a leader that commits, and
-//! keeps it. Cloudflare's outage of 2020 was a group that did not.
+//! Tests partial connectivity. As long as some node has two-way links to a quorum, the group must
+//! find a stable leader that commits. Cloudflare's outage of 2020 was such a case.
 
 #[allow(dead_code, reason = "each test program uses a part of it")]
 mod common;
@@ -37,7 +36,7 @@ fn run(cluster: &mut Cluster, ticks: u32) {
     }
 }
 
-/// Whether some node has links, both ways, to so many others that they are a quorum with it.
+/// Returns true if some node has two-way links to a quorum, counting itself.
 fn is_quorum_connected(cluster: &Cluster) -> bool {
     let is_linked = |one: NodeId, other: NodeId| {
         let cut = &cluster.cut;
@@ -93,7 +92,7 @@ fn a_quorum_connected_node_is_enough_for_every_set_of_cut_links() {
     }
 }
 
-/// Of the million sets of links between five nodes, a sample.
+/// Samples the million possible sets of links between five nodes.
 #[test]
 fn a_quorum_connected_node_is_enough_for_sets_of_cut_links_between_five() {
     for sample in 0..SAMPLES {

@@ -1,6 +1,5 @@
-//! A replica among liars: any message of any peer, with any numbers in it, in any order. Nothing
-//! may make it panic or break an invariant of its own state, and what it refuses must leave it as
-//! it was.
+//! Sends arbitrary messages to one replica. It must not panic or break an invariant, and a refused
+//! message must change nothing.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -41,7 +40,7 @@ fn entry_id() -> impl Strategy<Value = EntryId> {
     (number(), number()).prop_map(|(term, index)| EntryId::new(term, index))
 }
 
-/// An entry of a leader that may put anybody in force, or nobody, or nonsense.
+/// Returns an entry that may hold a valid, empty or malformed configuration.
 fn entry(id: EntryId) -> Entry {
     let dice = id.term.0.wrapping_mul(7).wrapping_add(id.index.0);
     let (kind, payload) = match dice % 4 {
@@ -346,7 +345,7 @@ fn no_claim_uses_up_the_terms() {
     assert_eq!(result, Ok(()), "an honest candidate of the next term");
 }
 
-/// A change of members that cannot be read is refused with its message, and nothing of that is taken.
+/// A malformed membership entry causes the whole message to be refused.
 #[test]
 fn a_change_that_cannot_be_read_is_refused() {
     let config = Config::new(NodeId(1), (1..=3).map(NodeId));

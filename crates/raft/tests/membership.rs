@@ -1,5 +1,5 @@
-//! What a change of members leads to, exhaustively for small groups: the tables of etcd's
-//! `confchange` folder, and the property that makes changes safe. And the bytes of configurations.
+//! Tests membership changes exhaustively for small groups, including the cases in etcd's
+//! `confchange` folder. Also tests the encoding of configurations.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +46,7 @@ fn plain_configurations() -> Vec<ConfState> {
         .collect()
 }
 
-/// Whether these nodes decide: a majority of each half.
+/// Returns true if these nodes include a majority of each half.
 fn is_quorum(conf: &ConfState, of: &BTreeSet<NodeId>) -> bool {
     let is_majority = |voters: &BTreeSet<NodeId>| {
         voters.is_empty() || 2 * voters.intersection(of).count() > voters.len()
@@ -54,7 +54,7 @@ fn is_quorum(conf: &ConfState, of: &BTreeSet<NodeId>) -> bool {
     is_majority(&conf.voters) && is_majority(&conf.voters_outgoing)
 }
 
-/// Whether two configurations can decide without each other: the one thing that must not be.
+/// Returns true if the configurations have disjoint quorums, which would break safety.
 fn can_decide_apart(one: &ConfState, other: &ConfState) -> bool {
     (0..32).any(|bits| {
         let (these, rest) = (subset(bits), subset(31 & !bits));
@@ -79,7 +79,7 @@ fn changes() -> Vec<MembershipChange> {
     .collect()
 }
 
-/// What the change leads to is safe to follow `conf`, and where it ends is safe to follow that.
+/// Checks that each step of a change may safely follow the previous configuration.
 fn check_step(conf: &ConfState, change: &MembershipChange) -> bool {
     let Ok(next) = change.apply_to(conf) else {
         return false;
@@ -139,7 +139,7 @@ fn no_step_towards_any_target_lets_two_halves_decide_apart() {
 
 #[test]
 fn two_steps_of_one_voter_at_once_could_decide_apart() {
-    // Why there is one change at a time: the rule above does not hold for two.
+    // Two changes at once can produce disjoint quorums.
     let (one, other) = (conf(&[1, 2, 3], &[]), conf(&[1, 2, 4], &[]));
     assert!(can_decide_apart(&one, &other) || can_decide_apart(&other, &one));
 }

@@ -63,7 +63,7 @@ impl Server {
         }
     }
 
-    /// All that comes out, in the end.
+    /// Drains the server and returns its messages.
     fn drain(&mut self) -> Vec<Envelope> {
         let mut sent = Vec::new();
         while let Some(ready) = self.raft.ready() {
@@ -95,7 +95,7 @@ impl Server {
         self.drain()
     }
 
-    /// The answer to a message, which is one.
+    /// Delivers a message and returns the single response.
     fn answer(&mut self, from: u64, message: impl Into<Message>) -> Message {
         let mut sent = self.receive(from, message);
         assert_eq!(sent.len(), 1, "{sent:?}");
@@ -343,7 +343,7 @@ fn s5_2_a_candidate_wins_if_it_receives_votes_from_a_majority() {
 }
 
 impl Server {
-    /// A candidate, or, alone, the leader.
+    /// Campaigns, which makes a sole voter the leader.
     fn become_candidate_or_leader(&mut self) {
         if self.raft.config().conf.voters.len() == 1 {
             self.raft.campaign();

@@ -1,5 +1,4 @@
-//! The crate does no I/O, reads no clock, starts no thread and draws no chance: a rule of the
-//! house, kept by reading the source.
+//! Searches the source to check that the crate uses no I/O, clock, thread or ambient randomness.
 
 use std::path::Path;
 

@@ -1,9 +1,9 @@
-//! Groups under random trouble: messages lost, doubled, reordered; nodes killed with the loss of
-//! all that was not durable; links cut; disks slow; clocks standing still; snapshots cut, brought to
-//! others, lost on the way, brought again too late. The checker watches every step. Then the trouble
-//! ends, and the group must come to agree and to work again.
+//! Runs groups under random faults, with the checker watching every step.
 //!
-//! Everything follows from a seed, printed on failure. `QUORATE_SEEDS=N` runs more of them.
+//! Messages and snapshots are lost, duplicated and delayed. Nodes crash, links fail, disks slow
+//! down and clocks stop. When the faults end, the group must recover.
+//!
+//! A failure prints its seed. `QUORATE_SEEDS=N` runs more seeds.
 
 #[allow(dead_code, reason = "each test program uses a part of it")]
 mod common;
@@ -16,7 +16,7 @@ use common::disk::Snapshot;
 use common::snapshots::Fate;
 use common::{Cluster, Disk};
 
-/// The test's own chance: xorshift64*, so that it owes nothing to the code under test.
+/// An xorshift64* generator, independent of the code under test.
 struct Chance(u64);
 
 impl Chance {
@@ -32,12 +32,12 @@ impl Chance {
     }
 }
 
-/// A run: a group, its trouble, and what was asked of it.
+/// One randomized run.
 struct Run {
     cluster: Cluster,
     chance: Chance,
     nodes: u64,
-    /// How often a piece of work is a change of the members.
+    /// One in this many client actions is a membership change.
     churn_one_in: Option<u64>,
     loss_one_in: u64,
     double_one_in: u64,
@@ -188,7 +188,7 @@ impl Run {
         }
     }
 
-    /// What clients do.
+    /// Performs a random client action.
     fn work(&mut self) {
         let Some(mut id) = self.any_live_node() else {
             return;
@@ -252,7 +252,7 @@ impl Run {
         }
     }
 
-    /// What goes wrong.
+    /// Injects a random fault.
     fn trouble(&mut self) {
         match self.chance.below(11) {
             0 => {
@@ -305,8 +305,8 @@ impl Run {
         }
     }
 
-    /// Cuts off a leader, which may not even notice that time goes by; of five nodes, one may share
-    /// its fate and go on believing in it.
+    /// Partitions a leader, and may stop its clock. In a group of five, one follower may stay with
+    /// it.
     fn isolate(&mut self, id: NodeId) {
         self.frozen = self.chance.one_in(2).then_some(id);
         let companion = self.any_node();
@@ -331,7 +331,7 @@ impl Run {
         }
     }
 
-    /// Connections to a node that lives are reset, and made again or not.
+    /// Resets the connections to a live node, and may restore them.
     fn flap(&mut self) {
         let id = self.cluster.leader().unwrap_or_else(|| self.any_node());
         for peer in (1..=self.nodes).map(NodeId) {
@@ -402,8 +402,8 @@ impl Run {
         }
     }
 
-    /// All trouble ends. Within a few election timeouts there is one leader, everybody holds and
-    /// applies the same, and a read and a write go through on every node.
+    /// Ends all faults. Within a few election timeouts, the group must have one leader, equal logs,
+    /// and working reads and writes.
     fn liveness_phase(&mut self) {
         if let Some(id) = self.cluster.gathering.take()
             && self.cluster.node(id).is_up()

@@ -1,8 +1,7 @@
-//! Golden scripts: a scenario in, every message and every disk operation out.
+//! Golden scripts, which record every message and disk operation of a scenario.
 //!
-//! Each file in `tests/scripts` is headed by why it exists, and made of blocks: commands, a line
-//! `---`, and what came of them. With `QUORATE_REWRITE=1` in the environment the outputs are
-//! rewritten instead of compared; the difference is to be reviewed like code.
+//! Each file in `tests/scripts` begins with its purpose. Each block has commands, a line `---`, and
+//! the expected output. `QUORATE_REWRITE=1` regenerates the outputs; review the diff like code.
 //!
 //! | command | what it does |
 //! |---|---|
@@ -26,7 +25,7 @@
 //! | `status NODE`, `conf NODE`, `entries NODE` | shows the replica, who it thinks belongs, or its disk |
 //! | `quiet` | does not show what comes of the rest of the block |
 //!
-//! A link is `1->2`, `1->` or `->2`. A number behind it limits the command to so many messages.
+//! A link is `1->2`, `1->` or `->2`. A number after it limits the number of messages.
 
 #[allow(dead_code, reason = "each test program uses a part of it")]
 mod common;
@@ -181,7 +180,7 @@ fn node(word: &str) -> Option<NodeId> {
     number(word).map(NodeId)
 }
 
-/// Which messages a command is about.
+/// Selects the messages that a command affects.
 #[derive(Default)]
 struct Filter {
     from: Option<NodeId>,

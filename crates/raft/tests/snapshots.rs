@@ -1,6 +1,5 @@
-//! The claims of the Raft paper's section 7 (log compaction), one test each, and what must hold
-//! beyond them: about the disk's order, about snapshots that come at a bad moment, and about who
-//! belongs to the group.
+//! Tests each claim of the paper's section 7 (log compaction), as well as write order, badly timed
+//! snapshots and membership.
 
 use bytes::Bytes;
 use raft::{
@@ -130,7 +129,7 @@ impl Server {
         assert!(self.raft.is_leader());
     }
 
-    /// What was acknowledged to the leader since it was last asked.
+    /// Takes the indexes acknowledged to the leader since the last call.
     fn acknowledged(&mut self) -> Vec<u64> {
         let matched = |message: Message| match message {
             Message::AppendEntriesResponse(AppendEntriesResponse {
@@ -251,7 +250,7 @@ fn s7_the_last_included_index_and_term_serve_the_consistency_check() {
     server.receive(2, append(2, (2, 4), 4, &[(2, 5)]));
     server.finish_all_writes();
     assert_eq!(server.acknowledged(), [5]);
-    // What is below is committed, and what is above is compared.
+    // Entries before the base are committed. Later ones are compared.
     server.receive(2, append(2, (1, 2), 4, &[(2, 3)]));
     assert_eq!(server.acknowledged(), [4], "a late one says nothing of 5");
     server.receive(2, append(2, (1, 2), 4, &[(2, 3), (2, 4), (2, 5), (2, 6)]));
@@ -361,8 +360,8 @@ fn a_conflicting_log_is_discarded_and_nothing_of_it_counts_as_durable() {
     server.acknowledged();
     assert!(server.install(snapshot(2, 4)));
     server.receive(3, append(2, (2, 4), 4, &[(2, 5)]));
-    // The old entry 5 is written, and then the new one. (The old leader is told of the old one: when
-    // that was said, it was so.)
+    // The old entry 5 is written first, then the new one. The acknowledgement to the old leader was
+    // true when it was queued.
     server.finish_writes(1);
     assert_eq!(server.raft.durable(), LogIndex(1), "what was committed");
     server.acknowledged();
@@ -497,7 +496,7 @@ fn a_start_takes_the_state_of_the_snapshot_and_the_log_behind_it() {
     assert_eq!(whole.raft.last(), id(2, 4));
     assert_eq!(whole.reads[0].first, LogIndex(4), "the tail is applied");
     assert!(whole.writes.is_empty(), "there is nothing to mend");
-    // A crash in the midst of an installation: too short a log, or another.
+    // A crash during an installation leaves a log that is too short or conflicts.
     for terms in [&[1, 1][..], &[1, 1, 1, 1]] {
         let reset = with(terms, 2, snapshot(2, 3)).expect("the new state is taken");
         assert_eq!((reset.first(), reset.raft.last()), (4, id(2, 3)));
@@ -563,7 +562,7 @@ fn a_snapshot_holds_the_configuration_of_its_last_entry_not_a_later_one() {
 
 #[test]
 fn an_installed_snapshot_brings_the_configuration_and_what_was_dropped_takes_none_along() {
-    // Of an entry that was never committed (openraft issue 1808).
+    // The configuration of an uncommitted entry is dropped (openraft issue 1808).
     let mut server = Server::new(&[], 0);
     let mut message = append(1, (0, 0), 1, &[(1, 1), (1, 2)]);
     message.entries.push(membership(1, 3, 4));
@@ -573,7 +572,7 @@ fn an_installed_snapshot_brings_the_configuration_and_what_was_dropped_takes_non
     news.conf = conf(5);
     assert!(server.install(news.clone()));
     assert_eq!(server.raft.conf(), &conf(5));
-    // One that follows the snapshot's last entry in the log stays in force.
+    // A configuration after the snapshot's last entry stays in force.
     let mut server = Server::new(&[], 0);
     let mut message = append(2, (0, 0), 1, &[(1, 1), (1, 2), (2, 3)]);
     message.entries.push(membership(2, 4, 4));
@@ -624,7 +623,7 @@ fn time_does_not_go_back_behind_a_snapshot() {
     assert_eq!(times, [5_000], "the snapshot's time");
 }
 
-/// A header with a damaged or malicious term must not end elections for ever, nor an index the log.
+/// A damaged header must not exhaust the terms or indexes.
 #[test]
 fn a_snapshot_of_an_impossible_term_or_index_is_ignored() {
     let mut server = Server::new(&[1, 1, 1], 3);

@@ -1,14 +1,12 @@
-//! Where the log begins: behind `base`, the entry up to which a snapshot replaces it (paper,
-//! section 7).
+//! The log's base: the last entry that a snapshot has replaced (paper, section 7).
 //!
-//! The base moves in two ways. *Compaction* cuts entries that a durable snapshot of this node's own
-//! makes superfluous. *Installation* takes over another node's snapshot: if the log holds the
-//! snapshot's last entry, what is behind that stays; otherwise the whole log goes, because it ends
-//! too early, or contradicts what is committed.
+//! The base moves in two ways. *Compaction* drops entries that a durable local snapshot covers.
+//! *Installation* adopts another node's snapshot. If the log contains that snapshot's last entry,
+//! the later entries stay. Otherwise the log is too short or conflicts with the snapshot, and all
+//! of it is dropped.
 //!
-//! The disk is told through [`Persist::base`](crate::Persist::base), and does the same by the same
-//! rule: if its log holds the base, the tail stays; otherwise all of it goes. For that rule to come
-//! to the same on both sides, `handed_out` and `truncate_from` say what the disk will hold.
+//! The disk applies the same rule when it receives [`Persist::base`](crate::Persist::base).
+//! `handed_out` and `truncate_from` track the disk's log, so that both sides reach the same result.
 
 use buggify::Canary;
 
@@ -16,8 +14,8 @@ use super::{Log, TermRun};
 use crate::types::{EntryId, LogIndex};
 
 impl Log {
-    /// Drops the entries up to `cut`: a durable snapshot holds what they did. Only what is applied
-    /// and durable may go; what the snapshot covers is the caller's to know.
+    /// Drops the entries up to `cut`, which must be applied and durable. The caller ensures that a
+    /// durable snapshot covers them.
     pub(crate) fn compact_to(&mut self, cut: LogIndex) {
         if cut <= self.base.index {
             return;
@@ -32,8 +30,8 @@ impl Log {
         self.move_base(base);
     }
 
-    /// Takes over a snapshot that ends with `last`, which is committed but not known to be so here.
-    /// Returns whether the log holds it, so that the entries behind it stay.
+    /// Installs a snapshot that ends with `last`. Returns true if the log contains `last`, in which
+    /// case the later entries stay.
     pub(crate) fn install(&mut self, last: EntryId, time_ms: u64) -> bool {
         let contradicts =
             last.index < self.last.index && buggify::canary(Canary::InstallKeepsConflictingLog);
@@ -45,8 +43,8 @@ impl Log {
             self.reset(last, time_ms);
         }
         if self.handed_out < last.index || !holds_last {
-            // The disk's log will be reset. It may hold `last` nevertheless, with a tail that was
-            // dropped here: then the truncation under way drops that tail there, too.
+            // The disk normally resets its log. But it may still hold `last`, followed by entries
+            // that were dropped here. The pending truncation removes those.
             self.handed_out = last.index;
             self.truncate_from = self.truncate_from.map(|_| last.index.next());
         }
@@ -56,20 +54,20 @@ impl Log {
         holds_last
     }
 
-    /// Empties the log: it begins behind `base`, and ends there.
+    /// Empties the log and sets a new base.
     pub(super) fn reset(&mut self, base: EntryId, time_ms: u64) {
         self.runs.clear();
         self.cache.clear();
         self.cache_bytes = 0;
         self.last = base;
         self.last_time_ms = time_ms;
-        // What was not known to be committed may have been anything.
+        // Uncommitted entries on disk may conflict with the snapshot.
         self.durable = self.durable.min(self.commit);
         self.base = base;
         self.base_unwritten = true;
     }
 
-    /// The log begins behind `base`, which it holds.
+    /// Drops the entries up to `base`, which must be in the log.
     fn move_base(&mut self, base: EntryId) {
         let first = base.index.next();
         let begun = self.runs.partition_point(|run| run.first <= first);
@@ -114,7 +112,7 @@ mod tests {
         }
     }
 
-    /// A log of `TERMS`, of which the disk was handed so much, and all of that is applied.
+    /// Returns a log of `TERMS` that is durable and applied up to `handed_out`.
     fn log(handed_out: u64) -> Log {
         let mut log = Log::new(&Recovered::default(), usize::MAX).expect("an empty log");
         for (index, term) in (1..).zip(TERMS) {
@@ -196,8 +194,8 @@ mod tests {
 
     #[test]
     fn the_disk_drops_what_was_dropped_here_before_it_was_told() {
-        // The disk holds entries 1 to 8. Here, those from 4 on are gone, and the disk does not know.
-        // It holds what the snapshot ends with, and would keep what is behind that.
+        // The disk holds entries 1 to 8 and has not seen the truncation from 4. It contains the
+        // snapshot's last entry, so it would keep the entries after it.
         let mut log = log(2);
         log.take_unwritten();
         log.truncate_from(LogIndex(4));

@@ -1,9 +1,9 @@
-//! What must always hold of the log.
+//! The log's invariants.
 
 use super::Log;
 
 impl Log {
-    /// Asserts what must always hold, at a cost that does not depend on the length of the log.
+    /// Asserts the invariants that take constant time.
     pub(crate) fn check(&self) {
         let Log {
             base,
@@ -55,7 +55,7 @@ impl Log {
         );
     }
 
-    /// Asserts the rest, by walking over runs and cache.
+    /// Asserts all invariants, walking the runs and the cache.
     pub(crate) fn check_thoroughly(&self) {
         self.check();
         for pair in self.runs.windows(2) {

@@ -1,4 +1,4 @@
-//! The log as it is found on the disk, and made to meet the snapshot there.
+//! Rebuilds the log at startup and reconciles it with the snapshot.
 
 use std::collections::VecDeque;
 
@@ -78,8 +78,8 @@ impl Log {
         Ok(log)
     }
 
-    /// The state is the snapshot's, at least. If the log does not hold the snapshot's last entry,
-    /// a crash has interrupted its installation: it is finished.
+    /// Marks the snapshot's entries as applied. If the log lacks the last of them, a crash
+    /// interrupted an installation, and this completes it.
     fn meet(&mut self, snapshot: &SnapshotMeta) -> Result<(), ConfigError> {
         let last = snapshot.last;
         if self.contains(last) || last.index <= self.base.index {

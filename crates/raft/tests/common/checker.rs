@@ -1,5 +1,5 @@
-//! What must hold for the group as a whole, checked as things happen. The names are those of the
-//! paper's figure 3, and of the invariants of the Raft proof.
+//! Checks the safety properties of a whole group as events happen. The names come from the paper's
+//! figure 3 and the Raft proof.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,18 +12,18 @@ use super::disk::{Durable, confs_of};
 
 #[derive(Debug)]
 pub(crate) struct Checker {
-    /// What the group is born with.
+    /// The group's initial configuration.
     conf: ConfState,
     leaders: BTreeMap<Term, NodeId>,
-    /// Who got a node's vote in a term, from the messages that left it.
+    /// Each node's vote in each term, as seen in its messages.
     votes: BTreeMap<(NodeId, Term), NodeId>,
     /// The highest term a node has named in a message, across its restarts.
     terms: BTreeMap<NodeId, Term>,
-    /// Every entry there ever was.
+    /// Every entry ever written.
     entries: BTreeMap<EntryId, Entry>,
-    /// What was committed, by its index less one.
+    /// The committed entries, starting at index 1.
     pub(crate) committed: Vec<Entry>,
-    /// Reads under way, and what was acknowledged to anybody when they began.
+    /// Pending reads, with the highest acknowledged index when each began.
     reads: BTreeMap<(NodeId, ReadToken), LogIndex>,
 }
 
@@ -75,7 +75,8 @@ impl Checker {
         self.entries.get(&id).cloned()
     }
 
-    /// No message claims what is not durable; one vote a term; terms never fall.
+    /// Checks that a message reports only durable state, that a node votes once per term, and that
+    /// its term never decreases.
     pub(crate) fn sent(&mut self, envelope: &Envelope, durable: &Durable) {
         let (from, term) = (envelope.from, envelope.message.term());
         let is_about_next_term = match &envelope.message {
@@ -100,7 +101,7 @@ impl Checker {
         if let Some(vote) = vote {
             let voted = *self.votes.entry((from, term)).or_insert(vote);
             assert_eq!(voted, vote, "{from} votes twice in {term}");
-            // A write that was posted earlier may have left the term since; it is not undone.
+            // The disk may already hold a later term.
             let state = durable.hard_state;
             let is_durable = state.term > term || state.vote == Some(vote);
             assert!(
@@ -119,8 +120,8 @@ impl Checker {
         }
     }
 
-    /// Whether a quorum of some configuration that is in force at the entry or behind it, in
-    /// anybody's log, holds the entry: one of them it was committed by.
+    /// Returns true if a quorum holds the entry, under any configuration in force at or after it in
+    /// any node's log.
     fn is_held(&self, id: EntryId, nodes: &BTreeMap<NodeId, Node>) -> bool {
         let is_majority = |voters: &BTreeSet<NodeId>| {
             let holds = |voter: &&NodeId| nodes[voter].durable.contains(id);
@@ -143,8 +144,8 @@ impl Checker {
         })
     }
 
-    /// State Machine Safety, in order and without gaps; and what is committed is on the disks of a
-    /// majority when it is first applied.
+    /// Checks State Machine Safety: entries are applied in order without gaps, and are durable on a
+    /// majority when first applied.
     pub(crate) fn applied(
         &mut self,
         id: NodeId,
@@ -168,7 +169,7 @@ impl Checker {
         }
     }
 
-    /// State Machine Safety holds for a state that is taken over, too.
+    /// Checks State Machine Safety for an installed snapshot.
     pub(crate) fn installed(&self, id: NodeId, state: &[Entry]) {
         let committed = self.committed.get(..state.len());
         assert_eq!(committed, Some(state), "{id} takes over another state");

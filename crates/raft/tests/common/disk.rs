@@ -1,14 +1,14 @@
-//! What a node's disk holds: a hard state, a log that may begin behind a snapshot, and a snapshot.
+//! A model of a node's disk: hard state, log and snapshot.
 
 use raft::{
     ConfChange, ConfState, Entry, EntryId, EntryKind, HardState, LogIndex, Recovered, SnapshotMeta,
     Term,
 };
 
-/// A log on a disk, or one with all that is on its way there.
+/// A log, with or without its pending writes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskLog {
-    /// The entry it begins behind.
+    /// The entry before the first.
     pub(crate) base: EntryId,
     pub(crate) entries: Vec<Entry>,
 }
@@ -40,7 +40,7 @@ impl DiskLog {
         usize::try_from(index.0.checked_sub(self.base.index.0 + 1)?).ok()
     }
 
-    /// A write's effect, or that of its first pieces.
+    /// Applies all or part of a write.
     pub(crate) fn write(
         &mut self,
         base: Option<EntryId>,
@@ -88,14 +88,14 @@ pub(crate) fn confs_of(entries: &[Entry]) -> impl Iterator<Item = (LogIndex, Con
     })
 }
 
-/// A snapshot. The state of these tests' machine is all that it has applied.
+/// A snapshot. In these tests, the state is the list of applied entries.
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshot {
     pub(crate) meta: SnapshotMeta,
     pub(crate) state: Vec<Entry>,
 }
 
-/// What survives a crash.
+/// The state that survives a crash.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Durable {
     pub(crate) hard_state: HardState,
@@ -108,7 +108,7 @@ impl Durable {
         self.log.last()
     }
 
-    /// Whether the entry, or its effect, is there.
+    /// Returns true if the log or the snapshot contains the entry.
     pub(crate) fn contains(&self, id: EntryId) -> bool {
         let in_snapshot = || {
             let state = &self.snapshot.as_ref()?.state;
@@ -123,7 +123,7 @@ impl Durable {
         self.log.entry(index)
     }
 
-    /// A complete snapshot is on the disk; the newest is kept.
+    /// Stores a snapshot if it is the newest.
     pub(crate) fn keep_snapshot(&mut self, snapshot: &Snapshot) {
         let newest = self.snapshot.as_ref().map(|kept| kept.meta.last.index);
         if newest.is_none_or(|newest| newest < snapshot.meta.last.index) {

@@ -38,14 +38,14 @@ struct Write {
     messages: Vec<Envelope>,
 }
 
-/// One node: a process that may be dead, and a disk that is not.
+/// A node's disk, and its process if it is running.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) config: Config,
     pub(crate) raft: Option<Raft>,
     pub(crate) durable: Durable,
     pub(crate) disk: Disk,
-    /// Whether requests to read entries back are answered.
+    /// Controls whether disk reads complete at once.
     pub(crate) reads_back: Disk,
     /// The log with all writes under way.
     pub(crate) log: DiskLog,
@@ -84,15 +84,15 @@ pub(crate) struct Cluster {
     pub(crate) network: VecDeque<Envelope>,
     /// Pairs (from, to) whose messages are lost.
     pub(crate) cut: Vec<(NodeId, NodeId)>,
-    /// A node whose inputs gather before it is drained.
+    /// A node whose inputs accumulate without a drain.
     pub(crate) gathering: Option<NodeId>,
-    /// What happened, a line each.
+    /// One line for each event.
     pub(crate) trace: Vec<String>,
     pub(crate) tracing: bool,
     pub(crate) checker: Checker,
     /// Snapshots on their way to followers.
     pub(crate) deliveries: Vec<Delivery>,
-    /// Whether they arrive by themselves.
+    /// Controls whether snapshots arrive automatically.
     pub(crate) deliveries_run: Disk,
     /// Reads that were answered: the token, and the index they may be served at.
     pub(crate) reads: Vec<(NodeId, ReadToken, LogIndex)>,
@@ -100,8 +100,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// A group of voters 1 to `count`, each with the settings that `configure` makes of the usual
-    /// ones.
+    /// Creates voters 1 to `count`. `configure` adjusts each node's settings.
     pub(crate) fn new(count: u64, configure: impl Fn(&mut Config)) -> Cluster {
         Cluster::with_strangers(count, 0, configure)
     }
@@ -191,9 +190,8 @@ impl Cluster {
         self.drain(id);
     }
 
-    /// Kills the process in the middle of its writes: of all the pieces under way (a hard state, a
-    /// base, a truncation, an entry), the first few are on the disk afterwards, without anybody's having
-    /// been told, and the rest is lost.
+    /// Kills the process during its writes. The first `pieces` pending records reach the disk
+    /// unreported, and the rest is lost.
     pub(crate) fn crash_torn(&mut self, id: NodeId, pieces: usize) {
         let node = self.node_mut(id);
         let mut left = pieces;
@@ -233,7 +231,7 @@ impl Cluster {
         self.crash(id);
     }
 
-    /// Kills the process. What was not written is lost, and so are messages that waited for it.
+    /// Kills the process, losing its pending writes and the messages that wait for them.
     pub(crate) fn crash(&mut self, id: NodeId) {
         let node = self.node_mut(id);
         node.raft = None;
@@ -291,7 +289,7 @@ impl Cluster {
         }
     }
 
-    /// An input that is traced only if something comes of it.
+    /// Gives an input, and traces it only if it has an effect.
     fn quietly(&mut self, id: NodeId, what: &str, act: impl FnOnce(&mut Raft)) {
         let before = self.trace.len();
         self.input(id, what, act);
@@ -432,7 +430,7 @@ impl Cluster {
         }
     }
 
-    /// Does what the replica wants done.
+    /// Carries out the replica's pending work.
     pub(crate) fn drain(&mut self, id: NodeId) {
         if self.gathering == Some(id) {
             return;
@@ -457,7 +455,7 @@ impl Cluster {
         self.let_disk_work(id);
     }
 
-    /// Completes what the node's disk has to do, as far as it is fast.
+    /// Completes the pending operations of a fast disk.
     pub(crate) fn let_disk_work(&mut self, id: NodeId) {
         while self.node(id).disk == Disk::Fast && self.node(id).writes_under_way() > 0 {
             self.finish_write(id);

@@ -1,4 +1,4 @@
-//! Snapshots in a group under test: cut, written, brought to others, installed there.
+//! Takes, sends and installs snapshots in a test group.
 
 use raft::{EntryId, LogIndex, NodeId, SendSnapshot};
 
@@ -13,12 +13,12 @@ pub(crate) struct Delivery {
     pub(crate) snapshot: Snapshot,
 }
 
-/// What becomes of a snapshot on its way.
+/// The outcome of a snapshot transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     /// It is installed, and the sender told so.
     Arrives,
-    /// It is installed, but the sender takes it for lost.
+    /// It is installed, but the sender sees a failure.
     ArrivesUnnoticed,
     /// It is lost, which the sender notices.
     Lost,
@@ -39,8 +39,7 @@ impl Cluster {
         node.cutting.push_back(Snapshot { meta, state });
     }
 
-    /// The oldest snapshot that the node has cut is durable. The log keeps `tail` entries before
-    /// its end.
+    /// Makes the node's oldest pending snapshot durable, keeping `tail` entries in the log.
     pub(crate) fn finish_snapshot(&mut self, id: NodeId, tail: u64) {
         let node = self.nodes.get_mut(&id).expect("a node of the cluster");
         let Some(snapshot) = node.cutting.pop_front() else {
@@ -53,7 +52,7 @@ impl Cluster {
         self.input(id, &what, |raft| raft.snapshot_taken(snapshot.meta, cut_to));
     }
 
-    /// The leader is asked for a snapshot: its newest is on its way.
+    /// Starts sending the leader's newest snapshot.
     pub(super) fn start_delivery(&mut self, from: NodeId, ask: SendSnapshot) {
         let SendSnapshot { to, least } = ask;
         self.note(format!("  {to} needs a snapshot of at least {least}"));
@@ -69,7 +68,7 @@ impl Cluster {
         self.deliveries.push(Delivery { from, to, snapshot });
     }
 
-    /// A snapshot that is on its way ends there.
+    /// Ends a transfer with the given outcome.
     pub(crate) fn end_delivery(&mut self, delivery: Delivery, fate: Fate) {
         let Delivery { from, to, snapshot } = delivery;
         let reaches = self.nodes[&to].is_up() && !self.cut.contains(&(from, to));
@@ -95,7 +94,7 @@ impl Cluster {
         }
     }
 
-    /// A snapshot reaches a node, whoever it may come from.
+    /// Stores a snapshot on a node and offers it to the replica.
     pub(crate) fn offer(&mut self, id: NodeId, snapshot: &Snapshot) {
         let node = self.nodes.get_mut(&id).expect("a node of the cluster");
         node.durable.keep_snapshot(snapshot);
@@ -130,7 +129,7 @@ impl Cluster {
         Some(self.deliveries.remove(position))
     }
 
-    /// Brings a snapshot, if the group's snapshots travel by themselves.
+    /// Delivers one snapshot, if delivery is automatic.
     pub(super) fn deliver_snapshot(&mut self) -> bool {
         if self.deliveries_run == Disk::Slow || self.deliveries.is_empty() {
             return false;
