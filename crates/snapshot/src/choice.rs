@@ -1,29 +1,26 @@
-//! Which snapshot a node starts from, and which of its files are set aside or removed, and when. This is
-//! the only place where that is decided: a server, a recovery and a simulator ask here.
+//! Chooses the snapshot from which a node starts, and the files to set aside or delete. The server,
+//! `quorate recover` and the simulator share these rules.
 //!
-//! # At a start
-//! The newest file that loads is taken. One that is damaged, or whole and without a state in it, is
-//! passed over, so that an older one, or none, takes its place below. One that a newer release
-//! wrote, that is another cluster's, or that the system does not read now ends the start: it may
-//! be good, and what the log holds behind it is newer, too.
+//! # At startup
+//! The node uses the newest file that loads. It skips files that are damaged or hold no valid
+//! state. Startup fails on a file from a newer release, a file from another cluster, or a read
+//! error, because such a file may be intact.
 //!
-//! | the file that is taken ends | the log | the node starts from |
-//! |---|---|---|
-//! | inside the log, at the entry it names | | the snapshot and the log behind it |
-//! | behind the end of the log, or where the log has an entry of another term | of an interrupted installation | the snapshot alone: the log is begun anew behind it |
-//! | before the log begins | | nothing: entries are missing, it refuses |
-//! | there is none | begins with entry 1 | the log |
-//! | there is none | begins later | nothing: it refuses |
+//! | the chosen snapshot | the node starts from |
+//! |---|---|
+//! | ends at an entry of the log | the snapshot and the log after it |
+//! | ends after the log or conflicts with it (an interrupted installation) | the snapshot; Raft resets the log |
+//! | ends before the log begins | nothing, because entries are missing |
+//! | none, and the log begins at entry 1 | the log |
+//! | none, and the log begins later | nothing, because entries are missing |
 //!
-//! The second row is the consensus' to carry out. Files that were passed over are set aside when the
-//! rest is known to be enough, not before: a start that refuses changes nothing.
+//! Skipped files are set aside only once the node is sure to start, so a refused start changes
+//! nothing.
 //!
 //! # While the node runs
-//! One file is kept: the one that the node's own state was last written to or taken from. When a file
-//! has become that, all older ones go, and none before it has; so for as long as one is written
-//! or received there are two. A second one beside would be of use only if the log reached back to
-//! it, which takes as much log again as makes a snapshot due. The file that is kept is read again and
-//! again instead, as long as the state it holds is in memory to be written anew.
+//! The node keeps the snapshot that it last wrote or installed, and deletes older ones once that is
+//! durable. A second snapshot would be useful only with all the log since. Instead, the node
+//! rechecks its one file regularly and rewrites it from memory if needed.
 
 use std::path::PathBuf;
 
@@ -32,59 +29,50 @@ use crate::{DamageKind, Directory, Found, Load, SnapshotError, Watch, load};
 /// An entry of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Position {
-    /// Its term. Of the entry before a log's first: 0 if the log does not know.
+    /// The term, or 0 for a log base whose term is unknown.
     pub term: u64,
-    /// Its index.
     pub index: u64,
 }
 
-/// What the files of a directory have to give to a start. Nothing was changed yet.
+/// The result of searching a directory for a usable snapshot. The search changes nothing.
 #[derive(Debug)]
 pub struct Choice<S> {
     /// The newest file that could be loaded.
     pub found: Option<Found>,
-    /// Its state.
     pub state: Option<S>,
-    /// Newer files, which are of no use; the newest first.
+    /// Newer files that are unusable, newest first.
     pub passed_over: Vec<PassedOver>,
 }
 
-/// A file of which nothing can be made.
+/// An unusable file that was skipped.
 #[derive(Debug)]
 pub struct PassedOver {
-    /// Where it is.
     pub path: PathBuf,
-    /// What is wrong with it; it names the file.
     pub error: SnapshotError,
 }
 
-/// What a start has changed.
+/// The changes made by [`Choice::settle`].
 #[derive(Debug)]
 pub struct Settled {
     /// The new names of the files that were passed over, in the same order.
     pub set_aside: Vec<PathBuf>,
-    /// Files of which a part had been received, and that were removed.
+    /// Partly received files that were deleted.
     pub removed: Vec<PathBuf>,
 }
 
-/// Snapshot and log do not meet.
+/// A mismatch between the snapshot and the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Misfit {
     /// The entries between them are missing.
     Gap,
-    /// They know the same entry by two terms.
-    OtherHistory {
-        /// The snapshot's.
-        snapshot_term: u64,
-    },
+    /// They have different terms for the same index.
+    OtherHistory { snapshot_term: u64 },
 }
 
 impl Directory {
-    /// Loads the newest file of this cluster and group of which a state can be made. Changes
-    /// nothing.
+    /// Loads the newest usable snapshot. `scope` is the expected cluster and group.
     ///
-    /// # Errors
-    /// If a file on the way to it is not to be passed over, or the watch stops the reading.
+    /// Skips damaged files, and fails on any other error. Changes nothing on disk.
     pub fn choose<L: Load>(
         &self,
         scope: (u64, u64),
@@ -114,15 +102,13 @@ impl Directory {
         Ok(choice)
     }
 
-    /// Removes what a file replaces that now is the node's: its state was written to it, or taken from
-    /// it, and it is durable. Returns what was removed. Files of positions behind it stay: what came
-    /// of them is not known here.
+    /// Deletes the files before `by`, and returns their paths. Call this once the node has durably
+    /// written or installed the snapshot at `by`. Newer files stay.
     pub fn remove_replaced(&self, by: Position) -> Result<Vec<PathBuf>, SnapshotError> {
         self.remove_older_than(by.index)
     }
 }
 
-/// Nothing, as of a directory without files.
 impl<S> Default for Choice<S> {
     fn default() -> Self {
         Choice {
@@ -134,7 +120,7 @@ impl<S> Default for Choice<S> {
 }
 
 impl<S> Choice<S> {
-    /// The last entry of the snapshot that is taken.
+    /// Returns the last entry of the chosen snapshot.
     pub fn last(&self) -> Option<Position> {
         self.found.as_ref().map(|found| Position {
             term: found.meta.term,
@@ -142,20 +128,16 @@ impl<S> Choice<S> {
         })
     }
 
-    /// Whether the log, which begins behind `base`, goes on where the snapshot ends, or before.
-    ///
-    /// # Errors
-    /// How it does not.
+    /// Checks that the log, which begins after `base`, continues the snapshot without a gap.
     pub fn judge(&self, base: Position) -> Result<(), Misfit> {
         judge(self.last(), base)
     }
 
-    /// To be called when [`Choice::judge`] has said that the rest is enough: sets aside what was passed
-    /// over, and removes what was received of files that end where the snapshot or the log, whose last
-    /// entry is `log_last`, ends, or before: nobody needs them.
+    /// Sets skipped files aside, and deletes partial files that the snapshot or the log already
+    /// covers. `log_last` is the log's last index.
     ///
-    /// # Errors
-    /// If the disk fails. What was not done then is done by the next start.
+    /// Call this after [`Choice::judge`] succeeds. If the disk fails, the next start finishes the
+    /// work.
     pub fn settle(&self, directory: &Directory, log_last: u64) -> Result<Settled, SnapshotError> {
         let files = self.passed_over.iter();
         let set_aside = files.map(|file| directory.set_aside(&file.path));
@@ -193,13 +175,13 @@ mod tests {
 
     #[test]
     fn every_row_of_the_table_is_judged_as_it_says() {
-        // Nothing at all, and a log from its beginning.
+        // No snapshot, and a complete log.
         assert_eq!(judge(None, NONE), Ok(()));
-        // A snapshot inside the log, at its base, and behind its end.
+        // A snapshot inside the log, at its base, and after its end.
         assert_eq!(judge(Some(at(2, 50)), at(1, 10)), Ok(()));
         assert_eq!(judge(Some(at(2, 50)), at(2, 50)), Ok(()));
         assert_eq!(judge(Some(at(2, 50)), NONE), Ok(()));
-        // A log that begins behind it, or without any.
+        // A log that begins too late, with and without a snapshot.
         assert_eq!(judge(Some(at(2, 50)), at(2, 51)), Err(Misfit::Gap));
         assert_eq!(judge(None, at(1, 1)), Err(Misfit::Gap));
     }

@@ -1,39 +1,37 @@
-//! What is wrong with a file, and where.
+//! Kinds of damage in a snapshot file.
 
 use std::fmt;
 
-/// Where a file is damaged.
+/// The position and kind of damage in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Damage {
     /// The offset of the header, head or record that is damaged.
     pub offset: u64,
-    /// What is wrong there.
     pub kind: DamageKind,
 }
 
-/// What is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DamageKind {
-    /// It is no header of a snapshot, or a changed one.
+    /// The header is damaged, or the file is not a snapshot.
     Header,
-    /// The head is changed.
+    /// The head fails its checksum.
     Head,
-    /// No intact record begins there.
+    /// A record header is invalid.
     Record,
-    /// The record is intact and does not follow the one before.
+    /// An intact record does not follow the previous one.
     Chain,
-    /// The body of the record is changed.
+    /// A record body fails its checksum.
     Body,
-    /// The file ends there, in the middle.
+    /// The file ends too early.
     CutShort,
-    /// The end record counts other blocks or bytes than there are.
+    /// The totals in the end record are wrong.
     Totals,
     /// Bytes follow the end record.
     Trailing,
-    /// The file's name says another position than its header.
+    /// The file's name and header give different positions.
     Name,
-    /// It is another file than the one announced.
+    /// The file differs from the one that the sender announced.
     Other,
 }
 

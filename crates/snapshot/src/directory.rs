@@ -13,7 +13,7 @@ use crate::format::{
 use crate::writer::publish;
 use crate::{FileId, Meta, SnapshotError};
 
-/// A directory of snapshot files, and nothing else. Clones are handles to the same one.
+/// A handle to a directory that holds only snapshot files.
 #[derive(Clone)]
 pub struct Directory {
     vfs: Arc<dyn Vfs>,
@@ -23,18 +23,15 @@ pub struct Directory {
 /// A finished file whose bytes were checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// What the file says of itself.
     pub meta: Meta,
-    /// Where it is.
     pub path: PathBuf,
-    /// Its length.
     pub bytes: u64,
-    /// Its last chain value, which covers everything before it.
+    /// The last chain value, which covers the whole file.
     pub checksum: u32,
 }
 
 impl Found {
-    /// Which file it is, for a receiver.
+    /// Returns the id by which a sender announces the file.
     pub fn id(&self) -> FileId {
         FileId {
             cluster: self.meta.cluster,
@@ -48,25 +45,24 @@ impl Found {
 }
 
 impl Directory {
-    /// The snapshots in this directory, which is created if it is missing.
+    /// Opens the directory, creating it if needed.
     pub fn open(vfs: Arc<dyn Vfs>, path: &Path) -> Result<Directory, SnapshotError> {
         vfs::create_dir_durable(vfs.as_ref(), path).map_err(failed("creating", path))?;
-        // A process that was killed may have renamed a snapshot and not synced the directory. Whoever
-        // finds that snapshot builds on it, so it must not go with the next loss of power.
+        // A killed process may have renamed a snapshot without syncing the directory. Make that
+        // name durable before anything relies on it.
         vfs.sync_dir(path).map_err(failed("syncing", path))?;
         let path = path.to_path_buf();
         Ok(Directory { vfs, path })
     }
 
-    /// The snapshots in this directory, if there is one: to be read, and nothing of it changes as long as
-    /// nothing is called that says that it changes anything.
+    /// Opens the directory if it exists, without changing anything.
     pub fn existing(vfs: Arc<dyn Vfs>, path: &Path) -> Result<Option<Directory>, SnapshotError> {
         let exists = vfs.exists(path).map_err(failed("looking", path))?;
         let path = path.to_path_buf();
         Ok(exists.then_some(Directory { vfs, path }))
     }
 
-    /// The finished files, by name only, the newest first: index, term, path.
+    /// Returns the index, term and path of each finished file, newest first. Only names are read.
     pub fn list(&self) -> Result<Vec<(u64, u64, PathBuf)>, SnapshotError> {
         let names = self.names()?;
         let positions = names.iter().filter_map(|name| {
@@ -78,9 +74,8 @@ impl Directory {
         Ok(files)
     }
 
-    /// Renames a file that turned out to be damaged, so that it is not used. It is kept for whoever wants
-    /// to look at it, and older ones that were set aside before are removed: a disk that damages
-    /// one snapshot after the other must not be filled with them. Returns its new name.
+    /// Renames a damaged file, which keeps it for inspection, and returns its new path. Older
+    /// damaged files are deleted, so that a failing disk does not fill up.
     pub fn set_aside(&self, path: &Path) -> Result<PathBuf, SnapshotError> {
         let mut name = path.as_os_str().to_os_string();
         name.push(format!(".{DAMAGED_SUFFIX}"));
@@ -89,15 +84,15 @@ impl Directory {
         let names = self.names()?.into_iter().map(|name| self.path.join(name));
         let older = names.filter(|other| {
             let is_damaged = other.extension().is_some_and(|it| it == DAMAGED_SUFFIX);
-            // The order of names is the order of the log.
+            // Names sort in log order.
             is_damaged && *other < set_aside
         });
         self.remove(older.collect())?;
         Ok(set_aside)
     }
 
-    /// Removes the finished files of positions before `index`, oldest first, and what was received of
-    /// files that the newest one reaches as far as; returns what they were called.
+    /// Deletes finished files before `index`, oldest first, and partial files that the newest
+    /// snapshot covers. Returns their paths.
     pub(crate) fn remove_older_than(&self, index: u64) -> Result<Vec<PathBuf>, SnapshotError> {
         let files = self.list()?;
         let newest = files.first().map_or(0, |(newest, _, _)| *newest);
@@ -108,8 +103,8 @@ impl Directory {
         Ok(removed)
     }
 
-    /// Removes all finished files but the newest, and returns what they were called: a disk that
-    /// is full may hold what a crash has left.
+    /// Deletes all finished files but the newest, and returns their paths. A crash may have left
+    /// older ones behind.
     pub fn make_room(&self) -> Result<Vec<PathBuf>, SnapshotError> {
         match self.list()?.first() {
             Some((newest, _, _)) => self.remove_older_than(*newest),
@@ -117,8 +112,8 @@ impl Directory {
         }
     }
 
-    /// Removes what a crash left of files that were being written. Files that were being received
-    /// stay: the reception can go on.
+    /// Deletes files whose writing a crash interrupted. Partly received files stay, because their
+    /// transfer can resume.
     pub fn remove_temporary(&self) -> Result<Vec<PathBuf>, SnapshotError> {
         let names = self.names()?.into_iter().filter(|name| {
             let extension = Path::new(name).extension();
@@ -128,8 +123,7 @@ impl Directory {
         self.remove(paths)
     }
 
-    /// Removes what was received of files that end at `index` or before: a node whose state, or whose
-    /// log, reaches that far needs them no more.
+    /// Deletes partly received files that end at or before `index`.
     pub fn remove_partial_to(&self, index: u64) -> Result<Vec<PathBuf>, SnapshotError> {
         let names = self.names()?.into_iter().filter(|name| {
             let file = receiving_file(name);
@@ -139,8 +133,8 @@ impl Directory {
         self.remove(paths)
     }
 
-    /// The file of this cluster and group of which a part was received, if there is one: the reception
-    /// can go on where the same file is offered again.
+    /// Returns the id of the newest partly received file. Its transfer resumes if it is offered
+    /// again.
     pub fn partial(&self, cluster: u64, group: u64) -> Result<Option<FileId>, SnapshotError> {
         let names = self.names()?.into_iter();
         let newest = names.filter_map(|name| receiving_file(&name)).max();
@@ -154,17 +148,16 @@ impl Directory {
         }))
     }
 
-    /// The path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Where the finished file of a position is, or would be.
+    /// Returns the path for the finished snapshot at this position.
     pub fn finished_path(&self, index: u64, term: u64) -> PathBuf {
         self.path.join(finished_name(index, term))
     }
 
-    /// The bytes that all files of the directory have together, whatever their names.
+    /// Returns the total size of all files in the directory.
     pub fn disk_bytes(&self) -> Result<u64, SnapshotError> {
         let mut bytes = 0;
         for name in self.names()? {
@@ -178,7 +171,6 @@ impl Directory {
         Ok(bytes)
     }
 
-    /// The disk that it is on.
     pub fn vfs(&self) -> &Arc<dyn Vfs> {
         &self.vfs
     }
@@ -193,7 +185,7 @@ impl Directory {
     pub(crate) fn remove(&self, paths: Vec<PathBuf>) -> Result<Vec<PathBuf>, SnapshotError> {
         for path in &paths {
             match self.vfs.remove(path) {
-                // Several threads keep this directory in order.
+                // Another thread may have deleted it first.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 removed => removed.map_err(failed("removing", path))?,
             }

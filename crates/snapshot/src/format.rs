@@ -1,4 +1,4 @@
-//! The bytes of a snapshot file. FORMAT.md says the same in tables; `tests/format.rs` compares.
+//! The layout of a snapshot file. `tests/format.rs` checks it against FORMAT.md.
 
 use crate::{FileId, Meta};
 
@@ -6,32 +6,27 @@ use crate::{FileId, Meta};
 pub const MAGIC: [u8; 8] = *b"QUORASNP";
 /// The version of the format that this code writes, and the newest that it reads.
 pub const FORMAT_VERSION: u32 = 1;
-/// The length of the header.
 pub const HEADER_BYTES: usize = 64;
-/// The length of what stands before each body.
 pub const RECORD_HEADER_BYTES: usize = 32;
-/// The length of the body of the end record.
 pub const END_BODY_BYTES: usize = 24;
-/// The longest head.
 pub const HEAD_BYTES_MAX: usize = 256 << 20;
-/// The longest block.
 pub const BLOCK_BYTES_MAX: usize = 1 << 30;
 
-/// What follows the last point of the name of a finished file.
+/// The extension of a finished file.
 pub const FINISHED_SUFFIX: &str = "snapshot";
-/// What follows the last point of the name of a file that is being written.
+/// The extension of a file that is being written.
 pub const WRITING_SUFFIX: &str = "writing";
-/// What follows the last point of the name of a file that is being received.
+/// The extension of a file that is being received.
 pub const RECEIVING_SUFFIX: &str = "receiving";
-/// What follows the last point of the name of a file that was found damaged.
+/// The extension of a file that was set aside.
 pub const DAMAGED_SUFFIX: &str = "damaged";
 
-/// The name of a finished file. The order of names is the order of the log.
+/// Returns the name of a finished file. Names sort in log order.
 pub fn finished_name(index: u64, term: u64) -> String {
     format!("{index:020}-{term:020}.{FINISHED_SUFFIX}")
 }
 
-/// The position (index, term) that the name of a finished file says.
+/// Parses the index and term from the name of a finished file.
 pub fn finished_position(name: &str) -> Option<(u64, u64)> {
     let stem = name.strip_suffix(FINISHED_SUFFIX)?.strip_suffix('.')?;
     let (index, term) = stem.split_once('-')?;
@@ -44,8 +39,8 @@ pub fn writing_name(index: u64, term: u64) -> String {
     format!("{index:020}-{term:020}.{WRITING_SUFFIX}")
 }
 
-/// The name of a file that is being received: it says which file, so that the rest can be asked for
-/// after a restart.
+/// Returns the name of a file that is being received. It identifies the file, so that the transfer
+/// can resume after a restart.
 pub fn receiving_name(id: &FileId) -> String {
     format!(
         "{:020}-{:020}-{:020}-{:08x}.{RECEIVING_SUFFIX}",
@@ -53,8 +48,7 @@ pub fn receiving_name(id: &FileId) -> String {
     )
 }
 
-/// Which file one that is being received will be, from its name: index, term, length, checksum. `None`
-/// if it is not called like one.
+/// Parses the index, term, length and checksum from a name made by [`receiving_name`].
 pub fn receiving_file(name: &str) -> Option<(u64, u64, u64, u32)> {
     let stem = name.strip_suffix(RECEIVING_SUFFIX)?.strip_suffix('.')?;
     let mut parts = stem.split('-');
@@ -73,16 +67,12 @@ fn parse_padded(digits: &str) -> Option<u64> {
     is_number.then(|| digits.parse().ok()).flatten()
 }
 
-/// The header without what follows from the head.
+/// The fixed-size start of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// The version of the format.
     pub version: u32,
-    /// The length of the head.
     pub head_bytes: u32,
-    /// The cluster's id.
     pub cluster: u64,
-    /// The Raft group.
     pub group: u64,
     /// The term of the last log entry that the state contains.
     pub term: u64,
@@ -90,7 +80,6 @@ pub struct Header {
     pub index: u64,
     /// The log time of the state.
     pub time_ms: u64,
-    /// The checksum of the head.
     pub head_checksum: u32,
 }
 
@@ -109,7 +98,7 @@ impl Header {
         }
     }
 
-    /// The bytes, and the first chain value: their checksum.
+    /// Returns the encoded header and its checksum, which is the first chain value.
     pub fn encode(&self) -> ([u8; HEADER_BYTES], u32) {
         let mut bytes = [0; HEADER_BYTES];
         bytes[..8].copy_from_slice(&MAGIC);
@@ -131,7 +120,7 @@ impl Header {
         (bytes, checksum)
     }
 
-    /// The header of these bytes, with the first chain value. `None` when they are no intact header.
+    /// Returns the header and the first chain value, or `None` if the bytes are damaged.
     pub fn decode(bytes: &[u8; HEADER_BYTES]) -> Option<(Header, u32)> {
         let checksum = u32_at(bytes, 60);
         if bytes[..8] != MAGIC || checksum != crc32c::crc32c(&bytes[..60]) {
@@ -151,7 +140,6 @@ impl Header {
     }
 }
 
-/// What a record is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum RecordKind {
@@ -161,23 +149,20 @@ pub enum RecordKind {
     End = 2,
 }
 
-/// What stands before a body.
+/// The header before each record's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
-    /// The chain value before: the checksum of the record header before, or of the file's header.
+    /// The previous chain value: the checksum of the preceding record header or file header.
     pub previous: u32,
-    /// The length of the body.
     pub body_bytes: u32,
-    /// The checksum of the body.
     pub body_checksum: u32,
     /// The number of the record; the first is 1.
     pub number: u64,
-    /// What the record is.
     pub kind: RecordKind,
 }
 
 impl RecordHeader {
-    /// The bytes, and the next chain value: their checksum.
+    /// Returns the encoded header and its checksum, which is the next chain value.
     pub fn encode(&self) -> ([u8; RECORD_HEADER_BYTES], u32) {
         let mut bytes = [0; RECORD_HEADER_BYTES];
         bytes[4..8].copy_from_slice(&self.previous.to_le_bytes());
@@ -190,7 +175,7 @@ impl RecordHeader {
         (bytes, checksum)
     }
 
-    /// The header of these bytes, with the next chain value. `None` when they are no intact header.
+    /// Returns the header and the next chain value, or `None` if the bytes are damaged.
     pub fn decode(bytes: &[u8; RECORD_HEADER_BYTES]) -> Option<(RecordHeader, u32)> {
         let checksum = u32_at(bytes, 0);
         if checksum != crc32c::crc32c(&bytes[4..]) || u32_at(bytes, 28) != 0 {
@@ -215,7 +200,6 @@ impl RecordHeader {
 /// The body of the end record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct End {
-    /// The number of blocks.
     pub blocks: u64,
     /// The bytes of all blocks together.
     pub block_bytes: u64,
@@ -224,7 +208,6 @@ pub struct End {
 }
 
 impl End {
-    /// The bytes.
     pub fn encode(&self) -> [u8; END_BODY_BYTES] {
         let mut bytes = [0; END_BODY_BYTES];
         bytes[..8].copy_from_slice(&self.blocks.to_le_bytes());
@@ -233,7 +216,6 @@ impl End {
         bytes
     }
 
-    /// The end of these bytes.
     pub fn decode(bytes: &[u8]) -> Option<End> {
         let bytes: &[u8; END_BODY_BYTES] = bytes.try_into().ok()?;
         Some(End {
@@ -244,8 +226,7 @@ impl End {
     }
 }
 
-/// # Panics
-/// When the field is not within `bytes`: callers pass arrays of known length.
+/// Panics if the field lies outside `bytes`. Callers pass arrays of known length.
 fn u32_at(bytes: &[u8], offset: usize) -> u32 {
     let field = bytes[offset..].first_chunk().expect("the field is inside");
     u32::from_le_bytes(*field)

@@ -1,28 +1,24 @@
-//! Snapshot files: a state at one position of the log, on disk, whole or not at all.
+//! Snapshot files, which store the state at one log position.
 //!
-//! # What a file is
-//! A [`Meta`] that says whose state it is and where in the log it stands, then blocks whose bytes
-//! mean nothing here, then an end that counts them. Every byte is covered by a checksum, and the
-//! checksums are chained, so that no block can be missing, doubled or of another file.
-//! FORMAT.md gives every byte.
+//! A file has a [`Meta`], a sequence of opaque blocks, and an end record that counts them. Chained
+//! checksums cover every byte, so a missing, repeated or foreign block is detected. FORMAT.md
+//! describes the layout.
 //!
-//! # What holds
-//! - A file has its final name only when all of it is durable: it is written under another name,
-//!   synced, renamed, and its directory synced ([`Writer`], [`Receiver`]). A crash leaves the old
-//!   files, or these and the new one.
-//! - Nothing that is read is believed before its checksum is, and no memory is taken by a length
-//!   that a file merely announces. Damage is an error that names the file and the place.
-//! - A file that had its final name and is damaged is set aside under another name
-//!   ([`Directory::set_aside`]), and stays until a newer one is set aside.
-//! - A file that is received in pieces is checked whole, and may be loaded, before it gets its name; an
-//!   interrupted reception goes on from the last block that arrived intact. One that is of no use is
-//!   removed: another node has it.
-//! - Equal states make equal files, byte for byte, whoever writes them: so a reception may go on from
-//!   another sender.
+//! # Guarantees
+//! - A file gets its final name only when it is complete and durable ([`Writer`], [`Receiver`]). A
+//!   crash leaves the old files, and possibly the new one.
+//! - Bytes are used only after their checksum passes. Lengths are checked against the file size
+//!   before memory is allocated. An error names the file and the offset.
+//! - A damaged file is kept under another name until a newer one is damaged
+//!   ([`Directory::set_aside`]).
+//! - A received file is verified and loaded before it gets its final name, and deleted if that
+//!   fails. An interrupted transfer resumes after the last intact block.
+//! - Equal states produce identical files on every node, so a transfer can resume from another
+//!   sender.
 //!
-//! # What is left out
-//! The callers decide what the blocks and the head mean, when to write, and on which connection a file is sent.
-//! No threads and no clock: a caller that wants to be slow stops between two calls.
+//! # Not included
+//! The caller defines the content of head and blocks, decides when to write, and provides
+//! connections. This crate has no threads and no clock. To limit the rate, pause between calls.
 
 pub mod format;
 
@@ -50,12 +46,10 @@ pub use source::Source;
 pub use transfer::{Answer, CheckedFiles, NoTransfer, TransferSource};
 pub use writer::Writer;
 
-/// Whose state a snapshot is, and where in the log it stands.
+/// The owner and log position of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Meta {
-    /// The cluster's id.
     pub cluster: u64,
-    /// The Raft group.
     pub group: u64,
     /// The term of the last log entry that the state contains.
     pub term: u64,
@@ -63,16 +57,14 @@ pub struct Meta {
     pub index: u64,
     /// The log time of the state, in milliseconds since the epoch.
     pub time_ms: u64,
-    /// What the state has besides its blocks. Opaque here.
+    /// The part of the state that is not in blocks. It is opaque to this crate.
     pub head: Bytes,
 }
 
-/// One file of one content, as a sender announces it.
+/// Identifies a file and its content in a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct FileId {
-    /// The cluster's id.
     pub cluster: u64,
-    /// The Raft group.
     pub group: u64,
     /// The index of the last log entry that the state contains.
     pub index: u64,

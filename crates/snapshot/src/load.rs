@@ -1,4 +1,4 @@
-//! From a file to a state. Each byte is read once, and checked as it is read.
+//! Loads a state from a file, reading and checking each byte once.
 
 use std::path::Path;
 
@@ -6,45 +6,32 @@ use vfs::Vfs;
 
 use crate::{Meta, Reader, Report, SnapshotError, Watch};
 
-/// What the head and the blocks of a file are made into: its owner's to say.
+/// Builds a state from the head and blocks of a file.
 pub trait Load: Sized {
-    /// The state that comes of it.
     type State;
 
-    /// Begins with what the file says of itself.
-    ///
-    /// # Errors
-    /// If the head holds no beginning of a state, or of that of another position.
+    /// Starts loading. Fails if the head is invalid or belongs to another position.
     fn begin(meta: &Meta) -> Result<Self, Unloadable>;
 
-    /// Takes the next block.
-    ///
-    /// # Errors
-    /// If its bytes make no sense.
+    /// Adds the next block. Fails if it is malformed.
     fn block(&mut self, block: &[u8]) -> Result<(), Unloadable>;
 
-    /// That was the last block.
-    ///
-    /// # Errors
-    /// If what came is not all of a state.
+    /// Returns the state after the last block. Fails if the state is incomplete.
     fn finish(self) -> Result<Self::State, Unloadable>;
 }
 
-/// Every byte is as it was written, and they do not make up a state.
+/// The reason why a file with correct checksums yields no state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unloadable {
-    /// What is wrong.
     pub reason: String,
-    /// A later version of this software could use it: there is nothing wrong with it.
+    /// True if the file needs a newer release and is not damaged.
     pub is_newer: bool,
 }
 
-/// Loads a file of this cluster and group, and reports what it is. Memory is taken for it as for the
-/// state; nothing is changed on disk.
+/// Loads a file of this cluster and group into memory, without changing the disk.
 ///
-/// # Errors
-/// [`SnapshotError::Stopped`] if the watch says so; else what is wrong, see
-/// [`SnapshotError::is_damage`].
+/// Returns [`SnapshotError::Stopped`] if `watch` cancels. [`SnapshotError::is_damage`] classifies
+/// other errors.
 pub fn load<L: Load>(
     vfs: &dyn Vfs,
     path: &Path,

@@ -1,4 +1,4 @@
-//! Reading a snapshot, and checking it.
+//! Reads and verifies snapshot files.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use crate::format::{
 };
 use crate::{DamageKind, FileId, Found, Meta, SnapshotError};
 
-/// The bytes that are read at once.
+/// The size of the read buffer.
 const READ_BYTES: usize = 256 << 10;
 
 /// Reads one snapshot file, checking everything on the way.
@@ -25,21 +25,17 @@ pub struct Reader {
     is_at_end: bool,
 }
 
-/// What [`verify`] found to be good.
+/// A description of a verified file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// What the file says of itself.
     pub meta: Meta,
-    /// The number of its blocks.
     pub blocks: u64,
-    /// Its length.
     pub bytes: u64,
-    /// Its last chain value.
+    /// The last chain value, which covers the whole file.
     pub checksum: u32,
 }
 
 impl Report {
-    /// Which file it is.
     pub fn id(&self) -> FileId {
         FileId {
             cluster: self.meta.cluster,
@@ -61,8 +57,8 @@ impl Report {
     }
 }
 
-/// Hears, a block at a time, how many of how many bytes of a file were read, and says whether to go on.
-/// A large file takes minutes to read: whoever waits for that wants to be told, and may not want to wait.
+/// A progress callback, since a large file takes minutes to read. After each block it receives the
+/// bytes read and the total. It returns false to cancel.
 pub type Watch<'a> = dyn FnMut(u64, u64) -> bool + 'a;
 
 /// Reads a file from its first byte to its last and checks all of it.
@@ -70,10 +66,7 @@ pub fn verify(vfs: &dyn Vfs, path: &Path) -> Result<Report, SnapshotError> {
     verify_watched(vfs, path, &mut |_, _| true)
 }
 
-/// Like [`verify`], watched.
-///
-/// # Errors
-/// [`SnapshotError::Stopped`] if the watch says so.
+/// Like [`verify`], but reports progress. Returns [`SnapshotError::Stopped`] if `watch` cancels.
 pub fn verify_watched(
     vfs: &dyn Vfs,
     path: &Path,
@@ -88,8 +81,8 @@ pub fn verify_watched(
     Ok(reader.report(meta))
 }
 
-/// Which file this is, by its header and its end: without reading what is between. Whoever is sent the
-/// file checks all of it.
+/// Identifies a file from its header and end record. The blocks are not checked; the receiver does
+/// that.
 pub fn identify(vfs: &dyn Vfs, path: &Path) -> Result<FileId, SnapshotError> {
     let (meta, reader) = Reader::open(vfs, path)?;
     let input = reader.input;
@@ -157,7 +150,7 @@ impl Reader {
         Ok((meta, reader))
     }
 
-    /// The next block; `None` when the end was read and says what it has to.
+    /// Returns the next block, or `None` after a valid end record.
     pub fn next_block(&mut self) -> Result<Option<Vec<u8>>, SnapshotError> {
         if self.is_at_end {
             return Ok(None);
@@ -193,38 +186,33 @@ impl Reader {
         }
     }
 
-    /// Lets the system forget what it keeps of the file in memory up to where it was read: whoever reads
-    /// it again wants the disk's word, and nobody else needs it.
-    ///
-    /// # Errors
-    /// If the system refuses.
+    /// Drops the bytes between `from` and the read position from the page cache, so that the next
+    /// check reads the disk.
     pub fn forget_cached(&self, from: u64) -> Result<(), SnapshotError> {
         let len = self.input.offset.saturating_sub(from);
         let forgotten = self.input.file.forget_cached(from, len);
         forgotten.map_err(failed("reading", &self.input.path))
     }
 
-    /// How much of the file was read and found good.
+    /// Returns the number of bytes read so far.
     pub fn offset(&self) -> u64 {
         self.input.offset
     }
 
-    /// The length of the file.
     pub fn file_bytes(&self) -> u64 {
         self.input.file_bytes
     }
 
-    /// The last chain value so far: behind the end, the file's checksum.
+    /// Returns the latest chain value. After the end record, this is the file's checksum.
     pub fn checksum(&self) -> u32 {
         self.chain
     }
 
-    /// The number of blocks so far.
     pub fn block_count(&self) -> u64 {
         self.block_count
     }
 
-    /// What was read, once the end was.
+    /// Describes the file. Call this after the end record has been read.
     pub(crate) fn report(self, meta: Meta) -> Report {
         Report {
             meta,
@@ -264,7 +252,7 @@ struct Input {
     /// The offset of the next byte to be taken.
     offset: u64,
     buffer: Vec<u8>,
-    /// What of the buffer was taken.
+    /// Bytes of `buffer` already consumed.
     taken: usize,
 }
 
@@ -288,7 +276,7 @@ impl Input {
         Ok(bytes)
     }
 
-    /// The next bytes. Not more is allocated than the file still has.
+    /// Reads `count` bytes. Fails before allocating if the file is too short.
     fn take(&mut self, count: usize) -> Result<Vec<u8>, SnapshotError> {
         if count as u64 > self.file_bytes - self.offset {
             return Err(self.damaged(self.file_bytes, DamageKind::CutShort));
@@ -302,7 +290,7 @@ impl Input {
         let mut filled = 0;
         while filled < target.len() {
             let count = match &self.buffer[self.taken..] {
-                // A long body is read to where it is to be, not by way of the buffer.
+                // Large reads bypass the buffer.
                 [] if target.len() - filled >= READ_BYTES => {
                     self.read_to(&mut target[filled..], self.offset)?
                 }

@@ -11,40 +11,24 @@ use crate::format::{RECEIVING_SUFFIX, receiving_name};
 use crate::writer::publish;
 use crate::{DamageKind, Directory, FileId, Found, Load, Reader, SnapshotError, Watch, load};
 
-/// The bytes that are received before they are synced. More than the writer's: a node that receives is
-/// behind, and nobody waits for its log.
+/// Bytes received between syncs. This is more than the writer uses, because no commit waits for the
+/// log of a lagging node.
 const SYNC_BYTES: u64 = 8 << 20;
 
-/// Why a piece, or the end, of a file is refused.
+/// A failure to receive a snapshot.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ReceiveError {
     /// Peer: the piece does not begin where the last one ended. Nothing was written.
     #[error("a piece of a snapshot begins at {offset}, and {expected} comes next")]
-    Offset {
-        /// Where it begins.
-        offset: u64,
-        /// Where it should.
-        expected: u64,
-    },
+    Offset { offset: u64, expected: u64 },
     /// Peer: the piece goes beyond the end of the file. Nothing was written.
     #[error("a piece of a snapshot ends at {end}, and the file has {bytes} bytes")]
-    TooLong {
-        /// Where it ends.
-        end: u64,
-        /// The length of the file as announced.
-        bytes: u64,
-    },
-    /// Peer: the file is not complete.
+    TooLong { end: u64, bytes: u64 },
     #[error("only {received} of {bytes} bytes of a snapshot have arrived")]
-    Incomplete {
-        /// What arrived.
-        received: u64,
-        /// The length of the file as announced.
-        bytes: u64,
-    },
-    /// Peer or disk: the whole file has arrived, and it is not what was announced, or holds no state. It was
-    /// removed, so the next attempt begins anew.
+    Incomplete { received: u64, bytes: u64 },
+    /// Peer or disk: the complete file differs from its announcement or does not load. It was
+    /// deleted, so the next attempt starts over.
     #[error(transparent)]
     Useless(SnapshotError),
     /// Disk: the file could not be written or read, or the caller stopped it.
@@ -54,33 +38,30 @@ pub enum ReceiveError {
 
 /// Receives one file.
 ///
-/// What was received stays when this is dropped, and across restarts: the next [`Receiver::begin`] of
-/// the same file goes on behind the last block that is intact. It does not stay where the disk fails:
-/// a bad sector in it would end every attempt at the same place.
+/// The partial file survives a drop or a restart, and [`Receiver::begin`] resumes after its last
+/// intact block. A disk error deletes it, because a bad sector would make every attempt fail.
 ///
-/// On a full disk room is made once, by [`Directory::make_room`]. If that is not enough, what was
-/// received goes too: the log needs the space more, and nothing else would ever give it back.
+/// On a full disk, the receiver tries [`Directory::make_room`] once. If that is not enough, it
+/// deletes the partial file to leave the space to the log.
 pub struct Receiver {
     directory: Directory,
     file: Box<dyn File>,
     path: PathBuf,
     id: FileId,
-    /// The bytes that are in the file and belong there.
+    /// The length of the file's accepted prefix.
     received_bytes: u64,
     synced_bytes: u64,
 }
 
 impl Receiver {
-    /// Begins, or goes on with, the reception of a file. Returns the offset from which the sender has
-    /// to send. What there is of other files is removed: one file is received at a time.
+    /// Starts or resumes receiving a file, and returns the offset at which the sender must
+    /// continue. Other partial files are deleted.
     pub fn begin(directory: &Directory, id: FileId) -> Result<(Receiver, u64), SnapshotError> {
         Receiver::begin_watched(directory, id, &mut |_, _| true)
     }
 
-    /// Like [`Receiver::begin`], watched while what is there already is read and checked.
-    ///
-    /// # Errors
-    /// [`SnapshotError::Stopped`] if the watch says so: what is there stays.
+    /// Like [`Receiver::begin`], but reports progress while it checks the partial file. If `watch`
+    /// cancels, the file stays and [`SnapshotError::Stopped`] is returned.
     pub fn begin_watched(
         directory: &Directory,
         id: FileId,
@@ -102,7 +83,7 @@ impl Receiver {
             None => (create(directory, &path)?, 0),
             Some(Ok(reopened)) => reopened,
             Some(Err(SnapshotError::Stopped)) => return Err(SnapshotError::Stopped),
-            // What cannot be read now may never be.
+            // The read error may be permanent, so start over.
             Some(Err(_)) => {
                 directory.remove(vec![path.clone()])?;
                 (create(directory, &path)?, 0)
@@ -119,7 +100,7 @@ impl Receiver {
         Ok((receiver, received_bytes))
     }
 
-    /// Adds the piece that comes next. One that does not is refused and changes nothing.
+    /// Appends the next piece. A piece at any other offset is refused and changes nothing.
     pub fn chunk(&mut self, offset: u64, bytes: &[u8]) -> Result<(), ReceiveError> {
         let expected = self.received_bytes;
         if offset != expected {
@@ -146,11 +127,8 @@ impl Receiver {
         Ok(())
     }
 
-    /// All bytes are there: makes them durable. Until [`Received::load`] has given the file its name, no start
-    /// takes it for a snapshot.
-    ///
-    /// # Errors
-    /// If bytes are missing, or the disk does not take them.
+    /// Syncs the file, or fails if bytes are missing. It counts as a snapshot only after
+    /// [`Received::load`].
     pub fn complete(mut self) -> Result<Received, ReceiveError> {
         if self.received_bytes != self.id.bytes {
             return Err(ReceiveError::Incomplete {
@@ -166,20 +144,19 @@ impl Receiver {
         })
     }
 
-    /// Which file it is.
     pub fn id(&self) -> FileId {
         self.id
     }
 
-    /// How much of it is there: where the next piece begins.
+    /// Returns the offset of the next piece.
     pub fn received_bytes(&self) -> u64 {
         self.received_bytes
     }
 
     fn sync(&mut self) -> Result<(), SnapshotError> {
         if let Err(source) = self.file.sync_data() {
-            // What a failed sync left is unknown, a later one that succeeds proves nothing, and
-            // reading it back shows the kernel's memory: see the promises of `vfs`.
+            // After a failed sync the disk's content is unknown. Neither another sync nor a read
+            // can establish it; see `vfs`.
             self.directory.remove(vec![self.path.clone()])?;
             return Err(failed("syncing", &self.path)(source));
         }
@@ -188,8 +165,8 @@ impl Receiver {
     }
 }
 
-/// A file of which every byte has arrived and is durable, and none was checked yet. Dropped, it stays as it
-/// is: the next [`Receiver::begin`] finds it whole.
+/// A complete and durable file that has not been verified yet. If this is dropped, the next
+/// [`Receiver::begin`] finds the file again.
 #[must_use = "a file that was received has no name yet"]
 pub struct Received {
     directory: Directory,
@@ -198,13 +175,11 @@ pub struct Received {
 }
 
 impl Received {
-    /// Loads the file and gives it its name, which is durable when this returns. The state comes first, so
-    /// no start ever finds a snapshot that was received and cannot be loaded. A file without a state in it is
-    /// removed: the sender has it, and the next attempt must not go on behind its last byte for ever.
+    /// Loads the file, then durably gives it its final name. This order ensures that a restart
+    /// never finds a received snapshot that does not load.
     ///
-    /// # Errors
-    /// If no state can be made of the file, the disk fails, or the watch stops the reading. In the last case the
-    /// file stays.
+    /// A file that fails to load is deleted, so that the next transfer starts over. It stays if
+    /// `watch` cancels.
     pub fn load<L: Load>(self, watch: &mut Watch<'_>) -> Result<(L::State, Found), ReceiveError> {
         let scope = (self.id.cluster, self.id.group);
         let loaded = load::<L>(self.vfs().as_ref(), &self.path, scope, watch);
@@ -216,7 +191,7 @@ impl Received {
             Ok(loaded) => loaded,
             Err(SnapshotError::Stopped) => return Err(SnapshotError::Stopped.into()),
             Err(error) => {
-                // If even that fails, the next attempt finds the same file and comes here again.
+                // If deleting fails, the next attempt ends up here again.
                 let _ = self.directory.remove(vec![self.path]);
                 return Err(ReceiveError::Useless(error));
             }
@@ -231,7 +206,7 @@ impl Received {
     }
 }
 
-/// Opens what is there of a file, and says how much of it is intact.
+/// Opens a partial file and returns the length of its intact prefix.
 fn reopen(
     vfs: &dyn Vfs,
     path: &Path,
@@ -252,7 +227,7 @@ fn create(directory: &Directory, path: &Path) -> Result<Box<dyn File>, SnapshotE
     created.map_err(failed("creating", path))
 }
 
-/// How much of a file that was being received is intact. A crash may have kept any part of it.
+/// Returns the length of a partial file's intact prefix. A crash may have lost any unsynced sector.
 fn intact_bytes(
     vfs: &dyn Vfs,
     path: &Path,

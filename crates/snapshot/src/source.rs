@@ -16,25 +16,24 @@ pub struct Source {
 }
 
 impl Source {
-    /// Opens a file that was found good.
+    /// Opens a verified file.
     pub fn open(vfs: &dyn Vfs, found: &Found) -> Result<Source, SnapshotError> {
         Source::open_as(vfs, &found.path, found.id())
     }
 
-    /// Opens a file of which the id is known.
+    /// Opens a file whose id is known.
     pub fn open_as(vfs: &dyn Vfs, path: &Path, id: FileId) -> Result<Source, SnapshotError> {
         let file = vfs.open_read(path).map_err(failed("opening", path))?;
         let path = path.to_path_buf();
         Ok(Source { file, path, id })
     }
 
-    /// Which file it is.
     pub fn id(&self) -> FileId {
         self.id
     }
 
-    /// The bytes from an offset on, at most `count_max`; none at the end. They are not checked here:
-    /// the receiver checks all of them.
+    /// Reads up to `count_max` bytes at `offset`, or none at the end of the file. The receiver
+    /// verifies them.
     pub fn read(&self, offset: u64, count_max: usize) -> Result<Vec<u8>, SnapshotError> {
         let left = self.id.bytes.saturating_sub(offset);
         let count = usize::try_from(left).unwrap_or(usize::MAX).min(count_max);

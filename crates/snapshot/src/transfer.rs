@@ -1,5 +1,5 @@
-//! Which file a follower is sent, and what it answers: both ends of a transfer, without the connection
-//! between them. A server and a simulator ask here.
+//! The decisions at both ends of a snapshot transfer. The server and the simulator provide the
+//! connection.
 //!
 //! ```text
 //! sender: TransferSource                  receiver: Directory
@@ -11,8 +11,8 @@
 //!                                 <----   Take: Receiver::begin says from which byte on
 //! ```
 //!
-//! A sender reads a file and checks it before it is sent for the first time: a node whose disk damages its
-//! snapshot must not make another one load and refuse it again and again.
+//! The sender verifies a file before it first sends it. Otherwise a follower would load and reject
+//! the same damaged file again and again.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -42,7 +42,6 @@ impl CheckedFiles {
         self.lock().remove(&file);
     }
 
-    /// Forgets all files.
     pub fn clear(&self) {
         self.lock().clear();
     }
@@ -55,7 +54,7 @@ impl CheckedFiles {
             .copied()
     }
 
-    /// No call panics while it holds the lock, so the list is whole.
+    /// Ignores poisoning, because no code panics while it holds the lock.
     fn lock(&self) -> MutexGuard<'_, BTreeSet<FileId>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -67,26 +66,23 @@ pub struct TransferSource {
     checked: CheckedFiles,
     least: u64,
     newest: Source,
-    /// An older file of which the follower has a part.
+    /// An older file that the follower has partly received.
     begun: Option<Source>,
 }
 
-/// Why no file can be sent.
+/// The reason why no file can be sent.
 #[derive(Debug)]
 pub enum NoTransfer {
     /// Another snapshot has to be written first: no file reaches the log, or the newest one is damaged or
     /// unreadable. A damaged file was set aside.
     Lost(Option<SnapshotError>),
-    /// The attempt failed, and says nothing of the file. It may succeed later.
+    /// The attempt failed for a reason other than the file. It may succeed later.
     Failed(SnapshotError),
 }
 
 impl TransferSource {
-    /// Chooses the newest file, and checks it unless that was done. The sender's log begins behind entry
-    /// `least`, so an older file is of no use.
-    ///
-    /// # Errors
-    /// If there is no good file that is new enough, or the watch stops the reading.
+    /// Opens the newest file, verifying it if needed. It must reach `least`, the base of the
+    /// sender's log.
     pub fn choose(
         directory: &Directory,
         checked: &CheckedFiles,
@@ -113,23 +109,22 @@ impl TransferSource {
             }
             // A newer file took its place meanwhile.
             Err(error) if error.is_not_found() => Err(NoTransfer::Failed(error)),
-            // A bad sector stays one, and memory holds the state.
+            // A bad sector is permanent, so write a new snapshot from memory.
             Err(error @ SnapshotError::Io { .. }) => Err(NoTransfer::Lost(Some(error))),
             Err(error) => Err(NoTransfer::Failed(error)),
         }
     }
 
-    /// Begins a connection: the newest file is offered.
+    /// Returns the file to offer first on a new connection: the newest.
     pub fn begin(&mut self) -> FileId {
         self.begun = None;
         self.newest.id()
     }
 
-    /// The follower has a part of `part`. Offers that file from now on, if it is still here and good, and the
-    /// log goes on behind it. Returns true if so.
+    /// Switches to `part`, which the follower has partly received. Returns false if that file is
+    /// gone or the log no longer continues it.
     ///
-    /// # Errors
-    /// If that file is damaged or unreadable. The newest one is offered again then.
+    /// Fails if the file is damaged or unreadable. The newest file is then offered again.
     pub fn go_on_with(
         &mut self,
         part: FileId,
@@ -147,7 +142,8 @@ impl TransferSource {
         Ok(self.begun.is_some())
     }
 
-    /// The transfer failed. It may be this node's disk, so the file is checked again before the next one.
+    /// Records a failed transfer. The local disk may be at fault, so the file is verified again
+    /// next time.
     pub fn failed(&self) {
         self.checked.remove(self.file().id());
     }
@@ -158,7 +154,7 @@ impl TransferSource {
     }
 }
 
-/// Opens a file, and checks it before unless that was done.
+/// Opens a file, verifying it first unless it is in `checked`.
 fn open(
     directory: &Directory,
     checked: &CheckedFiles,
@@ -177,21 +173,20 @@ fn open(
 /// The receiver's answer to the offer of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The node's own state reaches as far.
+    /// The node has already applied the snapshot's last entry.
     Unwanted,
-    /// The node has a part of another file, which is of use, too. The sender offers again: that file if it
-    /// still can, or the same one.
+    /// The node has part of another useful file. The sender offers that file if it can, or repeats
+    /// its offer.
     HasPart(FileId),
-    /// The node takes it, by [`crate::Receiver::begin`].
+    /// The node accepts the file and calls [`crate::Receiver::begin`].
     Take,
 }
 
 impl Directory {
-    /// Answers the offer of a file, at a node that has applied entry `applied`. `may_name_part` is false for a
-    /// second offer, and for a sender that does not understand [`Answer::HasPart`].
+    /// Answers an offer on a node that has applied the log up to `applied`.
     ///
-    /// # Errors
-    /// If the directory cannot be listed.
+    /// `may_name_part` is false for a second offer, and for a sender that does not understand
+    /// [`Answer::HasPart`].
     pub fn answer_offer(
         &self,
         offered: FileId,

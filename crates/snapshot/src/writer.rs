@@ -12,18 +12,15 @@ use crate::format::{
 };
 use crate::{Directory, Found, Meta, SnapshotError};
 
-/// The bytes that are gathered before they are written, and synced at once. The log's syncs wait for what
-/// the same disk has been given: gigabytes, if there were one sync at the end, and still a tenth of a second
-/// with one each 8 MiB.
+/// Bytes written per sync. Log syncs queue behind snapshot data on the same disk, and pieces of 8
+/// MiB would already delay them by about 100 ms.
 const BUFFER_BYTES: usize = 512 << 10;
 
-/// Writes one snapshot file.
-///
-/// It gets its name in [`Writer::finish`]. A writer that is dropped before removes what it wrote.
+/// Writes one snapshot file. Dropping the writer before [`Writer::finish`] deletes the file.
 pub struct Writer {
     vfs: Arc<dyn Vfs>,
     file: Box<dyn File>,
-    /// The name it has until it is finished.
+    /// The file's temporary path.
     path: PathBuf,
     directory: PathBuf,
     meta: Meta,
@@ -37,7 +34,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Begins a file in a directory. What a crashed writer left of the same snapshot is replaced.
+    /// Starts a file, replacing any leftover from an earlier attempt at the same position.
     pub fn create(directory: &Directory, meta: &Meta) -> Result<Writer, SnapshotError> {
         check_length("head", meta.head.len(), HEAD_BYTES_MAX)?;
         let vfs = directory.vfs().clone();
@@ -73,7 +70,7 @@ impl Writer {
         self.record(RecordKind::Block, self.block_count, block)
     }
 
-    /// Makes the file durable and gives it its name, which is durable when this returns.
+    /// Syncs the file and durably gives it its final name.
     pub fn finish(mut self) -> Result<Found, SnapshotError> {
         let end_bytes = crate::format::RECORD_HEADER_BYTES + crate::format::END_BODY_BYTES;
         let end = End {
@@ -122,7 +119,7 @@ impl Writer {
             }
             return self.flush();
         }
-        // As it is: a block may be as large as a value, and a copy of it is not worth a write.
+        // Write a large block directly, because copying it costs more than an extra write.
         self.flush()?;
         self.write(bytes)
     }
@@ -152,13 +149,13 @@ impl Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         if !self.is_finished {
-            // Best effort: what stays is removed by `Directory::remove_temporary`.
+            // If this fails, `Directory::remove_temporary` deletes the file later.
             let _ = self.vfs.remove(&self.path);
         }
     }
 }
 
-/// Gives a file that is durable its final name, durably.
+/// Renames a synced file and syncs its directory.
 pub(crate) fn publish(vfs: &dyn Vfs, from: &Path, to: &Path) -> Result<(), SnapshotError> {
     vfs.rename(from, to).map_err(failed("renaming", from))?;
     let directory = vfs::parent_of(to);

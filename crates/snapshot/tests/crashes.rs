@@ -20,8 +20,8 @@ enum Progress {
     Removed,
 }
 
-/// Runs a script whose power fails in each of its operations, in each way, and judges what is left.
-/// `prepare` makes the disk; the disk after the crash must then hold snapshot 5 or 9, never half of one.
+/// Runs `script` with each kind of crash at each operation. Afterwards the disk must hold a
+/// complete snapshot 5 or 9.
 fn crash_everywhere(prepare: impl Fn() -> MemVfs, script: impl Fn(&MemVfs, &mut Progress)) {
     let mut operation = 0;
     let mut seed = 0;
@@ -29,7 +29,7 @@ fn crash_everywhere(prepare: impl Fn() -> MemVfs, script: impl Fn(&MemVfs, &mut 
         operation += 1;
         let mut struck = false;
         for crash in CRASHES {
-            // What a torn crash keeps is drawn anew from what the disk drew before.
+            // Earlier crashes advance the disk's random generator, which varies the torn writes.
             for _ in 0..if crash == Crash::Torn { 4 } else { 1 } {
                 seed += 1;
                 let disk = prepare();
@@ -82,7 +82,7 @@ fn judge(disk: &MemVfs, progress: Progress, context: &str) {
         let count = directory.list().expect("readable").len();
         assert_eq!(count, 1, "{context}");
     }
-    // Whoever found it builds on it: it does not go with the next loss of power.
+    // A snapshot that was found once must survive the next power loss.
     disk.crash(Crash::LoseUnsynced);
     let directory = try_directory(disk, "/snapshots").expect("the power is back");
     let again = choose(&directory).expect("readable");

@@ -1,4 +1,4 @@
-//! Every damage is found, named, and never taken for a snapshot; no bytes make a reader panic.
+//! Tests that all damage is detected and located, and that no input causes a panic.
 
 mod common;
 
@@ -63,7 +63,7 @@ fn a_file_cut_at_each_byte_is_set_aside_and_the_one_before_is_taken() {
         let renamed = newest.settle(&directory, 0).unwrap().set_aside;
         let text = refused.error.to_string();
         assert!(text.contains(&newer.path.display().to_string()), "{text}");
-        // It is under another name, all of it, and stays there.
+        // The whole file is kept under its new name.
         assert_eq!(disk.contents(&renamed[0]).unwrap().len() as u64, len);
         remove_older_than(&directory, 1_000).unwrap();
         directory.remove_temporary().unwrap();
@@ -175,8 +175,8 @@ fn no_memory_is_taken_by_an_announced_length() {
     }
 }
 
-/// Bytes as they come, or a good file of which parts were replaced and some checksums made good
-/// again, so that what is behind them is reached as well.
+/// Generates random bytes, or an edited valid file with some checksums repaired so that later
+/// checks are reached.
 fn arbitrary_file() -> impl Strategy<Value = Vec<u8>> {
     let edits = proptest::collection::vec((any::<prop::sample::Index>(), any::<[u8; 4]>()), 1..4);
     let edited = (edits, any::<bool>()).prop_map(|(edits, mend)| {
@@ -239,7 +239,7 @@ fn of_the_files_that_were_set_aside_the_newest_are_kept() {
         .map(|name| disk.exists(name).unwrap())
         .collect();
     assert_eq!(kept, [false, false, false, false, true]);
-    // An older one that is found later takes nothing away from it.
+    // Setting aside an older file keeps the newer one.
     let found = write(&directory, 3, &blocks_of(2));
     let older = directory.set_aside(&found.path).unwrap();
     assert!(disk.exists(&older).unwrap() && disk.exists(&names[4]).unwrap());

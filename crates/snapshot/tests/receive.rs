@@ -143,7 +143,7 @@ fn a_part_of_a_file_is_no_file() {
         ReceiveError::Incomplete { received: 100, .. }
     ));
     assert!(to.list().unwrap().is_empty());
-    // What arrived is kept for the next attempt, and survives the removal of what was written.
+    // The partial file survives the cleanup of temporary files.
     to.remove_temporary().unwrap();
     let partial = to.path().join(receiving_name(&source.id()));
     assert!(disk.exists(&partial).unwrap());
@@ -242,7 +242,7 @@ fn a_source_that_changes_is_noticed() {
         error,
         ReceiveError::Useless(SnapshotError::Damaged { .. })
     ));
-    // Announced as what it is, it arrives; what there was of the other is gone.
+    // With the right announcement, the file arrives and replaces the partial one.
     let (receiver, offset) = Receiver::begin(&to, changed.id()).unwrap();
     assert_eq!(offset, 0);
     send_rest(receiver, &changed, 100).unwrap();
@@ -463,7 +463,7 @@ fn whoever_waits_for_a_partial_file_to_be_read_hears_of_it_and_may_stop_it() {
 
 #[test]
 fn a_file_that_was_received_has_no_name_until_it_was_loaded() {
-    /// Nothing is a state.
+    /// A loader that rejects everything.
     struct Never;
     impl Load for Never {
         type State = ();
@@ -488,7 +488,7 @@ fn a_file_that_was_received_has_no_name_until_it_was_loaded() {
         receiver.chunk(offset, &whole[offset as usize..]).unwrap();
         receiver.complete().unwrap()
     };
-    // A node that dies before it is loaded finds it whole, and as no snapshot. One that stops, too.
+    // After a crash or cancellation before loading, the file is complete but not yet a snapshot.
     drop(complete());
     let stopped = complete().load::<Counting>(&mut |_, _| false);
     assert!(matches!(
@@ -499,7 +499,7 @@ fn a_file_that_was_received_has_no_name_until_it_was_loaded() {
     let (receiver, offset) = Receiver::begin(&to, source.id()).unwrap();
     assert_eq!(offset, sent.bytes);
     let received = receiver.complete().unwrap();
-    // One that is of no use leaves nothing, however often it comes.
+    // A file that does not load is deleted every time.
     let useless = received.load::<Never>(&mut |_, _| true);
     assert!(matches!(useless, Err(ReceiveError::Useless(_))));
     assert_eq!(to.disk_bytes().unwrap(), 0);

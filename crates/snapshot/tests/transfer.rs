@@ -17,7 +17,7 @@ fn choose(
     TransferSource::choose(directory, checked, least, &mut |_, _| true)
 }
 
-/// Has a directory begin with the reception of a file.
+/// Leaves a partly received file in a directory.
 fn begin(disk: &MemVfs, to: &Directory, file: &Found) {
     let source = Source::open(disk, file).unwrap();
     let (mut receiver, _) = Receiver::begin(to, file.id()).unwrap();

@@ -60,7 +60,7 @@ pub(crate) fn try_write(
     writer.finish()
 }
 
-/// Any head and any blocks are a state: how many there were.
+/// A loader that accepts anything and counts the blocks.
 pub(crate) struct Counting(usize);
 
 impl Load for Counting {
@@ -97,7 +97,7 @@ pub(crate) fn remove_older_than(
     directory.remove_replaced(Position { term: 3, index })
 }
 
-/// All that a file says.
+/// Reads a file's metadata and blocks.
 pub(crate) fn read_all(vfs: &dyn Vfs, path: &Path) -> Result<(Meta, Vec<Vec<u8>>), SnapshotError> {
     let (meta, mut reader) = Reader::open(vfs, path)?;
     let mut blocks = Vec::new();
