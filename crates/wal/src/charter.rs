@@ -1,13 +1,13 @@
-//! CHARTER: who a node is, where its configuration alone does not say it.
+//! The CHARTER file, which records how a node became part of its cluster.
 //!
-//! The first members are told their ids, their cluster and their peers by their configurations. They write down
-//! what they were told, so that a list of members that is written anew later does not make them another
-//! cluster. A node that joins later is told by the cluster, and has to remember it: before it asks, the number under which it
-//! asks, so that asking again after a crash does not use up another id; afterwards what it was told.
-//! A node that was made the whole of a new cluster, after the loss of the others, and one that was restored
-//! from a backup belong to a cluster whose id their settings do not make, and remember it.
+//! - A founder stores the ids and peers from its configuration. Editing the member list later then
+//!   does not make it part of another cluster.
+//! - A joining node first stores its join token, so that a retry after a crash gets the same id. It
+//!   then stores the cluster's answer.
+//! - A recovered or restored node stores its cluster's id, which cannot be derived from its
+//!   settings.
 //!
-//! The file is replaced as a whole, as IDENTITY is.
+//! The file is replaced atomically, like IDENTITY.
 
 use std::path::Path;
 
@@ -23,47 +23,43 @@ pub const CHARTER_MAGIC: [u8; 8] = *b"QUORATCH";
 /// The newest version of CHARTER that this code knows. Version 2 has [`Charter::configured_node`], and is
 /// written only where that is needed.
 pub const CHARTER_VERSION: u32 = 2;
-/// The most bytes of a CHARTER; a longer file is damaged, and not read into memory.
+/// A longer CHARTER counts as damaged and is not read into memory.
 const CHARTER_BYTES_MAX: u64 = 1 << 20;
 
-/// What CHARTER says.
+/// The content of CHARTER.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Charter {
-    /// The number under which the node asks to join, drawn at random. 0: it did not join.
+    /// The random token of the node's join request, or 0 if it did not join.
     pub token: u64,
-    /// The cluster's id. 0: the node has asked, and was not answered yet.
+    /// The cluster's id, or 0 while the join request is unanswered.
     pub cluster: u64,
-    /// The id that the settings of the cluster's first members make, where it is another than
-    /// `cluster`: settings that still say so fit all the same. 0 for a node that joined.
+    /// The cluster id derived from the founders' settings, if it differs from `cluster`. Settings
+    /// that yield it are still accepted. 0 for a node that joined.
     pub former_cluster: u64,
-    /// The node's id.
     pub node: u64,
-    /// The id that the node's configuration says, where it is another than `node`: a node that takes the place of
-    /// a lost one gets a new id, and keeps its command line. 0: there is none.
+    /// The id in the node's configuration if it differs from `node`, otherwise 0. A replacement
+    /// node gets a new id but keeps its command line.
     pub configured_node: u64,
-    /// The cluster's name.
     pub cluster_name: String,
-    /// The address at which the node listens for its peers, if its configuration does not say.
+    /// The peer address to listen on if the configuration has none.
     pub peer_bind: String,
-    /// The peer addresses of the members, this node included, as they were then.
+    /// The peer addresses of all members, including this node, when the file was written.
     pub members: Vec<(u64, String)>,
 }
 
 impl Charter {
-    /// Whether the cluster has answered.
+    /// Returns false while a join request is unanswered.
     pub fn is_complete(&self) -> bool {
         self.cluster != 0
     }
 
-    /// Whether the node joined a cluster that was there before.
+    /// Returns true if the node joined an existing cluster.
     pub fn is_joined(&self) -> bool {
         self.token != 0
     }
 
-    /// Reads the CHARTER of a data directory; `None` if it has none.
-    ///
-    /// # Errors
-    /// If it cannot be read, is damaged, or a later version has written it.
+    /// Reads a data directory's CHARTER, if it has one. Fails if the file is unreadable, damaged or
+    /// too new.
     pub fn read(vfs: &dyn Vfs, dir: &Path) -> Result<Option<Charter>, DataDirError> {
         let path = dir.join(CHARTER_NAME);
         if !vfs.exists(&path).map_err(failed(&path))? {
@@ -89,18 +85,13 @@ impl Charter {
         decode(version, body).map(Some).ok_or_else(damaged)
     }
 
-    /// Writes it, durably, making the directory if there is none.
-    ///
-    /// # Errors
-    /// If the disk does not take it; then the old one is in force.
+    /// Writes the file atomically and durably, creating the directory if needed.
     pub fn write(&self, vfs: &dyn Vfs, dir: &Path) -> Result<(), DataDirError> {
         vfs::create_dir_durable(vfs, dir).map_err(failed(dir))?;
         replace_file(vfs, dir, CHARTER_NAME, CHARTER_NEW_NAME, &self.encode())
     }
 
-    /// Magic, version (u32), token, cluster, former cluster, node (u64 each), name, peer address to
-    /// bind, count of members (u32), (u64 id, address)*, from version 2 on the configured node (u64),
-    /// checksum (u32). Texts stand behind their length (u32). Little-endian.
+    /// Encodes the file as FORMAT.md describes.
     fn encode(&self) -> Vec<u8> {
         let mut out = CHARTER_MAGIC.to_vec();
         let has_other_id = ![0, self.node].contains(&self.configured_node);
@@ -129,7 +120,7 @@ impl Charter {
     }
 }
 
-/// The version and what is behind it, if the checksum is right.
+/// Returns the version and the body, if the checksum and magic are right.
 fn checked(bytes: &[u8]) -> Option<(u32, &[u8])> {
     let (covered, checksum) = bytes.split_last_chunk::<4>()?;
     if crc32c::crc32c(covered).to_le_bytes() != *checksum {

@@ -1,26 +1,26 @@
-//! What is damaged, where, and why that is the verdict.
+//! Kinds of damage in the log.
 
 use std::fmt;
 
-/// Why something is damage and not a torn write.
+/// The evidence that the log is damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Why {
     /// The segment's header names another cluster or node.
     Foreign,
-    /// The segment's header names another segment than the file's name does.
+    /// The segment's header and file name give different numbers.
     Misplaced,
-    /// The file does not have the length it was made with.
+    /// The file's length has changed since its creation.
     Length,
     /// The segment has no intact header although it was in use.
     HeaderLost,
-    /// The file is missing although segments on both sides of its number were in use or prepared.
+    /// A file is missing from the sequence of segments.
     Missing,
-    /// Bytes stand behind the last record, where nothing was ever written.
+    /// Nonzero bytes follow the last record.
     BytesBehindEnd,
     /// The next segment continues from another place or another history.
     NextContradicts,
-    /// Zeros stand where a durable record was.
+    /// A durable record has turned into zeros.
     RecordLost,
     /// A record's header does not match its checksum.
     RecordHeader,
@@ -28,7 +28,7 @@ pub enum Why {
     RecordBody,
     /// A record does not follow the one before it.
     RecordChain,
-    /// A record is intact and says what cannot be.
+    /// A record passes its checksums, but its content is impossible.
     RecordContent,
 }
 
@@ -54,11 +54,8 @@ impl fmt::Display for Why {
 /// A place in the log that is damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// The segment.
     pub segment: u64,
-    /// The offset in its file.
     pub offset: u64,
-    /// Why it is damage.
     pub why: Why,
 }
 

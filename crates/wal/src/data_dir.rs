@@ -1,4 +1,4 @@
-//! The data directory of a node: who it belongs to, and who is using it.
+//! A node's data directory, with its identity and lock.
 //!
 //! ```text
 //! LOCK        empty; locked by the process that uses the directory
@@ -9,8 +9,8 @@
 //! snapshots/  snapshots
 //! ```
 //!
-//! IDENTITY and PEERS are replaced as a whole: written under another name, synced, renamed over, and the
-//! directory synced. So a crash leaves the old one or the new one.
+//! IDENTITY and PEERS are replaced atomically: write a temporary file, sync it, rename it, and sync
+//! the directory. A crash leaves either the old or the new version.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -34,51 +34,42 @@ pub const SNAPSHOTS_NAME: &str = "snapshots";
 pub const IDENTITY_MAGIC: [u8; 8] = *b"QUORATID";
 /// The version of the data directory's layout that this code makes, and the newest that it knows.
 pub const DATA_DIR_VERSION: u32 = 1;
-/// The length of IDENTITY.
 pub const IDENTITY_BYTES: usize = 64;
 
-/// What IDENTITY says.
+/// The content of IDENTITY.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IdentityFile {
-    /// The cluster's id.
     pub cluster: u64,
-    /// The node's id.
     pub node: u64,
-    /// How many times the node has started.
+    /// The number of times that the node has started.
     pub incarnation: u64,
-    /// Whether the log was created: from then on its absence is a loss, not a beginning.
+    /// True once the log has been created. From then on, a missing log means data loss.
     pub log_exists: bool,
-    /// Whether another member has refused the directory because it knows a newer run of the node:
-    /// from then on it is never used again.
+    /// True if a member has refused this directory because it knows a newer run of the node. The
+    /// directory is never used again.
     pub is_outdated: bool,
-    /// Whether the node was removed from its cluster: then, too, it is never used again.
+    /// True if the node was removed from its cluster. The directory is never used again.
     pub is_removed: bool,
-    /// Drawn at random when the directory was made: a directory that is made anew for the same node
-    /// has another. 0 until it was drawn.
+    /// A random id that distinguishes this directory from others of the same node, or 0 until it is
+    /// assigned.
     pub directory: u64,
 }
 
-/// Why a data directory cannot be used. Nothing in it was changed.
+/// The reason why a data directory cannot be used. Nothing in it was changed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum DataDirError {
     /// Caller: another process uses it.
     #[error("{}: in use by another process; stop that one, or choose another --data-dir", path.display())]
-    InUse {
-        /// The directory.
-        path: PathBuf,
-    },
+    InUse { path: PathBuf },
     /// Caller: it belongs to another cluster.
     #[error(
         "{}: belongs to cluster {found:016x}, and this node is of cluster {expected:016x}; check \
          --cluster-name, or choose another --data-dir", path.display()
     )]
     OtherCluster {
-        /// The directory.
         path: PathBuf,
-        /// Whose it is.
         found: u64,
-        /// Whose it should be.
         expected: u64,
     },
     /// Caller: it belongs to another node of the cluster.
@@ -87,11 +78,8 @@ pub enum DataDirError {
          --data-dir", path.display()
     )]
     OtherNode {
-        /// The directory.
         path: PathBuf,
-        /// Whose it is.
         found: u64,
-        /// Whose it should be.
         expected: u64,
     },
     /// Caller: it was made by a newer version of this software.
@@ -100,11 +88,8 @@ pub enum DataDirError {
          newer version again", path.display()
     )]
     NewerFormat {
-        /// The directory.
         path: PathBuf,
-        /// Its version.
         found: u32,
-        /// The newest version known here.
         known: u32,
     },
     /// Disk: IDENTITY is damaged.
@@ -112,59 +97,37 @@ pub enum DataDirError {
         "{}: is damaged; restore it, or replace the node by `quorate serve --join HOST:PORT --replace ID` \
          with a new --data-dir", path.display()
     )]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-    },
+    Damaged { path: PathBuf },
     /// Disk: IDENTITY is missing although there is a log.
     #[error(
         "{}: is missing although there is a log beside it; restore it, or replace the node by \
          `quorate serve --join HOST:PORT --replace ID` with a new --data-dir", path.display()
     )]
-    IdentityMissing {
-        /// The file.
-        path: PathBuf,
-    },
+    IdentityMissing { path: PathBuf },
     /// Disk: PEERS is damaged.
     #[error(
         "{}: is damaged; restore it, or remove it if no other node has lost its data directory",
         path.display()
     )]
-    PeersDamaged {
-        /// The file.
-        path: PathBuf,
-    },
+    PeersDamaged { path: PathBuf },
     /// Caller: another member has met a newer run of this node than the directory knows of.
     #[error(
         "{}: was refused by another member, because this node has run on a newer data directory: \
          votes and log entries that it gave its word for are not in this one; restore the newest, \
          or leave this node stopped", path.display()
     )]
-    Outdated {
-        /// The directory.
-        path: PathBuf,
-    },
+    Outdated { path: PathBuf },
     /// Caller: the node was removed from the cluster.
     #[error(
         "{}: belongs to node {node}, which was removed from the cluster and is not used again; to let \
          this machine come back, start it with --join and a new --data-dir", path.display()
     )]
-    Removed {
-        /// The directory.
-        path: PathBuf,
-        /// The node.
-        node: u64,
-    },
+    Removed { path: PathBuf, node: u64 },
     /// Disk: an operation failed.
     #[error(
         "cannot use the data directory: {}: {source}; {}", path.display(), advice(source)
     )]
-    Io {
-        /// On what.
-        path: PathBuf,
-        /// The error.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
 }
 
 /// A data directory that this process has locked.
@@ -177,19 +140,18 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Locks the data directory of a node, creating it at the first start, and increments its
-    /// incarnation durably.
+    /// Locks the data directory, creating it if needed, and durably increments its incarnation.
     ///
-    /// The incarnation tells a node's batches from those of its earlier lives; it must never be used
-    /// twice, so it is on disk before this returns. When the directory is refused, nothing in it was
-    /// changed.
+    /// The incarnation distinguishes this run's batches from those of earlier runs, so it must
+    /// never repeat. A refused directory is left unchanged.
     pub fn open(
         vfs: Arc<dyn Vfs>,
         path: &Path,
         cluster: u64,
         node: u64,
     ) -> Result<DataDir, DataDirError> {
-        // Judged before the lock file is touched, and again under the lock: see "nothing changed".
+        // Check before creating the lock file, so that a refusal changes nothing. Check again under
+        // the lock.
         check_owner(path, read_identity(vfs.as_ref(), path)?, cluster, node)?;
         vfs::create_dir_durable(vfs.as_ref(), path).map_err(failed(path))?;
         let lock = lock(vfs.as_ref(), path)?;
@@ -222,11 +184,10 @@ impl DataDir {
         })
     }
 
-    /// Locks the data directory of a node that does not run, to read it and nothing else: not a byte of
-    /// it changes. `None` if it holds no node's data.
+    /// Locks the directory of a stopped node for reading, without changing it. Returns `None` if it
+    /// holds no data.
     ///
-    /// # Errors
-    /// If it is in use, damaged, or one that is never used again.
+    /// Fails if the directory is in use, damaged, or marked as outdated or removed.
     pub fn lock_to_read(vfs: &dyn Vfs, path: &Path) -> Result<Option<LockedToRead>, DataDirError> {
         let judge = || {
             let found = read_identity(vfs, path)?;
@@ -238,7 +199,7 @@ impl DataDir {
         if judge()?.is_none() {
             return Ok(None);
         }
-        // Whoever uses a directory has made the file: without it nobody does.
+        // A running node would have created the lock file.
         let lock_path = path.join(LOCK_NAME);
         let lock = match vfs.exists(&lock_path).map_err(failed(&lock_path))? {
             true => Some(lock(vfs, path)?),
@@ -279,9 +240,9 @@ impl DataDir {
         Ok(opened)
     }
 
-    /// The directory's own id: `drawn`, which must be random, if it has none yet.
+    /// Returns the directory's id, first assigning the random value `drawn` if it has none.
     ///
-    /// It is durable before this returns, because peers are told it and remember it: see
+    /// The id is durable on return, because peers remember it; see
     /// [`known_peers`](crate::known_peers).
     pub fn directory_id(&mut self, drawn: u64) -> Result<u64, DataDirError> {
         if self.identity.directory == 0 {
@@ -297,8 +258,8 @@ impl DataDir {
 
     /// Makes every later start on this directory fail with [`DataDirError::Outdated`].
     ///
-    /// Each start raises the incarnation. Without this mark, a node on an old copy that is started
-    /// again and again, as supervisors do, would pass the number at which it is recognized.
+    /// Each start raises the incarnation. Without this mark, a supervisor's restarts would raise an
+    /// old copy's incarnation until peers accept it.
     pub fn set_outdated(&mut self) -> Result<(), DataDirError> {
         let identity = IdentityFile {
             is_outdated: true,
@@ -320,27 +281,24 @@ impl DataDir {
         Ok(())
     }
 
-    /// What this node remembers of the other members. There is one memory: it can be taken once.
+    /// Takes the record of known peers. Later calls return `None`.
     pub fn take_known_peers(&mut self) -> Option<KnownPeers> {
         self.known_peers.take()
     }
 
-    /// How many times the node has started, this time included.
+    /// Returns the number of starts, including this one.
     pub fn incarnation(&self) -> u64 {
         self.identity.incarnation
     }
 
-    /// The directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The directory of the log.
     pub fn wal_path(&self) -> PathBuf {
         self.path.join(WAL_NAME)
     }
 
-    /// The directory of the snapshots.
     pub fn snapshots_path(&self) -> PathBuf {
         self.path.join(SNAPSHOTS_NAME)
     }
@@ -354,17 +312,14 @@ pub struct LockedToRead {
 }
 
 impl LockedToRead {
-    /// Whose it is.
     pub fn identity(&self) -> IdentityFile {
         self.identity
     }
 
-    /// The directory of the log.
     pub fn wal_path(&self) -> PathBuf {
         self.path.join(WAL_NAME)
     }
 
-    /// The directory of the snapshots.
     pub fn snapshots_path(&self) -> PathBuf {
         self.path.join(SNAPSHOTS_NAME)
     }
@@ -469,10 +424,7 @@ fn write_identity(vfs: &dyn Vfs, dir: &Path, identity: &IdentityFile) -> Result<
     replace_file(vfs, dir, IDENTITY_NAME, IDENTITY_NEW_NAME, &bytes)
 }
 
-/// Writes the IDENTITY of a data directory that has none: of a node that is made out of another's data.
-///
-/// # Errors
-/// If the disk does not take it.
+/// Writes the first IDENTITY of a directory that is built from another node's data.
 pub fn write_new_identity(
     vfs: &dyn Vfs,
     dir: &Path,
@@ -518,7 +470,7 @@ fn encode(identity: &IdentityFile) -> [u8; IDENTITY_BYTES] {
     bytes
 }
 
-/// The version, and what the file says if its version is known.
+/// Returns the version and the content. The content is meaningful only for a known version.
 fn decode(bytes: &[u8; IDENTITY_BYTES]) -> Option<(u32, IdentityFile)> {
     let field = |at: usize| {
         let mut field = [0; 8];

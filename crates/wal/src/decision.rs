@@ -1,96 +1,90 @@
-//! Recovery as a table: what is observed, and what follows from it.
+//! The decision tables of recovery.
 //!
-//! Two pure functions decide everything that recovery decides. [`judge_file`] says what a segment
-//! file is, from its header and its length; [`judge_stop`] says what the place means at which the
-//! records of a segment in use stop. Both are tested over all their inputs.
+//! [`judge_file`] classifies a segment file by its header and length. [`judge_stop`] classifies the
+//! position where a segment's intact records end. Both are pure functions, tested over all inputs.
 //!
 //! # Torn or damaged
 //!
-//! A crash may leave any subset of the sectors that were written and not synced. Rot, a misdirected
-//! write or a careless hand may leave anything. The first must be cut, or the node would not
-//! start after a power cut; the second must never be, or acknowledged entries would vanish without
-//! a word (Alagappan et al., "Protocol-Aware Recovery", FAST 2018). What tells them apart:
+//! A crash may keep any subset of the unsynced sectors. Recovery must cut off such a torn write, or
+//! the node could not start after a power loss. It must never cut off damage to synced data, or
+//! acknowledged entries would silently vanish (Alagappan et al., "Protocol-Aware Recovery", FAST
+//! 2018). Two kinds of evidence tell them apart:
 //!
-//! - *Proof of durability.* Every record carries the offset up to which its segment was durable when
-//!   it was written. If any intact record says that the place was durable, the place is damaged. All of
-//!   a segment is proven durable by the header of the next one, which is written only after the
-//!   last sync of the segment before returned.
-//! - *Shape.* Segments are zeros before they are written, no record has a zero as its last byte, and
-//!   sectors are written whole or not at all. So a record of which only a part arrived lacks either a
-//!   whole sector or its end. One that lacks neither was written completely and changed afterwards.
+//! - *Proof of durability.* Every record stores the offset up to which its segment was synced when
+//!   it was written. A bad record before that offset is damaged. The next segment's header proves
+//!   that the whole segment was synced.
+//! - *Shape.* Segments start as zeros, records never end in a zero, and sectors are written
+//!   atomically. A torn record therefore lacks a whole sector or its end. A bad record that lacks
+//!   neither was changed after it was written.
 //!
-//! What remains: the writes of the very last sync, if nothing was written after it, carry no proof.
-//! Damage there that looks like sectors which were never written is taken for a torn write. It cannot
-//! be told from one by anybody; the copies on the other nodes are what it is repaired from.
+//! One case remains undecidable. No later record proves the very last sync, so damage there that
+//! looks like unwritten sectors counts as a torn write. The other nodes' copies repair it.
 
 use buggify::Canary;
 
 use crate::damage::Why;
 
-/// What the header sector of a segment file holds.
+/// The content of a segment's first sector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeaderSeen {
-    /// A header, of this node, in the file of its own number, in a format that is known.
+    /// A header in a known format that matches this node and the file's name.
     Own,
     /// A header of a newer format.
     Newer,
     /// A header that names another cluster or node.
     Foreign,
-    /// A header of this node that names another segment than the file's name does.
+    /// A header of this node whose number differs from the file's name.
     Misplaced,
-    /// Zeros.
     Zeros,
-    /// Not a header, and its end is missing as if its write had been torn.
+    /// An invalid header whose end is missing, as after a torn write.
     Partial,
-    /// Not a header.
+    /// Any other invalid header.
     Garbage,
     /// The file is shorter than a header.
     Short,
 }
 
-/// What is observed of a segment file before its records are read.
+/// Facts about a segment file, collected before its records are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileSeen {
-    /// What the header sector holds.
     pub header: HeaderSeen,
-    /// Whether the file has the length that its header states. Of a file without an intact header:
-    /// whether it has the length that new segments get.
+    /// The file has the length in its header or, without an intact header, the length of a new
+    /// segment.
     pub length_is_right: bool,
-    /// Whether everything behind the header sector is zeros.
+    /// Everything after the header sector is zero.
     pub rest_is_zeros: bool,
-    /// Whether so few bytes of the file are not zeros, and none an end mark, that it never held a whole
-    /// header or record: at most [`STRAY_BYTES_MAX`].
+    /// The file has at most [`STRAY_BYTES_MAX`] nonzero bytes and no end mark, so it never held a
+    /// complete header or record.
     pub is_nearly_zeros: bool,
-    /// Whether a later file has an intact header.
+    /// A later file has an intact header.
     pub is_followed: bool,
-    /// Whether its number is below the oldest one that the newest intact header says is needed.
+    /// The file precedes the oldest needed segment.
     pub is_obsolete: bool,
 }
 
-/// The bytes other than zero that a prepared segment may have and still be one with nothing in it: fewer than
-/// any header has (its magic and its end mark), or any record (its checksums and its marks).
+/// The most nonzero bytes in a segment that still counts as unused. Every complete header or record
+/// has more.
 pub const STRAY_BYTES_MAX: usize = 8;
 
-/// What a segment file is.
+/// The classification of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileVerdict {
-    /// It holds records, or may.
+    /// The file may hold records.
     InUse,
-    /// It was prepared and not used yet.
+    /// The file is prepared and unused.
     Spare,
-    /// No group needs it any more, whatever it holds: left by a removal that was interrupted.
+    /// An interrupted removal left the file behind. Its content does not matter.
     Obsolete,
-    /// It was prepared and not used, and cannot be: removed, and prepared again when needed.
+    /// The file is unused but unusable, so it is deleted and prepared again.
     Discard,
-    /// The same, because bytes in it have changed since it was prepared.
+    /// Like `Discard`, because bytes have changed since the file was prepared.
     DiscardRotten,
-    /// It was written by a newer version of this software.
+    /// A newer release wrote the file.
     Newer,
-    /// It is damaged.
     Damaged(Why),
 }
 
-/// Decides what a segment file is.
+/// Classifies a segment file.
 pub fn judge_file(seen: FileSeen) -> FileVerdict {
     if seen.is_obsolete {
         return FileVerdict::Obsolete;
@@ -116,38 +110,36 @@ pub fn judge_file(seen: FileSeen) -> FileVerdict {
     }
 }
 
-/// What stands where the next record would begin.
+/// The bytes found where the next record would begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
     /// The segment ends: no record fits any more.
     End,
     /// Zeros where a header would be.
     Zeros,
-    /// Bytes that are no header of a record of this place.
+    /// Bytes that are not a valid record header for this position.
     Header,
-    /// An intact header whose body, or the marks behind it, are not those that were written.
+    /// An intact header with a bad body or bad end marks.
     Body,
-    /// A record that is whole in itself and does not follow the one before it.
+    /// An intact record that does not follow the previous one.
     Chain,
-    /// An intact record that says what cannot be: an unknown kind, a wrong index, a length beyond
-    /// the segment.
+    /// An intact record with an unknown kind, a wrong index, or a length beyond the segment.
     Content,
 }
 
-/// What stands from there to the end of the segment.
+/// The bytes between the stop and the end of the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Behind {
-    /// Zeros.
     Zeros,
-    /// Other bytes, but no header of a record.
+    /// Nonzero bytes, but no record header.
     Bytes,
-    /// Headers of records, none of which was written after the stop was durable.
+    /// Record headers, none of which proves that the stop was durable.
     Records,
-    /// The header of a record which says that the stop was durable when it was written.
+    /// A record header which proves that the stop was durable.
     Proof,
 }
 
-/// What the next segment says about the end of this one.
+/// The relation of the next segment's header to the stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
     /// This is the last segment in use.
@@ -158,20 +150,17 @@ pub enum Next {
     Contradicts,
 }
 
-/// What is observed at the place where the records of a segment stop.
+/// Facts about the *stop*: the position where a segment's intact records end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StopSeen {
-    /// What stands there.
     pub stop: Stop,
-    /// Whether that looks like a record of which only a part was written. Always so for zeros.
+    /// The bytes look like a partly written record. Always true for zeros.
     pub is_torn_shape: bool,
-    /// What stands behind.
     pub behind: Behind,
-    /// What the next segment says.
     pub next: Next,
 }
 
-/// What follows for the segment.
+/// The classification of a stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopVerdict {
     /// All records were read.
@@ -182,7 +171,7 @@ pub enum StopVerdict {
     Damaged(Why),
 }
 
-/// Decides what the end of a segment's records means.
+/// Decides whether a segment ends cleanly, in a torn write, or in damage.
 pub fn judge_stop(seen: StopSeen) -> StopVerdict {
     let is_at_rest = matches!(seen.stop, Stop::End | Stop::Zeros) && seen.behind == Behind::Zeros;
     match seen.next {

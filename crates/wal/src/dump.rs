@@ -1,4 +1,4 @@
-//! Showing what is in a log, record by record: `quorate wal dump`.
+//! Lists the records of a log, for `quorate wal dump`.
 
 use std::fmt;
 use std::path::Path;
@@ -26,25 +26,19 @@ pub enum DumpLine {
     Segment(SegmentHeader),
     /// A segment file without an intact header: prepared and not used, or damaged.
     Headless {
-        /// Its number.
         segment: u64,
     },
-    /// An intact record.
     Record(DumpRecord),
-    /// `OLDEST` says so.
+    /// The content of `OLDEST`.
     Oldest {
         /// The oldest segment that is needed.
         segment: u64,
     },
     /// The records of a segment end, or stop being intact.
     Stop {
-        /// The segment.
         segment: u64,
-        /// Where.
         offset: u64,
-        /// What stands there.
         stop: Stop,
-        /// What stands behind.
         behind: Behind,
     },
 }
@@ -52,36 +46,28 @@ pub enum DumpLine {
 /// An intact record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DumpRecord {
-    /// The segment.
     pub segment: u64,
-    /// Where it begins.
     pub offset: u64,
-    /// What it does.
     pub kind: DiskKind,
-    /// The group.
     pub group: u64,
-    /// The term.
     pub term: u64,
-    /// The index.
     pub index: u64,
-    /// The tag.
     pub tag: u8,
-    /// The stamp.
     pub stamp: u64,
-    /// What was durable when it was written.
+    /// The offset up to which the segment was durable when the record was written.
     pub durable: u32,
-    /// The length of the body.
     pub body_bytes: u32,
     /// The first bytes of the body.
     pub preview: Bytes,
-    /// Whether it follows the record printed before; not so behind a damaged place.
+    /// True if the record follows the previous one printed. False after damage.
     pub is_chained: bool,
 }
 
-/// Calls `line` with everything found in a log, in order. Judges nothing and stops at nothing: behind a
-/// damaged place it goes on with the next record that is intact in itself.
+/// Calls `line` for each item in a log, in order. After damage, it continues with the next intact
+/// record.
 ///
-/// `path` is a data directory or the `wal` directory in one. Memory is bounded by a chunk of a file.
+/// `path` is a data directory or its `wal` directory. Only one chunk of a file is in memory at a
+/// time.
 pub fn dump(
     vfs: &dyn Vfs,
     path: &Path,

@@ -1,6 +1,6 @@
-//! Every byte of a segment file. FORMAT.md says the same in prose; a test holds the two together.
+//! The layout of a segment file. A test checks it against FORMAT.md.
 //!
-//! Nothing here does I/O, and nothing here panics on any bytes.
+//! This module does no I/O, and no input makes it panic.
 
 use crate::Identity;
 
@@ -11,15 +11,14 @@ pub const SEGMENT_MAGIC: [u8; 8] = *b"QUORAWAL";
 pub const FORMAT_VERSION: u32 = 2;
 /// The first version with bases.
 pub const VERSION_WITH_BASES: u32 = 2;
-/// A segment's header fills one sector, which is written once and never again, so that no torn
-/// write of a record can take it along. Records begin behind it.
+/// A segment's header has its own sector and is written once, so a torn record cannot damage it.
 pub const SEGMENT_HEADER_BYTES: usize = vfs::SECTOR_BYTES;
 /// Bytes of a record before its body.
 pub const RECORD_HEADER_BYTES: usize = 56;
-/// Records begin at multiples of this, so that a reader that lost its way need not try every byte.
+/// Records begin at multiples of this, which speeds up the search for intact ones after damage.
 pub const RECORD_ALIGN_BYTES: usize = 8;
-/// Ends a record's header, and fills up its last bytes. It is not zero, and unwritten bytes are:
-/// a record whose last byte is zero was not written to its end.
+/// Ends a record's header and pads its body. Unwritten bytes are zero, so a missing mark reveals a
+/// torn write.
 pub const END_MARK: u8 = 0xd7;
 /// Ends a segment's header, for the same reason.
 pub const SEGMENT_END_MARK: [u8; 4] = [END_MARK; 4];
@@ -31,10 +30,10 @@ pub const SEGMENT_SUFFIX: &str = ".wal";
 pub const PREPARING_SUFFIX: &str = ".preparing";
 /// Offsets are stored in 32 bits.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 31;
-/// Smaller segments have no use but in tests.
+/// The smallest segment size, useful only in tests.
 pub const SEGMENT_BYTES_MIN: u64 = 4096;
 
-/// The kinds of record on disk. Zero is none of them: unwritten bytes are zeros.
+/// The kinds of record on disk. Zero is unused, because unwritten bytes are zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum DiskKind {
@@ -44,35 +43,32 @@ pub enum DiskKind {
     Truncate = 2,
     /// A group's state.
     State = 3,
-    /// Where a group stood when the segment began: `term` and `index` of its last entry, `stamp` of
-    /// that entry, and a body as [`CarryBody`] has it. One for each group begins every segment but
-    /// the first, so that older segments can be removed.
+    /// A group's state at the start of a segment: the `term`, `index` and `stamp` of its last
+    /// entry, and a [`CarryBody`]. Every segment but the first begins with one per group, so that
+    /// older segments can be deleted.
     Carry = 4,
-    /// The group's log begins behind the entry (`term`, `index`), whose stamp is `stamp`. The tag says
-    /// what became of the entries behind it; see [`BASE_EMPTIES`].
+    /// The group's log now begins after the entry with this `term`, `index` and `stamp`. See
+    /// [`BASE_EMPTIES`] for the tag.
     Base = 5,
 }
 
-/// [`DiskKind::Base`]'s tag when the group did not hold the entry: its log is emptied. Otherwise the tag
-/// is 0, and what stands behind the entry stays.
+/// The tag of a [`DiskKind::Base`] whose entry the group did not hold, which empties its log. With
+/// tag 0, later entries stay.
 pub const BASE_EMPTIES: u8 = 1;
 /// Bytes of a carry's body before the state.
 pub const CARRY_BASE_BYTES: usize = 24;
 
-/// The body of a [`DiskKind::Carry`]: the group's base (zeros without [`CARRY_HAS_BASE`]), and behind it
-/// the state (nothing without [`CARRY_HAS_STATE`]). In version 1 the state is all of the body.
+/// The group's base, at the start of the body of a [`DiskKind::Carry`]. It is zero without
+/// [`CARRY_HAS_BASE`]. The state follows if [`CARRY_HAS_STATE`] is set. In version 1, the body
+/// holds only the state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CarryBody {
-    /// The term of the entry behind which the group's log begins.
     pub term: u64,
-    /// Its index.
     pub index: u64,
-    /// Its stamp.
     pub stamp: u64,
 }
 
 impl CarryBody {
-    /// The bytes before the state.
     pub fn encode(&self) -> [u8; CARRY_BASE_BYTES] {
         let mut bytes = [0; CARRY_BASE_BYTES];
         bytes[..8].copy_from_slice(&self.term.to_le_bytes());
@@ -81,7 +77,7 @@ impl CarryBody {
         bytes
     }
 
-    /// The base in a body, and the bytes behind it.
+    /// Splits a body into the base and the state.
     pub fn decode(body: &[u8]) -> Option<(CarryBody, &[u8])> {
         let (base, state) = body.split_at_checked(CARRY_BASE_BYTES)?;
         let base = CarryBody {
@@ -95,12 +91,11 @@ impl CarryBody {
 
 /// The bit of [`DiskKind::Carry`]'s tag for a group that has a state.
 pub const CARRY_HAS_STATE: u8 = 1;
-/// The bit of [`DiskKind::Carry`]'s tag for a group whose log has a place: an entry or a base was
-/// written at some time. Not in version 1.
+/// The tag bit of a [`DiskKind::Carry`] whose group has ever had an entry or a base. Not in version
+/// 1.
 pub const CARRY_HAS_BASE: u8 = 2;
 
 impl DiskKind {
-    /// The kind of this number, if there is one.
     pub fn from_number(number: u8) -> Option<DiskKind> {
         match number {
             1 => Some(DiskKind::Entry),
@@ -129,7 +124,7 @@ pub fn preparing_name(segment: u64) -> String {
     )
 }
 
-/// The number of the segment whose file has this name, if it is exactly such a name.
+/// Parses a name made by [`segment_name`].
 pub fn segment_number(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(SEGMENT_SUFFIX)?;
     let is_exact =
@@ -137,7 +132,7 @@ pub fn segment_number(name: &str) -> Option<u64> {
     if is_exact { digits.parse().ok() } else { None }
 }
 
-/// The start value of every checksum in a segment: whose it is, and which it is.
+/// Returns the seed that ties record checksums to one cluster, node and segment.
 pub fn segment_seed(identity: Identity, segment: u64) -> u32 {
     let mut bytes = [0; 24];
     bytes[..8].copy_from_slice(&identity.cluster.to_le_bytes());
@@ -149,17 +144,15 @@ pub fn segment_seed(identity: Identity, segment: u64) -> u32 {
 /// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentHeader {
-    /// The format's version.
     pub version: u32,
-    /// Whose segment it is.
     pub identity: Identity,
-    /// Its number, counted from 1 and never used twice.
+    /// The segment's number. Numbers start at 1 and are never reused.
     pub segment: u64,
     /// The length of the file.
     pub segment_bytes: u64,
     /// The oldest segment that the log needed when this one began; older ones may be absent.
     pub oldest: u64,
-    /// Where the records of the segment before end; 0 in the first segment.
+    /// The offset at which the previous segment's records end, or 0 in the first segment.
     pub previous_end: u64,
     /// The chain value at that place; 0 in the first segment.
     pub previous_chain: u32,
@@ -184,8 +177,8 @@ impl SegmentHeader {
         (bytes, checksum)
     }
 
-    /// The header in these bytes and its checksum, if they are one and nothing in them is damaged.
-    /// The version is not judged: the layout of the header is the same in all versions, for ever.
+    /// Returns the header and its checksum, or `None` if it is damaged. The caller checks the
+    /// version; the layout is the same in all versions.
     pub fn decode(bytes: &[u8; SEGMENT_HEADER_BYTES]) -> Option<(SegmentHeader, u32)> {
         let checksum = u32_at(bytes, 504);
         let is_intact = bytes[..8] == SEGMENT_MAGIC
@@ -213,33 +206,26 @@ impl SegmentHeader {
 /// The header of a record, without its checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
-    /// The chain value before: the checksum of the record before, or of the segment's header.
+    /// The previous chain value: the checksum of the preceding record or segment header.
     pub previous: u32,
-    /// The length of the body.
     pub body_bytes: u32,
     /// CRC32C of the body.
     pub body_checksum: u32,
-    /// The group.
     pub group: u64,
-    /// The term.
     pub term: u64,
-    /// The index.
     pub index: u64,
-    /// The stamp.
     pub stamp: u64,
-    /// The durable mark: when this record was written, a sync of everything in this segment before
-    /// this offset had returned.
+    /// The durable mark: the offset up to which the segment was synced when this record was
+    /// written.
     pub durable: u32,
     /// The number of the kind; see [`DiskKind`].
     pub kind: u8,
-    /// The tag.
     pub tag: u8,
 }
 
 impl RecordHeader {
-    /// The header's bytes at `offset` of the segment with this seed, and its checksum, which is the
-    /// next chain value: it covers the body through the body's checksum, and everything before
-    /// through `previous`.
+    /// Encodes the header for `offset` in the segment with this `seed`, and returns the next chain
+    /// value. That checksum indirectly covers the body and all earlier records.
     pub fn encode(&self, seed: u32, offset: u64) -> ([u8; RECORD_HEADER_BYTES], u32) {
         let mut bytes = [0; RECORD_HEADER_BYTES];
         bytes[4..8].copy_from_slice(&self.previous.to_le_bytes());
@@ -258,8 +244,8 @@ impl RecordHeader {
         (bytes, checksum)
     }
 
-    /// The header in these bytes and its checksum, if they are one of this segment and this place.
-    /// The kind is not judged.
+    /// Returns the header and its checksum, if it is intact and was written for this segment and
+    /// offset. The caller checks the kind.
     pub fn decode(
         bytes: &[u8; RECORD_HEADER_BYTES],
         seed: u32,
@@ -293,7 +279,7 @@ fn header_checksum(bytes: &[u8; RECORD_HEADER_BYTES], seed: u32, offset: u64) ->
     crc32c::crc32c_append(placed, &bytes[4..])
 }
 
-/// Bytes of [`END_MARK`] behind a body of this length: 1 to 8, up to the next aligned offset.
+/// Returns the number of [`END_MARK`] bytes, 1 to 8, that align the end of a record.
 pub fn padding_bytes(body_bytes: u64) -> u64 {
     let align = RECORD_ALIGN_BYTES as u64;
     align - (RECORD_HEADER_BYTES as u64 + body_bytes) % align

@@ -1,4 +1,4 @@
-//! Where the entries of a group are, and what is known of the group without reading them.
+//! The in-memory index of a group's entries.
 
 use buggify::Canary;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use crate::order::{OutOfOrder, check_order};
 pub(crate) struct Spot {
     pub(crate) offset: u32,
     pub(crate) body_bytes: u32,
-    /// The entry's stamp: after a truncation the last entry's must be known again.
+    /// The entry's stamp, which is needed if a truncation makes this the last entry.
     pub(crate) stamp: u64,
 }
 
@@ -21,13 +21,13 @@ impl Spot {
         u64::from(self.body_bytes)
     }
 
-    /// The offset behind the record.
+    /// Returns the offset after the record.
     pub(crate) fn end(&self) -> u64 {
         u64::from(self.offset) + record_bytes(u64::from(self.body_bytes))
     }
 }
 
-/// An entry and where it is.
+/// An entry's index and location.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted {
     pub(crate) index: u64,
@@ -57,21 +57,19 @@ pub(crate) struct Base {
     pub(crate) stamp: u64,
 }
 
-/// Entries behind the base whose segments are not there: reading began behind them. A log whose
-/// oldest segment was rightly advanced drops all of them again before it ends.
+/// Entries after the base whose segments were deleted. In a healthy log, later records drop all of
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Absent {
-    /// The last of them.
     last: u64,
-    /// Its term and stamp, as long as it is the one that a carry named.
+    /// The term and stamp of `last`, if a carry gave them.
     known: Option<(u64, u64)>,
 }
 
-/// One group: 16 bytes an entry, and two numbers a term.
+/// The index of one group. It takes 16 bytes per entry and two numbers per term.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupIndex {
-    /// The entry before the first one held; unknown until something of the group was seen that
-    /// places it.
+    /// The entry before the first one held, or `None` if the group never had an entry or base.
     base: Option<Base>,
     absent: Option<Absent>,
     runs: Vec<Run>,
@@ -95,18 +93,18 @@ impl GroupIndex {
         &self.term_runs
     }
 
-    /// The entry before the first one held; zeros if nothing is known of one.
+    /// Returns the entry before the first one held, or zeros if there is none.
     pub(crate) fn base(&self) -> Base {
         self.base.unwrap_or_default()
     }
 
-    /// The first index held; the next one if none is.
+    /// Returns the first index held, or the next index if the log is empty.
     pub(crate) fn first(&self) -> u64 {
         self.base().id.index.saturating_add(1)
     }
 
-    /// The last entry's id, or that of the one before the first if none is held. Its term is 0 if the
-    /// entry is one whose segment is not there.
+    /// Returns the last entry's id, or the base if the log is empty. The term is 0 if it was lost
+    /// with a deleted segment.
     pub(crate) fn last(&self) -> Id {
         match (self.runs.last(), self.term_runs.last(), self.absent) {
             (Some(run), Some((_, term)), _) => Id {
@@ -121,7 +119,6 @@ impl GroupIndex {
         }
     }
 
-    /// The last entry's stamp.
     pub(crate) fn last_stamp(&self) -> u64 {
         match (
             self.runs.last().and_then(|run| run.spots.last()),
@@ -144,23 +141,22 @@ impl GroupIndex {
             .map(|entry| (entry.index, entry.segment, u64::from(entry.spot.offset)))
     }
 
-    /// Whether entries that the group should hold are in segments that are not there.
+    /// Returns true if the group needs entries from missing segments.
     pub(crate) fn lacks_entries(&self) -> bool {
         self.absent.is_some()
     }
 
-    /// Whether a record of this kind and index may come next.
+    /// Checks that a record of this kind and index may come next.
     pub(crate) fn check(&self, kind: DiskKind, index: u64) -> Result<(), OutOfOrder> {
         check_order(self.held(), kind, index)
     }
 
-    /// The first and last index held; nothing if nothing was ever placed.
+    /// Returns the first and last index, or `None` if the group never had an entry or base.
     pub(crate) fn held(&self) -> Option<(u64, u64)> {
         self.base.map(|_| (self.first(), self.last().index))
     }
 
-    /// Whether the group holds this entry, or begins right behind it. `None` if that cannot be told,
-    /// because the entry is in a segment that is not there.
+    /// Returns true if `id` is a held entry or the base. Returns `None` if its segment is missing.
     pub(crate) fn holds(&self, id: Id) -> Option<bool> {
         if self.base.is_some_and(|base| base.id == id) {
             return Some(true);
@@ -177,7 +173,7 @@ impl GroupIndex {
         Some(self.term_at(id.index) == Some(id.term))
     }
 
-    /// Takes in a record that [`GroupIndex::check`] accepted.
+    /// Applies a record that [`GroupIndex::check`] accepted.
     pub(crate) fn apply(&mut self, segment: u64, offset: u64, header: &RecordHeader, body: Bytes) {
         match DiskKind::from_number(header.kind) {
             Some(DiskKind::Entry) => self.push(segment, offset, header),
@@ -190,7 +186,7 @@ impl GroupIndex {
         }
     }
 
-    /// Takes in where the group stood when the first segment that is read began.
+    /// Initializes the index from a carry in the first segment read.
     pub(crate) fn begin(&mut self, carried: &Carried) {
         self.base = carried.base;
         self.absent = (carried.last.index > self.base().id.index).then_some(Absent {
@@ -200,7 +196,8 @@ impl GroupIndex {
         self.state = carried.state.clone();
     }
 
-    /// Compares a carry with what is known, and learns what is not. `false` if they contradict.
+    /// Returns true if a carry agrees with the index. It may supply the term and stamp of an absent
+    /// last entry.
     pub(crate) fn agrees(&mut self, carried: &Carried, has_base: bool) -> bool {
         if let Some(absent) = self.absent.as_mut().filter(|_| self.runs.is_empty())
             && absent.known.is_none()
@@ -214,7 +211,7 @@ impl GroupIndex {
             && (!has_base || carried.base == self.base)
     }
 
-    /// Where the group stands, to be written at the start of a segment.
+    /// Returns the carry for the start of a new segment.
     pub(crate) fn carried(&self) -> Carried {
         Carried {
             base: self.base,
@@ -233,7 +230,7 @@ impl GroupIndex {
         after.checked_sub(1).map(|run| self.term_runs[run].1)
     }
 
-    /// The places of entries `first` to `last`: as many as their bodies fit in `bytes_max`, and at least
+    /// Locates the entries from `first` to `last` whose bodies fit in `bytes_max`. Returns at least
     /// one if `first` exists.
     pub(crate) fn wanted(
         &self,
@@ -345,7 +342,7 @@ impl GroupIndex {
         };
     }
 
-    /// The log begins behind the entry that the header names.
+    /// Moves the base to the entry that `header` names.
     fn rebase(&mut self, header: &RecordHeader) {
         let id = Id {
             term: header.term,
@@ -393,10 +390,10 @@ impl GroupIndex {
     }
 }
 
-/// Where a group stands, as a carry says it.
+/// The content of a carry record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Carried {
-    /// Nothing if nothing of the group was ever placed.
+    /// `None` if the group never had an entry or base.
     pub(crate) base: Option<Base>,
     pub(crate) last: Id,
     /// The stamp of the last entry.

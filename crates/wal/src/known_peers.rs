@@ -1,13 +1,11 @@
-//! What a node remembers of the other members: the newest run of each that it has met.
+//! The PEERS file, which records the newest known run of each other member.
 //!
-//! A member whose data directory was lost, or replaced by an older copy, has forgotten votes that it
-//! gave and entries that it acknowledged. If it came back under its old id, a majority could form
-//! without anybody who knows an acknowledged write. It cannot see this itself: an empty directory
-//! looks the same at the first start of all. The others can, because they remember it here
-//! (`replica::admission` has the rule).
+//! A member with a lost or outdated data directory has forgotten votes and acknowledged entries. If
+//! it returned under its old id, a majority could form that lacks an acknowledged write. The member
+//! cannot detect this, because an empty directory looks like a first start. Its peers detect it
+//! with this file (see `replica::admission`).
 //!
-//! PEERS is replaced as a whole, as IDENTITY is, and [`KnownPeers::record`] returns when it is
-//! durable: what is remembered must not be forgotten by the next start.
+//! The file is replaced atomically, and is durable when [`KnownPeers::record`] returns.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,23 +24,20 @@ pub const PEERS_MAGIC: [u8; 8] = *b"QUORATPR";
 pub const PEERS_VERSION: u32 = 1;
 /// The length of PEERS before its runs.
 pub const PEERS_HEADER_BYTES: usize = 32;
-/// The length of a run.
 pub const PEER_RUN_BYTES: usize = 32;
-/// The length of the checksum behind the runs.
 const CHECKSUM_BYTES: usize = 4;
-/// More runs than any cluster has members; a longer file is damaged, and not read into memory.
+/// A file with more runs counts as damaged and is not read into memory.
 const RUNS_MAX: usize = 1 << 16;
 
-/// One run of another member: from one of its starts to the end of that process.
+/// One run of another member: the lifetime of one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerRun {
-    /// The member's id.
     pub node: u64,
-    /// How many times it had started on its data directory.
+    /// The number of starts on the member's data directory.
     pub incarnation: u64,
-    /// Drawn by it at random at that start.
+    /// A random number that the member drew at this start.
     pub process: u64,
-    /// Drawn by it at random when its data directory was made; 0 if it did not say.
+    /// The random id of the member's data directory, or 0 if it reported none.
     pub directory: u64,
 }
 
@@ -56,8 +51,8 @@ pub struct KnownPeers {
 }
 
 impl KnownPeers {
-    /// Reads PEERS of a data directory that belongs to this cluster and node. Without the file
-    /// nobody is known: so begins a new node, and one that an earlier version has run.
+    /// Reads PEERS, which must belong to this cluster and node. A missing file means that no peers
+    /// are known, as on a new node or after an earlier release.
     pub(crate) fn read(
         vfs: Arc<dyn Vfs>,
         dir: &Path,
@@ -79,12 +74,10 @@ impl KnownPeers {
         Ok(known)
     }
 
-    /// Remembers a run instead of that member's last one, durably.
+    /// Durably replaces the member's known run.
     ///
-    /// # Errors
-    /// If the disk does not take it. What was remembered before still is, in memory and on disk, and
-    /// it may be tried again: every attempt writes a file of its own, so that a failed sync of one
-    /// says nothing of the next.
+    /// On error, the previous record stays in force. A retry is safe even after a failed sync,
+    /// because each attempt writes a new file.
     pub fn record(&mut self, run: PeerRun) -> Result<(), DataDirError> {
         let mut runs = self.runs.clone();
         runs.insert(run.node, run);

@@ -1,25 +1,21 @@
-//! The write-ahead log of a node: segmented files in which nothing that was synced is ever lost
-//! silently, and nothing that was not written ever appears.
+//! A node's write-ahead log. It never silently loses synced data, and never returns data that was
+//! not written.
 //!
-//! # What it is
+//! # Structure
 //!
-//! One [`Wal`] per node, shared by all groups that the node has a replica of, so that one `fdatasync`
-//! serves them all. It stores opaque [`Record`]s: entries of a group's log, truncations of it, and a
-//! group's small state. It knows that entries are consecutive and nothing else of Raft: not what a
-//! term means, nor when a truncation is right.
+//! All groups of a node share one [`Wal`], so one `fdatasync` serves them all. It stores opaque
+//! [`Record`]s: entries, truncations, bases and a small state per group. It requires consecutive
+//! indexes, but knows no other rule of Raft.
 //!
-//! The files are preallocated segments. A record names its group, term and index, carries CRC32C
-//! checksums of its header and its body, and the checksum of the record before. The checksums
-//! start from cluster, node, segment and offset, so that neither an old record of a recycled block,
-//! nor one from another node's file, nor one at another place can pass. FORMAT.md, beside the
-//! code, gives every byte.
+//! The files are preallocated segments. Each record has CRC32C checksums for its header and body,
+//! and repeats the checksum of the previous record. The header checksum includes the cluster, node,
+//! segment and offset, so a stale or misplaced record fails it. FORMAT.md describes the layout.
 //!
-//! # How it is used
+//! # Usage
 //!
-//! The owner is one thread. It gathers what is to be written, calls [`Wal::append`] once and
-//! [`Wal::sync`] once, and only then tells anybody that it is done: that is group commit, and it is the
-//! caller's, because only the caller knows what is waiting. When it has nothing to do it calls
-//! [`Wal::prepare_next`], one bounded step at a time.
+//! One thread owns the log. For group commit, it collects all waiting records, calls
+//! [`Wal::append`] and [`Wal::sync`] once, and only then reports success. When idle, it calls
+//! [`Wal::prepare_next`].
 //!
 //! ```
 //! use std::path::Path;
@@ -48,27 +44,25 @@
 //! # }
 //! ```
 //!
-//! # When the disk fails
+//! # Failures
 //!
-//! - *A write or a sync fails*: the log is latched. Every later call fails, for ever; the process must
-//!   end. Nothing is retried, because after a failed sync the kernel reports success for pages it
-//!   has dropped. For the same reason recovery writes the unproven end of the log once more before it
-//!   lets anybody rely on it.
-//! - *The power fails*: what was written and not synced may be there in part. Recovery cuts it off and
-//!   says so in [`Recovery::torn_bytes_cut`].
-//! - *Bytes are not what was written*: [`OpenError::Damaged`] names segment, offset and reason, and the
-//!   node does not start. How the two are told apart is in [`decision`].
-//! - *The disk is full*: the next segment is allocated ahead of need. When it cannot be,
-//!   [`Wal::space`] says [`Space::Low`] and the caller refuses new work while a whole segment is
-//!   still free for what cannot be refused. A call that does not fit fails with [`WalError::Full`]
-//!   before anything is written; votes and bases fit for much longer than entries do.
+//! - *A write or sync fails.* The log *latches*: every later call fails, and the process must exit.
+//!   A retry could report success for pages that the kernel has dropped. For the same reason,
+//!   recovery rewrites the part of the log that is not proven durable.
+//! - *The power fails.* Unsynced data may survive in part. Recovery cuts it off and reports
+//!   [`Recovery::torn_bytes_cut`].
+//! - *Synced data is damaged.* [`OpenError::Damaged`] gives the segment, offset and reason, and the
+//!   node does not start. [`decision`] explains how damage differs from a torn write.
+//! - *The disk is full.* If the next segment cannot be preallocated, [`Wal::space`] returns
+//!   [`Space::Low`], and the caller should refuse new work. A call that does not fit returns
+//!   [`WalError::Full`] and writes nothing. The last space is reserved for small records such as
+//!   votes and bases.
 //!
-//! # What is left out
+//! # Not included
 //!
-//! Snapshots: the log only learns by a [`RecordKind::Base`] that one exists, and removes the segments
-//! behind it ([`Wal::remove_obsolete`]). Compression and encryption: a layer above may do either to the bodies. Threads: the
-//! only concurrency is the caller's. Repair: a damaged log is refused, and what it had comes back from
-//! the node's peers.
+//! The log does not manage snapshots: a [`RecordKind::Base`] tells it which segments
+//! [`Wal::remove_obsolete`] may delete. It has no compression, encryption or threads. It does not
+//! repair damage; the data must come from the node's peers.
 
 pub mod charter;
 pub mod data_dir;

@@ -24,36 +24,34 @@ use crate::segment::writer::{Batch, Content, Writer};
 use crate::space_wait::SpaceWait;
 use crate::{Identity, OpenError, Record, RecordKind, Recovery, WalError};
 
-/// Entries with bodies of at most so many bytes may take the last room on a full disk: those that
-/// begin a term, without which a new leader could not even serve reads.
+/// Entries up to this size may use the last space on a full disk. A new leader must append one
+/// before it can serve reads.
 pub const SMALL_ENTRY_BYTES: usize = 512;
 
-/// What larger entries leave of the room, or an eighth of a segment if that is less: a few hundred
-/// votes.
+/// Bytes that large entries must leave free, enough for a few hundred votes. At most an eighth of a
+/// segment is reserved.
 const LAST_ROOM_BYTES_MAX: u64 = 64 << 10;
 
-/// What a large batch leaves of a disk where no segment of the usual length fits: the space of the small
-/// file without which no segment can be removed, with what a file system may need beside.
+/// Bytes reserved on a nearly full disk for writing `OLDEST`, so that old segments can still be
+/// removed.
 const REMOVAL_BYTES: u64 = 16 << 10;
 
-/// How a log is kept.
+/// The settings of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// The size of new segments: a multiple of 4096, at least [`SEGMENT_BYTES_MIN`] and at most
     /// [`SEGMENT_BYTES_MAX`]. Bounds the size of a record.
     pub segment_bytes: u64,
-    /// Segments to keep prepared ahead of the one being written: what [`Wal::space`] calls ample.
+    /// The number of segments to prepare in advance. [`Wal::space`] is ample when they exist.
     pub reserve_segments: usize,
-    /// Whether [`Wal::sync`] syncs. `false` is only for the test that shows that it must.
+    /// If false, [`Wal::sync`] does nothing. Only the test that demonstrates the need for syncs
+    /// uses this.
     pub sync: bool,
-    /// Whether a missing log is an error: set when the data directory knows that there was one. A
-    /// node that lost its log and kept its id would forget its votes and what it acknowledged.
+    /// Makes a missing log an error. A node that lost its log must not continue under its id,
+    /// because it has forgotten votes and entries.
     pub must_exist: bool,
-    /// Recovery also reads the bodies of entries with these tags; see [`GroupLog::tagged`]. For the few
-    /// entries that must be known before any other is read, such as those that say who belongs to a
-    /// group.
-    ///
-    /// [`GroupLog::tagged`]: crate::GroupLog::tagged
+    /// The tags of entries that recovery returns in [`GroupLog::tagged`](crate::GroupLog::tagged).
+    /// Use this for the few entries needed at startup, such as membership changes.
     pub keep_tags: &'static [u8],
 }
 
@@ -69,30 +67,26 @@ impl Default for Options {
     }
 }
 
-/// Whether there is space for what comes.
+/// The state of the disk space reserve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Space {
-    /// The reserve is there.
+    /// The reserve is allocated.
     Ample,
-    /// It is not, and cannot be made: refuse what can be refused. What cannot be, such as votes and
-    /// bases, still finds room: [`Wal::append`] never gives the last of it to entries.
+    /// The reserve cannot be allocated, so the caller should refuse new work. Votes and bases still
+    /// fit.
     Low,
 }
 
-/// What is left to prepare.
+/// The work that remains after [`Wal::prepare_next`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preparation {
-    /// Nothing.
     Done,
-    /// Another step.
     More,
-    /// Something, but the disk is full.
+    /// Work remains, but the disk is full.
     NoSpace,
 }
 
-/// The log of a node, shared by all its groups. See the crate's documentation.
-///
-/// It belongs to one thread: all calls do I/O and wait for it.
+/// The log of a node, shared by all its groups. One thread owns it, and its calls block on I/O.
 pub struct Wal {
     pub(crate) vfs: Arc<dyn Vfs>,
     pub(crate) dir: PathBuf,
@@ -112,11 +106,10 @@ pub struct Wal {
 }
 
 impl Wal {
-    /// Opens the log in `dir`, creating it if there is none, and says what it holds.
+    /// Opens or creates the log in `dir`, and describes its content.
     ///
-    /// All that is reported is durable when this returns, also if the process that wrote it died
-    /// before its sync. Refuses a damaged log, one of another node or cluster, and one of a newer
-    /// version, without changing anything.
+    /// All reported records are durable on return, even if their writer died before syncing. A
+    /// damaged, foreign or newer log is refused and left unchanged.
     pub fn open(
         vfs: Arc<dyn Vfs>,
         dir: &Path,
@@ -178,17 +171,16 @@ impl Wal {
         self.space_wait = SpaceWait(Box::new(wait));
     }
 
-    /// Adds records behind the last one, in order; they are readable at once and durable after the next
+    /// Appends records in order. They are readable at once, and durable after the next
     /// [`Wal::sync`].
     ///
-    /// One call writes once, except where a segment ends: then that segment is synced before the next
-    /// one is begun. On [`WalError::Full`], [`WalError::TooLarge`] and [`WalError::OutOfOrder`]
-    /// nothing was written, and the log goes on. A failed write latches.
+    /// A call makes one write per segment, and syncs a full segment before it begins the next.
+    /// [`WalError::Full`], [`WalError::TooLarge`] and [`WalError::OutOfOrder`] write nothing and
+    /// leave the log usable. A failed write latches.
     ///
-    /// Where no segment of the usual length fits on the disk any more, one that is just long enough is
-    /// begun. Large entries are `Full` while there would still be some room behind them: that is left
-    /// for votes, bases and entries of at most [`SMALL_ENTRY_BYTES`], which a node needs to stay of use
-    /// on a full disk, and to make room on it.
+    /// If a normal segment no longer fits on the disk, a shorter one is used. Large entries get
+    /// `Full` while some space remains. That space is for votes, bases and entries up to
+    /// [`SMALL_ENTRY_BYTES`], which keep the node working and let it free space.
     pub fn append(&mut self, records: &[Record]) -> Result<(), WalError> {
         self.check_latch()?;
         self.check_order(records)?;
@@ -196,7 +188,7 @@ impl Wal {
         let mut is_full_early =
             buggify::point(Point::SegmentFullEarly) || self.is_too_old_for(records);
         if is_full_early {
-            // One to begin, and one because it begins with carried records.
+            // One for the early rotation, and one because the carries take up room.
             needed.segments += 2;
         }
         match self.ensure(&needed) {
@@ -219,10 +211,10 @@ impl Wal {
         result
     }
 
-    /// Makes everything appended durable.
+    /// Makes all appended records durable.
     ///
-    /// A failure latches for ever: the kernel may have dropped what it could not write, so that a
-    /// second attempt would succeed without it.
+    /// A failure latches. The kernel may have dropped the unwritten pages, so a retry could falsely
+    /// succeed.
     pub fn sync(&mut self) -> Result<(), WalError> {
         self.check_latch()?;
         if self.writer.durable == self.writer.end {
@@ -245,13 +237,11 @@ impl Wal {
         })
     }
 
-    /// Does one bounded step of what is done ahead: keeps the reserve, and writes zeros where records
-    /// will go. Call it when there is nothing else to do, until it says that nothing is left; a caller
-    /// that is never idle keeps pace with one call for each 512 KiB that it appends.
+    /// Does one step of preallocating segments and filling them with zeros. Call this when idle
+    /// until it is done. A busy caller keeps up with one call per 512 KiB appended.
     ///
-    /// A step is at most one write and one sync of 512 KiB, or the creation or renaming of one file,
-    /// so a batch that arrives meanwhile waits for a few milliseconds. Nothing depends on it but speed:
-    /// [`Wal::append`] makes what it needs, without the zeros.
+    /// A step writes and syncs at most 512 KiB, or creates or renames one file, so it takes a few
+    /// milliseconds. It affects only speed: [`Wal::append`] creates segments itself if needed.
     pub fn prepare_next(&mut self) -> Result<Preparation, WalError> {
         self.check_latch()?;
         if buggify::point(Point::PreparationSkipped) {
@@ -282,8 +272,8 @@ impl Wal {
         }
     }
 
-    /// Whether the reserve is there. If it is not, tries to allocate it, which is a millisecond's
-    /// work where the file system can allocate; while the answer is `Low`, ask now and then.
+    /// Tries to allocate the reserve, and reports the result. This takes about a millisecond if the
+    /// file system supports preallocation. Poll it while the result is `Low`.
     pub fn space(&mut self) -> Space {
         while self.reserve.allocated() < self.options.reserve_segments {
             let step = if self.is_latched {
@@ -305,10 +295,10 @@ impl Wal {
         Space::Ample
     }
 
-    /// Reads entries of a group from `first` to `last`, both included: as many as their bodies fit in
-    /// `bytes_max`, and at least one if `first` exists. Checks every one against its checksum.
+    /// Reads and verifies the entries `first..=last` of a group, as far as their bodies fit in
+    /// `bytes_max`. Returns at least one if `first` exists.
     ///
-    /// Ends early at the end of the log; an entry before its beginning is [`WalError::NotHeld`].
+    /// Stops at the end of the log. Returns [`WalError::NotHeld`] if `first` precedes its start.
     pub fn read(
         &self,
         group: u64,
@@ -342,13 +332,13 @@ impl Wal {
         LAST_ROOM_BYTES_MAX.min(self.options.segment_bytes / 8)
     }
 
-    /// Whether a write or a sync has failed.
+    /// Returns true if a write or sync has failed.
     pub fn is_latched(&self) -> bool {
         self.is_latched
     }
 
-    /// Whether a record is of a kind that the format of the segment at hand does not know. It goes into
-    /// the next one, so that an older program names the version that it does not know.
+    /// Returns true if the current segment's format cannot hold these records. They go into a new
+    /// segment, so that an older program reports a newer version instead of damage.
     fn is_too_old_for(&self, records: &[Record]) -> bool {
         self.writer.version < VERSION_WITH_BASES
             && records.iter().any(|record| record.kind == RecordKind::Base)
@@ -385,8 +375,8 @@ impl Wal {
         Ok(())
     }
 
-    /// What these records need beyond the segment at hand. Counts the carried records of each new
-    /// segment as large as they can get within this call.
+    /// Computes the space that `records` need beyond the current segment, assuming the largest
+    /// possible carries.
     fn segments_needed(&self, records: &[Record]) -> Result<Needed, WalError> {
         let mut room = self.writer.room();
         let total: u64 = records
@@ -427,21 +417,20 @@ impl Wal {
         })
     }
 
-    /// Makes sure of the segments that are needed, and of one behind them if they would be filled up.
+    /// Prepares the needed segments, and one more if they would leave no room for small records.
     fn ensure(&mut self, needed: &Needed) -> Result<(), PrepareError> {
         let is_next_there = self.reserve.allocated() > needed.segments;
         let behind = usize::from(!needed.is_room_left && !is_next_there);
         self.reserve.ensure(needed.segments + behind)
     }
 
-    /// Makes a segment that is just long enough, on a disk that has no space for one of the usual
-    /// length.
+    /// Prepares a segment that is just long enough, when a normal one does not fit on the disk.
     fn make_short_for(&mut self, needed: &Needed) -> Result<(), WalError> {
         let is_shorter = needed.alone < self.options.segment_bytes;
         if !is_shorter || self.reserve.allocated() > 0 {
             return Err(WalError::Full);
         }
-        // Removing segments takes a little space, too, and is what makes room again.
+        // Keep the space that deleting segments needs.
         let is_last_room_taken = needed.leaves_room && {
             let free = self.vfs.free_bytes(&self.dir).unwrap_or(u64::MAX);
             free < needed.alone + REMOVAL_BYTES
@@ -499,8 +488,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Adds a record to the batch and to its group's index. If the write then fails, the log is
-    /// latched, and nobody sees the index again.
+    /// Adds a record to the batch and the index. The index needs no rollback, because a failed
+    /// write latches the log.
     fn gather(&mut self, record: &Record) {
         let group = self.groups.entry(record.group).or_default();
         let mut content = content(record);
@@ -547,19 +536,18 @@ impl std::fmt::Debug for Wal {
     }
 }
 
-/// What records need beyond the room in the segment at hand.
+/// The space that records need beyond the current segment.
 struct Needed {
     /// Segments of the usual length.
     segments: usize,
-    /// Whether they must leave room for what must always find some.
+    /// True if the records must leave room for votes, bases and small entries.
     leaves_room: bool,
-    /// Whether enough is left in the last of them for that.
+    /// True if the last segment has that room.
     is_room_left: bool,
-    /// The length of a segment that has only these records, and such room behind them.
+    /// The length of a segment that holds only these records and that room.
     alone: u64,
 }
 
-/// A segment that could not be prepared.
 fn prepare_failed(error: PrepareError) -> WalError {
     match error {
         PrepareError::NoSpace => WalError::Full,
@@ -567,7 +555,7 @@ fn prepare_failed(error: PrepareError) -> WalError {
     }
 }
 
-/// Whether a record may not take the last room there is.
+/// Returns true if a record must not use the reserved space.
 fn is_large_entry(record: &Record) -> bool {
     record.kind == RecordKind::Entry && record.body.len() > SMALL_ENTRY_BYTES
 }

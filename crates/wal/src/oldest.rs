@@ -1,13 +1,11 @@
-//! `OLDEST`: the oldest segment that is needed, where that is not yet in a segment's header.
+//! The `OLDEST` file, which names the oldest needed segment.
 //!
-//! A segment's header is written once. Without this file a segment could go only when the next one is
-//! begun, and a log of which much becomes useless bit by bit would begin segment after segment and leave
-//! each of them nearly empty.
+//! Segment headers name it too, but they are written only once. Without this file, each deletion
+//! would require a new segment and leave the previous one nearly empty.
 //!
-//! The file is replaced as a whole: written under another name, synced, renamed over, the directory
-//! synced. It needs next to no space, so that a full disk can be freed. It is found on later starts, and
-//! says less than a newer header then: the higher of the two holds. One that is damaged is passed
-//! over: then a segment that was removed is missed, and the log is refused.
+//! The file is replaced atomically, and is small enough to write on a nearly full disk. Recovery
+//! uses the higher of its number and the newest header's. A damaged file is ignored; if segments
+//! are then missing, the log is refused.
 
 use std::io;
 use std::path::Path;
@@ -19,18 +17,17 @@ use crate::format::u64_at;
 
 /// The name of the file, beside the segments.
 pub const OLDEST_NAME: &str = "OLDEST";
-/// Its name while it is written; what has it at a start is removed.
+/// The temporary name. Startup deletes a file with this name.
 pub const OLDEST_NEW_NAME: &str = "OLDEST.new";
-/// Its first bytes.
+/// The first bytes of the file.
 pub const OLDEST_MAGIC: [u8; 8] = *b"QUORATOL";
 /// The version of the file that this code writes, and the only one that it reads.
 pub const OLDEST_VERSION: u32 = 1;
-/// Its length.
 pub const OLDEST_BYTES: usize = 48;
 
 const CHECKSUM_AT: usize = OLDEST_BYTES - 4;
 
-/// The number that the file names; `None` if there is no such file, or none that can be believed.
+/// Returns the segment number, or `None` if the file is missing or invalid.
 pub(crate) fn read(vfs: &dyn Vfs, dir: &Path, identity: Identity) -> io::Result<Option<u64>> {
     let path = dir.join(OLDEST_NAME);
     if !vfs.exists(&path)? {
@@ -54,7 +51,7 @@ pub(crate) fn write(vfs: &dyn Vfs, dir: &Path, identity: Identity, oldest: u64) 
         file.sync_data()
     });
     if let Err(error) = written {
-        // A full disk is not to be kept full by what did not fit.
+        // Release the space of the incomplete file.
         if vfs::is_no_space(&error) && vfs.exists(&new)? {
             vfs.remove(&new)?;
         }

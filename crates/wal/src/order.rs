@@ -1,20 +1,20 @@
-//! Whether records may follow those before them, decided before any of them is written.
+//! Checks the order of records before any of them is written.
 
 use std::collections::BTreeMap;
 
 use crate::format::DiskKind;
 use crate::index::{GroupIndex, Id};
 
-/// Why a record cannot follow those before it. Of a record being appended it is the caller's
-/// mistake; of one read back intact it is damage.
+/// A record that cannot follow the previous ones. This is the caller's bug during an append, and
+/// damage during recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OutOfOrder {
-    /// The index that would have been accepted, or the highest one.
+    /// The highest index that would have been accepted.
     pub(crate) expected: u64,
 }
 
-/// The order of a group's records. `held` is the first and last index, or nothing if nothing of the
-/// group was ever placed; then any first entry will do, because logs may begin behind a snapshot.
+/// Checks that a record may follow a log with the first and last index `held`. A new group (`None`)
+/// may begin at any index, because its log may follow a snapshot.
 pub(crate) fn check_order(
     held: Option<(u64, u64)>,
     kind: DiskKind,
@@ -51,14 +51,14 @@ pub(crate) fn check_order(
     }
 }
 
-/// What a group would hold after some records of a call.
+/// A group's predicted state partway through an append.
 #[derive(Clone, Debug)]
 struct Ahead {
-    /// First and last index; nothing if nothing of the group was ever placed.
+    /// The first and last index, or `None` if the group never had an entry or base.
     held: Option<(u64, u64)>,
     /// The base, if a record of the call set it.
     base: Option<Id>,
-    /// From here on the group's entries are those of the call.
+    /// Entries from this index on come from the current call.
     from: u64,
     /// The first index of each run of entries of one term among them.
     term_runs: Vec<(u64, u64)>,

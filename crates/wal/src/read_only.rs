@@ -1,4 +1,4 @@
-//! Reading a log that must stay as it is.
+//! Read-only access to a log.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,8 +13,7 @@ use crate::recovery::{self, Examination, ExamineError, failed};
 use crate::segment::writer::Writer;
 use crate::{Identity, OpenError, Record, Recovery, WalError};
 
-/// A log that is read, and of which not a byte is changed: what a start would cut off or remove is passed
-/// over.
+/// A log opened without repairs. Torn writes and leftover files are skipped but not removed.
 pub struct ReadOnlyLog {
     groups: BTreeMap<u64, GroupIndex>,
     readback: Readback,
@@ -23,11 +22,9 @@ pub struct ReadOnlyLog {
 }
 
 impl ReadOnlyLog {
-    /// Reads the log in `dir`, and says what it holds. Nothing else may write it meanwhile. `keep_tags` is
-    /// that of [`crate::Options`].
+    /// Opens the log in `dir`, which must have no writer. See [`crate::Options`] for `keep_tags`.
     ///
-    /// # Errors
-    /// As [`crate::Wal::open`]; [`OpenError::LogMissing`] if there is none.
+    /// Fails like [`crate::Wal::open`], or with [`OpenError::LogMissing`].
     pub fn open(
         vfs: Arc<dyn Vfs>,
         dir: &Path,
@@ -66,10 +63,7 @@ impl ReadOnlyLog {
         Ok((log, recovery))
     }
 
-    /// Reads entries, as [`crate::Wal::read`] does.
-    ///
-    /// # Errors
-    /// If an entry is not held, or damaged.
+    /// Reads entries like [`crate::Wal::read`].
     pub fn read(
         &self,
         group: u64,

@@ -15,8 +15,7 @@ use crate::{Damage, Identity, Record, RecordKind, WalError, Why};
 
 /// Files of older segments kept open.
 const READERS_MAX: usize = 8;
-/// Entries of one segment are read by one call if no more than this lies between them: what other
-/// groups wrote meanwhile is read along and skipped.
+/// Entries at most this far apart are fetched in one read, along with the records between them.
 const GAP_BYTES_MAX: u64 = 4096;
 
 /// Reads entries from whatever segment they are in.
@@ -24,7 +23,7 @@ pub(crate) struct Readback {
     vfs: Arc<dyn Vfs>,
     dir: PathBuf,
     identity: Identity,
-    /// The segments read last. Behind a cell, because reading changes nothing that a caller can see.
+    /// Recently read segments. The cell lets reads take `&self`.
     open: RefCell<Vec<(u64, Box<dyn File>)>>,
 }
 

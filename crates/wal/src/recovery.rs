@@ -1,4 +1,4 @@
-//! Reading a log back: the facts are collected here, the decisions are made in `decision`.
+//! Reads a log at startup. This module collects the facts, and `decision` judges them.
 
 mod files;
 mod repair;
@@ -21,40 +21,38 @@ use crate::remove::Closed;
 use crate::segment::reader::{Reader, Step};
 use crate::{Damage, Identity, OpenError, Record, Why};
 
-/// How finely the places of entries are told: see [`GroupLog::places`].
+/// The resolution of [`GroupLog::places`].
 const PLACES_PER_SEGMENT: u64 = 16;
 
-/// What a log held when it was opened.
+/// The content of a log when it was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovery {
     /// The groups that have anything in the log.
     pub groups: BTreeMap<u64, GroupLog>,
     /// The torn write that was cut off, if there was one.
     pub torn_bytes_cut: Option<TornTail>,
-    /// Segments that were prepared and not used, and of which bytes have changed since: they are removed and
-    /// prepared anew. Nothing is lost by it, but the disk is worth a look.
+    /// Unused segments whose bytes changed after they were prepared. No data is lost, but the disk
+    /// may be failing.
     pub rotten_spares: Vec<u64>,
     /// Segments in use.
     pub segments: u64,
     /// Records read.
     pub records: u64,
-    /// Whether there was no log, and one was begun.
+    /// True if the log was just created.
     pub is_new: bool,
 }
 
-/// What the log has of one group.
+/// The recovered log of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupLog {
     /// The body of the latest [`crate::RecordKind::State`].
     pub state: Option<Bytes>,
-    /// Term and index of the entry behind which the log begins: of the latest
-    /// [`crate::RecordKind::Base`]. Zeros if the log begins at index 1; a term of 0 if the log began
-    /// behind an entry that nothing names.
+    /// The term and index of the entry before `first`. Both are 0 if the log begins at index 1. The
+    /// term is 0 if no [`crate::RecordKind::Base`] named it.
     pub base: (u64, u64),
-    /// The first index held, one behind the base's; the next one to be written if none is held.
+    /// The first index held, or the next index if the log is empty.
     pub first: u64,
-    /// Term and index of the last entry; of the one before `first` if none is held, as far as it is
-    /// known, and zeros if not.
+    /// The term and index of the last entry, or `base` if the log is empty.
     pub last: (u64, u64),
     /// The first index of each run of entries of one term, and that term.
     pub term_runs: Vec<(u64, u64)>,
@@ -62,20 +60,19 @@ pub struct GroupLog {
     pub last_stamp: u64,
     /// Bytes of the bodies of the entries held.
     pub bytes: u64,
-    /// Where some of the entries held are, in order: an index, and the bytes that the log's segments have
-    /// from its record on to the end of the log. The first entry of each segment is among them, and
-    /// enough others that a sixteenth of a segment is the most between two of them and a record.
+    /// Sampled entries in order, each as its index and its distance in bytes from the end of the
+    /// log. The samples include each segment's first entry, and are at most a sixteenth of a
+    /// segment plus one record apart.
     pub places: Vec<(u64, u64)>,
-    /// Of the entries held, those with one of [`crate::Options::keep_tags`] as their tag, in order.
+    /// The held entries with a tag in [`crate::Options::keep_tags`], in order.
     pub tagged: Vec<Record>,
 }
 
 /// A torn write that was cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TornTail {
-    /// The segment.
     pub segment: u64,
-    /// Where the first record that was torn begins.
+    /// The offset of the first torn record.
     pub offset: u64,
     /// Bytes from there to the last one that was written.
     pub bytes: u64,
@@ -100,13 +97,13 @@ impl std::fmt::Display for TornTail {
 pub(crate) struct SegmentRead {
     pub(crate) header: SegmentHeader,
     pub(crate) records: u64,
-    /// Where its records end, or stopped being intact.
+    /// The offset after the last intact record.
     pub(crate) end: u64,
     pub(crate) chain: u32,
     pub(crate) durable: u64,
 }
 
-/// All that was found in a log's directory. Nothing was changed.
+/// The result of reading a log's directory, before any repair.
 #[derive(Default)]
 pub(crate) struct Examination {
     pub(crate) groups: BTreeMap<u64, GroupIndex>,
@@ -114,19 +111,19 @@ pub(crate) struct Examination {
     pub(crate) segments: Vec<SegmentRead>,
     pub(crate) torn: Option<TornTail>,
     pub(crate) spares: Vec<(u64, u64)>,
-    /// Of the files to discard, the segments that have changed since they were prepared.
+    /// The discarded segments that changed after they were prepared.
     pub(crate) rotten_spares: Vec<u64>,
-    /// Files that hold nothing and are in the way.
+    /// Files without data that must be deleted.
     pub(crate) discards: Vec<PathBuf>,
     /// The oldest segment that is needed.
     pub(crate) oldest: u64,
     /// All segment files seen, in order.
     pub(crate) files: Vec<u64>,
-    /// Those before the oldest segment that is needed: number and length.
+    /// The number and length of each file before `oldest`.
     pub(crate) obsolete: Vec<(u64, u64)>,
     /// The carries of the segment that was read last.
     pub(crate) carried: Carries,
-    /// The entries to keep, by group.
+    /// The tags of the entries to collect in `tagged`.
     keep_tags: &'static [u8],
     tagged: BTreeMap<u64, Vec<Record>>,
 }
@@ -134,13 +131,13 @@ pub(crate) struct Examination {
 /// The carries of one segment.
 #[derive(Default)]
 pub(crate) struct Carries {
-    /// The groups that have one.
+    /// The groups that have a carry.
     pub(crate) groups: BTreeSet<u64>,
-    /// Whether all groups of the segments before have one.
+    /// True if every group of the earlier segments has a carry.
     pub(crate) is_complete: bool,
 }
 
-/// Why an examination ended early.
+/// The reason why an examination ended early.
 pub(crate) enum ExamineError {
     Damaged(Damage),
     Newer {
@@ -186,8 +183,8 @@ fn damaged(segment: u64, offset: u64, why: Why) -> ExamineError {
     })
 }
 
-/// Reads a log and decides what it is. `spare_bytes` is the length that prepared segments must have to
-/// be of use. What was read before an error is left in `examination`.
+/// Reads and judges a log. Prepared segments are usable only with the length `spare_bytes`. After
+/// an error, `examination` holds the results so far.
 pub(crate) fn examine(
     vfs: &dyn Vfs,
     dir: &Path,
@@ -300,7 +297,7 @@ fn read_segment(
     }
 }
 
-/// Wraps an I/O error with what was being done to what.
+/// Returns a closure for `map_err` that adds the operation and the path.
 pub(crate) fn failed(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> OpenError {
     let path = path.to_path_buf();
     move |source| OpenError::Io {
@@ -311,7 +308,7 @@ pub(crate) fn failed(operation: &'static str, path: &Path) -> impl FnOnce(io::Er
 }
 
 impl Examination {
-    /// One that found nothing worth keeping in these segments.
+    /// Returns an examination that discards all these segments.
     pub(crate) fn discarding(dir: &Path, segments: &[u64]) -> Examination {
         Examination {
             discards: segments
@@ -335,7 +332,6 @@ impl Examination {
         closed.collect()
     }
 
-    /// See [`GroupLog::places`].
     fn places(&self, index: &GroupIndex) -> Vec<(u64, u64)> {
         let mut places = Vec::new();
         let mut behind = 0;

@@ -1,31 +1,28 @@
-//! Removing the segments that no group needs any more.
+//! Deletes segments that no group needs.
 //!
 //! # Order
 //!
-//! A segment is not needed when every group's log begins behind it, which [`crate::RecordKind::Base`]
-//! records bring about. It is removed only when nobody can ever miss it:
+//! A segment is obsolete once [`crate::RecordKind::Base`] records have moved every group's log past
+//! it. Deletion has three steps:
 //!
-//! 1. the base records are durable: the segment that has them is synced;
-//! 2. `OLDEST`, or the header of the next segment if one is begun before, names the oldest segment that
-//!    is needed, durably: from then on recovery knows that older ones may be absent;
-//! 3. the older files are cut shorter, piece by piece, and unlinked, each unlink made durable alone.
+//! 1. Sync the base records.
+//! 2. Durably name the oldest needed segment, in `OLDEST` or in the next segment's header. Recovery
+//!    then accepts that older ones are missing.
+//! 3. Truncate each older file in pieces, unlink it, and sync the directory.
 //!
-//! Piece by piece, because a file system that is mounted with `discard` tells the disk of each block that becomes
-//! free, and whoever frees them waits for that: 60 ms and more for a whole segment, during which nothing would be
-//! written.
+//! The pieces matter on a file system mounted with `discard`. Freeing a whole segment there blocks
+//! writes for 60 ms or more.
 //!
-//! A crash between any two of these leaves a log that recovery accepts. What an interrupted removal
-//! left is found by its number at the next start, and removed by the next calls.
+//! A crash between any two steps is safe. The next start recognizes leftover files by their numbers
+//! and continues.
 //!
-//! # Where reading may begin
+//! # The oldest segment
 //!
-//! At a segment whose carries are durable and name the base: not at the one that is being begun, whose
-//! carries follow its header, and not at one of format version 1.
+//! Recovery begins at the oldest segment, so its carries must be durable and name the base. This
+//! rules out a segment that is just being started, and one in format version 1.
 //!
-//! # Why no segment is begun early
-//!
-//! It would give up the rest of the one before. A log of which a little becomes useless again and again,
-//! as when a node goes through a long log after a start, would consist of nearly empty segments.
+//! Deletion never starts a new segment early. The base can advance in many small steps, as during
+//! replay, and each would leave a nearly empty segment.
 
 use std::collections::VecDeque;
 use std::io;
@@ -38,7 +35,7 @@ use crate::log::Wal;
 use crate::oldest;
 use crate::segment::writer::Writer;
 
-/// What is freed at once, or an eighth of a segment if that is less.
+/// Bytes freed in one step, but at most an eighth of a segment.
 const FREED_BYTES_MAX: u64 = 1 << 20;
 
 /// A segment whose records are complete.
@@ -47,7 +44,7 @@ pub(crate) struct Closed {
     pub(crate) segment: u64,
     pub(crate) version: u32,
     pub(crate) segment_bytes: u64,
-    /// Where its records end, and the chain value there.
+    /// The offset after the last record.
     pub(crate) end: u64,
     pub(crate) chain: u32,
 }
@@ -57,14 +54,14 @@ pub(crate) struct Closed {
 pub(crate) struct Segments {
     /// The oldest segment that a durable header, or `OLDEST`, says is needed.
     pub(crate) oldest: u64,
-    /// Those from there on, in order.
+    /// The segments from `oldest` on, in order.
     pub(crate) closed: VecDeque<Closed>,
-    /// Files before it that are still there: number and length.
+    /// The number and length of each remaining file before `oldest`.
     pub(crate) obsolete: VecDeque<(u64, u64)>,
 }
 
 impl Segments {
-    /// The segment that was written is complete, and a durable header behind it names `oldest`.
+    /// Closes the writer's segment, once the next header durably names `oldest`.
     pub(crate) fn close(&mut self, writer: &Writer, oldest: u64) {
         self.closed.push_back(Closed {
             segment: writer.segment,
@@ -76,7 +73,7 @@ impl Segments {
         self.advance(oldest);
     }
 
-    /// It is durable that `oldest` is the oldest segment that is needed.
+    /// Marks the segments before `oldest` as obsolete. That number must be durable.
     fn advance(&mut self, oldest: u64) {
         self.oldest = oldest;
         while let Some(first) = self.closed.front().filter(|first| first.segment < oldest) {
@@ -94,13 +91,11 @@ impl Segments {
 }
 
 impl Wal {
-    /// Does one bounded step of removing segments that no group needs any more: frees a piece of one file, or
-    /// says durably that older ones may go. `false` if there is nothing to do now. Call it when there is
-    /// nothing else to do.
+    /// Does one step of deleting obsolete segments: writes `OLDEST`, or frees a piece of a file.
+    /// Call this when idle. Returns false if there is nothing to do.
     ///
-    /// A segment becomes removable by base records that are durable; see
-    /// [`RecordKind::Base`](crate::RecordKind::Base). It takes no space but that of a small file: if not
-    /// even that is there, nothing is removed until something else frees a little. A failure latches.
+    /// See [`RecordKind::Base`](crate::RecordKind::Base) for when a segment is obsolete. If the
+    /// disk is too full even for `OLDEST`, deletion waits. Other failures latch.
     pub fn remove_obsolete(&mut self) -> Result<bool, WalError> {
         self.check_latch()?;
         let result = self.remove_step();
@@ -108,8 +103,7 @@ impl Wal {
         result
     }
 
-    /// Bytes that the log's segments take on disk: those that are there, be they needed or not, and
-    /// those that are prepared.
+    /// Returns the size of all segment files, including obsolete and prepared ones.
     pub fn disk_bytes(&self) -> u64 {
         self.segments.bytes() + self.writer.segment_bytes + self.reserve.bytes()
     }
@@ -138,7 +132,7 @@ impl Wal {
         if oldest == self.segments.oldest {
             return Ok(false);
         }
-        // The base records, and the carries of the segment at hand.
+        // Make the base records and the current segment's carries durable first.
         self.sync()?;
         match oldest::write(self.vfs.as_ref(), &self.dir, self.identity, oldest) {
             Ok(()) => {}
@@ -180,8 +174,7 @@ impl Wal {
         Ok(true)
     }
 
-    /// The oldest segment that is needed once all that was appended is durable, as `OLDEST` or the header
-    /// of the next segment may say it.
+    /// Returns the oldest segment that is needed once all appended records are durable.
     pub(crate) fn oldest_for_next(&self) -> u64 {
         let current = self.writer.segment;
         let needed = self

@@ -11,7 +11,7 @@ use vfs::{File, Vfs};
 use crate::format::{preparing_name, segment_name};
 use crate::segment::writer::{ZERO_PIECE_BYTES, write_zeros};
 
-/// A segment that has its file, its length, its space and its name, and no header.
+/// An allocated segment that has no header yet.
 pub(crate) struct Spare {
     pub(crate) file: Box<dyn File>,
     pub(crate) segment: u64,
@@ -31,12 +31,14 @@ pub(crate) struct Reserve {
     next: u64,
 }
 
-/// Why a segment could not be prepared.
+/// A failure to prepare a segment.
 pub(crate) enum PrepareError {
-    /// The disk is full. What was begun is removed.
+    /// The disk is full. The incomplete file was deleted.
     NoSpace,
-    /// Anything else.
-    Io { segment: u64, source: io::Error },
+    Io {
+        segment: u64,
+        source: io::Error,
+    },
 }
 
 impl Reserve {
@@ -57,7 +59,7 @@ impl Reserve {
         }
     }
 
-    /// Segments whose space is allocated, be they ready or not.
+    /// Returns the number of allocated segments, including the one being filled.
     pub(crate) fn allocated(&self) -> usize {
         self.ready.len() + usize::from(self.filling.is_some())
     }
@@ -68,12 +70,11 @@ impl Reserve {
         spares.map(|spare| spare.segment_bytes).sum()
     }
 
-    /// Segments that are ready.
     pub(crate) fn ready(&self) -> usize {
         self.ready.len()
     }
 
-    /// The number of a segment that is being prepared.
+    /// Returns true while a segment is being prepared.
     pub(crate) fn is_filling(&self) -> bool {
         self.filling.is_some()
     }
@@ -84,7 +85,7 @@ impl Reserve {
         self.begin_of(self.segment_bytes)
     }
 
-    /// Makes a segment ready that is shorter than others, to be used at once.
+    /// Prepares a shorter segment for immediate use.
     pub(crate) fn make_short(&mut self, segment_bytes: u64) -> Result<(), PrepareError> {
         self.begin_of(segment_bytes)?;
         self.complete()
@@ -119,8 +120,8 @@ impl Reserve {
         }
     }
 
-    /// Writes the next piece of zeros into the segment that is being prepared, and syncs it, so that
-    /// the sync of a batch never finds a heap of them before it. Completes the segment with the last.
+    /// Writes and syncs the next piece of zeros, and completes the segment after the last. Syncing
+    /// each piece keeps zeros from delaying a sync of the log.
     pub(crate) fn fill(&mut self) -> Result<(), PrepareError> {
         let Some(spare) = &mut self.filling else {
             return Ok(());
@@ -140,7 +141,7 @@ impl Reserve {
         }
     }
 
-    /// Makes the segment that is being prepared ready as it is: length and name durable.
+    /// Makes the new segment's length and name durable, without writing more zeros.
     pub(crate) fn complete(&mut self) -> Result<(), PrepareError> {
         let Some(mut spare) = self.filling.take() else {
             return Ok(());
@@ -182,7 +183,7 @@ impl Reserve {
         self.ready.pop_front()
     }
 
-    /// Removes what was begun, so that a full disk is not kept full by it.
+    /// Abandons the segment. On a full disk, deletes its file to release the space.
     fn give_up(&mut self, segment: u64, source: io::Error) -> PrepareError {
         self.filling = None;
         if !vfs::is_no_space(&source) {

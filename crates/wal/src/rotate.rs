@@ -1,4 +1,4 @@
-//! From one segment to the next, and what each begins with.
+//! Starts new segments and writes their carries.
 
 use std::path::Path;
 
@@ -19,8 +19,8 @@ use crate::space_wait::SpaceWait;
 use crate::{Identity, OpenError, WalError};
 
 impl Wal {
-    /// Begins the next segment. The order is what recovery relies on: the old segment is durable before
-    /// the new header is written, and that is durable before any record behind it.
+    /// Starts the next segment. Recovery relies on the order: sync the old segment, write and sync
+    /// the new header, then write records.
     pub(crate) fn rotate(&mut self) -> Result<(), WalError> {
         let segment = self.writer.segment;
         if self.options.sync {
@@ -55,7 +55,7 @@ impl Wal {
         self.carry(|_| true)
     }
 
-    /// Writes down where each group stands, at the start of a segment.
+    /// Writes a carry for each wanted group.
     fn carry(&mut self, is_wanted: impl Fn(u64) -> bool) -> Result<(), WalError> {
         self.batch.restart(&self.writer);
         for (group, index) in self.groups.iter().filter(|(group, _)| is_wanted(**group)) {
@@ -74,10 +74,10 @@ impl Wal {
         self.write_batch()
     }
 
-    /// Writes the carries that a crash kept out of the segment at hand. `carried` are the groups whose
-    /// carry is there; there is nothing behind the carries unless all of them are.
+    /// Writes the carries that a crash kept out of the current segment. No other record can follow
+    /// an incomplete set.
     ///
-    /// Without them, a reader that begins at this segment one day would not know these groups.
+    /// Recovery needs all carries once the older segments are deleted.
     pub(crate) fn complete_carries(&mut self, carried: &Carries) -> Result<(), OpenError> {
         if self.writer.segment == 1 || carried.is_complete {
             return Ok(());
@@ -102,7 +102,7 @@ fn carry_tag(carried: &Carried, version: u32) -> u8 {
     state | base
 }
 
-/// The body of a carry, in the format of the segment it is for.
+/// Encodes a carry's body in the given format version.
 fn carry_body(carried: &Carried, version: u32) -> Bytes {
     let state = carried.state.as_deref().unwrap_or_default();
     if version < VERSION_WITH_BASES {

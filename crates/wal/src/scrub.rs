@@ -1,13 +1,11 @@
-//! Reading what is durable again and again, so that damage is found while the other nodes still have
-//! what was damaged, and not at the next start.
+//! Rechecks the durable log in the background, to find damage while other nodes still have the
+//! data.
 //!
-//! A step reads one bounded piece and compares it with its checksums, as a start would. It goes
-//! through the segments that a start would read, from the oldest to the durable part of the one
-//! being written, and then begins again. A record may be larger than a piece: the checksum of its
-//! body is carried from piece to piece.
+//! Each step verifies one bounded piece. A pass runs from the oldest needed segment to the durable
+//! end of the log, then starts over. A large record's checksum accumulates over several pieces.
 //!
-//! Complete segments are read from the disk, not from what the kernel remembers of it, as far as it
-//! heeds the wish; of the one being written the newest part may come from memory.
+//! Closed segments are dropped from the page cache where possible, so that the check reads the
+//! disk. The active segment may come from the cache.
 
 use vfs::File;
 
@@ -19,12 +17,12 @@ use crate::log::Wal;
 use crate::segment::reader::is_zeros;
 use crate::{Damage, WalError, Why};
 
-/// No more than this is read at once.
+/// The largest read of one step.
 const PIECE_BYTES_MAX: u64 = 256 << 10;
-/// No less is read, so that every step comes further.
+/// The smallest read of one step, which ensures progress.
 const PIECE_BYTES_MIN: u64 = 4096;
 
-/// What a step of [`Wal::scrub_next`] did.
+/// The result of one call of [`Wal::scrub_next`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubStep {
     /// The segment that was read last.
@@ -33,11 +31,11 @@ pub struct ScrubStep {
     pub offset: u64,
     /// Bytes that were read.
     pub bytes: u64,
-    /// Whether the end of the log was reached: the next step begins with the oldest segment again.
+    /// True if the step reached the end of the log. The next one starts a new pass.
     pub is_pass_complete: bool,
 }
 
-/// How far the scrub has come.
+/// The position of the scrub.
 pub(crate) struct Cursor {
     segment: u64,
     /// The file, unless it is the one being written.
@@ -47,40 +45,38 @@ pub(crate) struct Cursor {
     offset: u64,
     /// The chain value at the end of the last record that was checked.
     chain: u32,
-    /// The record that the offset is inside of.
+    /// The record that contains `offset`.
     open: Option<OpenRecord>,
 }
 
-/// A record of which a part was checked.
+/// A partly checked record.
 struct OpenRecord {
     start: u64,
     header: RecordHeader,
-    /// The chain value behind it.
+    /// The chain value after the record.
     chain: u32,
     /// The checksum of its body so far.
     body_checksum: u32,
 }
 
-/// What must be found in a segment.
+/// The expected layout of a segment.
 struct Expected {
-    /// Where the records to check end.
+    /// The offset at which the records to check end.
     records_end: u64,
     /// The chain value there, if it is known.
     chain: Option<u32>,
-    /// Behind the records there are zeros up to here.
+    /// The bytes from `records_end` to this offset must be zero.
     zeros_end: u64,
-    /// Where the segment before ends, and the chain value there, if it is known.
+    /// The end offset and chain value of the previous segment, if known.
     previous: Option<(u64, u32)>,
 }
 
 impl Wal {
-    /// Reads the next piece of what is durable, at most `bytes_max` bytes (but at least 4096, and at most
-    /// 256 KiB), and checks it. Keeps its place from call to call, also while segments are begun
-    /// and removed.
+    /// Verifies the next piece of the durable log. `bytes_max` is clamped to between 4 and 256 KiB.
+    /// The position is kept while segments come and go.
     ///
-    /// [`WalError::Damaged`] says what does not match; the log goes on, but whoever calls this
-    /// must not: a node that finds its log damaged stops. The same place is checked again by the next
-    /// call. [`WalError::Read`] means that the disk cannot read what it has.
+    /// [`WalError::Damaged`] does not latch, but the caller must stop the node. Another call would
+    /// check the same position again. [`WalError::Read`] reports a failed read.
     pub fn scrub_next(&mut self, bytes_max: u64) -> Result<ScrubStep, WalError> {
         self.check_latch()?;
         let mut cursor = match self.scrub.take() {
@@ -202,7 +198,7 @@ impl Wal {
         Ok(bytes)
     }
 
-    /// The chain value that a segment's header gives its first record.
+    /// Verifies a segment's header and returns the first chain value.
     fn check_header(&self, segment: u64, bytes: &[u8], expected: &Expected) -> Result<u32, Why> {
         let bytes = bytes.try_into().map_err(|_| Why::Length)?;
         let (header, chain) = SegmentHeader::decode(bytes).ok_or(Why::HeaderLost)?;
@@ -222,7 +218,7 @@ impl Wal {
 }
 
 impl Cursor {
-    /// Checks bytes that stand at the offset, and moves it behind what was checked.
+    /// Verifies `bytes`, which begin at the cursor, and advances it.
     fn check_records(&mut self, mut bytes: &[u8], expected: &Expected) -> Result<(), (u64, Why)> {
         while self.offset < expected.records_end {
             let passed = match self.open.take() {
@@ -273,7 +269,7 @@ impl Cursor {
         Ok(RECORD_HEADER_BYTES)
     }
 
-    /// Checks what is there of the body of a record, and of the marks behind it.
+    /// Verifies the available part of a record's body and end marks.
     fn check_body(&mut self, mut open: OpenRecord, bytes: &[u8]) -> Result<usize, (u64, Why)> {
         let body_bytes = u64::from(open.header.body_bytes);
         let body_end = open.start + RECORD_HEADER_BYTES as u64 + body_bytes;
@@ -287,7 +283,7 @@ impl Cursor {
         let is_intact = marks.iter().all(|byte| *byte == END_MARK)
             && (!is_whole || open.body_checksum == open.header.body_checksum);
         if !is_intact {
-            // Checked again from its beginning, should anybody ask again.
+            // A further call checks this record again from its start.
             self.offset = open.start;
             return Err((open.start, Why::RecordBody));
         }

@@ -12,34 +12,28 @@ use crate::format::{SEGMENT_HEADER_BYTES, SegmentHeader, segment_number};
 use crate::recovery::{Examination, ExamineError, examine};
 use crate::{Damage, GroupLog, Identity, TornTail};
 
-/// Why a log cannot be looked at.
+/// The reason why a log cannot be inspected.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum OfflineError {
     /// Caller: there is no log there.
     #[error("{}: no segments of a log here, nor in `wal` below it", path.display())]
-    NoLog {
-        /// The directory that was named.
-        path: PathBuf,
-    },
+    NoLog { path: PathBuf },
     /// Disk: an operation failed.
     #[error("{}: {operation} failed: {source}", path.display())]
     Io {
-        /// What was being done.
         operation: &'static str,
-        /// To what.
         path: PathBuf,
-        /// The error.
         source: io::Error,
     },
 }
 
-/// What a check found.
+/// The result of verifying a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// The log's directory.
     pub dir: PathBuf,
-    /// Whose log it is, as far as anything there says so.
+    /// The log's owner, if any file names it.
     pub identity: Option<Identity>,
     /// The segment files, in order.
     pub segments: Vec<SegmentReport>,
@@ -47,77 +41,69 @@ pub struct Report {
     pub groups: Vec<(u64, GroupLog)>,
     /// A torn write at the end, which the next start will cut off.
     pub torn: Option<TornTail>,
-    /// What is wrong, if anything is.
+    /// The first problem found.
     pub problem: Option<Problem>,
 }
 
 /// One segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentReport {
-    /// Its number.
     pub segment: u64,
-    /// What it is.
     pub state: SegmentState,
 }
 
-/// What a segment file is.
+/// The state of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SegmentState {
     /// It was read.
     Read {
-        /// Its intact records.
+        /// The number of intact records.
         records: u64,
-        /// Where they end.
+        /// The offset after the last intact record.
         end: u64,
         /// The length of the file.
         segment_bytes: u64,
     },
     /// It was prepared and not used yet.
     Spare,
-    /// It was prepared and not used, and bytes of it have changed since.
+    /// The segment is unused, but has changed since it was prepared.
     RottenSpare,
-    /// No group needs it any more: the node goes on removing it.
+    /// The segment is waiting to be deleted.
     Obsolete,
-    /// It was not read, because something before it is wrong.
+    /// An earlier problem stopped the check before this segment.
     NotRead,
 }
 
-/// What keeps a node from starting on a log.
+/// A problem that prevents a node from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Problem {
     /// The log is damaged.
     Damaged(Damage),
     /// A segment is of a newer format.
-    NewerFormat {
-        /// The segment.
-        segment: u64,
-        /// Its version.
-        version: u32,
-    },
+    NewerFormat { segment: u64, version: u32 },
     /// IDENTITY, beside the log, is damaged or missing.
     Identity(String),
 }
 
 impl Report {
-    /// Whether a node would start on this log.
+    /// Returns true if a node would start on this log.
     pub fn is_intact(&self) -> bool {
         self.problem.is_none()
     }
 }
 
-/// Checks every byte of a log as a start would, and changes nothing.
+/// Checks every byte of a log as startup does, without changing it.
 ///
-/// `path` is a data directory or the `wal` directory in one. The node may be running; a write under
-/// way then looks like a torn one. Memory is that of the index, 16 bytes an entry; bodies are
-/// checked in pieces.
+/// `path` is a data directory or its `wal` directory. On a running node, a write in progress looks
+/// torn. The check needs 16 bytes of memory per entry.
 pub fn verify(vfs: &dyn Vfs, path: &Path) -> Result<Report, OfflineError> {
     let dir = log_dir(vfs, path)?;
     let (identity, identity_problem) = identity_of(vfs, &dir)?;
     let mut examination = Examination::default();
     let examined = match identity {
         Some(identity) => examine(vfs, &dir, identity, None, &mut examination),
-        // Without a single intact header, whose log it is does not matter: nothing can be in use.
+        // No header is intact, so no segment is in use and the identity does not matter.
         None => examine(
             vfs,
             &dir,
@@ -220,7 +206,7 @@ pub(crate) fn log_dir(vfs: &dyn Vfs, path: &Path) -> Result<PathBuf, OfflineErro
     })
 }
 
-/// Whose log it is: as IDENTITY beside it says, or else as most of the headers do.
+/// Returns the log's owner according to IDENTITY, or else to most segment headers.
 fn identity_of(
     vfs: &dyn Vfs,
     dir: &Path,

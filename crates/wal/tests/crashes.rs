@@ -49,7 +49,7 @@ fn apply(groups: &mut Groups, record: &Record) {
     }
 }
 
-/// What a run has done so far.
+/// A record of a run's operations so far.
 #[derive(Default)]
 struct Ledger {
     written: Vec<Record>,
@@ -140,8 +140,7 @@ fn run(disk: &MemVfs, ledger: &mut Ledger) -> Option<()> {
     ledger.sync(&mut log)
 }
 
-/// A log whose head is cut again and again, whose one group is reset beyond its end and behind a
-/// conflict, with a restart in the middle: segments are removed, some after an early rotation.
+/// A script with repeated compactions, log resets and a restart, so that segments are deleted.
 fn run_compacting(disk: &MemVfs, ledger: &mut Ledger) -> Option<()> {
     let (dir, mut log, _) = open(disk, ledger)?;
     for round in 0..3_u64 {
@@ -279,10 +278,10 @@ fn check(disk: &MemVfs, ledger: &mut Ledger, context: &str) -> bool {
     recovery.torn_bytes_cut.is_some()
 }
 
-/// A script.
 type Run = fn(&MemVfs, &mut Ledger) -> Option<()>;
 
-/// What a crash in each operation of a run struck, and how many left a torn write.
+/// Crashes a run at every operation. Returns the counts by operation kind, and the number of torn
+/// writes.
 fn crash_everywhere(run: Run, crashes: &[(u64, Crash)]) -> (BTreeMap<OperationKind, u64>, u64) {
     let disk = MemVfs::new(0);
     run(&disk, &mut Ledger::default()).unwrap();

@@ -56,8 +56,8 @@ fn torn_at_each_byte_of_the_last_record() {
     }
 }
 
-/// The disk takes half of a write and refuses the rest, wherever that strikes in the start that cuts. The
-/// torn record's header lies within one sector.
+/// Tears each write of the recovery that cuts a torn tail. The torn record's header lies within one
+/// sector.
 #[test]
 fn a_cut_that_is_torn_itself_is_finished_by_the_next_start() {
     let intact = MemVfs::new(1);
@@ -180,7 +180,7 @@ fn flipped_bit_in_the_unwritten_part_of_the_last_segment() {
     let (segment, start) = places[1];
     let end = start + record_bytes(BODY as u64);
     overwrite(&disk, (segment, end + 3), &[1]);
-    // Not a record, not even its shape: cut like any write that arrived in part and proves nothing.
+    // These bytes are not a record and prove nothing, so they are cut like a torn write.
     let (log, recovery) = open(&disk).unwrap();
     assert_eq!(
         recovery
@@ -624,8 +624,8 @@ fn reordered_sectors_of_one_batch_that_was_not_synced() {
 
 #[test]
 fn stale_page_cache_after_a_failed_sync_is_not_believed() {
-    // The kernel shows what the disk does not have; recovery must make it so or lose it, and must
-    // not report what the next power cut takes away.
+    // The kernel caches data that the disk lacks. Recovery must either make it durable or not
+    // report it.
     let disk = MemVfs::new(1);
     let (mut log, _) = open(&disk).unwrap();
     log.append(&[entry(1, BODY)]).unwrap();

@@ -328,7 +328,8 @@ fn names_and_sizes_and_kinds_are_as_documented() {
     assert_eq!((CARRY_HAS_STATE, CARRY_HAS_BASE, BASE_EMPTIES), (1, 2, 1));
 }
 
-/// What the fixture of format 1 holds: two groups, three segments, a truncation and a prepared segment.
+/// Returns the records of the format 1 fixture: two groups, three segments, a truncation and a
+/// prepared segment.
 fn records_of_format_1() -> Vec<Vec<Record>> {
     let mut appends = Vec::new();
     for index in 1..=20 {
@@ -471,7 +472,7 @@ fn log_of_format_2_is_read_and_written_as_ever() {
     check_format_2("2-oldest");
 }
 
-/// As format 2 was written before there was `OLDEST`: a segment was begun early for others to go.
+/// Reads a log from before `OLDEST` existed, when deleting segments required starting a new one.
 #[test]
 fn log_of_format_2_without_oldest_is_read() {
     check_format_2("2");
@@ -494,8 +495,8 @@ fn check_format_2(version: &str) {
     assert!(records.into_iter().eq(expected));
 }
 
-/// A log of format 1 as a program that removed segments 1 and 2 would have left it: there was none, and the
-/// format had its place for it.
+/// Format 1 allows deleted segments, although no program of that format deleted any. This log lacks
+/// segments 1 and 2.
 #[test]
 fn log_whose_older_segments_were_deleted_is_read_from_its_carries() {
     let header = SegmentHeader {

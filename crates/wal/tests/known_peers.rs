@@ -1,4 +1,4 @@
-//! What a node remembers of the others: nothing is forgotten, nothing is believed that is damaged.
+//! Tests that PEERS is durable and that damage to it is detected.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

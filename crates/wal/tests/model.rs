@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use vfs::{Crash, MemVfs};
 use wal::{Record, WalError};
 
-/// What is done to the log. Numbers are choices, made valid against the model when they are used.
+/// An operation on the log. Its numbers are mapped to valid values when it runs.
 #[derive(Clone, Debug)]
 enum Operation {
     Append {
@@ -243,7 +243,7 @@ proptest! {
                     let mut names = vfs::Vfs::list(&disk, common::dir()).unwrap();
                     names.retain(|name| name != wal::oldest::OLDEST_NAME);
                     prop_assert_eq!(log.disk_bytes(), names.len() as u64 * SEGMENT_BYTES);
-                    // What groups need, the segment at hand, and the reserve.
+                    // The needed entries, the active segment and the reserve.
                     let needed: u64 = groups.values().flat_map(|group| &group.entries)
                         .map(|entry| wal::format::record_bytes(entry.body.len() as u64)).sum();
                     if needed == 0 {
@@ -363,7 +363,7 @@ fn what_cannot_follow_is_refused_and_changes_nothing() {
     ])
     .unwrap();
     assert_eq!(log.read(group, 1, 9, usize::MAX).unwrap().len(), 3);
-    // Entries of one call are held like those of earlier ones; of what it dropped nothing is.
+    // A base sees the entries and truncations earlier in the same call.
     log.append(&[
         common::entry(4, 10),
         Record::base(group, 1, 4, 0),

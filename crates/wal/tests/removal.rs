@@ -55,7 +55,7 @@ fn with_base(disk: &MemVfs) -> Wal {
     log
 }
 
-/// What must be there after all of it.
+/// Reopens the log and checks its expected content.
 fn check(disk: &MemVfs) -> Wal {
     let (log, recovery) = open(disk).unwrap();
     let group = &recovery.groups[&GROUP];
@@ -124,8 +124,8 @@ fn nothing_is_removed_that_a_group_needs() {
     assert_eq!(log.read(GROUP, 100, 100, 1).unwrap().len(), 1);
 }
 
-/// Entries 1 to 60 and a base at 55 that is not durable yet, then a removal that the power failure in
-/// its operation `nth` ends. Whether it came so far.
+/// Writes entries 1 to 60 and an unsynced base at 55, then crashes at operation `nth` of the
+/// removal. Returns `None` if the removal ends first.
 fn removal_cut_short(nth: u64, crash: Crash) -> Option<MemVfs> {
     let disk = MemVfs::new(nth);
     let (mut log, _) = open(&disk).unwrap();
@@ -332,7 +332,7 @@ fn a_log_that_ends_before_its_base_goes_on_behind_it() {
 
 #[test]
 fn carries_that_a_crash_kept_out_are_written_by_the_next_start() {
-    // A segment is begun, and the power fails before what it begins with is there.
+    // The power fails after a segment is started but before its carries are durable.
     let mut lost = 0;
     for nth in 1..=8 {
         for crash in [Crash::LoseUnsynced, Crash::Torn] {
@@ -437,7 +437,7 @@ fn a_failed_removal_latches() {
     }
 }
 
-/// What a log takes at most that needs so many bytes of records, as FORMAT.md says it.
+/// Returns FORMAT.md's bound on disk use for `bytes` of records.
 fn disk_bound(bytes: u64) -> u64 {
     let first = SEGMENT_HEADER_BYTES as u64 + record_bytes(CARRY_BASE_BYTES as u64 + 4);
     let filled = SEGMENT_BYTES - first - record_bytes(BODY as u64);
@@ -469,7 +469,7 @@ fn where_reading_begins_is_found_in_either_place() {
     let mut log = with_base(&disk);
     remove_all(&mut log);
     let first = segments(&disk)[0];
-    // Segments that are begun say so, too; OLDEST falls behind.
+    // New segment headers also name the oldest segment, so `OLDEST` becomes outdated.
     let older = disk.contents(&oldest_path()).unwrap();
     append(&mut log, 61..=100);
     log.append(&[base(90)]).unwrap();

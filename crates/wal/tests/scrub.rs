@@ -1,4 +1,4 @@
-//! Reading what is durable again: all of it, in bounded pieces, and any byte that changed is found.
+//! Tests that scrubbing covers the durable log in bounded pieces and finds any changed byte.
 
 mod common;
 
@@ -6,7 +6,7 @@ use common::{SEGMENT_BYTES, entry, segment_path};
 use vfs::{Fault, MemVfs, OperationKind, Vfs};
 use wal::{Damage, Record, ScrubStep, Wal, WalError, Why};
 
-/// Steps to the end of the pass; the damage if there is some.
+/// Scrubs to the end of the pass or the first damage.
 fn pass(log: &mut Wal, bytes_max: u64) -> Result<Vec<ScrubStep>, Damage> {
     let mut steps = Vec::new();
     loop {

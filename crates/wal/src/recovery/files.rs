@@ -1,4 +1,4 @@
-//! The files of a log: which there are, and which are to be read.
+//! Lists and classifies the files of a log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,10 +15,10 @@ use crate::recovery::{Examination, ExamineError, damaged};
 use crate::segment::reader::{Reader, is_zeros};
 use crate::{Identity, Why};
 
-/// Bytes that are looked at at once.
+/// The size of the buffer for scanning a file.
 const LOOK_BYTES: usize = 64 << 10;
 
-/// One segment file and what its first sector says.
+/// An open segment file and its header.
 pub(super) struct SegmentFile {
     pub(super) number: u64,
     pub(super) path: PathBuf,
@@ -109,7 +109,7 @@ pub(super) fn judge_files<'a>(
         match judge_file(seen) {
             FileVerdict::Obsolete => examination.obsolete.push((file.number, file.len)),
             FileVerdict::InUse => in_use.push(file),
-            // Spares are used in order: one behind a file that is discarded would never be.
+            // Spares are used in order, so discard all that follow a discarded file.
             FileVerdict::Spare if is_discarding => examination.discards.push(file.path.clone()),
             FileVerdict::Spare => examination.spares.push((file.number, file.len)),
             FileVerdict::Discard => {
@@ -134,7 +134,7 @@ pub(super) fn judge_files<'a>(
     Ok(in_use)
 }
 
-/// The oldest segment that is needed: as the newest header says, or as `OLDEST` has `said` since.
+/// Returns the oldest needed segment, according to the newest header and `OLDEST` (`said`).
 pub(super) fn oldest_needed(files: &[SegmentFile], said: Option<u64>) -> u64 {
     let newest = files.iter().rev().find_map(|file| {
         let (header, _) = file.header.as_ref().ok()?;
@@ -182,7 +182,7 @@ fn rest_is_zeros(file: &SegmentFile) -> io::Result<bool> {
     Ok(reader.content_end()? == reader.offset())
 }
 
-/// Whether a file is zeros but for a few bytes, none of them an end mark.
+/// Returns true if a file has only a few nonzero bytes, and no end mark.
 fn is_nearly_zeros(file: &SegmentFile) -> io::Result<bool> {
     let mut buffer = vec![0; LOOK_BYTES];
     let (mut offset, mut strays) = (0, 0);

@@ -1,5 +1,4 @@
-//! What a start changes on disk: it removes what holds nothing, cuts a torn tail, and makes durable what
-//! was read.
+//! The changes that recovery makes on disk.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,7 +15,7 @@ use crate::remove::Segments;
 use crate::reserve::Spare;
 use crate::segment::writer::{Writer, write_zeros};
 
-/// What is left to do on disk after an examination, and the log's open end.
+/// The open files and segment lists of a repaired log.
 pub(crate) struct Opened {
     pub(crate) writer: Option<Writer>,
     pub(crate) spares: VecDeque<Spare>,
@@ -24,13 +23,13 @@ pub(crate) struct Opened {
     pub(crate) segments: Segments,
 }
 
-/// Removes what holds nothing, cuts a torn tail, and makes durable what was read.
+/// Deletes unusable files, cuts off a torn tail, and makes the recovered records durable.
 pub(crate) fn repair(
     vfs: &Arc<dyn Vfs>,
     dir: &Path,
     examination: &Examination,
 ) -> Result<Opened, OpenError> {
-    // From the highest number down, each made durable alone: no crash leaves a gap in the numbers.
+    // Delete from the highest number down and sync each time, so that no crash leaves a gap.
     for path in examination.discards.iter().rev() {
         vfs.remove(path).map_err(failed("remove", path))?;
         vfs.sync_dir(dir).map_err(failed("sync", dir))?;
@@ -71,10 +70,9 @@ pub(crate) fn repair(
 
 /// Opens the last segment for writing.
 ///
-/// What no later record proves to be durable is written once more and synced, before anybody hears of
-/// it. The process that wrote it may have died before its sync, or its sync may have failed: then
-/// the kernel holds pages that it believes are clean, the disk does not have them, and a sync alone
-/// would report success (Rebello et al., USENIX ATC 2020).
+/// Records that are not proven durable are rewritten and synced first. Their original sync may have
+/// failed, leaving pages that the kernel considers clean but the disk lacks. A sync alone would
+/// then falsely succeed (Rebello et al., USENIX ATC 2020).
 fn reopen_last(
     vfs: &dyn Vfs,
     dir: &Path,
@@ -105,9 +103,10 @@ fn reopen_last(
     })
 }
 
-/// Writes zeros over a torn write. The end mark of its first header goes first, since a single byte is
-/// written or not: of the rest a disk that fails may take any part, and then the next start must find a
-/// torn write again, not a header that has changed.
+/// Overwrites a torn write with zeros.
+///
+/// The first header's end mark is cleared first, as a single atomic byte. If the rest is
+/// interrupted, the next start still sees a torn write instead of a damaged header.
 fn cut(file: &mut dyn File, torn: TornTail) -> io::Result<()> {
     let mark = RECORD_HEADER_BYTES as u64 - 1;
     if torn.bytes > mark {

@@ -1,4 +1,4 @@
-//! Taking the records that are read into the groups they belong to.
+//! Applies recovered records to their groups.
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ use crate::recovery::Examination;
 use crate::segment::reader::Found;
 
 impl Examination {
-    /// One that also keeps the entries with these tags.
+    /// Creates an examination that collects the entries with these tags.
     pub(crate) fn keeping(keep_tags: &'static [u8]) -> Examination {
         Examination {
             keep_tags,
@@ -28,7 +28,7 @@ impl Examination {
         }
     }
 
-    /// Takes an intact record into its group. `false` if it cannot stand where it does.
+    /// Applies an intact record to its group. Returns false if it is invalid at this position.
     pub(super) fn take_in(
         &mut self,
         segment: &SegmentHeader,
@@ -80,7 +80,7 @@ impl Examination {
         }
     }
 
-    /// Keeps the entries that are asked for in step with the log.
+    /// Updates the collected entries for one record.
     fn tagged_keep(&mut self, found: &Found, body: &Bytes) {
         let header = &found.header;
         let tagged = self.tagged.entry(header.group).or_default();
@@ -101,7 +101,7 @@ impl Examination {
     }
 }
 
-/// Whether a base record says what became of the log when it was written.
+/// Returns true if a base record's tag agrees with the log before it.
 fn base_is_true(group: &GroupIndex, header: &RecordHeader) -> bool {
     let id = Id {
         term: header.term,
@@ -112,7 +112,7 @@ fn base_is_true(group: &GroupIndex, header: &RecordHeader) -> bool {
     is_possible && group.holds(id).is_none_or(|is_held| is_held != is_emptied)
 }
 
-/// What a carry says, if that can be.
+/// Decodes a carry, or returns `None` if its content is impossible.
 fn carried(version: u32, header: &RecordHeader, body: &Bytes) -> Option<Carried> {
     let last = Id {
         term: header.term,
@@ -120,7 +120,7 @@ fn carried(version: u32, header: &RecordHeader, body: &Bytes) -> Option<Carried>
     };
     let has_state = header.tag & CARRY_HAS_STATE != 0;
     let (base, state) = if version < VERSION_WITH_BASES {
-        // Where nothing is known of a base, the log begins behind what was carried.
+        // Version 1 has no bases, so the log begins after the carried entry.
         let base = Base {
             id: last,
             stamp: header.stamp,

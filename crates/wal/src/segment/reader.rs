@@ -1,4 +1,4 @@
-//! Reading a segment's records in order, and judging the place where they stop.
+//! Reads a segment's records in order, and examines the position where they stop.
 
 use std::io;
 
@@ -12,16 +12,16 @@ use crate::format::{
     SEGMENT_HEADER_BYTES, padding_bytes, record_bytes,
 };
 
-/// How much is read at once. Memory is bounded by it: bodies are checked piece by piece.
+/// The size of one read. Bodies are checked in pieces, so this bounds memory.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// A part of a file in memory, read ahead.
 struct Window<'a> {
     file: &'a dyn File,
-    /// No more than this is read at once: the chunk, or less if the file is smaller.
+    /// The read size: a chunk, or the file's length if that is less.
     ahead: usize,
     start: u64,
-    /// What was read from `start` on is the first `filled` bytes.
+    /// The first `filled` bytes hold the file's content from `start` on.
     bytes: Vec<u8>,
     filled: usize,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Found {
     pub(crate) header: RecordHeader,
 }
 
-/// What stands at the current offset.
+/// The item at the current offset.
 pub(crate) enum Step {
     Record(Found),
     Stop(Stop),
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Where the next record begins, or the walk stopped.
+    /// Returns the offset of the next record, or of the stop.
     pub(crate) fn offset(&self) -> u64 {
         self.offset
     }
@@ -135,7 +135,7 @@ impl<'a> Reader<'a> {
         }))
     }
 
-    /// Moves behind a record that [`Reader::look`] found.
+    /// Moves past a record that [`Reader::look`] found.
     pub(crate) fn advance(&mut self, found: &Found) {
         let (_, checksum) = found.header.encode(self.seed, found.offset);
         self.chain = checksum;
@@ -143,7 +143,7 @@ impl<'a> Reader<'a> {
         self.offset = found.offset + record_bytes(u64::from(found.header.body_bytes));
     }
 
-    /// The body of a record that [`Reader::look`] found: its length is proven by then.
+    /// Reads the body of a record that [`Reader::look`] has verified.
     pub(crate) fn body(&mut self, found: &Found) -> io::Result<Bytes> {
         let len = found.header.body_bytes as usize;
         let bytes = self
@@ -152,7 +152,7 @@ impl<'a> Reader<'a> {
         Ok(Bytes::copy_from_slice(bytes))
     }
 
-    /// The first bytes of such a body, at most a chunk of them.
+    /// Reads the start of a verified body, at most one chunk.
     pub(crate) fn body_start(&mut self, found: &Found, bytes_max: usize) -> io::Result<Bytes> {
         let len = bytes_max
             .min(CHUNK_BYTES)
@@ -163,9 +163,8 @@ impl<'a> Reader<'a> {
         Ok(Bytes::copy_from_slice(bytes))
     }
 
-    /// Moves on to the next record header that is intact in itself, taking what it says of the record
-    /// before it for true, and says what it found: `Records` if it moved. Stays where it is if there
-    /// is none.
+    /// Skips to the next intact record header and adopts its chain value. Returns `Records` if
+    /// there is one; otherwise stays in place.
     pub(crate) fn skip_to_intact(&mut self) -> io::Result<Behind> {
         let mut at = self.offset;
         let mut passed = Behind::Zeros;
@@ -185,8 +184,8 @@ impl<'a> Reader<'a> {
         Ok(passed)
     }
 
-    /// Whether what stands at the current offset looks like a record of which only a part was
-    /// written: a whole sector of it is zeros, or its last byte is.
+    /// Returns true if the current record looks partly written: one of its sectors, or its last
+    /// byte, is zero.
     pub(crate) fn is_torn_shape(&mut self, stop: Stop) -> io::Result<bool> {
         let offset = self.offset;
         let len = match stop {
@@ -216,10 +215,10 @@ impl<'a> Reader<'a> {
         Ok(last_byte == 0)
     }
 
-    /// What stands from the current offset to the end of the segment.
+    /// Classifies the bytes from the current offset to the end of the segment.
     ///
-    /// A header counts as proof whether its body is intact or not: its checksum covers the mark, and
-    /// the mark was true when it was computed.
+    /// An intact header is proof even if its body is damaged, because its own checksum covers the
+    /// durable mark.
     pub(crate) fn behind(&mut self) -> io::Result<Behind> {
         let stop = self.offset;
         let mut behind = Behind::Zeros;
@@ -252,8 +251,7 @@ impl<'a> Reader<'a> {
         Ok(behind)
     }
 
-    /// The end of the last byte from the current offset on that is not zero; the current offset if
-    /// there is none.
+    /// Returns the offset after the last nonzero byte, but at least the current offset.
     pub(crate) fn content_end(&mut self) -> io::Result<u64> {
         let mut end = self.offset;
         let mut at = self.offset;
@@ -310,7 +308,6 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Whether all of these bytes are zeros.
 pub(crate) fn is_zeros(bytes: &[u8]) -> bool {
     static ZEROS: [u8; 4096] = [0; 4096];
     bytes

@@ -10,8 +10,8 @@ use crate::format::{
     DiskKind, END_MARK, RecordHeader, SEGMENT_HEADER_BYTES, padding_bytes, record_bytes,
 };
 
-/// Bodies from this size on are handed to the kernel where they are; smaller ones are copied next to
-/// their headers, because a copy of a few KiB costs less than another element of the vector.
+/// Bodies of at least this size are written without a copy. For smaller ones, a copy is cheaper
+/// than another element in the I/O vector.
 const GATHER_BODY_BYTES: usize = 32 << 10;
 
 /// Zeros are written ahead in pieces of this size, and synced piece by piece, so that a batch that
@@ -22,11 +22,11 @@ pub(crate) const ZERO_PIECE_BYTES: u64 = 512 << 10;
 pub(crate) struct Writer {
     pub(crate) file: Box<dyn File>,
     pub(crate) segment: u64,
-    /// The format's version that its header names.
+    /// The format version in the segment's header.
     pub(crate) version: u32,
     pub(crate) segment_bytes: u64,
     pub(crate) seed: u32,
-    /// Where the next record goes.
+    /// The offset of the next record.
     pub(crate) end: u64,
     /// The chain value there.
     pub(crate) chain: u32,
@@ -65,15 +65,15 @@ impl Writer {
         Ok(())
     }
 
-    /// Whether zeros can still be written ahead of the records.
+    /// Returns true if part of the segment has not been filled with zeros yet.
     pub(crate) fn can_zero_ahead(&self) -> bool {
         self.zero_from() < self.segment_bytes
     }
 
-    /// Writes one piece of zeros ahead of the records, and syncs.
+    /// Writes and syncs one piece of zeros ahead of the records.
     ///
-    /// The file system has the space, but marks it as unwritten; the first write to such a place
-    /// changes the file's metadata, and the sync behind it must then write the journal too.
+    /// The first write to preallocated space changes file metadata, which makes the next sync write
+    /// the journal too. This moves that cost out of the commit path.
     pub(crate) fn zero_ahead(&mut self) -> io::Result<()> {
         let from = self.zero_from();
         let len = ZERO_PIECE_BYTES.min(self.segment_bytes - from);
@@ -135,7 +135,7 @@ enum Piece {
     Shared(Bytes),
 }
 
-/// What goes into a record besides what the log adds.
+/// The fields of a record that the caller supplies.
 pub(crate) struct Content<'a> {
     pub(crate) kind: DiskKind,
     pub(crate) group: u64,
@@ -147,7 +147,7 @@ pub(crate) struct Content<'a> {
 }
 
 impl Batch {
-    /// Empties the batch; what is pushed next goes to the end of `writer`.
+    /// Empties the batch, and positions it at the end of `writer`.
     pub(crate) fn restart(&mut self, writer: &Writer) {
         self.buffer.clear();
         self.pieces.clear();

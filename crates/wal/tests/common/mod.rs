@@ -1,4 +1,4 @@
-//! What the tests share: a small log on a simulated disk.
+//! Shared test support: a small log on a simulated disk.
 #![allow(dead_code, reason = "each test file uses a part")]
 
 use std::path::{Path, PathBuf};
