@@ -1,43 +1,34 @@
-//! The file seam: everything Quorate asks of a disk goes through the two traits of this crate.
+//! The file system interface through which Quorate accesses its data.
 //!
-//! # Why a seam
+//! Testing durability requires a disk that can lose power. Storage code therefore uses the [`Vfs`]
+//! and [`File`] traits instead of `std::fs`. There are three implementations:
 //!
-//! A log that promises to survive power loss can only be tested on a disk whose power can be cut.
-//! So `wal` never names `std::fs`: it holds a [`Vfs`] and the [`File`]s that it opened there. The
-//! same code then runs over
+//! - [`StdVfs`] uses real files.
+//! - [`MemVfs`] simulates a disk in memory. It can crash at any operation, tear writes, lose
+//!   directory entries, fail, fill up and flip bits, all from one seed.
+//! - [`LossyVfs`] uses real files but keeps unsynced writes in the process. `kill -9` then loses
+//!   them as a power cut would.
 //!
-//! - [`StdVfs`], the real files of this machine;
-//! - [`MemVfs`], a disk in memory that keeps what a device has durably apart from what a process
-//!   merely wrote, and that can crash at any operation, tear writes by sector, forget directory
-//!   entries, fail, fill up and flip bits, all from one seed;
-//! - [`LossyVfs`], real files under a real process whose writes stay in the process until they are
-//!   synced, so that `kill -9`, which on its own loses nothing the kernel already holds, loses
-//!   exactly what a power cut could.
+//! # Guarantees
 //!
-//! # What the traits promise
+//! The traits promise only the part of POSIX on which crash-safe software can rely:
 //!
-//! They are the part of POSIX that crash-safe software may rely on, and no more:
+//! - A write is *visible* at once, but *durable* only after a successful [`File::sync_data`] of
+//!   that file. Until then, any subset of its sectors may survive a crash ([`SECTOR_BYTES`]).
+//! - Creating, renaming or removing a file is durable only after [`Vfs::sync_dir`]. A rename is
+//!   atomic: after a crash, the file has either the old or the new name.
+//! - After a failed sync, all writes since the last successful one are in doubt. Another sync
+//!   proves nothing, because Linux marks the failed pages clean (Rebello et al., "Can Applications
+//!   Recover from fsync Failures?", USENIX ATC 2020). [`MemVfs`] does the same.
+//! - Writes may be short, as with `pwrite(2)`. [`File::write_all_at`] loops.
 //!
-//! - A write is *visible* to every later read at once, and *durable* only after a later
-//!   [`File::sync_data`] of the same file has returned `Ok`. Before that any subset of its 512-byte
-//!   sectors may survive a crash, in any order ([`SECTOR_BYTES`]).
-//! - A name that was created, renamed or removed is durable only after [`Vfs::sync_dir`] of its
-//!   directory. A rename is atomic: after a crash either name points at the file, never none.
-//! - After a failed `sync_data` nothing is known about any write since the last successful one, and
-//!   calling it again proves nothing: Linux marks the pages clean although they never arrived
-//!   (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020).
-//!   [`MemVfs`] behaves so as well.
-//! - Writes may be short, as `pwrite(2)` may; [`File::write_all_at`] loops.
+//! Callers hold `Arc<dyn Vfs>` and `Box<dyn File>`, so a process chooses its disk at startup. The
+//! indirect call is negligible beside a system call.
 //!
-//! The traits are object-safe: callers hold `Arc<dyn Vfs>` and `Box<dyn File>`, so the choice of disk
-//! is made once, at run time, where a process starts. One indirect call beside a system call cannot
-//! be measured.
+//! # Not included
 //!
-//! # What is left out
-//!
-//! No policy: no retry, no buffering, no naming of files, no knowledge of what the bytes mean. No
-//! seek position either: all access is positional, so readers and the writer share nothing.
-//! Moving or removing directories is not offered, because nothing needs it.
+//! The traits have no policy for retries, buffering or file names. All access is positional, so
+//! readers and writers share no seek position. Directories cannot be moved or removed.
 
 mod lossy;
 mod mem;
@@ -52,10 +43,8 @@ pub use crate::lossy::{LossyVfs, SyncMode};
 pub use crate::mem::{Crash, Fault, MemVfs, OperationKind};
 pub use crate::std_vfs::StdVfs;
 
-/// The unit that a disk writes whole or not at all.
-///
-/// Disks with 4096-byte physical sectors still promise it for 512 bytes, and every kernel block
-/// layer is built on it, so it is the weakest promise worth designing for.
+/// The unit that a disk writes atomically. Disks with larger physical sectors also guarantee this
+/// size.
 pub const SECTOR_BYTES: usize = 512;
 
 /// A disk: a tree of directories and files.
@@ -63,7 +52,7 @@ pub const SECTOR_BYTES: usize = 512;
 /// `Send + Sync`, because the disk thread and offline tools share one through an `Arc`.
 pub trait Vfs: Send + Sync {
     /// Creates a file for reading and writing. Fails with [`io::ErrorKind::AlreadyExists`] if the
-    /// name is taken: whoever wants to replace a file writes a new one and renames it over.
+    /// name is taken. To replace a file, rename a new one over it.
     fn create(&self, path: &Path) -> io::Result<Box<dyn File>>;
 
     /// Opens an existing file for reading and writing.
@@ -73,24 +62,22 @@ pub trait Vfs: Send + Sync {
     /// that they can inspect a read-only copy of a data directory.
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn File>>;
 
-    /// Renames a file within its directory, replacing what has the new name. Atomic, and durable
-    /// after [`Vfs::sync_dir`].
+    /// Atomically renames a file within its directory, replacing any file at `to`. Durable after
+    /// [`Vfs::sync_dir`].
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file's name. Durable after [`Vfs::sync_dir`].
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// The names in a directory, sorted, so that no order of the file system can show.
+    /// Returns the names in a directory, sorted so that the result is deterministic.
     fn list(&self, dir: &Path) -> io::Result<Vec<OsString>>;
 
-    /// Creates a directory and whatever is missing above it. See [`create_dir_durable`] for the form
-    /// that survives a crash.
+    /// Creates a directory and its missing parents. [`create_dir_durable`] also syncs them.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 
     /// Makes the names in a directory durable, as they are now.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Whether anything has this name.
     fn exists(&self, path: &Path) -> io::Result<bool>;
 
     /// Takes an exclusive lock on the file of this name, creating it if it is missing.
@@ -122,12 +109,12 @@ pub trait File: Send {
     /// inside cannot run out of it. New bytes read as zeros.
     fn allocate(&mut self, len: u64) -> io::Result<()>;
 
-    /// Cuts the file to `len` bytes, if it is longer, and gives the space behind them back. Durable after the next
-    /// sync, if not before.
+    /// Shortens the file to `len` bytes if it is longer, and frees the space. Durable after the
+    /// next sync at the latest.
     fn truncate(&mut self, len: u64) -> io::Result<()>;
 
-    /// Lets go of what the kernel keeps of a range in memory, so that the next read asks the disk. It is a
-    /// wish: what is not durable stays, and where the system has no such call nothing happens.
+    /// Advises the kernel to drop a range from its cache, so that the next read reaches the disk.
+    /// Unsynced pages stay, and some systems ignore the advice.
     fn forget_cached(&self, _offset: u64, _len: u64) -> io::Result<()> {
         Ok(())
     }
@@ -135,7 +122,6 @@ pub trait File: Send {
     /// The file's length in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -184,7 +170,7 @@ pub trait File: Send {
 /// A held lock; dropping it releases it.
 pub trait Lock: Send {}
 
-/// Turns "no progress" into an error and an interrupted call into no progress made yet.
+/// Maps a write of zero bytes to an error, and an interrupted write to `Ok(0)`.
 fn checked_progress(result: io::Result<usize>) -> io::Result<usize> {
     match result {
         Ok(0) => Err(io::ErrorKind::WriteZero.into()),
@@ -193,7 +179,6 @@ fn checked_progress(result: io::Result<usize>) -> io::Result<usize> {
     }
 }
 
-/// The bytes of some buffers in one.
 fn concatenated(buffers: &[IoSlice<'_>]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(buffers.iter().map(|buffer| buffer.len()).sum());
     for buffer in buffers {
@@ -202,8 +187,8 @@ fn concatenated(buffers: &[IoSlice<'_>]) -> Vec<u8> {
     bytes
 }
 
-/// Whether an error means that the disk, or this user's share of it, is full. It is the one disk
-/// error that says nothing about the bytes already written.
+/// Returns true if the disk is full or the quota is exhausted. Unlike other errors, this casts no
+/// doubt on earlier writes.
 pub fn is_no_space(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -211,12 +196,10 @@ pub fn is_no_space(error: &io::Error) -> bool {
     )
 }
 
-/// Creates `dir` and whatever is missing above it so that it survives a crash: the directory above
-/// each new name is synced.
+/// Durably creates `dir` and its missing parents.
 ///
-/// So is the one above the lowest directory that is there already: a process that was killed may have
-/// created it and not come so far. Names are created and synced from the top down, so all above that
-/// one are durable.
+/// The deepest existing directory is made durable too, because a killed process may have created it
+/// without a sync. Its ancestors are already durable, because creation proceeds from the top.
 pub fn create_dir_durable(vfs: &dyn Vfs, dir: &Path) -> io::Result<()> {
     let mut missing: Vec<&Path> = Vec::new();
     for path in dir.ancestors() {
@@ -236,8 +219,8 @@ pub fn create_dir_durable(vfs: &dyn Vfs, dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the name of a directory durable that was found. Where the directory above cannot be opened or
-/// changed, or knows no sync, no earlier run of this program has made the name either.
+/// Makes an existing directory's name durable. Ignores a parent that is inaccessible, read-only or
+/// cannot be synced, because this program cannot have created the name there.
 fn sync_found_name(vfs: &dyn Vfs, path: &Path) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
     if path.file_name().is_none() {

@@ -8,26 +8,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::{File, Lock, Vfs, concatenated};
 
-/// What [`File::sync_data`] does in a [`LossyVfs`].
+/// The behaviour of [`File::sync_data`] in a [`LossyVfs`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncMode {
-    /// Writes through what is pending, then syncs the real file.
+    /// Writes the pending data, then syncs the real file.
     Real,
-    /// Reports success and does nothing, as a server that forgot to sync would. A test that kills
-    /// such a server must see acknowledged writes missing; if it does not, the test is blind.
+    /// Does nothing and reports success. A durability test must detect the resulting data loss.
     Nothing,
 }
 
-/// A wrapper that keeps every write in the memory of the process until its file is synced.
+/// A test wrapper that keeps writes in process memory until their file is synced.
 ///
-/// `kill -9` does not lose what a process wrote: the kernel has it. So a test that kills a real
-/// process cannot tell a server that syncs from one that does not, unless the un-synced writes are
-/// where the kill reaches them. Here they are. Reads see them, also through other handles to the
-/// same path, because a file's pending writes belong to its name and not to the handle.
+/// Normally the kernel keeps unsynced writes after `kill -9`, so a kill cannot reveal a missing
+/// sync. With this wrapper it does. All handles to a path see its pending writes.
 ///
-/// Names are passed on at once: a process's death is no test of directory syncs ([`crate::MemVfs`]
-/// is). Memory grows by what is not synced; this is for tests, and a server offers it only by a
-/// hidden setting.
+/// Directory operations pass through at once; [`crate::MemVfs`] tests those. Memory grows with the
+/// unsynced data, so the server offers this only through a hidden setting.
 #[derive(Clone)]
 pub struct LossyVfs {
     inner: Arc<dyn Vfs>,
@@ -139,7 +135,7 @@ impl Overlay {
             .unwrap_or(0)
     }
 
-    /// Lays the pending writes over what was read from the real file.
+    /// Copies the pending writes over bytes read from the real file.
     fn apply(&self, offset: u64, buffer: &mut [u8]) {
         let end = offset + buffer.len() as u64;
         for (start, bytes) in &self.writes {
@@ -216,7 +212,7 @@ impl File for LossyFile {
     }
 }
 
-/// Locks, also when another thread panicked while it held the lock: the data is plain bytes.
+/// Locks `mutex` and ignores poisoning, because it guards only plain bytes.
 fn guard<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -13,37 +13,31 @@ use crate::mem::disk::Disk;
 pub use crate::mem::faults::{Fault, OperationKind};
 use crate::{File, Lock, Vfs, concatenated};
 
-/// What a crash does to what was written and not synced.
+/// The effect of a crash on unsynced data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// The process died and the kernel lived: everything written is there for the next process to read.
-    /// What was not synced is no more durable for it: it goes with the next loss of power, unless a sync
-    /// by the next process comes before.
+    /// Only the process dies. Unsynced data stays readable, but a later power loss can still
+    /// destroy it.
     Process,
-    /// The power failed before the device had written anything that was not synced.
+    /// The power fails, and all unsynced data is lost.
     LoseUnsynced,
-    /// The power failed in the middle: of each file any subset of the un-synced sectors is there, of
-    /// each directory the un-synced changes up to some point. Drawn from the disk's seed.
+    /// The power fails during writeback. Each file keeps a random subset of its unsynced sectors,
+    /// and each directory a random prefix of its unsynced changes.
     Torn,
 }
 
-/// A disk in memory. Clones are handles to the same disk.
+/// A simulated disk. Clones are handles to the same disk.
 ///
-/// Every file has what a reader sees and what the device durably has; see the crate's promises for
-/// when the one becomes the other. Directories keep their un-synced changes in order, and a crash
-/// keeps a prefix of them, which is what the journals of ext4 and XFS and the log of Btrfs do;
-/// the sectors of files are kept or lost each on its own.
+/// Each file has a visible and a durable content. A crash keeps or loses each unsynced sector
+/// independently. It keeps a prefix of each directory's unsynced changes, as ext4, XFS and Btrfs
+/// do. The same seed and calls always produce the same disk.
 ///
-/// All that is random is drawn from the seed given at construction and from nothing else, and no
-/// operation depends on time or on addresses: the same calls give the same disk, byte for byte.
+/// # Crashing at every operation
 ///
-/// # Crash at operation n
-///
-/// Every create, write, sync, rename, remove and allocation counts as one operation. A harness runs a
-/// script once to learn [`MemVfs::operations`], and then once for each n with
-/// [`MemVfs::halt_at_operation`]: the power fails *in* that operation, which returns an error, as
-/// does all that follows. [`MemVfs::crash`] then decides what the device has and turns the power
-/// on again. Handles opened before stay dead for ever, like those of a process that is gone.
+/// Each create, write, sync, rename, removal and allocation is one operation. Run a script once and
+/// read [`MemVfs::operations`]. Then repeat it for each number with [`MemVfs::halt_at_operation`].
+/// The power fails during that operation, so it and all later ones return errors. [`MemVfs::crash`]
+/// decides which data survives and restores the power. Earlier handles stay invalid.
 #[derive(Clone)]
 pub struct MemVfs {
     disk: Arc<Mutex<Disk>>,
@@ -57,13 +51,13 @@ impl MemVfs {
         }
     }
 
-    /// Ends the process, or cuts the power and turns it on again. Locks are released, handles die, a planned halt and
-    /// planned faults are forgotten; capacity and sync mode stay.
+    /// Simulates a crash and restart. It releases locks, invalidates handles and clears planned
+    /// faults. Capacity and sync mode stay.
     pub fn crash(&self, crash: Crash) {
         self.disk().crash(crash);
     }
 
-    /// How many operations that change the disk were begun so far.
+    /// Returns the number of modifying operations started so far.
     pub fn operations(&self) -> u64 {
         self.disk().faults.operations()
     }
@@ -91,25 +85,24 @@ impl MemVfs {
         }
     }
 
-    /// Another disk with the same contents, durable and not. Nothing that is open here is open there.
+    /// Copies the disk, including unsynced data but not open handles.
     pub fn copy(&self) -> MemVfs {
         MemVfs {
             disk: Arc::new(Mutex::new(self.disk().copy())),
         }
     }
 
-    /// The bytes that all files together have.
+    /// Returns the total size of all files.
     pub fn used_bytes(&self) -> u64 {
         self.disk().used_bytes()
     }
 
-    /// Limits the bytes that all files together may have; `None` lifts the limit.
+    /// Limits the total size of all files. `None` removes the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.disk().capacity = bytes;
     }
 
-    /// Turns every file sync into a success that does nothing: a lying disk, or a server that
-    /// forgot. It exists to show that a test would notice.
+    /// Makes file syncs succeed without effect, to show that a test detects a missing sync.
     pub fn set_sync_does_nothing(&self, nothing: bool) {
         self.disk().sync_does_nothing = nothing;
     }
@@ -121,8 +114,8 @@ impl MemVfs {
         Ok(disk.inode(inode)?.live().to_vec())
     }
 
-    /// Puts `bytes` into a file at `offset`, durably and behind everybody's back: rot, a misdirected
-    /// write, or a test's own damage. Grows the file if it must; creates it if it is missing.
+    /// Durably overwrites part of a file, to simulate damage. Creates or extends the file if
+    /// needed.
     pub fn overwrite(&self, path: &Path, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.disk().overwrite(path, offset, bytes)
     }

@@ -15,7 +15,7 @@ const DIRECTORY_MODE: u32 = 0o700;
 /// Zeros are written in pieces of this size where a file system cannot allocate.
 const ZERO_CHUNK_BYTES: usize = 1 << 20;
 
-/// More buffers than this in one call are an error on Linux (`IOV_MAX`); the rest is left to the next.
+/// The most buffers in one call on Linux (`IOV_MAX`).
 #[cfg(not(target_vendor = "apple"))]
 const VECTOR_MAX: usize = 1024;
 
@@ -125,8 +125,8 @@ impl StdFile {
         }
     }
 
-    /// What [`File::allocate`] does where the file system cannot: writes the missing zeros. A failure
-    /// half-way leaves a longer file whose new bytes are zeros, which the caller removes.
+    /// Emulates [`File::allocate`] by writing zeros. A failure can leave a longer file, which the
+    /// caller removes.
     fn write_zeros_to(&mut self, len: u64) -> io::Result<()> {
         let zeros = vec![0; ZERO_CHUNK_BYTES];
         let mut offset = self.file.metadata()?.len();

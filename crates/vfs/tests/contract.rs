@@ -1,4 +1,4 @@
-//! What every disk promises, for all three of them.
+//! Tests the `Vfs` contract on all three implementations.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};

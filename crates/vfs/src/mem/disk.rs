@@ -22,20 +22,20 @@ pub(super) struct Disk {
     pub(super) locks: BTreeSet<PathBuf>,
     /// Rises at every crash; a handle of an earlier epoch is dead.
     pub(super) epoch: u64,
-    /// How many handles there are to each file, of this epoch.
+    /// The number of open handles to each file in this epoch.
     open: BTreeMap<u64, u32>,
-    /// Files that are there only because they are open.
+    /// Deleted files that are still open.
     nameless: BTreeSet<u64>,
 }
 
-/// What a name stands for.
+/// The target of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Node {
     File(u64),
     Directory,
 }
 
-/// A directory's names as seen, as durable, and the changes in between, oldest first.
+/// A directory's visible names, its durable names, and the unsynced changes in order.
 #[derive(Clone, Default)]
 struct Directory {
     live: BTreeMap<OsString, Node>,
@@ -52,7 +52,7 @@ enum Change {
     Remove {
         name: OsString,
     },
-    /// `replaces`: something had the new name.
+    /// `replaces` is true if `to` already existed.
     Rename {
         from: OsString,
         to: OsString,
@@ -68,7 +68,7 @@ impl Directory {
 }
 
 impl Change {
-    /// Whether a file may have lost its last name.
+    /// Returns true if a file may have lost its last name.
     fn drops_a_file(&self) -> bool {
         match self {
             Change::Add { .. } => false,
@@ -112,7 +112,7 @@ impl Disk {
         }
     }
 
-    /// A disk with the same contents, that nobody uses.
+    /// Copies the content, without handles, locks or faults.
     pub(super) fn copy(&self) -> Disk {
         let named = |inode: &u64| !self.nameless.contains(inode);
         let inodes = self.inodes.iter().filter(|(inode, _)| named(inode));
@@ -288,7 +288,7 @@ impl Disk {
         self.end(written)
     }
 
-    /// How many bytes can be written at `offset` before the disk is full.
+    /// Returns the number of bytes that fit at `offset` before the disk is full.
     fn room_in(&self, inode: u64, offset: u64) -> u64 {
         let Some(capacity) = self.capacity else {
             return u64::MAX;
@@ -349,12 +349,12 @@ impl Disk {
         Ok(())
     }
 
-    /// There is one more handle to a file.
+    /// Counts a new handle.
     pub(super) fn opened(&mut self, inode: u64) {
         *self.open.entry(inode).or_default() += 1;
     }
 
-    /// There is one less. With the last one goes a file that has no name any more.
+    /// Releases a handle, and frees a deleted file after its last one.
     pub(super) fn closed(&mut self, inode: u64) {
         let Some(handles) = self.open.get_mut(&inode) else {
             return;
@@ -377,7 +377,7 @@ impl Disk {
         self.faults.reset();
         self.locks.clear();
         let is_torn = match crash {
-            // The kernel lives on, and with it everything that the device does not have yet.
+            // The kernel survives and keeps the unsynced data.
             Crash::Process => return,
             Crash::LoseUnsynced => false,
             Crash::Torn => true,
@@ -399,8 +399,8 @@ impl Disk {
         }
     }
 
-    /// A directory whose own name did not survive takes all below it along. Parents sort before
-    /// their children, so one pass in order is enough.
+    /// Drops directories whose name, or an ancestor's, was lost. Parents sort before their
+    /// children, so one pass is enough.
     fn drop_unreachable_directories(&mut self) {
         let mut reachable: BTreeSet<PathBuf> = BTreeSet::new();
         for path in self.directories.keys() {
@@ -418,7 +418,7 @@ impl Disk {
         self.directories.retain(|path, _| reachable.contains(path));
     }
 
-    /// Forgets inodes that no name leads to, now or after a crash, unless they are open.
+    /// Frees closed inodes that have no visible, durable or pending name.
     fn collect(&mut self) {
         let mut named: BTreeSet<u64> = BTreeSet::new();
         for directory in self.directories.values() {
@@ -455,7 +455,7 @@ impl Disk {
         }
     }
 
-    /// The result of an operation that was carried out: an error if the power failed in it.
+    /// Returns `value`, or an error if the power failed during the operation.
     fn end<T>(&self, value: T) -> io::Result<T> {
         self.check_power(self.epoch)?;
         Ok(value)

@@ -1,4 +1,4 @@
-//! What is to go wrong, and the counter that says when.
+//! Planned faults and operation counters.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,33 +7,24 @@ use std::path::{Path, PathBuf};
 /// An operation that a [`crate::MemVfs`] counts and can make fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OperationKind {
-    /// A file is created.
     Create,
-    /// Bytes are written to a file.
     Write,
-    /// A file is synced.
     Sync,
-    /// A file is allocated to a length.
     Allocate,
-    /// A file is cut to a length.
     Truncate,
-    /// A file is renamed.
     Rename,
-    /// A file's name is removed.
     Remove,
-    /// Directories are created.
     CreateDirectory,
-    /// A directory is synced.
     SyncDirectory,
-    /// Bytes are read from a file. Can fail, but does not count as an operation that changes the disk.
+    /// Reads can fail, but do not count as modifying operations.
     Read,
 }
 
-/// What goes wrong with an operation.
+/// A way in which an operation fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The device fails (`EIO`). A failed sync loses what was not durable, although readers go on
-    /// seeing it and the next sync reports success, as on Linux.
+    /// The device fails (`EIO`). As on Linux, a failed sync loses the unsynced data, although reads
+    /// still see it and the next sync succeeds.
     Io,
     /// The disk is full (`ENOSPC`).
     NoSpace,
@@ -42,7 +33,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// The error it shows as; a short write is none.
+    /// Returns the fault's error. A short write has none.
     pub(super) fn error(self) -> Option<io::Error> {
         match self {
             Fault::Io => Some(io::Error::from_raw_os_error(EIO)),
@@ -61,7 +52,7 @@ pub(super) struct Faults {
     operations: u64,
     /// The power fails in the operation of this number.
     pub(super) halt_at: Option<u64>,
-    /// Set when it has; everything fails until the crash is carried out.
+    /// The operation in which the power failed. All later ones fail until the crash is simulated.
     pub(super) halted_in: Option<(OperationKind, PathBuf)>,
     /// Operations begun of each kind.
     counts: BTreeMap<OperationKind, u64>,
@@ -79,9 +70,8 @@ impl Faults {
         self.planned.insert((kind, begun + nth), fault);
     }
 
-    /// Counts an operation and returns the fault planned for it. If the power fails in it,
-    /// `halted_in` is set; the caller carries out what may still happen and then returns
-    /// [`power_is_off`].
+    /// Counts an operation and returns its planned fault. If this sets `halted_in`, the caller
+    /// applies the operation's partial effect and returns [`power_is_off`].
     pub(super) fn begin(&mut self, kind: OperationKind, path: &Path) -> Option<Fault> {
         let count = self.counts.entry(kind).or_insert(0);
         *count += 1;
@@ -95,12 +85,11 @@ impl Faults {
         fault
     }
 
-    /// Whether the power is off.
     pub(super) fn halted(&self) -> bool {
         self.halted_in.is_some()
     }
 
-    /// Forgets what was planned; the counters go on.
+    /// Clears planned faults but keeps the counters.
     pub(super) fn reset(&mut self) {
         self.halt_at = None;
         self.halted_in = None;

@@ -1,4 +1,4 @@
-//! One file: what a reader sees, what the device has, and the writes in between.
+//! A simulated file, with its visible content, durable content and pending writes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,13 +8,13 @@ use crate::mem::disk::Random;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inode {
-    /// What a reader sees.
+    /// The content that reads return.
     live: Vec<u8>,
-    /// What survives a crash for certain.
+    /// The content that is certain to survive a crash.
     durable: Vec<u8>,
     /// The writes since the last sync, oldest first, cut at sector boundaries.
     pending: Vec<Piece>,
-    /// A sync failed since the power was last off: readers see what the device never gets.
+    /// A sync has failed since the last power loss, so `live` has data that never becomes durable.
     has_lost_writes: bool,
 }
 
@@ -84,8 +84,7 @@ impl Inode {
         }
     }
 
-    /// A sync that failed: the kernel marks the pages clean, so the device never gets them, and
-    /// readers go on seeing them.
+    /// Simulates a failed sync: pending writes stay visible but never reach the device.
     pub(super) fn sync_failed(&mut self) {
         self.has_lost_writes |= !self.pending.is_empty();
         self.pending.clear();
@@ -109,8 +108,7 @@ impl Inode {
             .retain(|piece| piece.offset + piece.bytes.len() <= len);
     }
 
-    /// Leaves only what the device has when the power fails: what was synced, and of the rest nothing
-    /// or any part.
+    /// Drops unsynced data. If `is_torn`, a random part survives.
     pub(super) fn lose_power(&mut self, is_torn: bool, random: &mut Random) {
         let is_durable = self.pending.is_empty()
             && !self.has_lost_writes
@@ -126,8 +124,8 @@ impl Inode {
         self.live.clone_from(&self.durable);
     }
 
-    /// Of the writes to each sector, a prefix arrives: a sector holds one of the states it had since
-    /// the last sync. The length is the old one or the new one, and never cuts what arrived.
+    /// Makes a random prefix of each sector's writes durable. The file gets its old or new length,
+    /// extended to cover the surviving writes.
     fn tear(&mut self, random: &mut Random) {
         if random.below(2) == 1 {
             self.durable
