@@ -1,9 +1,8 @@
-//! Doubles as text, exactly as Redis 7.0 prints them.
+//! Formats doubles exactly as Redis 7.0 does, like C's `%.17g`.
 //!
-//! Redis 7.0 formats with C's `%.17g`. The text is part of the protocol, and it must be the same on every
-//! replica and every platform, so it is made here and not by a C library: seventeen significant digits of the
-//! exact binary value, correctly rounded, trailing zeros removed, in scientific notation when the exponent is
-//! below -4 or above 16.
+//! The text must be identical on every platform, so no C library is used. It has 17 correctly
+//! rounded significant digits, without trailing zeros. Exponents below -4 or above 16 use
+//! scientific notation.
 
 use std::fmt::Write;
 
@@ -12,7 +11,7 @@ use crate::number::parse_i64;
 /// The significant digits of `%.17g`: enough that every double reads back as itself.
 const SIGNIFICANT_DIGITS: usize = 17;
 
-/// Integers up to here print as themselves, without the detour over their digits.
+/// Whole numbers up to this size take the faster integer path.
 const INTEGER_MAX: f64 = 1e15;
 
 /// A double as Redis 7.0 prints it: `%.17g`, `inf`, `-inf`, `nan`.
@@ -53,7 +52,7 @@ impl DoubleText {
             text.push(itoa::Buffer::new().format(value as i64).as_bytes());
         } else {
             let mut scientific = DoubleText::default();
-            // There is room for it, so it cannot fail; a text cut short would show in the first test.
+            // Writing to a `DoubleText` never fails, and the text always fits.
             let _ = write!(scientific, "{:.*e}", SIGNIFICANT_DIGITS - 1, value);
             text.lay_out(scientific.as_bytes());
         }
@@ -107,7 +106,8 @@ impl DoubleText {
         }
     }
 
-    /// Adds digits with a decimal point after the first `integral` of them, filling up with zeros before it.
+    /// Appends `digits` with a decimal point after the first `integral`, padding with zeros if
+    /// there are fewer.
     fn push_with_point(&mut self, digits: &[u8], integral: usize) {
         if digits.len() <= integral {
             self.push(digits);

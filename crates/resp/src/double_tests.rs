@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::format_double;
 
-/// What `redis-server` 7.0.15 prints for these, as does every C library with `%.17g`.
+/// The expected texts come from `redis-server` 7.0.15.
 #[test]
 #[expect(
     clippy::approx_constant,
@@ -54,7 +54,7 @@ fn prints_what_redis_prints() {
         (4503599627370497.5, "4503599627370498"),
         (99999999999999990.0, "99999999999999984"),
         (1.0 - f64::EPSILON / 2.0, "0.99999999999999989"),
-        // Exactly between two texts of seventeen digits: to the even one.
+        // Ties round to even.
         (1.0 + 2f64.powi(-17), "1.0000076293945312"),
         (1.0 + 3.0 * 2f64.powi(-17), "1.0000228881835938"),
         (f64::INFINITY, "inf"),
@@ -69,7 +69,7 @@ fn prints_what_redis_prints() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(4096))]
 
-    /// Seventeen digits name every double.
+    /// Seventeen digits identify every double.
     #[test]
     fn reads_back_as_the_same_double(bits in any::<u64>()) {
         let value = f64::from_bits(bits);
@@ -79,7 +79,7 @@ proptest! {
         prop_assert_eq!(back.to_bits(), bits, "{}", text);
     }
 
-    /// The digits are those that the standard library rounds to, whatever the layout.
+    /// No layout has excess digits or trailing zeros after the point.
     #[test]
     fn has_seventeen_digits_at_most(value in -1e20f64..1e20) {
         let text = format_double(value);

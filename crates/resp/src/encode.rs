@@ -1,4 +1,4 @@
-//! Replies, as the server writes them, and requests, as a client does.
+//! Encodes replies and requests.
 
 use crate::double::DoubleText;
 use crate::error::ProtocolError;
@@ -6,7 +6,7 @@ use crate::error::ProtocolError;
 /// The protocol version of a connection: RESP2 until `HELLO 3` asks for more.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
-    /// What every connection starts with.
+    /// The protocol of a new connection.
     #[default]
     Resp2,
     /// Adds maps, sets, doubles, booleans, nulls, pushes and more.
@@ -34,7 +34,7 @@ pub enum Protocol {
 /// ```
 #[derive(Debug)]
 pub struct Encoder<'a> {
-    /// `None` where nobody will read the reply.
+    /// `None` if the reply is discarded.
     out: Option<&'a mut Vec<u8>>,
     protocol: Protocol,
 }
@@ -48,8 +48,8 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// An encoder that throws everything away: every replica applies a command, and only the one that holds
-    /// the client answers it.
+    /// Creates an encoder that discards its output. Every replica applies a command, but only the
+    /// client's node answers it.
     pub fn discard(protocol: Protocol) -> Encoder<'static> {
         Encoder {
             out: None,
@@ -57,7 +57,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// A short text without line breaks: `+text`. A line break in it would end the reply; it becomes a space.
+    /// Writes `+text`. Line breaks become spaces, because they would end the reply.
     #[inline]
     pub fn simple(&mut self, text: &str) {
         self.simple_bytes(text.as_bytes());
@@ -78,11 +78,11 @@ impl<'a> Encoder<'a> {
         self.raw(b"+OK\r\n");
     }
 
-    /// An error, its code included: `ERR syntax error`.
+    /// Writes an error. `text` includes its code, as in `ERR syntax error`.
     ///
-    /// Errors often repeat what a client sent, so what would end the line is taken out of it, as Redis does:
-    /// line breaks at either end are dropped, others become spaces, and NUL bytes too, which cut the text
-    /// short in clients written in C (CVE-2025-67733).
+    /// Errors often echo client input, so the text is sanitized. Leading and trailing line breaks
+    /// are dropped. Other line breaks become spaces, as do NUL bytes, which end the text in C
+    /// clients (CVE-2025-67733).
     #[cold]
     pub fn error(&mut self, text: impl AsRef<[u8]>) {
         if let Some(out) = &mut self.out {
@@ -91,8 +91,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// The last words to a client whose bytes make no sense: `-ERR Protocol error: ...`, or nothing where
-    /// [`ProtocolError::is_silent`].
+    /// Writes `-ERR Protocol error: ...`, unless [`ProtocolError::is_silent`].
     #[cold]
     pub fn protocol_error(&mut self, error: &ProtocolError) {
         if !error.is_silent() {
@@ -100,13 +99,12 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// An integer.
     #[inline]
     pub fn integer(&mut self, value: i64) {
         self.head(b':', value);
     }
 
-    /// A string of any bytes.
+    /// Writes a binary-safe string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
         if let Some(out) = &mut self.out {
@@ -114,13 +112,13 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// An integer as a string, as Redis gives numbers that are values of keys.
+    /// Writes an integer as a bulk string.
     #[inline]
     pub fn bulk_i64(&mut self, value: i64) {
         self.bulk(itoa::Buffer::new().format(value).as_bytes());
     }
 
-    /// No value.
+    /// Writes a null in place of a string.
     #[inline]
     pub fn null(&mut self) {
         self.raw(match self.protocol {
@@ -129,7 +127,7 @@ impl<'a> Encoder<'a> {
         });
     }
 
-    /// No value where an array would be: differs from [`null`](Self::null) in RESP2 only.
+    /// Writes a null in place of an array. It differs from [`null`](Self::null) only in RESP2.
     #[inline]
     pub fn null_array(&mut self) {
         self.raw(match self.protocol {
@@ -138,13 +136,13 @@ impl<'a> Encoder<'a> {
         });
     }
 
-    /// The head of an array of so many replies.
+    /// Starts an array. `count` replies must follow.
     #[inline]
     pub fn array(&mut self, count: usize) {
         self.count(b'*', count);
     }
 
-    /// The head of a map of so many pairs.
+    /// Starts a map. A key and a value must follow for each pair.
     #[inline]
     pub fn map(&mut self, pairs: usize) {
         match self.protocol {
@@ -153,7 +151,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// The head of a set of so many replies.
+    /// Starts a set. `count` replies must follow.
     #[inline]
     pub fn set(&mut self, count: usize) {
         match self.protocol {
@@ -162,7 +160,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// The head of a message that answers no request.
+    /// Starts a push: a message that answers no request.
     #[inline]
     pub fn push(&mut self, count: usize) {
         match self.protocol {
@@ -171,8 +169,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// The head of so many pairs that say something about the reply after them. RESP2 cannot express them: it
-    /// is for the caller to leave them out there.
+    /// Starts the attributes of the next reply. The caller must omit them in RESP2.
     pub(crate) fn attribute(&mut self, pairs: usize) {
         self.count(b'|', pairs);
     }
@@ -191,7 +188,6 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// A truth value.
     #[inline]
     pub fn boolean(&mut self, value: bool) {
         self.raw(match (self.protocol, value) {
@@ -215,8 +211,8 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// A text for people, with its format, `txt` or `mkd`. A format is three bytes: a longer one is cut, a
-    /// shorter one padded with spaces, as Redis does.
+    /// Writes a verbatim string. As in Redis, `format` (`txt` or `mkd`) is cut or padded to three
+    /// bytes.
     pub fn verbatim(&mut self, format: &str, text: &[u8]) {
         let mut padded = *b"   ";
         for (place, byte) in padded.iter_mut().zip(format.bytes()) {
@@ -239,7 +235,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// Bytes that are encoded already.
+    /// Appends bytes that are already encoded.
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         if let Some(out) = &mut self.out {
@@ -247,13 +243,12 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// The protocol that replies are written in.
     #[inline]
     pub fn protocol(&self) -> Protocol {
         self.protocol
     }
 
-    /// Whether nobody will read the reply, so that what is only for the reply need not be computed.
+    /// Returns true if the reply is discarded, so that the caller can skip computing it.
     #[inline]
     pub fn is_discarding(&self) -> bool {
         self.out.is_none()
@@ -311,7 +306,7 @@ fn push_bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Writes the rest of a line, which ends where this says and nowhere else.
+/// Writes `text` and CR LF, replacing line breaks and NUL bytes within it by spaces.
 #[inline]
 fn push_line(out: &mut Vec<u8>, text: &[u8]) {
     let start = out.len();

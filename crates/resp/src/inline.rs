@@ -1,7 +1,7 @@
-//! Command lines: words, quotes and escapes.
+//! Splits command lines into words, with quotes and escapes.
 //!
-//! The rules are those of Redis's `sdssplitargs`, which reads inline requests, and what is typed at
-//! `redis-cli`'s prompt, alike.
+//! The rules are those of Redis's `sdssplitargs`, which parses both inline requests and `redis-cli`
+//! input.
 
 use std::ops::Range;
 
@@ -52,7 +52,7 @@ pub fn quote(out: &mut Vec<u8>, text: &[u8]) {
     out.push(b'"');
 }
 
-/// Whether a line can be split without looking for quotes: then its words are its own bytes.
+/// Returns true if a line has no quotes, so that it can be split without copying.
 pub(crate) fn is_plain(line: &[u8]) -> bool {
     !line.iter().any(|byte| matches!(byte, b'"' | b'\''))
 }
@@ -74,7 +74,7 @@ pub(crate) fn split_plain(line: &[u8], ranges: &mut Vec<Range<usize>>) {
     }
 }
 
-/// Splits any line, writing the words one after another to `bytes` and where they are to `ranges`.
+/// Splits any line. Appends the unescaped words to `bytes` and their positions to `ranges`.
 pub(crate) fn split_quoted(
     line: &[u8],
     bytes: &mut Vec<u8>,
@@ -93,7 +93,7 @@ pub(crate) fn split_quoted(
     }
 }
 
-/// Reads one word that may have quotes in it, and tells how many bytes of `rest` it took.
+/// Reads one word, which may contain quotes. Returns the number of bytes consumed.
 fn read_word(rest: &[u8], word: &mut Vec<u8>) -> Result<usize, UnbalancedQuotes> {
     let mut position = 0;
     while let Some(&byte) = rest.get(position) {
@@ -120,7 +120,7 @@ fn read_word(rest: &[u8], word: &mut Vec<u8>) -> Result<usize, UnbalancedQuotes>
     Ok(position)
 }
 
-/// Reads what is in double quotes, to after the closing one.
+/// Reads double-quoted text, including the closing quote.
 fn read_double(quoted: &[u8], word: &mut Vec<u8>) -> Result<usize, UnbalancedQuotes> {
     let mut position = 0;
     loop {
@@ -150,7 +150,7 @@ fn read_double(quoted: &[u8], word: &mut Vec<u8>) -> Result<usize, UnbalancedQuo
     }
 }
 
-/// Reads what is in single quotes, to after the closing one.
+/// Reads single-quoted text, including the closing quote.
 fn read_single(quoted: &[u8], word: &mut Vec<u8>) -> Result<usize, UnbalancedQuotes> {
     let mut position = 0;
     loop {
@@ -180,13 +180,12 @@ fn skip_blanks(rest: &[u8]) -> usize {
     rest.iter().take_while(|byte| is_blank(**byte)).count()
 }
 
-/// C's `isspace`, which decides what may stand between words.
+/// Returns true for the bytes skipped between words, like C's `isspace`.
 fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | 0x0b | 0x0c)
 }
 
-/// What ends a word: less than [`is_blank`], for `sdssplitargs` keeps a vertical tab or a form feed that is
-/// inside a word.
+/// Returns true for bytes that end a word. As in `sdssplitargs`, vertical tab and form feed do not.
 fn ends_word(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r')
 }

@@ -1,25 +1,19 @@
-//! RESP2 and RESP3: bytes to requests and replies, and back.
+//! The Redis wire protocol, RESP2 and RESP3.
 //!
-//! This crate is the only place of the project that knows how Redis looks on the wire. It has four parts, and
-//! all of them are pure functions of the bytes they are handed: no sockets, no clocks, no threads, no knowledge
-//! of a single command.
+//! This crate converts between bytes and requests or replies. It does no I/O and knows no commands.
 //!
-//! * [`RequestParser`] turns what a client sent into argument ranges. It is the server's first line: every byte
-//!   it sees is hostile until checked. It is incremental (it remembers how far it has looked, so feeding a
-//!   request one byte at a time costs the same as feeding it whole), it allocates nothing per request once
-//!   warm, and it never allocates by a length that a client merely announced.
-//! * [`Encoder`] writes replies straight into a connection's output buffer, in the protocol version which that
-//!   connection negotiated. A command's code says *what* it answers (a map, a double, a null); how that looks
-//!   in RESP2 and in RESP3 is decided here, and is byte for byte what Redis 7.0 sends.
-//! * [`ReplyParser`], [`ReplyBuffer`] and [`Value`] are the client's side of the same conversation, for the
-//!   command-line client, the benchmarks and the tests, together with [`encode_request`].
-//! * [`split_args`] and [`render`](Value::render) are what a person at a prompt needs: the quoting rules of
-//!   `redis-cli` and of inline commands, and replies shown as `redis-cli` shows them.
+//! - [`RequestParser`] splits untrusted client input into arguments. It is incremental, reuses its
+//!   buffers, and never allocates by an announced length.
+//! - [`Encoder`] writes replies into an output buffer. Commands choose the type, and the encoder
+//!   produces the bytes that Redis 7.0 sends in the connection's protocol.
+//! - [`ReplyParser`], [`ReplyBuffer`], [`Value`] and [`encode_request`] serve clients, benchmarks
+//!   and tests.
+//! - [`split_args`] and [`render`](Value::render) provide the quoting and output of `redis-cli`.
 //!
 //! # The contract of the request parser
 //!
-//! The caller keeps unread bytes in a buffer whose first byte is the first byte of the current request, and
-//! calls [`RequestParser::parse`] whenever more have arrived:
+//! The caller keeps a buffer that begins with the current request, and calls
+//! [`RequestParser::parse`] whenever more bytes arrive:
 //!
 //! ```
 //! use resp::{Limits, RequestParser};
@@ -36,16 +30,14 @@
 //! buffer.drain(..consumed);
 //! ```
 //!
-//! Whatever the sizes of the pieces in which the bytes arrive, the requests, and the error if there is one, are
-//! the same. After an error the stream has no meaning any more: the caller answers it (see
-//! [`Encoder::protocol_error`]) and closes the connection, as Redis does.
+//! The result does not depend on how the input is split. After an error, the caller replies with
+//! [`Encoder::protocol_error`] and closes the connection, as Redis does.
 //!
-//! # What is left out
+//! # Not included
 //!
-//! * The size of the whole query buffer, of the output buffer and of all clients together are the connection's
-//!   and the process's to bound; this crate bounds what one header may announce.
-//! * RESP3's streamed strings and aggregates (`$?`, `*?`). No Redis server sends them; [`ReplyParser`] refuses
-//!   them by name.
+//! - The caller limits the total size of its buffers. This crate limits only what one header may
+//!   announce.
+//! - [`ReplyParser`] refuses RESP3's streamed types (`$?`, `*?`), which Redis never sends.
 
 mod double;
 mod encode;

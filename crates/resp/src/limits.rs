@@ -1,15 +1,14 @@
-//! How much one header may announce, before and after authentication.
+//! Size limits for requests and replies.
 
-/// The most digits (a sign counted) that a length header may have: as many as `i64::MIN` has.
+/// The most characters in a length header: those of `i64::MIN`.
 ///
-/// Redis waits for 64 KiB without a carriage return before it gives up. No longer header can be a valid
-/// number, so waiting for more of it only holds memory.
+/// Redis waits for 64 KiB, but a longer header can never be valid.
 pub(crate) const HEADER_DIGITS_MAX: usize = 20;
 
-/// What a client may ask of the request parser.
+/// Limits on one request.
 ///
-/// A client that has not said who it is gets a small allowance, enough for `AUTH` and `HELLO` (CVE-2021-32675:
-/// before these limits an unauthenticated client could make Redis reserve memory without bound).
+/// An unauthenticated client gets just enough for `AUTH` and `HELLO`, so that it cannot exhaust
+/// memory (CVE-2021-32675).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The most arguments of one multibulk request, the command's name included. The number of words of an
@@ -19,13 +18,12 @@ pub struct Limits {
     pub bulk_bytes_max: usize,
     /// The most bytes of an inline request before its line feed.
     pub inline_bytes_max: usize,
-    /// Whether the client has authenticated, or need not. Decides which text a refusal carries, since Redis
-    /// words "invalid" and "not before you authenticate" differently.
+    /// True if the client has authenticated or need not. As in Redis, this selects the error text.
     pub authenticated: bool,
 }
 
 impl Limits {
-    /// For a client that must authenticate and has not yet: the limits of Redis 7.0's `authRequired` checks.
+    /// The limits of Redis 7.0 before authentication.
     pub const UNAUTHENTICATED: Limits = Limits {
         args_max: 10,
         bulk_bytes_max: 16 * 1024,
@@ -33,8 +31,8 @@ impl Limits {
         authenticated: false,
     };
 
-    /// For everybody else: 1,048,576 arguments, which was Redis's limit before 7.0 raised it to `INT_MAX`, and
-    /// the default of `proto-max-bulk-len`.
+    /// The normal limits: the argument count of Redis before 7.0, and the default
+    /// `proto-max-bulk-len`.
     pub const AUTHENTICATED: Limits = Limits {
         args_max: 1024 * 1024,
         bulk_bytes_max: 512 * 1024 * 1024,
@@ -43,17 +41,15 @@ impl Limits {
     };
 }
 
-/// What a server may ask of the reply parser.
-///
-/// A client trusts its server more than a server trusts its clients, but a test, a proxy or a wrong port is no
-/// server: the limits exist so that garbage becomes an error and not an exhausted memory or stack.
+/// Limits on one reply. They keep garbage from a proxy or a wrong port from exhausting memory or
+/// the stack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplyLimits {
     /// The most bytes of one string.
     pub bulk_bytes_max: usize,
     /// The most bytes of one line: a simple string, an error, a number.
     pub line_bytes_max: usize,
-    /// The most aggregates inside one another.
+    /// The deepest nesting of aggregates.
     pub depth_max: usize,
 }
 

@@ -4,12 +4,12 @@ use crate::double::write_double;
 use crate::inline::quote;
 use crate::value::Value;
 
-/// For whom a reply is written down.
+/// The output style of a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RenderMode {
-    /// A person at a terminal: types named, strings quoted, elements numbered.
+    /// For people: names types, quotes strings and numbers elements.
     Terminal,
-    /// A program at the other end of a pipe: bytes as they are, an element a line.
+    /// For pipes: prints unchanged bytes, one element per line.
     Raw,
 }
 
@@ -115,7 +115,7 @@ fn render_pairs(
     }
 }
 
-/// Whether a value takes more than one line, so that as a map's value it begins on a line of its own.
+/// Returns true if a value needs several lines. In a map, it then starts on a new line.
 fn is_multiline(value: &Value) -> bool {
     match value {
         Value::Array(elements) | Value::Set(elements) | Value::Push(elements) => {
@@ -135,7 +135,7 @@ fn is_multiline(value: &Value) -> bool {
     }
 }
 
-/// Says so if there is nothing to show, and tells the indentation of what is inside.
+/// Prints `empty` if there are no elements. Returns the indentation for the elements.
 fn start_aggregate(count: usize, empty: &str, out: &mut Vec<u8>, indent: usize) -> usize {
     if count == 0 {
         out.extend_from_slice(empty.as_bytes());
@@ -168,7 +168,7 @@ fn render_raw(value: &Value, out: &mut Vec<u8>) {
         Value::Simple(text) | Value::Bulk(text) | Value::Verbatim { text, .. } => {
             out.extend_from_slice(text)
         }
-        // Redis-cli ends an error's line here, and again where every value's line ends.
+        // `redis-cli` prints an extra line feed after an error.
         Value::Error(text) => {
             out.extend_from_slice(text);
             out.push(b'\n');

@@ -5,24 +5,23 @@ use crate::limits::{HEADER_DIGITS_MAX, ReplyLimits};
 use crate::number::parse_i64;
 use crate::value::Value;
 
-/// An incremental parser of a server's replies, RESP2 and RESP3, pushes and attributes included.
+/// An incremental parser for RESP2 and RESP3 replies, including pushes and attributes.
 ///
-/// Its contract is that of [`RequestParser`](crate::RequestParser): the input begins at the current reply and
-/// grows until that is complete; what was understood before is not read again. Nesting is kept on a stack of
-/// its own and not on the thread's, so depth is a limit and not a crash, and room is made for elements as they
-/// arrive and not as they are announced.
+/// As with [`RequestParser`](crate::RequestParser), the input begins at the current reply and grows
+/// until that is complete. The parser does not recurse, so deep nesting cannot overflow the stack.
+/// It allocates only for elements that have arrived.
 ///
-/// [`ReplyBuffer`] keeps the input as well, for those who have no buffer of their own.
+/// [`ReplyBuffer`] adds an input buffer.
 #[derive(Debug, Default)]
 pub struct ReplyParser {
     limits: ReplyLimits,
     /// The aggregates that are not complete yet, outermost first. Invariant: never longer than `depth_max`.
     open: Vec<Aggregate>,
-    /// The first byte of the input that has not been understood.
+    /// The offset of the first unparsed byte.
     position: usize,
-    /// How far after `position` the end of the current line has been looked for.
+    /// The number of bytes after `position` already searched for a line end.
     searched: usize,
-    /// What made the stream lose its meaning, if anything did.
+    /// The first error, which all later calls repeat.
     failed: Option<ReplyError>,
 }
 
@@ -30,11 +29,11 @@ pub struct ReplyParser {
 #[derive(Debug)]
 struct Aggregate {
     kind: u8,
-    /// How many values are still to come; a pair is two. Invariant: not 0 between calls.
+    /// The number of missing values; a pair counts as two.
     values_left: u64,
     values: Vec<Value>,
-    /// What has been said about this aggregate itself.
-    /// Invariant: only of an [`ATTRIBUTE`] aggregate whose pairs are complete and whose value is to come.
+    /// The complete pairs of an [`ATTRIBUTE`] aggregate, while it waits for the value that they
+    /// describe.
     attributes: Option<Vec<(Value, Value)>>,
 }
 
@@ -44,19 +43,17 @@ const ATTRIBUTE: u8 = b'|';
 enum Token {
     /// A whole value.
     Value(Value),
-    /// Nothing said about the value that follows, which is the value alone.
+    /// An empty attribute map, which is skipped.
     Nothing,
     /// The head of an aggregate that is not empty.
     Open { kind: u8, values: u64 },
 }
 
 impl ReplyParser {
-    /// A parser at the start of a connection, with the usual limits.
     pub fn new() -> ReplyParser {
         ReplyParser::default()
     }
 
-    /// A parser with other limits.
     pub fn with_limits(limits: ReplyLimits) -> ReplyParser {
         ReplyParser {
             limits,
@@ -64,10 +61,11 @@ impl ReplyParser {
         }
     }
 
-    /// Looks for a complete reply at the start of `input`, and tells how many bytes it takes.
+    /// Parses the reply at the start of `input`, and returns it with its length. Returns `Ok(None)`
+    /// if more bytes are needed.
     ///
-    /// `input` begins at the first byte of the current reply at every call, and only grows until that is
-    /// complete. `Ok(None)` asks for more bytes. After an error every call gives the same error.
+    /// `input` must begin at the current reply and may only grow until that is complete. After an
+    /// error, every call returns the same error.
     pub fn parse(&mut self, input: &[u8]) -> Result<Option<(Value, usize)>, ReplyError> {
         if let Some(error) = self.failed {
             return Err(error);
@@ -109,7 +107,7 @@ impl ReplyParser {
         Ok(None)
     }
 
-    /// Puts a complete value where it belongs, and returns it when that is nowhere: the reply is complete.
+    /// Adds a value to the innermost open aggregate. Returns the reply if that completes it.
     fn place(&mut self, mut value: Value) -> Option<Value> {
         loop {
             let Some(aggregate) = self.open.last_mut() else {
@@ -155,7 +153,7 @@ impl ReplyParser {
         }
     }
 
-    /// Reads a value that is one line, and moves behind it.
+    /// Consumes a one-line value.
     fn read_line_value(&mut self, kind: u8, input: &[u8]) -> Result<Option<Token>, ReplyError> {
         let Some(line) = self.find_line(kind, input, self.limits.line_bytes_max)? else {
             return Ok(None);
@@ -176,7 +174,7 @@ impl ReplyParser {
         Ok(Some(Token::Value(value)))
     }
 
-    /// Reads a string with its length before it, and moves behind it once all of it is there.
+    /// Consumes a length-prefixed string, once it is complete.
     fn read_string(&mut self, kind: u8, input: &[u8]) -> Result<Option<Token>, ReplyError> {
         let Some((number, header_bytes)) = self.read_number(kind, input)? else {
             return Ok(None);
@@ -212,7 +210,7 @@ impl ReplyParser {
         Ok(Some(Token::Value(value)))
     }
 
-    /// Reads the head of an aggregate, and moves behind it.
+    /// Consumes the header of an aggregate.
     fn read_aggregate(&mut self, kind: u8, input: &[u8]) -> Result<Option<Token>, ReplyError> {
         let Some((number, header_bytes)) = self.read_number(kind, input)? else {
             return Ok(None);
@@ -228,7 +226,7 @@ impl ReplyParser {
             (b'~', 0) => Token::Value(Value::Set(Vec::new())),
             (b'>', 0) => Token::Value(Value::Push(Vec::new())),
             (_, 0) => Token::Value(Value::Array(Vec::new())),
-            // At most i64::MAX, so that twice as many fit.
+            // `count` is at most `i64::MAX`, so doubling cannot overflow.
             (b'%' | ATTRIBUTE, _) => Token::Open {
                 kind,
                 values: count * 2,
@@ -240,7 +238,7 @@ impl ReplyParser {
         }))
     }
 
-    /// Reads the number in a header without moving, and tells the header's bytes, its line end included.
+    /// Peeks at a header. Returns its number and its length, including CR LF.
     fn read_number(&mut self, kind: u8, input: &[u8]) -> Result<Option<(i64, usize)>, ReplyError> {
         if input.get(self.position + 1) == Some(&b'?') {
             return Err(ReplyError::Streamed(kind));
@@ -289,7 +287,7 @@ impl ReplyParser {
     }
 }
 
-/// A [`ReplyParser`] with the bytes that it has not understood yet.
+/// A [`ReplyParser`] with its own input buffer.
 ///
 /// ```
 /// use resp::{ReplyBuffer, Value};
@@ -305,17 +303,15 @@ impl ReplyParser {
 pub struct ReplyBuffer {
     parser: ReplyParser,
     bytes: Vec<u8>,
-    /// How many of `bytes` belong to replies that were returned already.
+    /// The length of the prefix of `bytes` that was already returned as replies.
     consumed: usize,
 }
 
 impl ReplyBuffer {
-    /// An empty buffer at the start of a connection, with the usual limits.
     pub fn new() -> ReplyBuffer {
         ReplyBuffer::default()
     }
 
-    /// An empty buffer with other limits.
     pub fn with_limits(limits: ReplyLimits) -> ReplyBuffer {
         ReplyBuffer {
             parser: ReplyParser::with_limits(limits),
@@ -323,7 +319,7 @@ impl ReplyBuffer {
         }
     }
 
-    /// Adds what has arrived.
+    /// Appends received bytes.
     pub fn feed(&mut self, bytes: &[u8]) {
         // Moving the remainder to the front costs at most as much as was consumed before it.
         if self.consumed > self.bytes.len() / 2 {
@@ -342,7 +338,7 @@ impl ReplyBuffer {
         Ok(Some(value))
     }
 
-    /// Whether every byte fed belongs to a reply that was taken.
+    /// Returns true if all bytes have been returned as replies.
     pub fn is_empty(&self) -> bool {
         self.consumed == self.bytes.len()
     }
@@ -364,7 +360,7 @@ fn parse_double(line: &[u8]) -> Option<f64> {
         b"nan" | b"-nan" => return Some(f64::NAN),
         _ => {}
     }
-    // Rust's own names of the special values are not the protocol's.
+    // Reject spellings such as `infinity`, which Rust accepts but RESP does not.
     let is_number =
         |byte: &u8| byte.is_ascii_digit() || matches!(byte, b'+' | b'-' | b'.' | b'e' | b'E');
     if !line.iter().all(is_number) {

@@ -1,4 +1,4 @@
-//! What the reply parser keeps in memory. What it understands is tested from outside, in `tests/replies.rs`.
+//! Tests of the reply parser's memory use. `tests/replies.rs` tests its results.
 
 use super::*;
 

@@ -1,9 +1,9 @@
-//! Requests: what a client sends.
+//! Parses client requests.
 //!
-//! Two forms, told apart by the first byte: a *multibulk* request, `*2\r\n$3\r\nGET\r\n$1\r\nk\r\n`, and an
-//! *inline* request, `GET k\r\n`, for people with a terminal. The rules, down to the unchecked ones, are those of
-//! Redis 7.0's `processMultibulkBuffer` and `processInlineBuffer`: the byte after a header's carriage return
-//! and the two bytes after an argument are skipped, whatever they are.
+//! The first byte distinguishes a *multibulk* request (`*2\r\n$3\r\nGET\r\n$1\r\nk\r\n`) from an
+//! *inline* request (`GET k\r\n`). The rules follow Redis 7.0's `processMultibulkBuffer` and
+//! `processInlineBuffer`. Like Redis, the parser does not check the byte after a header's CR or the
+//! two bytes after an argument.
 
 use std::ops::Range;
 
@@ -15,43 +15,41 @@ use crate::number::parse_i64;
 /// The fewest bytes that an argument can take: `$0\r\n\r\n`.
 const ARGUMENT_BYTES_MIN: usize = 6;
 
-/// Beyond this Redis calls a count invalid before it asks who sent it (C's `INT_MAX`).
+/// Redis reports a larger count as invalid, even before authentication (C's `INT_MAX`).
 const MULTIBULK_COUNT_MAX: usize = i32::MAX as usize;
 
-/// How many argument ranges a parser keeps room for between requests. A connection that once sent a huge
-/// request shall not hold its memory for ever.
+/// The capacity of `args` that is kept between requests, so that one huge request does not hold
+/// memory forever.
 const ARGS_RETAINED_MAX: usize = 1024;
 
-/// How many bytes of unquoted words a parser keeps room for between requests.
+/// The capacity of `words` that is kept between requests.
 const WORDS_RETAINED_MAX: usize = 1024;
 
-/// An incremental parser of one client's requests.
+/// An incremental parser for one client's requests. See the
+/// [contract](crate#the-contract-of-the-request-parser).
 ///
-/// See the [crate's contract](crate#the-contract-of-the-request-parser). The work over the life of a request
-/// is proportional to its bytes, however it was cut: an argument's bytes are never looked at, a line is
-/// searched from where the last search ended, and only a header, at most 23 bytes long, is read again when it
-/// was incomplete.
+/// Parsing takes linear time however the input is split. Argument bytes are skipped, and line
+/// searches resume where they stopped. Only an incomplete header, at most 23 bytes, is read again.
 #[derive(Debug, Default)]
 pub struct RequestParser {
-    /// Where the arguments read so far are, in [`source`](Self::source).
+    /// The arguments read so far, as ranges of [`source`](Self::source).
     args: Vec<Range<usize>>,
-    /// What is to be read next.
     stage: Stage,
-    /// The first byte of the input that has not been dealt with.
+    /// The offset of the first unparsed byte.
     position: usize,
     /// Arguments still to come, the one being read included. Invariant: not 0 in the argument stages.
     args_left: usize,
-    /// What [`bytes_needed`](Self::bytes_needed) tells.
+    /// See [`bytes_needed`](Self::bytes_needed).
     bytes_needed: usize,
     /// The words of an inline request that had quotes.
     words: Vec<u8>,
-    /// Whether `args` are ranges of `words` instead of the input.
+    /// True if `args` refers to `words` instead of the input.
     quoted: bool,
     /// Bytes still to drop of the current argument, while a request is discarded.
     discarding: Option<usize>,
 }
 
-/// Where in a request the parser is.
+/// The parser's position within a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     /// Before the first byte.
@@ -65,12 +63,11 @@ enum Stage {
     ArgumentLength,
     /// In an argument of this many bytes.
     Argument(usize),
-    /// The stream has lost its meaning. Every further call gives the same error.
+    /// After an error, which every further call repeats.
     Failed(ProtocolError),
 }
 
 impl RequestParser {
-    /// A parser at the start of a connection.
     pub fn new() -> RequestParser {
         RequestParser {
             bytes_needed: 1,
@@ -78,14 +75,13 @@ impl RequestParser {
         }
     }
 
-    /// Looks for a complete request at the start of `input`, and tells how many bytes it takes.
+    /// Parses the request at the start of `input`, and returns its length. Returns `Ok(None)` if
+    /// more bytes are needed.
     ///
-    /// `input` begins at the first byte of the current request at every call, and has grown or stayed the same
-    /// since the last call unless that call returned a request; the bytes of the last request are then taken
-    /// away by the caller. `Ok(None)` asks for more bytes. After an error, the connection is to be closed.
+    /// `input` must begin at the current request and may only grow until that is complete. The
+    /// caller then removes its bytes. After an error, the caller must close the connection.
     ///
-    /// A request without any argument (an empty line, `*0`, `*-1`) is returned like any other; it is to be
-    /// ignored without an answer.
+    /// Empty requests (an empty line, `*0`, `*-1`) are returned too, and get no reply.
     pub fn parse(&mut self, input: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {
         let outcome = self.advance(input, limits);
         match outcome {
@@ -102,20 +98,20 @@ impl RequestParser {
         outcome
     }
 
-    /// Where the arguments of the request are that [`parse`](Self::parse) returned last, as ranges of
-    /// [`source`](Self::source). Valid until the next call of `parse`.
+    /// Returns the last request's arguments as ranges of [`source`](Self::source). They are valid
+    /// until the next [`parse`](Self::parse).
     pub fn args(&self) -> &[Range<usize>] {
         &self.args
     }
 
-    /// What the ranges of [`args`](Self::args) are ranges of: the input, except after an inline request with
-    /// quotes in it, whose words the parser had to write down itself.
+    /// Returns the bytes to which [`args`](Self::args) refers: `input`, or an unescaped copy for an
+    /// inline request with quotes.
     pub fn source<'a>(&'a self, input: &'a [u8]) -> &'a [u8] {
         if self.quoted { &self.words } else { input }
     }
 
-    /// A lower bound of the bytes that are missing from the current request, for choosing how much to read at
-    /// once. It follows from what the client announced: never allocate by it alone.
+    /// Returns a lower bound on the bytes that the current request still needs, as a hint for the
+    /// read size. The client controls it, so never allocate by it alone.
     pub fn bytes_needed(&self) -> usize {
         self.bytes_needed
     }
@@ -200,7 +196,7 @@ impl RequestParser {
         self.read_arguments(input, limits)
     }
 
-    /// Forgets the last request, an empty one too (CVE-2026-27623), except for a bounded amount of room.
+    /// Clears the last request, even an empty one (CVE-2026-27623), and releases excess capacity.
     fn reset(&mut self) {
         self.args.clear();
         if self.args.capacity() > ARGS_RETAINED_MAX {
@@ -277,7 +273,7 @@ impl RequestParser {
         Ok(Some(count))
     }
 
-    /// Reads arguments until there are none left, or no bytes.
+    /// Reads arguments until the request or the input ends.
     fn read_arguments(
         &mut self,
         input: &[u8],
@@ -367,15 +363,15 @@ impl RequestParser {
     }
 }
 
-/// What follows the type byte of a header.
+/// The result of parsing a header after its type byte.
 enum Header {
-    /// No carriage return and byte after it yet.
+    /// The line end has not arrived yet.
     Incomplete,
-    /// No carriage return after as many digits as a number can have.
+    /// The line is longer than any valid number.
     TooLong,
     /// Not a number.
     Invalid,
-    /// A number, and how many bytes it took, the two bytes of its line's end included.
+    /// A number and its length, including the line end.
     Number { value: i64, bytes: usize },
 }
 
@@ -400,7 +396,7 @@ fn read_header(input: &[u8]) -> Header {
     }
 }
 
-/// Every header that is not a plain and complete number: incomplete, negative, nearly overflowing, wrong.
+/// Parses the rare headers: incomplete, negative, very long or invalid.
 #[cold]
 fn read_header_slowly(input: &[u8]) -> Header {
     let Some(length) = input

@@ -1,5 +1,5 @@
-//! What the request parser keeps in memory: never more than has arrived, never for ever.
-//! What it understands is tested from outside, in `tests/requests.rs`.
+//! Tests that the request parser allocates only for received bytes, and releases them.
+//! `tests/requests.rs` tests its results.
 
 use super::*;
 use crate::encode::encode_request;
@@ -93,7 +93,7 @@ fn a_huge_request_leaves_no_huge_room_behind() {
     );
 }
 
-/// CVE-2026-27623: a server that did not do this could be made to abort by an empty request and another.
+/// Stale state after an empty request could crash the server on the next one (CVE-2026-27623).
 #[test]
 fn an_empty_request_leaves_the_state_of_a_new_parser() {
     let empty: [&[u8]; 6] = [

@@ -41,11 +41,10 @@ pub enum Value {
         /// The text without its format.
         text: Vec<u8>,
     },
-    /// `|`, something said about the reply that follows it, and that reply.
+    /// `|`, a reply with attributes.
     Attributed {
-        /// What is said, in the order that the server sent.
+        /// The attributes, in the server's order.
         attributes: Vec<(Value, Value)>,
-        /// The reply itself.
         value: Box<Value>,
     },
 }
@@ -83,20 +82,20 @@ impl Value {
         }
     }
 
-    /// Whether there is no value, in whatever form the protocol says so.
+    /// Returns true for either form of null.
     pub fn is_null(&self) -> bool {
         matches!(self, Value::Null | Value::NullArray)
     }
 
-    /// Whether this is `+OK`.
+    /// Returns true for `+OK`.
     pub fn is_ok(&self) -> bool {
         matches!(self, Value::Simple(text) if text == b"OK")
     }
 
-    /// Appends the reply as a server sends it. RESP2 has no attributes: there they are left out.
+    /// Appends the encoded reply. Attributes are omitted in RESP2.
     ///
-    /// The value decides how deep this recurses; [`ReplyParser`](crate::ReplyParser) makes none deeper than
-    /// its limit.
+    /// This recurses as deep as the value is nested. [`ReplyParser`](crate::ReplyParser) limits
+    /// that depth.
     pub fn encode(&self, out: &mut Vec<u8>, protocol: Protocol) {
         let mut encoder = Encoder::new(out, protocol);
         match self {

@@ -49,7 +49,7 @@ impl Numbers {
     }
 }
 
-/// What parsers of this protocol stumble over.
+/// Tokens that often break RESP parsers.
 const TOKENS: [&[u8]; 20] = [
     b"\r\n",
     b"\r",

@@ -1,7 +1,6 @@
-//! Against an implementation of the protocol that nobody here wrote: what the `redis-protocol` crate encodes we
-//! parse, and what we encode it decodes.
+//! Tests encoding and parsing against the independent `redis-protocol` crate.
 //!
-//! Its maps and sets have no order and no duplicates, so values are compared after they became its frames.
+//! Its maps and sets are unordered and have no duplicates, so values are compared as its frames.
 
 #[path = "../../../fuzz/src/resp.rs"]
 #[allow(dead_code, unreachable_pub)]
@@ -103,7 +102,7 @@ fn resp2_value() -> impl Strategy<Value = Value> {
     })
 }
 
-/// What may be a key of a map or an element of a set in the other implementation.
+/// Generates values that the other crate accepts as map keys and set elements.
 fn hashable() -> impl Strategy<Value = Value> {
     prop_oneof![
         text().prop_map(Value::Simple),
@@ -113,7 +112,7 @@ fn hashable() -> impl Strategy<Value = Value> {
     ]
 }
 
-/// Without the pairs whose key was there before: of those, the other implementation keeps one of its choice.
+/// Removes duplicate keys, of which the other crate would keep an arbitrary one.
 fn distinct(pairs: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
     let mut kept: Vec<(Value, Value)> = Vec::new();
     for (key, value) in pairs {

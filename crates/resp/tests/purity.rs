@@ -1,4 +1,4 @@
-//! The parts that every replica must agree on touch no clock, file, socket or thread. This is the lint for it.
+//! Searches the source to check that the crate uses no clock, file, socket or thread.
 
 use std::fs;
 use std::path::Path;

@@ -21,7 +21,7 @@ struct Redis {
 }
 
 impl Redis {
-    /// Starts one, unless there is none or it is of another version than the one that is the reference.
+    /// Starts Redis, unless the reference version is not installed.
     fn start(options: &[&str]) -> Option<Redis> {
         let version = Command::new("redis-server")
             .arg("--version")
@@ -65,7 +65,7 @@ impl Redis {
         stream
     }
 
-    /// Everything that is answered to a connection that says this and no more.
+    /// Sends `request` on a new connection and returns all replies.
     fn answers(&self, request: &[u8]) -> Vec<u8> {
         let mut stream = self.connect();
         // A connection that Redis closes over unread bytes ends in a reset, after the answer.
@@ -84,7 +84,7 @@ impl Drop for Redis {
     }
 }
 
-/// What we answer to the same bytes, were every request an ECHO.
+/// Returns our replies to `stream`, treating every request as ECHO.
 fn our_answers(stream: &[u8], limits: &Limits) -> Vec<u8> {
     let mut out = Vec::new();
     let mut parser = RequestParser::new();

@@ -1,5 +1,4 @@
-//! Replies as text, as redis-cli 7.0.15 prints them with `--no-raw` and with `--raw`; and what is typed at its
-//! prompt, as it reads it.
+//! Tests output and input quoting against redis-cli 7.0.15, with `--no-raw` and `--raw`.
 
 use proptest::prelude::*;
 use resp::{RenderMode, ReplyBuffer, quote, split_args};
@@ -158,7 +157,7 @@ fn sets_and_maps_have_signs_of_their_own() {
     }
 }
 
-/// Redis-cli 7.0 loses its connection at an attribute; this is ours alone.
+/// redis-cli 7.0 disconnects on an attribute, so this format is our own.
 #[test]
 fn attributes_are_shown_before_what_they_are_about() {
     let wire = b"*1\r\n|1\r\n+ttl\r\n:60\r\n$1\r\nv\r\n";

@@ -1,4 +1,4 @@
-//! What the reply parser makes of what a server sends, and of what no server would send.
+//! Tests the reply parser on valid and invalid input.
 
 #![expect(
     clippy::approx_constant,
@@ -189,7 +189,7 @@ fn malformed_replies() {
     }
 }
 
-/// A parser that recurses dies of 40 KB of these.
+/// 40 KB of these would overflow a recursive parser's stack.
 #[test]
 fn nesting_is_limited_and_not_recursive() {
     for head in [

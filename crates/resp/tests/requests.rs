@@ -1,5 +1,5 @@
-//! What the request parser makes of what a client sends: every form, every limit, every way of cutting the
-//! stream. The expectations were taken from redis-server 7.0.15; `tests/redis_server.rs` asks it again.
+//! Tests the request parser's forms and limits, at every split of the input. The expectations come
+//! from redis-server 7.0.15, and `tests/redis_server.rs` rechecks them.
 
 #[path = "../../../fuzz/src/resp.rs"]
 #[allow(dead_code, unreachable_pub)]
@@ -98,7 +98,7 @@ fn unauthenticated_inline_requests_are_bounded_by_bytes_alone() {
     assert_eq!((requests[0].len(), error), (1000, None));
 }
 
-/// An error ends the stream with nothing before it, in Redis's own words.
+/// Asserts that the stream yields no request and fails with Redis's message.
 fn assert_refused(stream: &[u8], limits: &Limits, message: &str) {
     let (requests, error) = read(stream, limits);
     let shown = stream[..stream.len().min(60)].escape_ascii();
