@@ -1,7 +1,7 @@
-//! What the keyspace costs: time per SET of a new key, per overwrite and per GET, and resident bytes
-//! per key, by number of keys. `cargo bench -p kv --bench keyspace [-- KEYS]`.
+//! Measures the time per insert, overwrite and GET, and the memory per key. Run
+//! `cargo bench -p kv --bench keyspace [-- KEYS]`.
 //!
-//! Bytes are the growth of the resident set, so they include what the allocator adds. Linux only.
+//! Memory is the growth of the resident set, so it includes allocator overhead. Linux only.
 
 use std::hint::black_box;
 use std::process::Command;
@@ -30,7 +30,7 @@ fn main() {
     }
 }
 
-/// Measures each size of value in a process of its own, so that none uses what another freed.
+/// Measures each value size in its own process, so that no run reuses freed memory.
 fn measure_each(key_count: u64) {
     println!("{key_count} keys of {KEY_BYTES} bytes");
     println!(
@@ -98,14 +98,14 @@ fn per_key(start: Instant, keys: &Keys) -> f64 {
 
 const KEY_BYTES: usize = 16;
 
-/// The keys, made before the clock runs.
+/// Keys generated before timing starts.
 struct Keys {
     count: u64,
     bytes: Vec<u8>,
 }
 
 impl Keys {
-    /// All keys, in an order that jumps about: multiples of a prime that does not divide the count.
+    /// Scatters the keys by multiplying with a prime that does not divide the count.
     fn shuffled(count: u64) -> Self {
         let primes = [483_611, 483_619, 483_629];
         let stride: u64 = primes
@@ -125,7 +125,6 @@ impl Keys {
     }
 }
 
-/// The resident set of this process.
 fn resident_bytes() -> u64 {
     const PAGE_BYTES: u64 = 4_096;
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();

@@ -1,7 +1,7 @@
-//! What a snapshot costs: the time to freeze, to change what is frozen, to write the blocks, and to load
-//! them. `cargo bench -p kv --bench snapshot [-- KEYS [VALUE_BYTES]]`.
+//! Measures freezing, writes to a frozen store, encoding and loading. Run
+//! `cargo bench -p kv --bench snapshot [-- KEYS [VALUE_BYTES]]`.
 //!
-//! Times are those of the processor, so that a busy machine does not show. Linux only.
+//! Times are CPU time, so other load on the machine matters little. Linux only.
 
 use std::hint::black_box;
 use std::ops::Range;
@@ -48,7 +48,7 @@ fn overwrite(store: &mut Store, key_count: u64, value: &[u8]) {
     write_each("overwrite", store, 0..200_000, key_count, value);
 }
 
-/// Writes one key after the other, and shows what they took, each by itself.
+/// Times each write separately and prints the results.
 fn write_each(name: &str, store: &mut Store, numbers: Range<u64>, key_count: u64, value: &[u8]) {
     let resident = resident_bytes();
     let write = |number| {
@@ -88,8 +88,8 @@ fn get_all(store: &Store, key_count: u64) {
     println!("get            {:>9.0} ns", per_key(start.elapsed(), READS));
 }
 
-/// Writes while a frozen view lives. Nearly each of the first writes copies the lists of a segment, the most
-/// expensive moment; the many that follow are what a write costs on the whole.
+/// Measures writes while a frozen view exists. The first writes are the worst case, because nearly
+/// each copies a segment's lists. Later writes show the average cost.
 fn write_beside_frozen(store: &mut Store, key_count: u64, value: &[u8]) {
     let start = Instant::now();
     let frozen = store.freeze();
@@ -164,7 +164,7 @@ fn per_key(elapsed: Duration, count: u64) -> f64 {
     elapsed.as_nanos() as f64 / count as f64
 }
 
-/// A moment of this thread's time on the processor.
+/// A reading of this thread's CPU time.
 struct Instant(Duration);
 
 impl Instant {
@@ -178,7 +178,6 @@ impl Instant {
     }
 }
 
-/// The resident set of this process.
 fn resident_bytes() -> u64 {
     const PAGE_BYTES: u64 = 4_096;
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();

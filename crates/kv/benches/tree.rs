@@ -43,7 +43,7 @@ fn main() {
     let program = std::env::current_exe().expect("the path of this program");
     for count in count.map_or(vec!["1000", "100000", "10000000"], |count| vec![count]) {
         for kind in KINDS {
-            // In a process of its own, so that none uses what another freed.
+            // Use a separate process, so that no run reuses freed memory.
             let status = Command::new(&program).args([kind, count]).status();
             assert!(status.expect("this program starts").success());
         }
@@ -256,7 +256,6 @@ fn shuffled(count: u32) -> Vec<u32> {
     numbers
 }
 
-/// The resident set of this process.
 fn resident_bytes() -> u64 {
     const PAGE_BYTES: u64 = 4_096;
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();

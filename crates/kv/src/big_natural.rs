@@ -112,8 +112,8 @@ impl BigNatural {
         self.trim();
     }
 
-    /// Divides by a divisor so close in size that the quotient has at most `quotient_bits` bits,
-    /// and says whether anything remained.
+    /// Returns the quotient, and true if there is a remainder. The quotient must fit in
+    /// `quotient_bits` bits.
     pub(crate) fn divide_close(mut self, divisor: &BigNatural, quotient_bits: u32) -> (u128, bool) {
         let mut shifted = divisor.clone();
         shifted.shift_left(quotient_bits - 1);
@@ -141,8 +141,8 @@ impl BigNatural {
         }
     }
 
-    /// The number formed by the bits from `bit` up, which must fit 64 bits, and what was below:
-    /// whether the bit just below is set, and whether any bit below that one is.
+    /// Splits the number for rounding. Returns the bits from `bit` up, which must fit in 64 bits;
+    /// the bit just below; and true if any lower bit is set.
     pub(crate) fn bits_from(&self, bit: u32) -> (u64, bool, bool) {
         let limb = |at: usize| self.limbs.get(at).copied().unwrap_or(0);
         let (at, shift) = (bit as usize / 64, bit % 64);

@@ -14,10 +14,10 @@ use crate::context::{ReadContext, WriteContext};
 use crate::key_spec::KeySpec;
 use crate::types::stream;
 
-/// The number a command has on disk and between nodes.
+/// A command's number in the log and between nodes.
 ///
-/// Part of the log format: a number is given once, never reused, never changed, also when a command
-/// is withdrawn, because logs of older versions are replayed by newer ones.
+/// Newer releases replay older logs, so a number is never changed or reused, even if its command is
+/// withdrawn.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CommandId(pub u16);
 
@@ -110,47 +110,26 @@ bitflags! {
     /// The ACL categories of Redis 7.0 (`ACL CAT`), in the order of that reply.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub struct AclCategories: u32 {
-        /// `@keyspace`
         const KEYSPACE = 1 << 0;
-        /// `@read`
         const READ = 1 << 1;
-        /// `@write`
         const WRITE = 1 << 2;
-        /// `@set`
         const SET = 1 << 3;
-        /// `@sortedset`
         const SORTEDSET = 1 << 4;
-        /// `@list`
         const LIST = 1 << 5;
-        /// `@hash`
         const HASH = 1 << 6;
-        /// `@string`
         const STRING = 1 << 7;
-        /// `@bitmap`
         const BITMAP = 1 << 8;
-        /// `@hyperloglog`
         const HYPERLOGLOG = 1 << 9;
-        /// `@geo`
         const GEO = 1 << 10;
-        /// `@stream`
         const STREAM = 1 << 11;
-        /// `@pubsub`
         const PUBSUB = 1 << 12;
-        /// `@admin`
         const ADMIN = 1 << 13;
-        /// `@fast`
         const FAST = 1 << 14;
-        /// `@slow`
         const SLOW = 1 << 15;
-        /// `@blocking`
         const BLOCKING = 1 << 16;
-        /// `@dangerous`
         const DANGEROUS = 1 << 17;
-        /// `@connection`
         const CONNECTION = 1 << 18;
-        /// `@transaction`
         const TRANSACTION = 1 << 19;
-        /// `@scripting`
         const SCRIPTING = 1 << 20;
     }
 }
@@ -205,35 +184,23 @@ impl AclCategories {
 pub enum Group {
     /// Keys of any type.
     Generic,
-    /// Strings.
     String,
-    /// Lists.
     List,
-    /// Sets.
     Set,
-    /// Sorted sets.
     SortedSet,
-    /// Hashes.
     Hash,
-    /// Publish/subscribe.
     PubSub,
     /// MULTI, EXEC, WATCH.
     Transactions,
     /// The connection itself.
     Connection,
-    /// The server.
     Server,
     /// Scripts and functions.
     Scripting,
-    /// HyperLogLog.
     HyperLogLog,
-    /// The cluster.
     Cluster,
-    /// Geospatial indexes.
     Geo,
-    /// Streams.
     Stream,
-    /// Bitmaps.
     Bitmap,
 }
 
@@ -289,55 +256,52 @@ pub enum Handler {
 /// One row of the command table.
 #[derive(Debug)]
 pub struct CommandSpec {
-    /// The name in lower case; of a subcommand the part after the container's name.
+    /// The name in lower case, without the container's name for a subcommand.
     pub name: &'static str,
     /// The name of the container when this is a subcommand, else empty.
     pub container: &'static str,
-    /// The number on disk.
     pub id: CommandId,
-    /// The exact number of arguments with the name, or minus the least number.
+    /// The number of arguments, including the name. A negative value gives the minimum.
     pub arity: i32,
     /// The command's flags.
     pub flags: CommandFlags,
-    /// Where the keys are and what happens to them.
+    /// The positions of the keys, and the command's access to them.
     pub key_specs: &'static [KeySpec],
-    /// The place of the first key, 0 when there is none. This and the next two are computed from
-    /// `key_specs`, for clients that do not know those.
+    /// The position of the first key, or 0. This and the next two fields are derived from
+    /// `key_specs` for older clients.
     pub first_key: i32,
     /// The place of the last key; negative counts from the end.
     pub last_key: i32,
     /// The distance between keys.
     pub key_step: i32,
-    /// The family.
     pub group: Group,
     /// The Redis version that brought the command.
     pub since: &'static str,
-    /// Since when another command is to be used instead.
+    /// Set if Redis has deprecated the command.
     pub deprecation: Option<Deprecation>,
-    /// How the cost grows, for COMMAND DOCS.
+    /// The time complexity, for COMMAND DOCS.
     pub complexity: &'static str,
     /// A summary in one line.
     pub summary: &'static str,
-    /// The ACL categories.
     pub acl: AclCategories,
     /// Hints for proxies and cluster clients, as COMMAND INFO lists them.
     pub tips: &'static [&'static str],
     /// The subcommands of a container.
     pub subcommands: &'static [CommandSpec],
-    /// The syntax of what follows the name, for hints, such as `key value [NX | XX]`.
+    /// The syntax after the name, such as `key value [NX | XX]`.
     pub arguments: &'static str,
     /// The code that executes the command.
     pub handler: Handler,
     /// The least feature level of a cluster that serves the command.
     pub feature_level: u32,
-    /// The least feature level at which the command counts as one of its entry. Below it, members of the
-    /// release before skip the command in the log, and it must change nothing.
+    /// The feature level from which the command counts as part of its entry. Below it, the previous
+    /// release skips the command in the log, so it must change nothing.
     pub counted_from: u32,
     /// Finds newer arguments of an older command: returns the feature level that a request needs because
     /// of its arguments.
     pub arguments_level: Option<ArgumentsLevel>,
-    /// For a command of Redis that makes no sense here: why, and what to do instead. The session
-    /// layer answers with [`error_text::refused`](crate::error_text::refused).
+    /// The reason why this Redis command is unsupported, and the alternative. See
+    /// [`error_text::refused`](crate::error_text::refused).
     pub refusal: Option<&'static str>,
 }
 

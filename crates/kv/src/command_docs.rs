@@ -1,7 +1,7 @@
-//! COMMAND: the command table as clients ask for it.
+//! The COMMAND command, which describes the command table.
 //!
-//! Cluster clients route by COMMAND, prompts complete and hint by COMMAND DOCS, proxies find keys by
-//! COMMAND GETKEYS. The shapes are those of Redis 7.0 in both protocols; the texts are our own.
+//! Cluster clients, prompts and proxies use it for routing, hints and finding keys. Replies have
+//! the structure of Redis 7.0, with our own descriptions.
 
 mod docs;
 mod help;
@@ -105,7 +105,7 @@ fn reply_keys(args: &[&[u8]], with_flags: bool, out: &mut Encoder<'_>) {
     }
 }
 
-/// A set of simple strings, as all kinds of flags are replied.
+/// Writes flag names as a set of simple strings.
 fn reply_names(names: impl Iterator<Item = impl AsRef<str>>, out: &mut Encoder<'_>) {
     let names: Vec<_> = names.collect();
     out.set(names.len());

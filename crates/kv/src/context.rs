@@ -24,11 +24,10 @@ use crate::waits::{Parcel, Request, WaitEvent, WaitId, WaitingClient};
 
 /// The effects of a command other than changed keys.
 pub trait Effects {
-    /// A message was published, to a channel or to a sharded channel. Returns the number of
-    /// receivers on this node.
+    /// Delivers a published message. Returns the number of receivers on this node.
     fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) -> i64;
 
-    /// A key was changed, created or expired.
+    /// Reports that a key was changed, created or expired.
     fn key_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
         let _ = (event, database, key);
     }
@@ -42,7 +41,7 @@ pub trait Effects {
         WaitingClient::Elsewhere
     }
 
-    /// Something has happened to a wait.
+    /// Reports a change in the state of a wait.
     fn wait_event(&mut self, gateway: u64, wait: WaitId, event: WaitEvent) {
         let _ = (gateway, wait, event);
     }
@@ -54,9 +53,8 @@ pub trait Effects {
 pub enum ReadOutcome {
     /// The reply is valid.
     Done,
-    /// The read met a key that is due to expire by the clock of the serving node and not expired by
-    /// the log. The reply is to be thrown away, and the read to be repeated after an entry that
-    /// carries the time.
+    /// The read found a key that has expired by the node's clock but not by log time. Discard the
+    /// reply, and repeat the read after an entry has advanced the log time.
     DueByClock,
     /// The reply is not complete: see [`WriteOutcome::Paused`].
     Paused,
@@ -65,18 +63,18 @@ pub enum ReadOutcome {
 /// The result of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteOutcome {
-    /// It has its effects, and the reply is valid.
+    /// The write took effect, and the reply is valid.
     Done,
-    /// It takes longer than this turn. Keep the part of the reply that it has written, execute the same command again
-    /// in the next turn, and execute nothing else before it is done.
+    /// The write needs more turns. Keep the partial reply and execute the same command again in the
+    /// next turn. Execute nothing else until it is done.
     Paused,
 }
 
-/// The context of a command that reads.
+/// The context of a read command.
 ///
-/// Expired means expired by log time, the time of the last applied entry. A key that is due by the
-/// serving clock only must not be shown (it would seem to live on) and must not be hidden (another
-/// node would still show it): the read is stopped and sent through the log.
+/// Keys expire by log time, the time of the last applied entry. A key may be past its expiry by the
+/// node's clock only. Showing it would extend its life, and hiding it would contradict other nodes.
+/// Such a read is therefore stopped and sent through the log.
 pub struct ReadContext<'a> {
     store: &'a Store,
     database: u8,
@@ -131,8 +129,8 @@ impl<'a> ReadContext<'a> {
         self.entry(key).map(|entry| &entry.value)
     }
 
-    /// The value of a key as one of type `T`; `None` if the key is absent. If it is of another type, that is
-    /// the reply. Counts as a hit or a miss.
+    /// Returns the key's value as a `T`, or `None` if the key is absent. Replies WRONGTYPE for
+    /// another type. Counts as a hit or a miss.
     pub(crate) fn lookup<T: DataType>(
         &self,
         key: &[u8],
@@ -170,40 +168,35 @@ impl<'a> ReadContext<'a> {
         true
     }
 
-    /// The time at which the read is served, from which a time to live is counted: log time, or the
-    /// serving node's clock where that is ahead.
+    /// Returns the time from which TTLs are measured: the later of log time and the node's clock.
     pub(crate) fn now_ms(&self) -> u64 {
         self.store.time_ms().max(self.env.wall_ms)
     }
 
-    /// A number that differs from read to read.
     pub(crate) fn seed(&self) -> u64 {
         self.env.seed
     }
 
-    /// Lets a command of a script read in a database of its own choice.
+    /// Runs a read in the database that a script has selected.
     pub(crate) fn read_in(&self, database: u8, read: impl FnOnce(&ReadContext<'_>)) {
         let context = ReadContext::new(self.store, database, self.env);
         read(&context);
         self.due.set(self.due.get() || context.due.get());
     }
 
-    /// The number of the database of the connection.
     pub(crate) fn database_number(&self) -> u8 {
         self.database
     }
 
-    /// The database of the connection.
     pub(crate) fn database(&self) -> &'a Database {
         self.store.database(self.database)
     }
 
-    /// All of the data set, for the commands that concern all databases.
+    /// Returns the whole store, for commands that span databases.
     pub(crate) fn store(&self) -> &'a Store {
         self.store
     }
 
-    /// Another database.
     pub(crate) fn database_at(&self, number: u8) -> &'a Database {
         self.store.database(number)
     }
@@ -249,7 +242,6 @@ impl<'a> WriteContext<'a> {
         self.store.work()
     }
 
-    /// The same context in another database.
     pub(crate) fn in_database(&mut self, database: u8) -> WriteContext<'_> {
         WriteContext {
             store: self.store,
@@ -260,7 +252,7 @@ impl<'a> WriteContext<'a> {
         }
     }
 
-    /// Sets the value of a key, present or not, of whatever type.
+    /// Sets the value of a key, replacing an existing value of any type.
     pub(crate) fn set<'v>(
         &mut self,
         event: KeyEvent,
@@ -279,12 +271,11 @@ impl<'a> WriteContext<'a> {
         self.notify(event, key);
     }
 
-    /// Lets `change` look at the value of a key and change it. It gets an empty value if the key is absent,
-    /// and returns its result and the event, `None` if it changed nothing.
+    /// Calls `change` on the key's value, or on an empty value if the key is absent. `change`
+    /// returns its result and an event, or no event if it changed nothing.
     ///
-    /// All that follows from a change happens here: the key gets its version, which WATCH compares; it is
-    /// created if it was absent, and removed if the value has become empty. A value of another type is not
-    /// touched, and the reply says so.
+    /// After a change the key gets a new version for WATCH. It is created if it was absent, and
+    /// removed if its value is now empty. For a value of another type this replies WRONGTYPE.
     pub(crate) fn update<T: DataType, R>(
         &mut self,
         key: &[u8],
@@ -369,7 +360,7 @@ impl<'a> WriteContext<'a> {
         }
     }
 
-    /// Removes a key. Returns true if it was there.
+    /// Removes a key. Returns true if it existed.
     pub(crate) fn remove(&mut self, event: KeyEvent, key: &[u8]) -> bool {
         let time_ms = self.now_ms();
         let is_removed = self.changing(key).remove(key, time_ms);
@@ -380,7 +371,7 @@ impl<'a> WriteContext<'a> {
         is_removed
     }
 
-    /// Takes a key out, to put its value elsewhere.
+    /// Removes a key and returns its entry.
     pub(crate) fn take(&mut self, event: KeyEvent, key: &[u8]) -> Option<Entry> {
         let time_ms = self.now_ms();
         let taken = self.changing(key).take(key, time_ms);
@@ -391,13 +382,13 @@ impl<'a> WriteContext<'a> {
         taken
     }
 
-    /// Has a removed part of a collection freed in small steps.
+    /// Queues a removed part of a collection to be freed in small steps.
     pub fn discard(&mut self, garbage: Garbage) {
         self.store.database_mut(self.database).discard(garbage);
     }
 
-    /// Changes when a key expires, `None` for never. Returns whether the key is there. A time that
-    /// has passed is the caller's to handle: EXPIRE deletes then.
+    /// Sets or clears the expiry of a key. Returns true if the key exists. The caller must handle a
+    /// time in the past: EXPIRE deletes the key instead.
     pub(crate) fn set_expire_at(&mut self, key: &[u8], expire_at: Option<u64>) -> bool {
         let (version, time_ms) = (self.version, self.now_ms());
         let database = self.changing(key);
@@ -417,7 +408,7 @@ impl<'a> WriteContext<'a> {
         is_there
     }
 
-    /// Names the keys that the last change has met as expired.
+    /// Raises events for the expired keys that the last change removed.
     fn notify_expired(&mut self) {
         let expired = self.store.database_mut(self.database).take_expired();
         for key in expired {
@@ -425,9 +416,10 @@ impl<'a> WriteContext<'a> {
         }
     }
 
-    /// Has the command wait until one of some keys, given as a range of its arguments, has something for it, or until a log
-    /// time, 0 for never. The command is then executed again. Returns false in transactions and scripts: they do not wait,
-    /// and the handler has to reply.
+    /// Blocks the command until one of the keys is ready, then executes it again. `keys` is a range
+    /// of arguments. `until_ms` is a deadline in log time, or 0 for none.
+    ///
+    /// Returns false in transactions and scripts, which never block. The handler must then reply.
     pub(crate) fn wait(&mut self, keys: Range<usize>, until_ms: u64) -> bool {
         self.request_wait(Request {
             keys,
@@ -436,7 +428,7 @@ impl<'a> WriteContext<'a> {
         })
     }
 
-    /// As [`WriteContext::wait`]. The command is executed again, too, when one of the keys is gone.
+    /// Like [`WriteContext::wait`], but also wakes the command when one of the keys is deleted.
     pub(crate) fn wait_for_group(&mut self, keys: Range<usize>, until_ms: u64) -> bool {
         self.request_wait(Request {
             keys,
@@ -453,13 +445,13 @@ impl<'a> WriteContext<'a> {
         may_wait
     }
 
-    /// Returns true if the command is that of a client that has waited.
+    /// Returns true if the command is being executed again for a waiting client.
     pub(crate) fn is_serving(&self) -> bool {
         self.store.waits.is_serving
     }
 
-    /// Replies elements that the command has taken from a key. For a client that has waited they are set aside, until its
-    /// node has said that it is still there.
+    /// Replies with elements taken from a key. For a waiting client they are set aside until its
+    /// node confirms that the client is still connected.
     pub(crate) fn hand_out(&mut self, parcel: Parcel, out: &mut Encoder<'_>) {
         match self.is_serving() {
             true => self.store.waits.parcel = Some(parcel),
@@ -467,7 +459,7 @@ impl<'a> WriteContext<'a> {
         }
     }
 
-    /// Names one more event of a key that was changed.
+    /// Raises an additional event for a changed key.
     pub(crate) fn notify(&mut self, event: KeyEvent, key: &[u8]) {
         if event != KeyEvent::Hidden {
             self.store.waits.note_change(self.database, key);
@@ -480,8 +472,8 @@ impl<'a> WriteContext<'a> {
         self.effects.publish(sharded, channel, message)
     }
 
-    /// The value of a key as one of type `T`; `None` if the key is absent. If it is of another type, that is
-    /// the reply.
+    /// Returns the key's value as a `T`, or `None` if the key is absent. Replies WRONGTYPE for
+    /// another type.
     pub(crate) fn lookup<T: DataType>(
         &self,
         key: &[u8],
@@ -490,12 +482,10 @@ impl<'a> WriteContext<'a> {
         typed(self.get(key), out)
     }
 
-    /// The value of a key.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Value> {
         self.entry(key).map(|entry| &entry.value)
     }
 
-    /// The entry of a key.
     pub(crate) fn entry(&self, key: &[u8]) -> Option<&Entry> {
         self.store.database(self.database).live(key, self.now_ms())
     }
@@ -505,28 +495,27 @@ impl<'a> WriteContext<'a> {
         self.entry(key).is_some()
     }
 
-    /// The time of the entry that is being applied, the only time a write knows.
+    /// Returns the log time. Writes must use no other clock.
     pub(crate) fn now_ms(&self) -> u64 {
         self.store.time_ms()
     }
 
-    /// The cluster's feature level at the entry that is being applied. A rule that differs between levels
-    /// asks for it: members of the release before apply the same entry.
+    /// Returns the cluster's feature level at this entry. Behaviour that differs between releases
+    /// must depend on it, because members of the previous release apply the same entry.
     pub fn feature_level(&self) -> u32 {
         self.store.feature_level()
     }
 
-    /// The number of the operation that is being applied, which keys that it changes get as their version.
+    /// Returns the version that this command gives to the keys it changes.
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
 
-    /// The number of the database of the connection.
     pub(crate) fn database_number(&self) -> u8 {
         self.database
     }
 
-    /// All of the data set, for the commands that concern whole databases.
+    /// Returns the whole store, for commands that affect entire databases.
     pub(crate) fn store_mut(&mut self) -> &mut Store {
         self.store
     }
@@ -535,7 +524,6 @@ impl<'a> WriteContext<'a> {
         self.store
     }
 
-    /// The same context with other effects.
     pub(crate) fn with_effects<'b>(&'b mut self, effects: &'b mut dyn Effects) -> WriteContext<'b> {
         WriteContext {
             store: self.store,
@@ -550,12 +538,13 @@ impl<'a> WriteContext<'a> {
         self.effects
     }
 
-    /// A random number that is the same on every replica. `draw` tells those of one command apart.
+    /// Returns a random number that is equal on all replicas. `draw` distinguishes the numbers of
+    /// one command.
     pub(crate) fn seed(&self, draw: u64) -> u64 {
         self.store.seed(self.version, draw)
     }
 
-    /// The database, in which a key is about to change.
+    /// Records that `key` is about to change, and returns its database.
     fn changing(&mut self, key: &[u8]) -> &mut Database {
         self.store.note_change(self.database, key);
         self.store.database_mut(self.database)

@@ -1,4 +1,4 @@
-//! One numbered database: its keys and the order in which they expire.
+//! One numbered database: its keys and an index of their expiry times.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -11,12 +11,12 @@ use crate::keyspace::{Entry, Key, Keyspace, Place, Placement, Position};
 use crate::tree::Garbage;
 use crate::types::{DataType, NewValue, Value};
 
-/// What happens to the expiry of a key when its value is set.
+/// The effect on a key's expiry when its value is set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Expiry {
-    /// The key does not expire any more.
+    /// Removes the expiry.
     Clear,
-    /// The key expires when it would have.
+    /// Keeps the existing expiry.
     Keep,
     /// The key expires at this time, in milliseconds since the epoch.
     At(u64),
@@ -25,13 +25,12 @@ pub(crate) enum Expiry {
 /// The outcome of [`Database::update`].
 #[derive(Debug)]
 pub(crate) struct Updated<R> {
-    /// The result of the change.
     pub(crate) result: R,
     /// The event of the key, if it changed.
     pub(crate) event: Option<KeyEvent>,
-    /// There was no such key before.
+    /// The key did not exist before.
     pub(crate) is_created: bool,
-    /// The value is empty now, so that there is no such key.
+    /// The value became empty, so the key was removed.
     pub(crate) is_removed: bool,
 }
 
@@ -46,20 +45,20 @@ pub(crate) struct ExpiredFirst {
 
 /// The keys of one database.
 ///
-/// Changes come from one applied entry at a time; the methods that change something take the log
-/// time of that entry. They see an expired key as absent, and remove it when they meet it. Only
-/// [`Database::raw`] and [`Database::keys`] show keys that are expired but not removed yet.
+/// Mutating methods take the log time of the entry being applied. They treat an expired key as
+/// absent and remove it. Only [`Database::raw`] and [`Database::keys`] show expired keys that are
+/// not yet removed.
 #[derive(Debug)]
 pub(crate) struct Database {
     keys: Keyspace,
     /// Every key of which something expires, by the first time at which that happens. Invariant: exactly the
     /// keys of `keys` whose entry has a [`Due`].
     expiries: Expiries,
-    /// The number of keys that were removed because they expired. A statistic, not state.
+    /// The number of expired keys removed. Not replicated.
     expired_count: Cell<u64>,
-    /// The keys that commands met as expired and removed, since [`Database::take_expired`]. Not state.
+    /// Expired keys that commands have removed since [`Database::take_expired`]. Not replicated.
     expired: Vec<Key>,
-    /// Removed data that is not freed yet. Not state, either.
+    /// Removed data that is not yet freed. Not replicated.
     garbage: GarbageQueue,
 }
 
@@ -85,7 +84,7 @@ impl Database {
         }
     }
 
-    /// Sets the value of a key, present or not. Returns true if it was not.
+    /// Sets the value of a key. Returns true if the key is new.
     pub(crate) fn set(
         &mut self,
         key: &[u8],
@@ -135,8 +134,8 @@ impl Database {
         }
     }
 
-    /// Lets `change` look at the value of a key and change it: see
-    /// [`WriteContext::update`](crate::WriteContext). Returns `None` if the value is of another type.
+    /// Calls `change` on the key's value: see [`WriteContext::update`](crate::WriteContext).
+    /// Returns `None` if the value has another type.
     pub(crate) fn update<T: DataType, R>(
         &mut self,
         key: &[u8],
@@ -199,7 +198,7 @@ impl Database {
         })
     }
 
-    /// Changes when a key expires. Returns whether there is such a key.
+    /// Sets or clears the expiry of a key. Returns true if the key exists.
     pub(crate) fn set_expire_at(
         &mut self,
         key: &[u8],
@@ -219,7 +218,7 @@ impl Database {
         true
     }
 
-    /// Removes a key. Returns true if it was there.
+    /// Removes a key. Returns true if it existed.
     pub(crate) fn remove(&mut self, key: &[u8], time_ms: u64) -> bool {
         let place = self.find_live(key, time_ms);
         if let Some(place) = place {
@@ -228,14 +227,14 @@ impl Database {
         place.is_some()
     }
 
-    /// Takes a key out.
+    /// Removes a key and returns its entry.
     pub(crate) fn take(&mut self, key: &[u8], time_ms: u64) -> Option<Entry> {
         let place = self.find_live(key, time_ms)?;
         Some(self.take_at(place))
     }
 
-    /// Removes what expires first, if it is due: a key, or at most `count_max` parts of its value. What is left of the
-    /// value gets the version.
+    /// Processes the earliest expiry if it is due. Removes the key, or up to `count_max` parts of
+    /// its value. A key that remains gets `version`.
     pub(crate) fn remove_first_expired(
         &mut self,
         version: u64,
@@ -271,12 +270,12 @@ impl Database {
         })
     }
 
-    /// The keys that commands met as expired and removed since this was last asked.
+    /// Returns the expired keys that commands have removed since the last call.
     pub(crate) fn take_expired(&mut self) -> Vec<Key> {
         std::mem::take(&mut self.expired)
     }
 
-    /// Makes the entry of a key what it was.
+    /// Restores an earlier entry of a key.
     pub(crate) fn restore(&mut self, key: &[u8], entry: Option<Entry>) {
         if let Ok(place) = self.keys.find(key) {
             self.remove_at(place);
@@ -290,7 +289,6 @@ impl Database {
         }
     }
 
-    /// Removes all keys.
     pub(crate) fn clear(&mut self) {
         if self.keys.key_count() > 0 {
             let expiries = std::mem::take(&mut self.expiries);
@@ -298,17 +296,17 @@ impl Database {
         }
     }
 
-    /// Adds to what is to be freed.
+    /// Queues data to be freed later.
     pub(crate) fn discard(&mut self, garbage: Garbage) {
         self.garbage.add(garbage);
     }
 
-    /// Adds a value to what is to be freed.
+    /// Queues a value to be freed later.
     pub(crate) fn discard_value(&mut self, value: Value) {
         self.garbage.add_value(value);
     }
 
-    /// Adds all of another database to what is to be freed.
+    /// Queues the contents of another database to be freed later.
     pub(crate) fn discard_database(&mut self, mut database: Database) {
         database.clear();
         self.garbage.append(database.garbage);
@@ -321,7 +319,7 @@ impl Database {
             .settle_patches(position, |discarded| garbage.add(discarded))
     }
 
-    /// Frees a part of what was removed: see [`GarbageQueue::free`].
+    /// Frees some removed data: see [`GarbageQueue::free`].
     pub(crate) fn free_garbage(&mut self, nodes_max: &mut usize) -> bool {
         self.garbage.free(nodes_max)
     }
@@ -344,7 +342,7 @@ impl Database {
         self.keys.lookup(key)
     }
 
-    /// The keys with their order, expired or not.
+    /// Returns the keyspace, including expired keys.
     pub(crate) fn keys(&self) -> &Keyspace {
         &self.keys
     }
@@ -354,12 +352,11 @@ impl Database {
         &self.expiries.volatile
     }
 
-    /// The earliest expiry.
     pub(crate) fn next_expiry(&self) -> Option<u64> {
         self.expiries.first().map(|(expire_at, _)| *expire_at)
     }
 
-    /// The number of keys that have an expiry, or whose value has one in it.
+    /// Counts the keys that have an expiry or an expiring field.
     pub(crate) fn expires_count(&self) -> usize {
         self.expiries.len()
     }
@@ -369,7 +366,7 @@ impl Database {
         self.expired_count.get()
     }
 
-    /// The place of a key, which is removed first if it is expired.
+    /// Finds a key. Removes it and returns `None` if it has expired.
     fn find_live(&mut self, key: &[u8], time_ms: u64) -> Option<Place> {
         let place = self.keys.find(key).ok()?;
         if self.keys.entry(place).is_expired(time_ms) {

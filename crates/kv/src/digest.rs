@@ -8,17 +8,16 @@ use siphasher::sip::SipHasher13;
 use crate::keyspace::Entry;
 use crate::types::Value;
 
-/// The number of independent 64-bit lanes: as many as 40 hexadecimal digits, the length that Redis
-/// prints, need.
+/// The number of 64-bit lanes needed for the 40 hexadecimal digits that Redis prints.
 const LANE_COUNT: usize = 3;
 
-/// A digest of a set of keys. Digests of disjoint sets are added, so the order of the keys, which
-/// depends on the cluster's secret, does not show. Good against chance, not against intent.
+/// A digest of a set of keys. It is a sum, so it does not depend on the keys' order, which varies
+/// between clusters. It is not cryptographic.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Digest([u64; LANE_COUNT]);
 
 impl Digest {
-    /// The digest of a value: of its type and contents, not of how it is kept.
+    /// Hashes a value's type and content, independently of its representation.
     pub(crate) fn of_value(value: &Value) -> Self {
         Digest::of(|hasher| value.digest(hasher))
     }
@@ -43,7 +42,7 @@ impl Digest {
         }
     }
 
-    /// One number for all lanes.
+    /// Folds all lanes into one number.
     pub(crate) fn fold(&self) -> u64 {
         let mut hasher = SipHasher13::new();
         self.0.iter().for_each(|lane| hasher.write_u64(*lane));

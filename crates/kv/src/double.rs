@@ -109,7 +109,7 @@ fn scale(mut value: f64, exponent: i64) -> f64 {
 mod tests {
     use super::*;
 
-    /// What redis-server 7.0.15 makes of these scores.
+    /// The expected results come from redis-server 7.0.15.
     #[test]
     fn scores_are_what_redis_takes_for_one() {
         let numbers = [

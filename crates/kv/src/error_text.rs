@@ -4,13 +4,12 @@
 
 use crate::command::CommandSpec;
 
-/// How much of an unknown name is repeated.
+/// The most bytes of an unknown name that an error quotes.
 const NAME_BYTES_MAX: usize = 128;
-/// How many bytes of arguments are repeated after an unknown name.
+/// The most bytes of arguments that an error quotes.
 const ARGUMENT_BYTES_MAX: usize = 128;
 
-/// The error for a request whose first argument is no command: repeats it and the beginning of its
-/// arguments.
+/// Returns the error for an unknown command, quoting its name and first arguments.
 #[must_use]
 pub fn unknown_command(args: &[&[u8]]) -> Vec<u8> {
     let name = args.first().copied().unwrap_or_default();
@@ -49,7 +48,7 @@ pub fn wrong_number_of_arguments(spec: &CommandSpec) -> String {
     crate::errors::wrong_number_of_arguments(&spec.full_name())
 }
 
-/// The error for a command of Redis that makes no sense here.
+/// Returns the error for an unsupported Redis command.
 #[must_use]
 pub fn refused(spec: &CommandSpec) -> Option<String> {
     let reason = spec.refusal?;
@@ -69,7 +68,7 @@ pub fn feature_level(spec: &CommandSpec, args: &[&[u8]], level: u32) -> String {
     format!("ERR {subject} feature level {needed}, this cluster runs at {level}")
 }
 
-/// What C's `%.*s` prints: no more than `bytes_max`, and nothing from a NUL on.
+/// Cuts `bytes` at `bytes_max` or the first NUL, like C's `%.*s`.
 fn shown(bytes: &[u8], bytes_max: usize) -> &[u8] {
     let bytes = &bytes[..bytes.len().min(bytes_max)];
     let end = bytes

@@ -2,7 +2,7 @@
 //!
 //! Clients and their tests match these texts, so they are part of the interface.
 
-/// A command for another type met this key.
+/// The key holds another type than the command needs.
 pub(crate) const WRONG_TYPE: &str =
     "WRONGTYPE Operation against a key holding the wrong kind of value";
 /// Options that do not parse or that contradict each other.
@@ -14,10 +14,10 @@ pub(crate) const NOT_A_FLOAT: &str = "ERR value is not a valid float";
 /// A number that is not a signed 32-bit integer.
 pub(crate) const NOT_AN_INT: &str =
     "ERR value is out of range, value must between -2147483648 and 2147483647";
-/// A number of random picks that has no negative.
+/// A count of random picks that cannot be negated (`i64::MIN`).
 pub(crate) const NOT_A_COUNT: &str =
     "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
-/// A key that has to exist.
+/// A required key is missing.
 pub(crate) const NO_SUCH_KEY: &str = "ERR no such key";
 /// A key that would be moved or copied to itself.
 pub(crate) const SAME_OBJECT: &str = "ERR source and destination objects are the same";

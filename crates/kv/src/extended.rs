@@ -1,11 +1,9 @@
-//! The 80-bit floating point arithmetic of `INCRBYFLOAT`, in integers.
+//! The 80-bit floating-point arithmetic of `INCRBYFLOAT`, emulated with integers.
 //!
-//! Redis computes `INCRBYFLOAT` in the `long double` of the machine it was built for. On x86-64
-//! that is the x87 extended format: a sign, 15 bits of exponent and 64 of significand. Its extra
-//! eleven bits are why `10.5 + 0.1` prints as `10.6` with seventeen decimals. Rust has no such
-//! type, and whatever the hardware offers may differ between the replicas of one group, so the
-//! format is imitated here: every conversion and sum is computed exactly in whole numbers and
-//! rounded once, to nearest, ties to even, as the hardware and the C library do.
+//! Redis uses `long double`. On x86-64, that has a 15-bit exponent and a 64-bit significand, which
+//! is why `10.5 + 0.1` prints as `10.6`. Rust has no such type, and hardware may differ between
+//! replicas. This module computes each conversion and sum exactly, then rounds once to nearest,
+//! with ties to even.
 
 use std::cmp::Ordering;
 
@@ -21,9 +19,9 @@ const EXPONENT_MAX: i64 = 16320;
 const FRACTION_DIGITS: usize = 17;
 /// Texts of this length or more are not numbers (`MAX_LONG_DOUBLE_CHARS` in Redis' `util.h`).
 const TEXT_BYTES_MAX: usize = 5 * 1024;
-/// No text with its first digit this far from the decimal point is finite, or other than zero.
+/// A number whose decimal exponent exceeds this certainly overflows or underflows.
 const DECIMAL_EXPONENT_BOUND: i64 = 5_000;
-/// Longer exponents mean the same as this one, and cannot overflow the arithmetic on them.
+/// Larger exponents are clamped to this, which gives the same result without overflow.
 const EXPONENT_CLAMP: i64 = 1_000_000;
 
 /// A number of the x87 extended format.
@@ -31,18 +29,15 @@ const EXPONENT_CLAMP: i64 = 1_000_000;
 pub(crate) enum Extended {
     /// `significand * 2^exponent`.
     Finite {
-        /// Whether the number is below zero. Zero itself may carry a sign; nothing shows it.
+        /// The sign. A negative zero behaves like zero.
         negative: bool,
         /// The digits. Invariant: the top bit is set, or the exponent is the least one.
         significand: u64,
         /// The exponent of the lowest bit.
         exponent: i32,
     },
-    /// What `inf` denotes, and what a sum too large to represent becomes.
-    Infinite {
-        /// Whether it is the one below all numbers.
-        negative: bool,
-    },
+    /// The value of `inf`, and of a sum that overflows.
+    Infinite { negative: bool },
 }
 
 impl Extended {
@@ -143,7 +138,7 @@ impl Extended {
     /// Compares two numbers. Zeros of both signs are equal.
     #[must_use]
     pub(crate) fn compare(self, other: Extended) -> Ordering {
-        // Infinities of one sign have no difference.
+        // Subtracting equal infinities gives `None`.
         match self.add(other.negated()) {
             None | Some(Extended::Finite { significand: 0, .. }) => Ordering::Equal,
             Some(Extended::Finite { negative, .. } | Extended::Infinite { negative }) => {
@@ -156,7 +151,6 @@ impl Extended {
         }
     }
 
-    /// Whether this is an infinity.
     #[must_use]
     pub(crate) fn is_infinite(self) -> bool {
         matches!(self, Extended::Infinite { .. })
@@ -263,7 +257,7 @@ enum Base {
     Sixteen,
 }
 
-/// A number's text taken apart: digits around a point, and an exponent.
+/// A number's text, split into whole digits, fraction and exponent.
 struct Scanned<'a> {
     whole: &'a [u8],
     fraction: &'a [u8],
@@ -271,7 +265,7 @@ struct Scanned<'a> {
 }
 
 impl<'a> Scanned<'a> {
-    /// Takes the whole text apart, or nothing: what `strtold` would leave unread is an error.
+    /// Splits the text. Fails if `strtold` would leave any of it unread.
     fn scan(text: &'a [u8], base: Base) -> Option<Scanned<'a>> {
         let is_digit = |byte: &u8| match base {
             Base::Ten => byte.is_ascii_digit(),
@@ -326,8 +320,8 @@ impl<'a> Scanned<'a> {
         }
         let mut divisor = BigNatural::from_u64(1);
         divisor.multiply_by_power_of_five(power);
-        // Bring both to such lengths that the quotient has two bits more than the significand: one
-        // to round by, one because lengths only bound the quotient to within a bit.
+        // Scale so that the quotient has two extra bits. One is for rounding. The other is needed
+        // because bit lengths predict the quotient's length only within one.
         let wanted = i64::from(SIGNIFICAND_BITS) + 2;
         let shift = wanted + i64::from(divisor.bit_length()) - i64::from(magnitude.bit_length());
         let distance = u32::try_from(shift.unsigned_abs()).ok()?;

@@ -1,26 +1,23 @@
-//! Redis' glob patterns: `KEYS`, `SCAN MATCH`, `PSUBSCRIBE`, `CONFIG GET`, `COMMAND LIST`.
+//! Redis's glob patterns, for `KEYS`, `SCAN MATCH`, `PSUBSCRIBE`, `CONFIG GET` and `COMMAND LIST`.
 //!
-//! The dialect is that of `stringmatchlen` in Redis' `util.c`: `*`, `?`, `[abc]`, `[a-z]`, `[^a]`
-//! and `\x`. It is matched here by the classic two-pointer walk that remembers only the last `*`.
-//! A text that does not match after the last `*` cannot match by letting an earlier one swallow
-//! more, so nothing is lost, and the work is bounded by pattern length times text length. A
-//! recursive matcher is exponential in the number of stars (CVE-2022-36021) and can exhaust the
-//! stack (CVE-2024-31228); this one uses neither recursion nor memory.
+//! The syntax is that of Redis's `stringmatchlen`: `*`, `?`, `[abc]`, `[a-z]`, `[^a]` and `\x`. The
+//! matcher backtracks only to the last `*`, because extending an earlier one never helps. It takes
+//! at most pattern length times text length steps, and allocates nothing. A recursive matcher can
+//! take exponential time (CVE-2022-36021) or overflow the stack (CVE-2024-31228).
 
-/// Whether `text` matches `pattern`, byte for byte.
+/// Returns true if `text` matches `pattern`, respecting case.
 #[must_use]
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     matches_with(pattern, text, Case::Sensitive)
 }
 
-/// Whether `text` matches `pattern` when ASCII letters of either case are taken as equal, as the
-/// names of settings and commands are compared.
+/// Like [`matches()`], but ignores ASCII case.
 #[must_use]
 pub fn matches_ignoring_case(pattern: &[u8], text: &[u8]) -> bool {
     matches_with(pattern, text, Case::Ignored)
 }
 
-/// Whether `pattern` contains nothing special, so that it can match only the one text equal to it.
+/// Returns true if `pattern` has no special characters, so that it matches only itself.
 #[must_use]
 pub fn is_literal(pattern: &[u8]) -> bool {
     !pattern
@@ -44,15 +41,15 @@ impl Case {
 }
 
 fn matches_with(pattern: &[u8], text: &[u8], case: Case) -> bool {
-    // Redis compares an empty text with an empty pattern only: not even `**` matches it. (`KEYS *`
-    // never asks: a single star is recognised before any matching.)
+    // In Redis, only the empty pattern matches an empty text. `KEYS *` is a special case that never
+    // gets here.
     if text.is_empty() {
         return pattern.is_empty();
     }
     let mut pattern_at = 0;
     let mut text_at = 0;
-    // Where to resume when a mismatch follows a star: just behind the star, one byte further in
-    // the text than last time.
+    // The backtracking point: the pattern position after the last star, and the text position tried
+    // last.
     let mut resume: Option<(usize, usize)> = None;
     while text_at < text.len() {
         let step = match pattern.get(pattern_at) {

@@ -159,11 +159,11 @@ impl Default for Work {
     }
 }
 
-/// What a read may depend on besides the data set: where and when it is served.
+/// The node-local inputs of a read.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadEnv {
-    /// The log's time now, as the serving node estimates it, in milliseconds since the epoch.
+    /// The serving node's estimate of the current log time, in milliseconds since the epoch.
     pub wall_ms: u64,
-    /// A number that differs from read to read, for RANDOMKEY and its kin.
+    /// A seed that differs for each read, for commands such as RANDOMKEY.
     pub seed: u64,
 }

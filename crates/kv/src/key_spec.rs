@@ -1,42 +1,40 @@
-//! Where the keys of a command are, and what the command does with each.
+//! Redis 7's *key specifications*, which locate a command's keys and describe its access to them.
 //!
-//! These are Redis 7's *key specifications*: a way to find the first key and a way to find the
-//! others from there. Clusters route by them, WATCH and the ACLs will check by them, and COMMAND
-//! INFO and COMMAND GETKEYS tell clients. The older triple (first key, last key, step) is computed
-//! from them, see [`legacy_range`].
+//! COMMAND INFO and COMMAND GETKEYS expose them, and cluster clients route by them.
+//! [`legacy_range`] derives the older triple of first key, last key and step.
 
 use bitflags::bitflags;
 
 use crate::number::parse_integer;
 
 bitflags! {
-    /// What a command does with a key, in the terms of COMMAND INFO.
+    /// A command's access to a key, as in COMMAND INFO.
     ///
-    /// Of the first four exactly one is set, for what happens to the value as a whole; `ACCESS`,
-    /// `UPDATE`, `INSERT` and `DELETE` say what happens to the data in it.
+    /// Exactly one of the first four flags describes the value as a whole. `ACCESS`, `UPDATE`,
+    /// `INSERT` and `DELETE` describe the data in it.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub struct KeyFlags: u16 {
         /// Reads the value, and changes nothing.
         const RO = 1 << 0;
-        /// Changes what is there.
+        /// Modifies the existing value.
         const RW = 1 << 1;
-        /// Overwrites, whatever is there.
+        /// Overwrites the value.
         const OW = 1 << 2;
-        /// Removes.
+        /// Removes the key.
         const RM = 1 << 3;
         /// Lets the client see data of the value.
         const ACCESS = 1 << 4;
         /// Changes data of the value.
         const UPDATE = 1 << 5;
-        /// Adds data, and changes none that is there.
+        /// Adds data without changing existing data.
         const INSERT = 1 << 6;
         /// Removes data of the value.
         const DELETE = 1 << 7;
-        /// Is no key at all, but is routed like one: a shard channel.
+        /// A shard channel, which is routed like a key.
         const NOT_KEY = 1 << 8;
         /// The specification does not find all the keys.
         const INCOMPLETE = 1 << 9;
-        /// What happens depends on other arguments; the flags say the most that can.
+        /// The access depends on other arguments. The flags cover all cases.
         const VARIABLE_FLAGS = 1 << 10;
     }
 }
@@ -68,13 +66,13 @@ impl KeyFlags {
 /// How to find the first key of a specification.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BeginSearch {
-    /// At this place among the arguments, the command's name being at 0.
+    /// At this argument index. The command's name has index 0.
     Index(i32),
-    /// Behind a word, looked for from a place on; a negative place looks backwards from the end.
+    /// After a keyword.
     Keyword {
-        /// The word, in any case.
+        /// The keyword, ignoring case.
         keyword: &'static str,
-        /// Where to begin.
+        /// The index at which the search begins. A negative one searches backwards from the end.
         start_from: i32,
     },
     /// In a way that no specification describes.
@@ -89,32 +87,29 @@ pub enum FindKeys {
         /// The last one, counted from the first; a negative number counts from the end of the
         /// arguments.
         last_key: i32,
-        /// The distance between two.
+        /// The distance between keys.
         key_step: i32,
     },
-    /// They are the first half of the remaining arguments; something belongs to each in the second half.
+    /// The keys are the first half of the remaining arguments, as in XREAD.
     Half,
-    /// An argument tells how many there are.
+    /// An argument gives the number of keys.
     Count {
-        /// Where that argument is, counted from where the search began.
+        /// The offset of that argument from the start of the search.
         count_at: i32,
-        /// Where the first key is, counted from there, too.
+        /// The offset of the first key from the start of the search.
         first_key: i32,
-        /// The distance between two.
+        /// The distance between keys.
         key_step: i32,
     },
 }
 
-/// Where some keys of a command are, and what the command does with them.
+/// The positions of some of a command's keys, and its access to them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeySpec {
-    /// What the command does with them.
     pub flags: KeyFlags,
-    /// What the flags do not say, for people.
+    /// A note for COMMAND INFO.
     pub notes: Option<&'static str>,
-    /// How to find the first.
     pub begin: BeginSearch,
-    /// How to find the others.
     pub find: FindKeys,
 }
 
@@ -172,8 +167,8 @@ impl KeySpec {
     }
 }
 
-/// First key, last key and step, as clients older than the specifications want them: the smallest
-/// range that covers all specifications that begin at a fixed place and need no count.
+/// Returns the first key, last key and step for older clients. The range covers all specifications
+/// with a fixed start and no count.
 pub(crate) const fn legacy_range(key_specs: &[KeySpec]) -> (i32, i32, i32) {
     let mut range = (0, 0, 0);
     let mut at = 0;

@@ -1,17 +1,17 @@
-//! The keyspace: all keys of one database, in one order.
+//! The keyspace: an ordered map of all keys of one database.
 //!
-//! Every key has a [`Position`]: its slot, then a keyed hash. The keys are kept in the order of their
-//! positions, in *segments* of at most about a thousand keys, each a contiguous range. A directory
-//! of their first positions finds the segment of a key (module `directory`). A segment that fills up is
-//! cut at its middle key, not at the middle of its range, so it does not matter how positions are
-//! spread: a million keys with one hash tag, all in one slot, make the same thousand segments as a
-//! million keys without.
+//! Keys are ordered by [`Position`]: the slot, then a keyed hash. They are stored in *segments*,
+//! contiguous ranges of up to about a thousand keys. A directory maps a position to its segment. A
+//! full segment splits at its median key, so uneven positions do no harm. A million keys with one
+//! hash tag need as many segments as a million keys without one.
 //!
-//! That one order serves everything that walks keys. SCAN's cursor is a position, so it needs no
-//! state on any node and survives every change of the segments: a key that stays keeps its position
-//! and is met. The keys of a slot are one range. And because everything is shared by reference count
-//! and left as it is while it is shared, a copy of the directory's top is a frozen view of the whole
-//! keyspace, whose price is paid by the changes that follow, a little by each.
+//! All iteration uses this order:
+//!
+//! - A SCAN cursor is a position. It needs no state on any node and survives splits and merges,
+//!   because a key's position never changes.
+//! - The keys of a slot form one range.
+//! - All parts are reference-counted and immutable while shared. Copying the top of the directory
+//!   therefore freezes the keyspace, and each later write pays a small part of the copying.
 
 mod builder;
 mod directory;
@@ -38,30 +38,28 @@ pub(crate) use position::{Placement, Position};
 pub use position::{SLOT_COUNT, key_slot};
 use segment::{SEGMENT_KEYS_MAX, Segment};
 
-/// A segment with fewer keys is merged with a neighbour, when they fit together.
+/// A segment with fewer keys merges with a neighbour if both fit into one.
 const SEGMENT_KEYS_MIN: usize = SEGMENT_KEYS_MAX / 8;
 
-/// The largest result of a merge: far enough from a split that the two do not alternate.
+/// The maximum size of a merged segment. The margin keeps splits and merges from alternating.
 const MERGED_KEYS_MAX: usize = SEGMENT_KEYS_MAX / 4 * 3;
 
 /// The keys of one database, ordered by position.
 #[derive(Clone, Debug)]
 pub(crate) struct Keyspace {
-    /// The segments. Invariant: none is empty, unless it is the only one.
+    /// Invariant: no segment is empty, unless it is the only one.
     directory: Directory,
-    /// The number of keys.
     key_count: usize,
     /// The sum of the hashes of all entries but the one at `open`.
     sum: u64,
     /// The bytes that the same entries count towards `maxmemory`.
     data_bytes: u64,
-    /// The entry that was handed out last to be changed. It is added to `sum` when it cannot change any
-    /// more: before anything else is changed.
+    /// The entry last borrowed for writing. Its hash is added to `sum` before the next change.
     open: Option<Place>,
     placement: Placement,
 }
 
-/// Where a key is, or where it has to be inserted. Valid until the next insertion or removal.
+/// The location of a key, or its insertion point. Valid until the next insertion or removal.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
     position: Position,
@@ -81,7 +79,7 @@ impl Keyspace {
         }
     }
 
-    /// Inserts an entry at the place where [`Keyspace::find`] did not find its key.
+    /// Inserts an entry at the insertion point returned by [`Keyspace::find`].
     pub(crate) fn insert(&mut self, place: Place, entry: Entry) {
         let Place {
             position,
@@ -100,7 +98,7 @@ impl Keyspace {
         }
     }
 
-    /// Removes the entry at a place where [`Keyspace::find`] found its key.
+    /// Removes an entry found by [`Keyspace::find`].
     pub(crate) fn remove(&mut self, place: Place) -> Entry {
         self.settle();
         let range = self.directory.range(place.segment);
@@ -116,7 +114,7 @@ impl Keyspace {
         entry
     }
 
-    /// The entry at a place where [`Keyspace::find`] found its key, to be changed.
+    /// Borrows an entry found by [`Keyspace::find`] for writing.
     pub(crate) fn entry_mut(&mut self, place: Place) -> &mut Entry {
         self.settle();
         let entry = self.directory.get_mut(place.segment).entry_mut(place.rank);
@@ -126,7 +124,7 @@ impl Keyspace {
         entry
     }
 
-    /// Takes all keys out. They are returned in pieces, for the caller to free when it likes.
+    /// Removes all keys and returns their segments, so the caller can free them gradually.
     pub(crate) fn take_all(&mut self) -> impl Iterator<Item = DetachedSegment> + use<> {
         let emptied = std::mem::replace(self, Keyspace::new(self.placement.clone()));
         emptied.directory.into_segments().map(DetachedSegment)
@@ -149,7 +147,7 @@ impl Keyspace {
         self.data_bytes + self.open.map_or(0, |place| entry_bytes(self.entry(place)))
     }
 
-    /// The place of a key: `Ok` when the key is there.
+    /// Returns `Ok` with the key's place, or `Err` with its insertion point.
     pub(crate) fn find(&self, key: &[u8]) -> Result<Place, Place> {
         let position = self.placement.position(key);
         let segment = self.directory.find(position);
@@ -169,12 +167,11 @@ impl Keyspace {
         }
     }
 
-    /// The entry at a place where [`Keyspace::find`] found its key.
+    /// Returns an entry found by [`Keyspace::find`].
     pub(crate) fn entry(&self, place: Place) -> &Entry {
         self.directory.get(place.segment).entry(place.rank)
     }
 
-    /// The entry of a key.
     pub(crate) fn lookup(&self, key: &[u8]) -> Option<&Entry> {
         self.find(key).ok().map(|place| self.entry(place))
     }
@@ -199,7 +196,7 @@ impl Keyspace {
         self.directory.get(first).entries_from(rank).chain(rest)
     }
 
-    /// The number of keys at or after `from` and before `end`, where `None` is the end of all.
+    /// Counts the keys in `from..end`. An `end` of `None` is unbounded.
     pub(crate) fn count_between(&self, from: Position, end: Option<Position>) -> usize {
         let first = self.directory.find(from);
         let last = end.map(|end| self.directory.find(end));
@@ -217,16 +214,16 @@ impl Keyspace {
         count.saturating_sub(self.directory.get(first).lower_bound(from))
     }
 
-    /// A uniformly chosen entry. `random` is called for each random number that is needed.
+    /// Picks an entry uniformly at random.
     ///
-    /// Takes a segment, then a place among as many as a full one has, and starts over when nothing
-    /// is there: that way a key of a small segment is no more likely than any other.
+    /// Uses rejection sampling: picks a segment and a rank up to the largest segment size, and
+    /// retries if that rank is empty. Keys in small segments are therefore not favoured.
     pub(crate) fn random_entry(&self, mut random: impl FnMut() -> u64) -> Option<&Entry> {
         const ATTEMPTS_MAX: u32 = 256;
         if self.key_count == 0 {
             return None;
         }
-        // A few segments can all be far from full, and are cheap to measure.
+        // With few segments, all may be nearly empty. Measuring them is cheap and avoids retries.
         let few = self.directory.len() <= 8;
         let first = self.directory.segments().take(8);
         let largest = first.map(Segment::len).max();
@@ -248,7 +245,7 @@ impl Keyspace {
         Some(segment.entry(rank))
     }
 
-    /// All segments, shared as they are now. What is changed later is copied first.
+    /// Returns a copy-on-write view of the current keys.
     pub(crate) fn freeze(&self) -> FrozenKeyspace {
         FrozenKeyspace {
             key_count: self.key_count,
@@ -256,9 +253,8 @@ impl Keyspace {
         }
     }
 
-    /// Tidies up the segment that has a position, after a frozen view is gone: what stands beside a page that
-    /// was shared goes into it. `discard` gets what is to be freed. Returns the first position of the next
-    /// segment.
+    /// Merges the patches of the segment at `position` into its pages, once no frozen view shares
+    /// them. Passes replaced data to `discard`. Returns the start of the next segment.
     pub(crate) fn settle_patches(
         &mut self,
         position: Position,
@@ -272,14 +268,13 @@ impl Keyspace {
         Some(self.directory.range(next).0)
     }
 
-    /// The bytes of the directory and of the arrays of all segments, without what keys and values
-    /// allocate themselves.
+    /// Returns the bytes of the directory and segments, excluding allocations of keys and values.
     pub(crate) fn allocated_bytes(&self) -> usize {
         let segments = self.directory.segments().map(Segment::allocated_bytes);
         segments.sum::<usize>() + self.directory.allocated_bytes()
     }
 
-    /// Adds what the entry that was handed out has become.
+    /// Adds the hash of the `open` entry to `sum`.
     fn settle(&mut self) {
         if let Some(place) = self.open.take() {
             let entry = self.directory.get(place.segment).entry(place.rank);
@@ -298,8 +293,7 @@ impl Keyspace {
         self.directory.insert_behind(at, start, upper);
     }
 
-    /// Merges a segment with the smaller of its neighbours, if the two fit into one or if there is
-    /// nothing to move.
+    /// Merges a segment with its smaller neighbour, if both fit into one or nothing has to move.
     fn merge(&mut self, at: At) {
         let directory = &mut self.directory;
         let length = |at: &At| directory.get(*at).len();
@@ -315,7 +309,7 @@ impl Keyspace {
         let (lower, upper) = (at.min(neighbour), at.max(neighbour));
         let start = directory.range(lower).0;
         let moved = directory.remove(upper);
-        // Where it is may have changed: shelves merge, too.
+        // Look the segment up again: shelves may have merged too.
         let lower = directory.find(start);
         directory.get_mut(lower).append(moved);
     }
@@ -329,12 +323,13 @@ impl Keyspace {
     }
 }
 
-/// A piece of a database that was emptied.
+/// A segment of a flushed database.
 #[derive(Debug)]
 pub(crate) struct DetachedSegment(Arc<Segment>);
 
 impl DetachedSegment {
-    /// Frees all but the values, which `take` gets. What a frozen view shares is left to that.
+    /// Frees the segment and passes its values to `take`. Data shared with a frozen view stays
+    /// alive.
     pub(crate) fn free(self, take: impl FnMut(Value)) {
         if let Some(segment) = Arc::into_inner(self.0) {
             segment.into_values(take);
@@ -342,7 +337,7 @@ impl DetachedSegment {
     }
 }
 
-/// A keyspace as it was when it was frozen: the segments of its shelves, to be used up in order.
+/// A frozen view of a keyspace, consumed shelf by shelf.
 #[derive(Clone, Debug)]
 pub(crate) struct FrozenKeyspace {
     key_count: usize,
@@ -350,19 +345,19 @@ pub(crate) struct FrozenKeyspace {
 }
 
 impl FrozenKeyspace {
-    /// The number of keys when it was frozen.
+    /// Returns the number of keys at the time of freezing.
     pub(crate) fn key_count(&self) -> usize {
         self.key_count
     }
 
-    /// The entries that are left, in the order of positions.
+    /// Iterates over the remaining entries by position.
     pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
         let segments = self.shelves.iter().flat_map(|shelf| shelf.segments());
         let entries = segments.flat_map(|segment| segment.entries_from(0));
         entries.map(|(_, entry)| entry)
     }
 
-    /// The segments of the next shelf; it is this view's no more.
+    /// Removes the next shelf from the view and returns its segments.
     pub(crate) fn take_shelf(&mut self) -> Option<VecDeque<FrozenSegment>> {
         let shelf = self.shelves.pop_front()?;
         let segments = shelf.segments().iter().cloned();
@@ -370,18 +365,15 @@ impl FrozenKeyspace {
     }
 }
 
-/// A segment as it was when it was frozen. As long as this lives, a change of the keyspace's own copy
-/// copies it first.
+/// A frozen view of a segment. While it exists, the keyspace copies the segment before a change.
 #[derive(Clone, Debug)]
 pub(crate) struct FrozenSegment(Arc<Segment>);
 
 impl FrozenSegment {
-    /// The number of keys.
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// The entry at a rank of the order of positions.
     pub(crate) fn entry(&self, rank: usize) -> &Entry {
         self.0.entry(rank)
     }

@@ -1,37 +1,37 @@
-//! The data: a keyspace, the table of commands, and how a command changes the one.
+//! The replicated state machine: the keyspace, the command table and the command handlers.
 //!
-//! # What this is
-//! A [`Store`] is the state machine that the log drives. It holds sixteen numbered databases, as
-//! Redis does, and changes only when an entry of the log is applied: [`Store::begin_entry`], then
-//! [`Store::write`] for each command in it. Between entries it answers reads, [`Store::read`].
-//! A [`CommandSpec`] is a row of the command table: the name, the number on disk, arity, keys, flags,
-//! texts, and the [`Handler`] that executes it. Everything that knows a command knows it from there.
+//! A [`Store`] holds sixteen numbered databases, as Redis does. It changes only when a log entry is
+//! applied: call [`Store::begin_entry`], then [`Store::write`] for each command. [`Store::read`]
+//! serves reads between entries.
+//!
+//! A [`CommandSpec`] is a row of the command table. It is the only source of a command's name,
+//! number on disk, arity, keys, flags, help text and [`Handler`].
 //!
 //! # Determinism
-//! Replicas apply the same entries and must end up equal, down to the byte of each reply. So a write
-//! is a function of the state, its arguments and the *log time*, which the leader stamps on every
-//! entry. There is no clock here, no randomness, and no map whose order can show. The hash that
-//! places keys is keyed by a secret of the cluster, from its first entry; it is the same on all
-//! replicas, and no reply of a write depends on it.
+//! Replicas that apply the same entries must produce identical states and replies. A write
+//! therefore depends only on the state, its arguments and the *log time*, which the leader stamps
+//! on every entry. This crate uses no clock, ambient randomness or hash-map order. The hash that
+//! orders keys uses a secret from the cluster's first entry, so it is equal on all replicas.
 //!
 //! # Expiry
-//! A key is expired when its expiry is at or before the log time. Expired keys are absent to every
-//! command; they are removed when an entry begins, in the order of (expiry, database, key) and at
-//! most [`EXPIRE_PER_ENTRY_MAX`] at a time, or when a write meets them. A read on a node whose clock
-//! is ahead of the log may meet a key that is due and not expired; it neither shows nor hides it but
-//! reports [`ReadOutcome::DueByClock`], and its caller has the log carry the time first. That is how
-//! a key that one client saw expired is never seen again by another.
+//! A key is expired when its expiry is at or before the log time. Every command treats it as
+//! absent. Each entry begins by removing up to [`EXPIRE_PER_ENTRY_MAX`] expired keys, ordered by
+//! (expiry, database, key). A write also removes any expired key that it touches.
 //!
-//! Fields of hashes expire in the same way: a hash is due when its first field is, fields count as keys do, and one
-//! that is past its time is absent though it may not be removed yet.
+//! A read may find a key that has expired by the node's clock but not by log time. It then returns
+//! [`ReadOutcome::DueByClock`], and the caller advances the log time first. This ensures that once
+//! one client has seen a key expire, no other client sees that key again.
+//!
+//! Hash fields expire in the same way and count towards the same limit.
 //!
 //! # The keyspace
-//! Keys are ordered by slot and keyed hash, in segments of about a thousand (module `keyspace`
-//! tells why). SCAN, the slot commands and snapshots ([`Store::freeze`], [`SnapshotLoader`]) walk that order.
+//! Keys are ordered by slot and keyed hash, in segments of about a thousand (see module
+//! `keyspace`). SCAN, the slot commands and snapshots ([`Store::freeze`], [`SnapshotLoader`]) use
+//! that order.
 //!
-//! # What is left out
-//! Whatever concerns a connection, a node or the cluster is executed by the session layer of crate
-//! `replica`: the table lists those commands as [`Handler::Session`]. Nothing here does I/O.
+//! # Scope
+//! Crate `replica` executes the commands about connections, nodes and the cluster. The table marks
+//! them as [`Handler::Session`]. This crate does no I/O.
 
 mod command;
 mod commands;

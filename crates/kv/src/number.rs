@@ -1,14 +1,14 @@
-//! Numbers in the texts of clients: what Redis takes for one.
+//! Parses numbers by Redis's rules.
 
 use std::ops::Range;
 
 /// The longest text of a 64-bit integer, `-9223372036854775808`.
 const INTEGER_BYTES_MAX: usize = 20;
 
-/// Reads an integer as strictly as Redis' `string2ll`: the text must be the very one that printing
-/// the integer gives. No space, no `+`, no leading zero, no `-0`.
+/// Parses an integer in canonical form, like Redis's `string2ll`. Rejects spaces, `+`, leading
+/// zeros and `-0`.
 ///
-/// This is also what decides whether a string is stored as an integer: nothing is lost by it.
+/// An accepted string can be stored as an integer without loss.
 #[must_use]
 pub fn parse_integer(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
@@ -40,15 +40,15 @@ pub fn parse_integer(text: &[u8]) -> Option<i64> {
     }
 }
 
-/// How many bytes [`parse_integer`]'s text of `value` has.
+/// Returns the length of `value` in decimal.
 #[must_use]
 pub fn integer_text_len(value: i64) -> usize {
     let digits = value.unsigned_abs().checked_ilog10().unwrap_or(0) as usize + 1;
     digits + usize::from(value < 0)
 }
 
-/// The indexes from `start` to `stop`, both included, of something with `length` elements. Negative ones count from the
-/// end. What is outside is left out: LRANGE and ZRANGE read indexes so.
+/// Converts inclusive indexes to a range, as LRANGE and ZRANGE do. Negative indexes count from the
+/// end. The result is clamped to `length`.
 pub(crate) fn index_range(start: i64, stop: i64, length: usize) -> Range<usize> {
     let length = length as i64;
     let place = |index: i64| if index < 0 { length + index } else { index };

@@ -6,7 +6,7 @@ use crate::command::{CommandFlags, CommandSpec};
 use crate::key_spec::KeyFlags;
 use crate::types::bitmap;
 
-/// Why the keys of a command line cannot be told. The texts are those of COMMAND GETKEYS.
+/// The reason why a request's keys cannot be determined. The texts are those of COMMAND GETKEYS.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum KeysError {
@@ -21,8 +21,7 @@ pub enum KeysError {
     BadArguments,
 }
 
-/// The places of the keys in a command line, whose command (for a container: whose subcommand)
-/// is `spec`.
+/// Returns the indexes of the keys in `args`. For a container, `spec` must be the subcommand.
 pub fn command_keys(spec: &CommandSpec, args: &[&[u8]]) -> Result<Vec<usize>, KeysError> {
     let keys = command_keys_and_flags(spec, args)?;
     Ok(keys.into_iter().map(|(place, _)| place).collect())
@@ -63,15 +62,15 @@ pub fn command_keys_and_flags(
     }
 }
 
-/// Whether the command has keys; the channels that are routed like keys do not count.
+/// Returns true if the command has keys. Shard channels do not count.
 fn takes_keys(spec: &CommandSpec) -> bool {
     spec.key_specs
         .iter()
         .any(|key_spec| !key_spec.flags.contains(KeyFlags::NOT_KEY))
 }
 
-/// Resolves [`KeyFlags::VARIABLE_FLAGS`]: SET overwrites blindly unless it is to reply the old
-/// value or to compare it, and BITFIELD may do nothing but read.
+/// Resolves [`KeyFlags::VARIABLE_FLAGS`]. SET reads the old value only to return or compare it, and
+/// BITFIELD may be read-only.
 fn actual_flags(spec: &CommandSpec, flags: KeyFlags, args: &[&[u8]]) -> KeyFlags {
     if !flags.contains(KeyFlags::VARIABLE_FLAGS) {
         return flags;
@@ -89,7 +88,7 @@ fn actual_flags(spec: &CommandSpec, flags: KeyFlags, args: &[&[u8]]) -> KeyFlags
     }
 }
 
-/// The place of the key behind the last STORE of SORT, which no specification describes.
+/// Returns the index of the key after SORT's last STORE, which no specification can describe.
 fn sort_destination(args: &[&[u8]]) -> Option<usize> {
     let (mut destination, mut at) = (None, 2);
     while at < args.len() {

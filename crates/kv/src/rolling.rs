@@ -1,12 +1,12 @@
-//! A hash of the data that is kept up to date, so that replicas can be compared while they work.
+//! An incrementally updated hash of the data, for comparing running replicas.
 //!
-//! The hash of a set of entries is the sum of theirs, so a change costs the hash of the entry before and
-//! of the one after, and the hash of all costs nothing. It is good against chance, not against intent:
-//! it finds memory that went bad under a write, and a replica that applies an entry otherwise than
-//! others, not an adversary.
+//! It is the sum of the entries' hashes, so a change only rehashes the old and the new entry. It
+//! detects a replica that applies an entry differently, or memory that fails during a write. It is
+//! not cryptographic.
 //!
-//! Values are hashed by their types: see [`DataType::rolling_hash`](crate::types::DataType::rolling_hash).
-//! [`Store::state_hash`](crate::Store::state_hash) reads everything, and finds the other differences.
+//! Each type defines its [`DataType::rolling_hash`](crate::types::DataType::rolling_hash).
+//! [`Store::state_hash`](crate::Store::state_hash) reads all data and finds the remaining
+//! differences.
 
 /// Odd numbers without a pattern: the digits of pi.
 pub(crate) const SEEDS: [u64; 4] = [
@@ -23,7 +23,7 @@ pub(crate) fn of_all(databases: impl Iterator<Item = (u64, usize)>) -> u64 {
     })
 }
 
-/// Multiplies and folds, 16 bytes at a time, as wyhash and its kin do.
+/// Hashes 16 bytes at a time by multiplying and folding, like wyhash.
 #[inline]
 pub(crate) fn of_bytes(seed: u64, bytes: &[u8]) -> u64 {
     let mut hash = seed ^ bytes.len() as u64;

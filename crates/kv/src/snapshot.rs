@@ -1,13 +1,13 @@
-//! The data set as bytes: what a snapshot of it holds, and how it is read back.
+//! Encodes the data set for snapshots, and loads it again.
 //!
-//! [`Store::freeze`](crate::Store::freeze) takes a [`Frozen`] view in the time of a reference per
-//! segment. Another thread turns it into [`Blocks`] while the store goes on changing: a segment that
-//! changes before it was written out is copied first. [`SnapshotLoader`] builds a store from the blocks.
+//! [`Store::freeze`](crate::Store::freeze) cheaply creates a [`Frozen`] view. Another thread
+//! encodes it into [`Blocks`], while the store copies shared data before changing it.
+//! [`SnapshotLoader`] rebuilds a store from the blocks.
 //!
-//! # The encodings of a block
-//! Numbers are little-endian. A block holds entries of one database, in the order of positions (slot,
-//! then keyed hash, then key), and blocks come in the order of databases, then of positions. The bytes
-//! are a function of the data set alone: replicas with equal data make equal blocks.
+//! # Block encoding
+//! Numbers are little-endian. A block holds entries of one database, sorted by slot, keyed hash and
+//! key. Blocks are sorted by database, then position. Replicas with equal data produce identical
+//! blocks.
 //!
 //! | bytes | field |
 //! | ---: | --- |
@@ -33,15 +33,15 @@
 //! | 4 | length; the highest bit is set when the value has another piece |
 //! | | as many bytes, whose meaning is the type's |
 //!
-//! An entry may end a block with any of its pieces and go on in the next. So neither the writer nor a reader
-//! ever needs a copy of a large value. A string has three forms: 1 an integer of 8 bytes, 2 text, 3 text with
-//! room to grow.
+//! An entry can continue in the next block after any piece, so neither side needs to copy a large
+//! value. A string has one of three forms: 1 is an 8-byte integer, 2 is text, and 3 is text with
+//! spare capacity.
 //!
-//! Encoding 1 is written below feature level 2. It has strings only. Each is one piece, of which that of an
-//! integer has no length, and neither compression nor flags.
+//! Encoding 1 is used below feature level 2. It has only strings, each in one piece, and no
+//! compression or block flags. An integer's piece has no length.
 //!
-//! A block may be without entries: the first one always is there, so that even a snapshot of nothing
-//! says by which encoding it was made.
+//! The first block always exists, even without entries, so that an empty snapshot still names its
+//! encoding.
 
 mod block;
 mod frozen;

@@ -28,65 +28,64 @@ use crate::waits::Waits;
 /// The number of databases, Redis's default.
 pub const DATABASE_COUNT: u8 = 16;
 
-/// The database that holds what belongs to the cluster and not to its clients, such as scripts. No client can
-/// choose it; snapshots and hashes treat it as the others. It is empty below feature level 2.
+/// A hidden database for cluster-wide data such as scripts. Clients cannot select it, but snapshots
+/// and hashes include it. It is empty below feature level 2.
 pub(crate) const SYSTEM_DATABASE: u8 = DATABASE_COUNT;
 
-/// The most keys, and fields of hashes, that the application of one entry removes because they are expired. Bounds the
-/// pause; what is left is expired all the same (no command sees it) and goes with the next entries.
+/// The maximum number of expired keys and hash fields that one entry removes. This bounds the
+/// pause. The rest stay invisible until later entries remove them.
 pub const EXPIRE_PER_ENTRY_MAX: usize = 1_000;
 
-/// The highest feature level that this release knows. It stands for all of the program: rules of the
-/// data set and rules of other entries rise together.
+/// The highest feature level that this release supports. One level covers both commands and other
+/// kinds of entries.
 pub const FEATURE_LEVEL: u32 = 2;
 
-/// The most nodes of a collection that [`Store::tidy`] frees at a time, of about a kilobyte each.
+/// The maximum number of collection nodes, about 1 KB each, that one [`Store::tidy`] frees.
 const FREED_NODES_MAX: usize = 2_000;
 
-/// The segments, of some thousand keys each, into whose pages [`Store::tidy`] puts patches at a time.
+/// The maximum number of segments whose patches one [`Store::tidy`] merges.
 const SETTLED_SEGMENTS_MAX: usize = 4;
 
 /// The bits of a version that count commands within an entry.
 pub(crate) const VERSION_OPERATION_BITS: u32 = 20;
 
-/// The data set of one replica, which changes only by applying log entries.
+/// The data set of one replica. It changes only by applying log entries.
 ///
-/// The protocol: [`Store::begin_entry`] for every entry of the log, in order, whatever its kind;
-/// then [`Store::write`] for each command in it. [`Store::read`] between entries, at any time.
+/// Call [`Store::begin_entry`] for every log entry of any kind, in order. Then call
+/// [`Store::write`] for each of its commands. Call [`Store::read`] between entries.
 ///
-/// Replicas that applied the same entries are equal: in what every command replies, in when keys
-/// vanish, in [`Store::state_hash`].
+/// Replicas that have applied the same entries have equal replies, expiries and
+/// [`Store::state_hash`].
 #[derive(Debug)]
 pub struct Store {
-    /// The numbered databases, and the system's behind them.
+    /// The numbered databases, followed by the system database.
     databases: Vec<Database>,
     /// The log time: the largest time of an applied entry.
     time_ms: u64,
     /// The index of the last entry begun.
     applied: u64,
-    /// The events of what the beginning of that entry has removed, with databases and keys. Not state.
+    /// Expiry events from the start of the current entry, with database and key. Not replicated.
     expired: Vec<(KeyEvent, u8, Key)>,
-    /// The number of commands of that entry that were executed.
+    /// The number of commands executed in the current entry.
     operation: u64,
-    /// The rules by which commands are applied: see [`Store::set_feature_level`].
+    /// See [`Store::set_feature_level`].
     feature_level: u32,
-    /// Each frozen view has a clone, by which the store sees that there is one.
+    /// Cloned by each frozen view, so the reference count shows whether any exists.
     views: Arc<()>,
-    /// The database and the position from which on entries may still stand beside their pages, because
-    /// there was a frozen view.
+    /// The first database and position that may still have patches left by a frozen view.
     unsettled: Option<(u8, Position)>,
     counters: Counters,
-    /// The engine that runs scripts. Not part of the state.
+    /// The script engine. Not replicated.
     scripts: RefCell<Scripts>,
-    /// The libraries of functions and their engines. Not part of the state, either.
+    /// The function libraries and their engines. Not replicated.
     functions: RefCell<Catalogue>,
-    /// The changes of the script that runs.
+    /// The changes made by the running script.
     journal: Option<Journal>,
     /// A command that has been begun and not finished. Not part of the state: a snapshot waits for its end.
     work: Work,
     /// The time and seed with which the paused native read began. It keeps them in all its turns.
     paused_env: Cell<Option<ReadEnv>>,
-    /// Finds the clients that wait, which are entries of the system's database.
+    /// An index of the waiting clients, which are stored in the system database.
     pub(crate) waits: Waits,
     /// The users of the system's database, parsed.
     pub(crate) users: Users,
@@ -97,7 +96,6 @@ pub struct Store {
     pub(crate) memory: MemoryLimit,
     /// The inner steps of the current command, if somebody watches. Not state.
     pub(crate) trace: RefCell<Option<Trace>>,
-    /// The cluster's secret.
     secret: [u8; 16],
 }
 
@@ -129,11 +127,11 @@ impl Store {
         }
     }
 
-    /// Sets the secret of the cluster, which comes from its first entry. It keys the hash that
-    /// places keys, so that no client can aim keys at one place.
+    /// Sets the cluster's secret from its first entry. The secret keys the hash that orders keys,
+    /// so clients cannot force collisions.
     ///
     /// # Panics
-    /// When there are keys already: they are placed by another secret.
+    /// If the store already has keys.
     pub fn bootstrap(&mut self, secret: [u8; 16]) {
         let key_count = self.total_key_count();
         assert!(key_count == 0, "bootstrapped with {key_count} keys present");
@@ -141,17 +139,17 @@ impl Store {
         self.secret = secret;
     }
 
-    /// Sets the cluster's feature level, from this position of the log on. A new data set has the highest
-    /// that this release knows.
+    /// Sets the cluster's feature level from this log position on. A new store starts at the
+    /// highest supported level.
     pub fn set_feature_level(&mut self, level: u32) {
         self.feature_level = level;
     }
 
-    /// Starts the application of an entry: log time advances, and keys that are due by it are
-    /// removed, in the order of (expiry, database, key), at most [`EXPIRE_PER_ENTRY_MAX`].
+    /// Starts applying an entry. Advances the log time and removes up to [`EXPIRE_PER_ENTRY_MAX`]
+    /// expired keys, ordered by (expiry, database, key).
     ///
     /// # Panics
-    /// When the entry is not after the last one: its effects would be applied twice.
+    /// If `index` is not greater than the last applied index.
     pub fn begin_entry(&mut self, index: u64, time_ms: u64) {
         assert!(
             index > self.applied,
@@ -179,8 +177,8 @@ impl Store {
         std::mem::take(&mut self.expired)
     }
 
-    /// A view of all keys at the last entry begun, for a snapshot. Costs a reference per hundred
-    /// thousand keys; nothing is copied until it changes.
+    /// Returns a copy-on-write view of all keys for a snapshot. Costs one reference per 100,000
+    /// keys.
     pub fn freeze(&self) -> Frozen {
         let databases = self.databases.iter();
         let frozen = databases.map(|database| database.keys().freeze());
@@ -189,7 +187,6 @@ impl Store {
         Frozen::new(self.applied, self.time_ms, encoding, frozen.collect(), view)
     }
 
-    /// A data set of these databases, at a position of the log.
     pub(crate) fn from_parts(
         databases: Vec<Database>,
         secret: [u8; 16],
@@ -221,9 +218,10 @@ impl Store {
         }
     }
 
-    /// Does a part of the work that commands and frozen views have left, in some tenths of a millisecond:
-    /// frees large values and emptied databases, and gives back the memory of old entries. Returns true if
-    /// there is more of it. Each entry does this, too, so a caller needs it only to use idle time.
+    /// Does a fraction of a millisecond of deferred work: frees large values, flushed databases and
+    /// replaced entries. Returns true if work remains.
+    ///
+    /// Every entry does this too, so callers need it only to use idle time.
     pub fn tidy(&mut self) -> bool {
         let is_settled = self.settle_patches();
         let mut nodes_max = FREED_NODES_MAX;
@@ -232,7 +230,7 @@ impl Store {
         self.work.free_garbage(&mut nodes_max) || has_garbage || !is_settled
     }
 
-    /// Goes on with [`Store::unsettled`]. Returns true if nothing is left of it.
+    /// Merges some patches, starting at [`Store::unsettled`]. Returns true if none remain.
     fn settle_patches(&mut self) -> bool {
         if Arc::strong_count(&self.views) > 1 {
             self.unsettled = Some((0, Position::FIRST));
@@ -252,21 +250,21 @@ impl Store {
         self.unsettled.is_none()
     }
 
-    /// The log position of the last change of a key, 0 when it is absent. What WATCH remembers and
-    /// compares: a key that was removed and made again has another version.
+    /// Returns the log position of the key's last change, or 0 if it is absent. WATCH compares
+    /// versions. A key that is deleted and created again gets a new one.
     pub fn version(&self, database: u8, key: &[u8]) -> u64 {
         let database = self.databases.get(usize::from(database));
         let entry = database.and_then(|database| database.live(key, self.time_ms));
         entry.map_or(0, |entry| {
             let next_expiry = entry.value.next_expiry(0);
             let has_expired = next_expiry.is_some_and(|expiry| expiry <= self.time_ms);
-            // A part of the value has gone, though it is not removed yet. That is a change.
+            // An expired field counts as a change even before it is removed.
             entry.version | u64::from(has_expired) << (u64::BITS - 1)
         })
     }
 
-    /// The earliest expiry of any key, or of a field of one. When that is due by the leader's clock, an entry has to carry
-    /// the time.
+    /// Returns the earliest expiry of any key or field. When the leader's clock reaches it, an
+    /// entry must advance the log time.
     pub fn next_expiry(&self) -> Option<u64> {
         self.databases
             .iter()
@@ -274,15 +272,14 @@ impl Store {
             .min()
     }
 
-    /// The number of keys in a database, as DBSIZE counts: with those that are expired and not
-    /// removed yet.
+    /// Counts keys as DBSIZE does, including expired keys that are not yet removed.
     pub fn key_count(&self, database: u8) -> usize {
         self.databases
             .get(usize::from(database))
             .map_or(0, |database| database.keys().key_count())
     }
 
-    /// The number of all keys, those of the system included: as many as a snapshot holds.
+    /// Counts the keys of all databases, including the system database, as a snapshot does.
     pub fn total_key_count(&self) -> usize {
         let databases = self.databases.iter();
         databases.map(|database| database.keys().key_count()).sum()
@@ -307,7 +304,7 @@ impl Store {
             .sum()
     }
 
-    /// At most `count_max` keys of a slot, of database 0 first: CLUSTER GETKEYSINSLOT.
+    /// Returns up to `count_max` keys of a slot, in database order, for CLUSTER GETKEYSINSLOT.
     pub fn keys_in_slot(&self, slot: u16, count_max: usize) -> Vec<Key> {
         let Some(first) = Position::of_slot(slot) else {
             return Vec::new();
@@ -328,13 +325,12 @@ impl Store {
         self.functions().counts()
     }
 
-    /// The name of the function that is paused, if one is, and the request that has called it.
+    /// Returns the name of the paused function, if any, and the request that called it.
     pub fn running_function(&self) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
         let is_function = self.paused_command()?.is_function;
         is_function.then(|| self.functions().running())?
     }
 
-    /// The number of scripts that are kept.
     pub fn script_count(&self) -> usize {
         scripts::count(self.database(SYSTEM_DATABASE))
     }
@@ -349,8 +345,7 @@ impl Store {
         }
     }
 
-    /// Counts on from the figures of a data set that this one takes the place of, when a snapshot is
-    /// installed.
+    /// Carries over the counters of the store that this one replaces when a snapshot is installed.
     pub fn continue_stats(&mut self, stats: Stats) {
         let Counters { hits, misses } = &self.counters;
         hits.set(hits.get() + stats.keyspace_hits);
@@ -371,7 +366,6 @@ impl Store {
             .for_each(Database::reset_expired_count);
     }
 
-    /// The rules by which commands are applied now.
     pub fn feature_level(&self) -> u32 {
         self.feature_level
     }
@@ -386,8 +380,8 @@ impl Store {
         self.applied
     }
 
-    /// A hash of everything that replicas must agree on. Equal on replicas that applied the same
-    /// entries, whatever secret places their keys. Walks all keys: for tests and checks.
+    /// Hashes all replicated state, independently of the secret. Visits every key, so use it only
+    /// in tests and checks.
     pub fn state_hash(&self) -> u64 {
         let databases = (0..).zip(&self.databases);
         let entries = databases.flat_map(|(number, database)| {
@@ -397,11 +391,11 @@ impl Store {
         state_hash(self.applied, self.time_ms, entries)
     }
 
-    /// A hash of the same that costs nothing, whatever the number of keys: it is kept up to date by
-    /// every change. Of values of more than 512 bytes it covers the length and both ends. Not
-    /// comparable to [`Store::state_hash`].
+    /// Returns an incrementally maintained hash of the replicated state in constant time. For
+    /// values over 512 bytes it covers the length and both ends. Not comparable with
+    /// [`Store::state_hash`].
     pub fn rolling_hash(&self) -> u64 {
-        // Without anything in it, the system's database does not exist for the release before.
+        // Skip an empty system database, to match the previous release, which has none.
         let is_system_empty = self.database(SYSTEM_DATABASE).keys().key_count() == 0;
         let databases = match is_system_empty {
             true => self.numbered(),
@@ -418,7 +412,7 @@ impl Store {
         hasher.finish()
     }
 
-    /// The bytes of the keyspace's own arrays, without what long keys and values allocate.
+    /// Returns the bytes of the keyspace's arrays, excluding allocations of keys and values.
     pub fn keyspace_bytes(&self) -> usize {
         self.databases
             .iter()
@@ -441,7 +435,6 @@ impl Store {
         self.tidy();
     }
 
-    /// Makes the keys of two databases change places.
     pub(crate) fn swap_databases(&mut self, first: u8, second: u8) {
         if let Some(journal) = &mut self.journal {
             journal.swapped(first, second);
@@ -458,23 +451,22 @@ impl Store {
         }
     }
 
-    /// Returns true if the script that runs has changed anything.
+    /// Returns true if the running script has changed anything.
     pub(crate) fn has_changes(&self) -> bool {
         let journal = self.journal.as_ref();
         journal.is_some_and(|journal| !journal.is_empty())
     }
 
-    /// Returns true if a script runs.
     pub(crate) fn is_in_script(&self) -> bool {
         self.journal.is_some()
     }
 
-    /// Begins to note changes, so that they can be taken back.
+    /// Starts recording changes so that they can be rolled back.
     pub(crate) fn begin_journal(&mut self) {
         self.journal = Some(Journal::default());
     }
 
-    /// Keeps the changes since [`Store::begin_journal`], or takes them back.
+    /// Commits or rolls back the changes since [`Store::begin_journal`].
     pub(crate) fn end_journal(&mut self, keeps: bool) {
         let Some(journal) = self.journal.take() else {
             return;
@@ -485,14 +477,13 @@ impl Store {
         }
     }
 
-    /// The libraries of functions.
     pub(crate) fn functions(&self) -> RefMut<'_, Catalogue> {
         let mut catalogue = self.functions.borrow_mut();
         catalogue.read(self.database(SYSTEM_DATABASE));
         catalogue
     }
 
-    /// Takes the engine that runs scripts. It is new if it is in use.
+    /// Takes the script engine. Returns a new one if it is already taken.
     pub(crate) fn take_scripts(&self) -> Scripts {
         self.scripts.take()
     }
@@ -516,7 +507,7 @@ impl Store {
         hasher.finish()
     }
 
-    /// The databases that clients can choose.
+    /// Returns the databases that clients can select.
     fn numbered(&self) -> &[Database] {
         &self.databases[..usize::from(DATABASE_COUNT)]
     }
@@ -533,15 +524,14 @@ impl Store {
         &self.counters
     }
 
-    /// The version of a further operation of the entry.
+    /// Starts the entry's next operation and returns its version.
     pub(crate) fn next_version(&mut self) -> u64 {
         self.operation += 1;
         self.current_version()
     }
 
-    /// The version that the command being executed gives to the keys it changes. An entry of more
-    /// than a million commands gives the last ones the same version, which only an EXEC within that
-    /// entry could notice.
+    /// Returns the version for keys that the current command changes. It saturates after about a
+    /// million commands in one entry. Only an EXEC in that same entry could notice.
     pub(crate) fn current_version(&self) -> u64 {
         let operation_max = (1 << VERSION_OPERATION_BITS) - 1;
         let operation = match buggify::canary(Canary::ApplyUsesLocalState) {
@@ -558,7 +548,7 @@ impl Store {
         while left > 0 {
             let due =
                 |(_, database): &(u8, &mut Database)| database.next_expiry().unwrap_or(u64::MAX);
-            // The first of equals is taken: the lower number.
+            // On a tie, the lower database number wins.
             let databases = (0..).zip(&mut self.databases);
             let Some((number, database)) = databases.min_by_key(due) else {
                 return;
@@ -586,7 +576,7 @@ impl Default for Store {
 pub struct Stats {
     /// Reads that found their key.
     pub keyspace_hits: u64,
-    /// Reads that did not.
+    /// Reads that did not find their key.
     pub keyspace_misses: u64,
     /// Keys removed because they expired.
     pub expired_keys: u64,
@@ -594,7 +584,7 @@ pub struct Stats {
     pub evicted_keys: u64,
 }
 
-/// The counters behind [`Stats`]. Not part of the state: reads move them, on one node only.
+/// The counters behind [`Stats`]. Not replicated, because reads change them on one node only.
 #[derive(Default, Debug)]
 pub(crate) struct Counters {
     hits: Cell<u64>,

@@ -1,15 +1,15 @@
-//! The command table: every command there is, in one place.
+//! The command table.
 //!
-//! The session layer checks requests against it, the log names commands by its numbers, and COMMAND,
-//! the ACL categories, the prompt's hints and the README's table are printed from it. Arity, flags,
-//! key positions and categories are those of Redis 7.0, because clients act on them; a test compares
-//! them with what redis-server 7.0.15 says.
+//! The session layer validates requests against this table, and the log stores its command numbers.
+//! COMMAND, the ACL categories, the prompt's hints and `docs/commands.md` are generated from it.
+//! Clients rely on arity, flags, key positions and categories, so a test compares these with
+//! redis-server 7.0.15.
 //!
 //! # Numbers
 //!
-//! A command's number is what the log and the peers know it by. Numbers are never changed and never
-//! used again. Each family has a range of its own, and a new command takes the next free number of
-//! its family; `tests/table.rs` pins all that were given.
+//! The log and the peer protocol identify a command by number. Never change or reuse a number. A
+//! new command takes the next free number in its family's range. `tests/table.rs` pins all assigned
+//! numbers.
 //!
 //! | numbers | family |
 //! | --- | --- |
@@ -44,7 +44,7 @@ mod transactions;
 use crate::command::{CommandId, CommandSpec};
 use crate::types::{bitmap, geo, hash, hyperloglog, list, set, stream, string, zset};
 
-/// The first number of each family, the last, and its rows; in the order of numbers.
+/// Each family's first number, last number and rows, in ascending order.
 static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
     (100, 199, string::ROWS),
     (200, 299, keys::ROWS),
@@ -65,11 +65,11 @@ static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
     (1600, 1699, geo::ROWS),
 ];
 
-/// How many commands there are, subcommands not counted.
+/// The number of commands, excluding subcommands.
 const COMMAND_COUNT: usize = count_commands();
 /// One more than the largest number in use.
 const ID_LIMIT: usize = 1_700;
-/// Slots of the hash table: a power of two, and so many that probes are short.
+/// The size of the hash table: a power of two, large enough to keep probes short.
 const SLOT_COUNT: usize = 1024;
 /// The length of the longest name: nothing longer needs to be hashed.
 const NAME_BYTES_MAX: usize = longest_name();
@@ -80,10 +80,10 @@ const VACANT: u16 = u16::MAX;
 static SORTED: [&CommandSpec; COMMAND_COUNT] = sort_commands();
 /// Commands and subcommands by number.
 static BY_ID: [Option<&CommandSpec>; ID_LIMIT] = index_by_id();
-/// An open-addressing hash table over the lower-case names, of places in [`SORTED`].
+/// An open-addressing hash table from lower-case names to indexes into [`SORTED`].
 static BY_NAME: [u16; SLOT_COUNT] = index_by_name();
 
-/// The command of a name in any case.
+/// Finds a command by name, ignoring case.
 #[must_use]
 pub fn lookup(name: &[u8]) -> Option<&'static CommandSpec> {
     if name.len() > NAME_BYTES_MAX {
@@ -103,7 +103,7 @@ pub fn lookup(name: &[u8]) -> Option<&'static CommandSpec> {
     }
 }
 
-/// The subcommand of a container by its own name, in any case.
+/// Finds a subcommand of `container` by name, ignoring case.
 #[must_use]
 pub fn lookup_subcommand(container: &CommandSpec, name: &[u8]) -> Option<&'static CommandSpec> {
     container
@@ -112,8 +112,8 @@ pub fn lookup_subcommand(container: &CommandSpec, name: &[u8]) -> Option<&'stati
         .find(|spec| spec.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// The command of a request: that of its first argument, or, when that is a container, the
-/// subcommand that its second argument names.
+/// Finds the command of a request. For a container, finds the subcommand named by the second
+/// argument.
 #[must_use]
 pub fn lookup_request(args: &[&[u8]]) -> Option<&'static CommandSpec> {
     let command = lookup(args.first()?)?;
@@ -123,7 +123,7 @@ pub fn lookup_request(args: &[&[u8]]) -> Option<&'static CommandSpec> {
     }
 }
 
-/// The command or subcommand of a full name such as `get` or `config|set`, in any case.
+/// Finds a command by its full name, such as `get` or `config|set`, ignoring case.
 #[must_use]
 pub fn lookup_full_name(full_name: &[u8]) -> Option<&'static CommandSpec> {
     match full_name.iter().position(|&byte| byte == b'|') {
@@ -132,7 +132,7 @@ pub fn lookup_full_name(full_name: &[u8]) -> Option<&'static CommandSpec> {
     }
 }
 
-/// The command or subcommand of a number.
+/// Finds a command or subcommand by number.
 #[must_use]
 pub fn by_id(id: CommandId) -> Option<&'static CommandSpec> {
     BY_ID.get(usize::from(id.0)).copied().flatten()

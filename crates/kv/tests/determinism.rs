@@ -1,5 +1,5 @@
-//! Replicas that apply the same entries are equal; the cluster's secret shows in the order of walks
-//! and in nothing else.
+//! Replicas that apply the same entries are equal. The cluster's secret affects only iteration
+//! order.
 
 mod support;
 
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use resp::Protocol;
 use support::Replica;
 
-/// Commands that use few keys, so that they meet.
+/// Generates commands on a few keys, so that they interact.
 fn command() -> impl Strategy<Value = Vec<String>> {
     let key = || prop_oneof!["[abc]", "\\{t\\}[abc]", "long-key-that-is-not-inline:[abc]"];
     let value = prop_oneof!["[0-9]{1,4}", "[a-z]{0,60}"];

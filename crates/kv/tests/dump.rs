@@ -6,10 +6,9 @@ use kv::{Handler, ReadEnv};
 use resp::{Encoder, Protocol};
 use support::{Replica, spec_of};
 
-/// Bytes of damaged payloads for each key: small ones are damaged more often.
+/// The total bytes of damaged payloads to try per key. Small payloads get more attempts.
 const DAMAGED_BYTES: usize = 60_000;
 
-/// The payload of a key.
 fn dump(replica: &Replica, key: &str) -> Vec<u8> {
     let args = [b"dump".as_slice(), key.as_bytes()];
     let mut reply = Vec::new();
@@ -26,7 +25,7 @@ fn dump(replica: &Replica, key: &str) -> Vec<u8> {
     reply[line_end + 1..reply.len() - 2].to_vec()
 }
 
-/// A key of each type and size, and of each way to keep it.
+/// Creates a key of each type, size and representation.
 fn fill(replica: &mut Replica) -> Vec<&'static str> {
     let long = "x".repeat(300);
     let numbered = |command: &str, count: usize, element: &dyn Fn(usize) -> String| {
@@ -98,7 +97,7 @@ fn damage_is_an_error_even_if_the_sum_is_right() {
     let keys = fill(&mut replica);
     let mut state = 1_u64;
     let mut random = move |below: usize| {
-        // Steps of a linear generator, of which the upper bits are good.
+        // A linear congruential generator. Only its upper bits are random enough.
         state = state
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1);
@@ -122,7 +121,7 @@ fn damage_is_an_error_even_if_the_sum_is_right() {
             let sum = rdb::crc64(0, &damaged);
             damaged.extend(sum.to_le_bytes());
             match restore(&mut replica, "copy", &damaged).as_str() {
-                // What can be read is a value like any other.
+                // An accepted payload must give a valid value.
                 "+OK|" => {
                     let again = dump(&replica, "copy");
                     assert_eq!(restore(&mut replica, "again", &again), "+OK|");
@@ -147,7 +146,7 @@ fn a_time_to_live_is_relative_or_a_point_in_time() {
     assert_eq!(restore("500", &[b"REPLACE"]), ":1000500|");
     let absolute = [b"absttl".as_slice(), b"replace"];
     assert_eq!(restore("1000001", &absolute), ":1000001|");
-    // It has passed: the key is gone.
+    // An expiry in the past removes the key.
     assert_eq!(restore("1000000", &absolute), ":-2|");
     assert_eq!(restore("0", &absolute), ":-1|");
     let largest = i64::MAX.to_string();
@@ -186,7 +185,7 @@ fn a_piece_is_added_once_and_where_it_belongs() {
     );
     let list = "*4|$1|a|$1|b|$1|b|$1|c|";
     assert_eq!(replica.run("LRANGE key 0 -1"), list);
-    // Who forgets it leaves it for a day.
+    // An abandoned upload expires after a day.
     assert_eq!(replica.run("PTTL key"), ":86400000|");
 }
 

@@ -1,4 +1,4 @@
-//! Events of keys, in the words of Redis.
+//! Keyspace events have the same names as in Redis.
 
 mod support;
 

@@ -1,4 +1,4 @@
-//! Expiry: the commands, the order and the bound of removal, and the two clocks.
+//! Expiry: commands, removal order and limit, and log time versus the node's clock.
 
 mod support;
 
@@ -169,7 +169,7 @@ fn expired_keys_are_removed_in_order_and_a_bounded_number_at_a_time() {
     };
     replica.advance(2_000_000);
     assert_eq!(left(&replica), count - EXPIRE_PER_ENTRY_MAX);
-    // Keys 0, 7, 14, … were the first. A key that is left is expired all the same.
+    // Keys 0, 7, 14, … were removed first. The remaining keys still count as expired.
     assert!(replica.store.next_expiry() > Some(2_000_000));
     let key_left = format!("EXISTS key:{}", count / 21 * 21 - 21 + 6);
     assert_eq!(replica.run(&key_left), ":0|");
@@ -191,7 +191,7 @@ fn writes_treat_an_expired_key_that_is_still_there_as_absent() {
     for key in [b"a", b"b", b"c", b"d", b"e", b"f", b"g"] {
         replica.run_in_entry(&[b"SET", key, b"5", b"PX", b"20"]);
     }
-    // This entry has all it may remove in the first thousand.
+    // The first thousand keys use up this entry's removal limit.
     replica.advance(100);
     assert_eq!(replica.store.key_count(0), 7);
     for (args, reply) in [

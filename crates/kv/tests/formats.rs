@@ -1,4 +1,4 @@
-//! Blocks of every encoding that a release has written are loaded for ever.
+//! Snapshot blocks of every released encoding must stay loadable.
 
 mod support;
 
@@ -27,7 +27,7 @@ fn strings() -> Store {
     replica.store
 }
 
-/// Loads a file of blocks, each behind its length in four bytes.
+/// Loads a file of blocks, each preceded by a four-byte length.
 fn load(mut file: &[u8], like: &Store) -> Store {
     let mut loader = SnapshotLoader::new(SECRET, like.applied(), like.time_ms());
     while let Some((length, rest)) = file.split_first_chunk() {

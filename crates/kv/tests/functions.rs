@@ -1,4 +1,4 @@
-//! Libraries of functions: how they are loaded and called, and that they are part of the state.
+//! Function libraries: loading, calling and replication.
 
 mod support;
 

@@ -13,7 +13,7 @@ use kv::{Handler, ReadEnv, ReadOutcome, command_docs, error_text};
 use resp::{Encoder, Protocol};
 use support::Replica;
 
-/// 2023, a time at which the recorded expiries are as far away as they were for Redis.
+/// A time in 2023, chosen so that the recorded expiries are as far away as they were for Redis.
 const NOW_MS: u64 = 1_700_000_000_000;
 
 #[test]

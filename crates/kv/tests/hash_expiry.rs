@@ -1,4 +1,4 @@
-//! Fields of hashes that expire: a model, the bound of removal, and the two clocks.
+//! Hash field expiry: a model, the removal limit, and log time versus the node's clock.
 
 mod support;
 
@@ -10,7 +10,7 @@ use support::Replica;
 
 const SECRET: [u8; 16] = *b"0123456789abcdef";
 
-/// The same data set by way of a snapshot.
+/// Copies a store through a snapshot.
 fn reloaded(store: &Store) -> Store {
     let frozen = store.freeze();
     let mut loader = SnapshotLoader::new(SECRET, store.applied(), store.time_ms());
@@ -206,7 +206,7 @@ fn a_field_that_is_due_by_the_clock_stops_a_read() {
     assert_eq!(replica.run("HLEN h"), ":1|");
 }
 
-/// One entry removes a bounded number of fields. The others are gone all the same.
+/// One entry removes a limited number of fields. The rest must still be invisible.
 #[test]
 fn fields_that_are_not_removed_yet_are_not_shown() {
     let mut replica = Replica::with_secret(SECRET);

@@ -1,5 +1,5 @@
-//! A cluster at a lower feature level treats newer requests in its log as members of the release
-//! before do. They change nothing, and later keys get the same versions.
+//! At a lower feature level, newer requests in the log are treated as the previous release treats
+//! them. They change nothing, and later keys get the same versions.
 
 mod support;
 
@@ -20,8 +20,8 @@ fn apply(level: u32, lines: &[&str]) -> (Vec<String>, u64) {
 
 #[test]
 fn an_unknown_command_is_skipped_and_an_unknown_argument_is_an_error_without_effect() {
-    // The release before does not find the number of MSETEX, and does not count it. It does execute SET,
-    // and reports a syntax error.
+    // The previous release does not know MSETEX and does not count it. It does execute SET, and
+    // reports a syntax error.
     let lines = ["MSETEX 1 a 1", "SET b 1 IFNE 2", "SET last 1"];
     let (replies, version) = apply(1, &lines);
     let running = "this cluster runs at 1|";
@@ -39,7 +39,7 @@ fn an_unknown_command_is_skipped_and_an_unknown_argument_is_an_error_without_eff
     assert_ne!(version, of_release_before);
 }
 
-/// The release before serves SCRIPT FLUSH without the log, and skips it there.
+/// The previous release serves SCRIPT FLUSH locally and skips it in the log.
 #[test]
 fn a_command_that_was_not_logged_before_is_not_counted_below_its_level() {
     let (replies, version) = apply(1, &["SCRIPT FLUSH", "SET last 1"]);

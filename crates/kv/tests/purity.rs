@@ -1,5 +1,4 @@
-//! The crate has no clock, no I/O, no threads and no map whose order can show: a rule that no type
-//! enforces, so a test reads the source.
+//! Scans the source for clocks, I/O, threads and unordered maps, which this crate must not use.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! SCAN's promise: a key that stays is returned, whatever happens to the others meanwhile.
+//! SCAN returns every key that exists throughout the scan, whatever happens to other keys.
 
 mod support;
 
@@ -44,7 +44,7 @@ proptest! {
         let mut pages_left = 40;
         let mut cursor = "0".to_owned();
         loop {
-            // The walk ends even if the churn never does: later pages are left alone.
+            // Stop changing keys after some pages, so that the scan ends.
             if pages_left > 0 {
                 let (seed, changes) = churns.next().expect("a cycle has no end");
                 churn(&mut replica, u64::from(seed), changes);
@@ -93,7 +93,7 @@ fn a_cursor_is_valid_on_every_replica() {
         let key = format!("key:{number}");
         replicas[0].run_in_entry(&[b"SET", key.as_bytes(), b"v"]);
     }
-    // The other has the same keys by another history, so other segments.
+    // The second replica gets the same keys in another order, so its segments differ.
     for number in (0..9_000).rev() {
         replicas[1].run_in_entry(&[b"SET", format!("key:{number}").as_bytes(), b"v"]);
     }

@@ -1,4 +1,4 @@
-//! Lua scripts on the data set: what they may do, what stays, and that replicas agree.
+//! Lua scripts: their permissions, their effects, and agreement between replicas.
 
 mod support;
 
@@ -64,14 +64,14 @@ fn a_script_that_never_ends_is_stopped_and_taken_back() {
         "{reply}"
     );
     assert_eq!(replica.effects.published, []);
-    // The source is kept, as that of every program.
+    // Even a stopped script leaves its source in the cache.
     replica.run_in_entry(&[b"SCRIPT", b"FLUSH"]);
     let after = (replica.store.state_hash(), replica.store.rolling_hash());
     assert_eq!(after, before);
     replica.expect(&[("GET old", "$5|value|"), ("EXISTS gone new", ":1|")]);
 }
 
-/// Where a script pauses depends on the node, and nothing else may.
+/// Nodes pause a script at different points, so pauses must not affect its result.
 #[test]
 fn a_script_does_the_same_however_often_it_pauses() {
     let sources = [
@@ -275,7 +275,7 @@ fn scripts_that_only_eval_has_brought_make_room_for_new_ones() {
     for number in 0..=500 {
         eval(&mut replica, &source(number), &[]);
     }
-    // One that was evaluated first, and is loaded now.
+    // Load a script that EVAL has already cached.
     replica.run_args(&[b"SCRIPT", b"LOAD", source(1).as_bytes()]);
     for _ in 0..10_000 {
         replica.run_args(&[b"SET", b"key", b"value"]);

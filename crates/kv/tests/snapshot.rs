@@ -1,5 +1,5 @@
-//! A store that was frozen, written as blocks and loaded again is the same store, then and ever after;
-//! blocks that cannot be are refused.
+//! A store loaded from a snapshot equals the original and behaves identically. Invalid blocks are
+//! refused.
 
 mod support;
 
@@ -14,7 +14,7 @@ fn loader(applied: u64) -> SnapshotLoader {
     SnapshotLoader::new(SECRET, applied, 1)
 }
 
-/// The store of a frozen view, by way of its blocks.
+/// Encodes a frozen view and loads it into a new store.
 fn load(frozen: Frozen) -> Store {
     let mut loader = SnapshotLoader::new(SECRET, frozen.applied(), frozen.time_ms());
     let key_count = frozen.key_count();
@@ -40,7 +40,7 @@ fn assert_same(left: &Store, right: &Store) {
     }
 }
 
-/// A replica that goes on from a store.
+/// Creates a replica that continues from `store`.
 fn replica_of(store: Store, like: &Replica) -> Replica {
     Replica {
         store,
@@ -111,7 +111,7 @@ fn compare_bytes(encoding: u8) {
         .into_iter()
         .for_each(|(_, entry)| expected.extend(entry));
     assert_eq!(grown, expected);
-    // A string that was changed in place keeps its room, and OBJECT ENCODING its answer.
+    // A string changed in place keeps its representation, so OBJECT ENCODING does not change.
     replica.run("APPEND c more");
     let mut loaded = replica_of(load(replica.store.freeze()), &replica);
     for key in ["a", "b", "c"] {
@@ -181,7 +181,7 @@ fn a_long_value_goes_on_in_the_next_blocks() {
     );
     assert_same(&load(replica.store.freeze()), &replica.store);
 
-    // What has begun in one block must go on in the next, and nothing may go on that has not begun.
+    // An open entry must continue in the next block, and only an open entry may.
     let head: [u8; 4] = full[0][..4].try_into().expect("a header");
     assert_eq!((head, full[1][3]), ([2, 0, 0, 0], 1));
     assert_eq!(loader(100).block(&full[1]), Err(LoadError::Malformed));
@@ -195,7 +195,7 @@ fn a_long_value_goes_on_in_the_next_blocks() {
         assert_eq!(loader.block(&full[0]), Ok(()));
         assert_eq!(loader.block(next), Err(LoadError::Malformed));
     }
-    // An entry that never ends is none.
+    // An unfinished entry is not loaded.
     let mut cut = loader(100);
     cut.block(&full[0]).expect("the first block");
     assert_eq!(cut.key_count(), 0);
@@ -341,7 +341,7 @@ fn what_cannot_be_is_refused() {
         assert_eq!(refused(&good[..len]), LoadError::Malformed, "cut at {len}");
     }
     assert_eq!(refused(&[&good[..], &[0]].concat()), LoadError::Malformed);
-    // Announced lengths take no memory.
+    // An announced length must not cause an allocation.
     let mut long = block_of(1, &[(low, None)]);
     long[18..22].fill(0xff);
     assert_eq!(refused(&long), LoadError::Malformed);
@@ -407,7 +407,7 @@ proptest! {
         let mut loaded = replica_of(loaded, &original);
         prop_assert_eq!(apply(&mut loaded, &after), apply(&mut original, &after));
         assert_same(&loaded.store, &original.store);
-        // Whatever happened since, the frozen view is as it was.
+        // Later writes do not affect the frozen view.
         prop_assert_eq!(frozen.state_hash(), hash);
         prop_assert_eq!(load(frozen).state_hash(), hash);
     }

@@ -1,4 +1,4 @@
-//! SORT: what golden replies cannot show.
+//! SORT behaviour that the recorded replies do not cover.
 
 mod support;
 
@@ -27,7 +27,7 @@ fn a_set_without_an_order_is_sorted_by_its_bytes() {
     assert_eq!(replica.run("SORT_RO set BY nosort"), sorted);
 }
 
-/// A read must not show what a pattern finds if that may be expired elsewhere.
+/// A key found through a pattern must not be shown if it may have expired on another node.
 #[test]
 fn a_key_of_a_pattern_that_is_due_by_the_clock_stops_the_read() {
     let mut replica = Replica::new();

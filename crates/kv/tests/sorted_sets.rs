@@ -1,4 +1,4 @@
-//! Sorted sets against a simple model, in both of their forms, over snapshots, and how much memory they take.
+//! Sorted sets: both representations against a model, snapshots, and memory use.
 
 mod support;
 
@@ -115,7 +115,7 @@ fn with_scores(members: &[(String, f64)]) -> Vec<String> {
         .collect()
 }
 
-/// Compares all that can be asked with the model.
+/// Compares every query with the model.
 fn compare(replica: &mut Replica, model: &Model) {
     let members = ordered(model);
     let all = replica.run("ZRANGE z 0 -1 WITHSCORES");
@@ -178,7 +178,7 @@ proptest! {
             let loaded = reload(&replica.store);
             prop_assert_eq!(loaded.state_hash(), replica.store.state_hash());
             prop_assert_eq!(loaded.rolling_hash(), replica.store.rolling_hash());
-            // It goes on from what was loaded.
+            // Continue with the loaded store.
             replica.store = loaded;
         }
     }

@@ -12,11 +12,11 @@ const SECRET: [u8; 16] = *b"0123456789abcdef";
 
 #[derive(Clone, Debug)]
 enum Command {
-    /// Adds so many entries.
+    /// Adds this many entries.
     Add(u64),
     Delete(u64),
     Trim(usize),
-    /// Delivers so many new entries to a consumer.
+    /// Delivers this many new entries to a consumer.
     Read(u8, usize),
     /// Delivers everything that is pending for a consumer again.
     ReadAgain(u8),
@@ -168,7 +168,7 @@ proptest! {
             replica.run("XGROUP CREATE s g 0 MKSTREAM");
         }
         for (number, command) in commands.iter().enumerate() {
-            // A view that is kept makes each change copy what it touches.
+            // Holding a frozen view forces copy-on-write.
             let _view = (number % 3 == 0).then(|| replica.store.freeze());
             for line in model.apply(command) {
                 prop_assert_eq!(replica.run(&line), other.run(&line));
@@ -212,7 +212,7 @@ fn consumers_have_the_times_of_their_last_command_and_of_their_last_entry() {
     replica.run("XREADGROUP GROUP g c STREAMS s >");
     replica.advance(5);
     assert_eq!(replica.run("XINFO CONSUMERS s g"), consumer(5, 5, 1));
-    // There is nothing new, but the consumer was here.
+    // An empty read still counts as seeing the consumer.
     replica.expect(&[("XREADGROUP GROUP g c STREAMS s >", "*-1|")]);
     replica.advance(1);
     assert_eq!(replica.run("XINFO CONSUMERS s g"), consumer(1, 6, 1));

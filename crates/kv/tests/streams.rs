@@ -1,4 +1,4 @@
-//! Streams: ids that follow from log time, and what else Redis's recorded replies do not show.
+//! Stream ids derived from log time, and other behaviour that the recorded replies do not cover.
 
 mod support;
 

@@ -1,4 +1,4 @@
-//! What strings do beyond Redis 7.0, and over time; `golden.rs` has the rest.
+//! String commands that are newer than Redis 7.0 or depend on time. `golden.rs` covers the rest.
 
 mod support;
 
@@ -150,7 +150,7 @@ fn msetex_sets_all_or_none_under_one_condition_and_with_one_expiry() {
         ("TTL a", ":10|"),
         ("MSETEX 1 a 5", ":1|"),
         ("TTL a", ":-1|"),
-        // NX looks before it sets: a key that is given twice is set twice.
+        // NX checks all keys first, so a key given twice is set twice.
         ("MSETEX 2 d 1 d 2 NX", ":1|"),
         ("GET d", "$1|2|"),
         // A time that has passed removes the keys.

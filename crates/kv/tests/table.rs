@@ -1,5 +1,4 @@
-//! The command table checks itself, and is compared with what redis-server 7.0.15 says of the
-//! commands that both have.
+//! Checks the command table for consistency and against redis-server 7.0.15.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -122,9 +121,9 @@ fn describe(spec: &CommandSpec) -> String {
     line.trim_end().to_owned()
 }
 
-/// The numbers are part of the log's format. A line of `fixtures/command-ids` is never changed and never
-/// removed. A new command adds one to the file of its family and of the feature level of its release.
-/// Members of the release before cannot apply it, so its row must ask for that level.
+/// Command numbers are part of the log format, so never change or remove a line of
+/// `fixtures/command-ids`. Add a new command to the file for its family and feature level. Its row
+/// must require that level, because the previous release cannot apply it.
 #[test]
 fn the_numbers_on_disk_are_the_ones_that_were_given_and_new_commands_need_a_new_level() {
     let (mut pinned, mut levels) = (BTreeMap::new(), BTreeMap::new());
@@ -147,7 +146,7 @@ fn the_numbers_on_disk_are_the_ones_that_were_given_and_new_commands_need_a_new_
         .map(|spec| (spec.full_name().into_owned(), spec.id.0))
         .collect();
     assert_eq!(actual, pinned);
-    // What concerns one node alone may be there earlier.
+    // Node-local commands may be available at a lower level.
     for spec in everything().filter(|spec| !matches!(spec.handler, Handler::Session)) {
         let name = spec.full_name();
         assert_eq!(spec.feature_level, levels[name.as_ref()], "{name}");
@@ -208,7 +207,7 @@ fn every_row_is_complete() {
         assert_eq!(spec.name, spec.name.to_ascii_lowercase());
         let writes = spec.flags.contains(kv::CommandFlags::WRITE);
         let publishes = spec.name == "publish" || spec.name == "spublish";
-        // Redis does not say of scripts that they write.
+        // Redis does not flag scripts as writes.
         let is_script = spec.is_write() && spec.acl.contains(kv::AclCategories::SCRIPTING);
         if spec.refusal.is_none() && !is_script {
             assert_eq!(spec.is_write(), writes || publishes, "{name}");
@@ -216,7 +215,7 @@ fn every_row_is_complete() {
     }
 }
 
-/// A refusal says what to use instead: that must exist, as a way to run this program.
+/// Any subcommand that a refusal recommends must exist.
 #[test]
 fn refusals_name_only_commands_of_the_program_that_exist() {
     const PROGRAM: [&str; 5] = ["serve", "dev", "cli", "status", "wal"];

@@ -1,4 +1,4 @@
-//! How many bytes large collections take. Smaller leaves or emptier ones show here first.
+//! Bounds the memory of large collections, to catch smaller or emptier leaves.
 
 use kv::tree::{Items, MemberScores, Members, Scores, Tree};
 
@@ -41,7 +41,7 @@ fn a_sorted_set_takes_80_bytes_for_a_member_of_20() {
         by_member.insert(((hash(number), member.as_bytes()), score));
         by_score.insert((score, member.as_bytes()));
     }
-    // What the allocator adds is some seven bytes.
+    // Allocator overhead adds about seven bytes.
     let bytes = by_member.heap_bytes() + by_score.heap_bytes();
     assert!(bytes <= 20_000 * 73, "{by_member:?} {by_score:?}");
 }

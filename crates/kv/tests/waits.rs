@@ -1,4 +1,4 @@
-//! Clients that wait, as the state machine sees them: who is served, in which order, and what becomes of elements.
+//! Waiting clients in the state machine: serving order, and delivery or return of elements.
 
 mod support;
 
@@ -142,7 +142,7 @@ impl Replica {
         String::from_utf8_lossy(&reply).replace("\r\n", "|")
     }
 
-    /// Takes all parcels, as a node does whose clients are there. Returns all answers since the last call.
+    /// Takes all parcels, as a node with connected clients does. Returns the new answers.
     fn answers(&mut self) -> Vec<String> {
         for wait in std::mem::take(&mut self.node.set_aside) {
             self.note(OWN, WaitNote::Take(wait));
@@ -150,7 +150,7 @@ impl Replica {
         std::mem::take(&mut self.node.answers)
     }
 
-    /// Goes on with the state that a snapshot of this one holds.
+    /// Replaces the state with one loaded from its snapshot.
     fn reload(&mut self) {
         let frozen = self.store.freeze();
         let (applied, time_ms) = (frozen.applied(), frozen.time_ms());
@@ -376,7 +376,7 @@ fn a_time_is_over_by_log_time_and_never_for_ever() {
     replica.entry();
     assert_eq!(replica.answers(), ["a *-1|", "c *-1|"]);
     replica.time_ms = start + 500;
-    // The time counts before the commands of the entry.
+    // Timeouts are processed before the entry's commands.
     replica.run("RPUSH list 1");
     assert_eq!(replica.answers(), ["b *-1|", "d *2|$4|list|$1|1|"]);
     assert_eq!(replica.store.next_wait_end(), None);

@@ -1,4 +1,4 @@
-//! COMMAND DOCS: what a person wants to know about a command, and a prompt to hint at.
+//! COMMAND DOCS: descriptions and argument syntax.
 
 use resp::Encoder;
 
@@ -54,7 +54,7 @@ fn reply_one(spec: &CommandSpec, out: &mut Encoder<'_>) {
     }
 }
 
-/// Tells which key specification an argument that is a key belongs to: they come in one order.
+/// Maps key arguments to key specifications, which appear in the same order.
 struct KeyCounter {
     spec_count: usize,
     next: usize,

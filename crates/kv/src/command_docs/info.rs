@@ -1,4 +1,4 @@
-//! COMMAND INFO: what a client must know to send a command to the right place.
+//! COMMAND INFO: the data that clients need for routing.
 
 use resp::Encoder;
 
@@ -29,7 +29,7 @@ pub(super) fn reply(names: &[&[u8]], out: &mut Encoder<'_>) {
     }
 }
 
-/// The ten elements of a command. Clients of before 7.0 read the first six or seven.
+/// Writes a command's ten fields. Clients older than Redis 7.0 read only the first six or seven.
 fn reply_one(spec: &CommandSpec, out: &mut Encoder<'_>) {
     out.array(10);
     out.bulk(spec.full_name().as_bytes());

@@ -1,9 +1,8 @@
-//! From a command's syntax line to the tree of arguments that COMMAND DOCS replies.
+//! Parses a command's syntax line into the argument tree of COMMAND DOCS.
 //!
-//! The table holds one line per command, such as
-//! `key value [NX | XX] [EX seconds | PX milliseconds] [key ...]`, because that is what people write
-//! and read. Capitals are words to be typed as they are, `[ ]` may be left out, `< >` groups, `|`
-//! separates alternatives, and a group that ends in `...` repeats what stands in front of it.
+//! An example is `key value [NX | XX] [key ...]`. Capitals are literal words, `[ ]` is optional,
+//! `< >` groups, and `|` separates alternatives. A group that ends in `...` repeats the preceding
+//! arguments.
 
 /// An argument of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +15,6 @@ pub(super) struct Argument<'a> {
     pub(super) is_multiple: bool,
 }
 
-/// What an argument is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ArgumentKind<'a> {
     /// A value, with the type that COMMAND DOCS gives it.
@@ -50,7 +48,7 @@ impl<'a> Argument<'a> {
         argument
     }
 
-    /// One argument of several that stand side by side.
+    /// Combines consecutive arguments into one.
     fn of_sequence(mut parts: Vec<Argument<'a>>) -> Argument<'a> {
         if parts.len() == 1 {
             return parts.remove(0);
@@ -99,7 +97,7 @@ impl<'a> Parser<'a> {
         (sequences, repeats)
     }
 
-    /// What follows a `[`: an optional argument, or the repetition of those in front of it.
+    /// Parses the group after a `[`: an optional argument, or a repetition of the preceding ones.
     fn optional_group(&mut self, sequence: &mut Vec<Argument<'a>>) {
         let (mut parts, repeats) = self.alternatives();
         if repeats && parts.len() == 1 {

@@ -1,4 +1,4 @@
-//! Expiry: EXPIRE and its kin, TTL and its kin, PERSIST.
+//! The EXPIRE and TTL families, and PERSIST.
 
 use resp::Encoder;
 
@@ -72,8 +72,8 @@ pub(crate) fn pexpiretime(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
     time_generic(context, args, 0, Unit::Milliseconds, out);
 }
 
-/// Sets an expiry that is given in a unit and counted from `base_ms`. One that has passed removes
-/// the key, which is a success.
+/// Sets an expiry, given in `unit` after `base_ms`. A time in the past deletes the key and counts
+/// as success.
 fn expire_generic(
     command: &str,
     context: &mut WriteContext<'_>,
@@ -122,8 +122,8 @@ fn absolute_ms(time: i64, unit: Unit, base_ms: u64) -> Option<i64> {
     time_ms.checked_add_unsigned(base_ms)
 }
 
-/// Replies when a key expires, counted from `base_ms`; -1 when never, -2 when it is not there.
-/// Seconds are rounded to the nearest, as Redis does.
+/// Replies with a key's expiry relative to `base_ms`, -1 if it has none, or -2 if the key is
+/// missing. Seconds are rounded to the nearest, as in Redis.
 fn time_generic(
     context: &ReadContext<'_>,
     args: &[&[u8]],
@@ -145,7 +145,7 @@ fn time_generic(
     out.integer(i64::try_from(time).unwrap_or(i64::MAX));
 }
 
-/// When EXPIRE changes an expiry that is there, or sets one where none is.
+/// The NX, XX, GT and LT options.
 #[derive(Clone, Copy, Default)]
 struct Condition {
     without_expiry: bool,
@@ -181,8 +181,7 @@ impl Condition {
         Ok(condition)
     }
 
-    /// Whether the expiry of this entry may become `expire_at`. A key that never expires counts as
-    /// one that expires after all others.
+    /// Returns true if the options allow the new expiry. No expiry counts as infinitely late.
     fn holds(self, entry: &Entry, expire_at: i64) -> bool {
         let current = entry
             .expire_at()

@@ -24,7 +24,7 @@ pub(crate) fn del(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
     }
 }
 
-/// `UNLINK key [key ...]`: as DEL, which frees large values bit by bit, too.
+/// `UNLINK key [key ...]`: the same as DEL, which also frees large values gradually.
 pub(crate) fn unlink(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     del(context, args, out);
 }
@@ -137,8 +137,8 @@ pub(crate) fn move_(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
     out.integer(1);
 }
 
-/// `RANDOMKEY`: the only reply here that depends on the seed of the read. A key that is expired is
-/// passed over, and after many of them the first key that is not is taken.
+/// `RANDOMKEY`: picks a key by the read's seed. After too many expired picks, it takes the first
+/// live key.
 pub(crate) fn randomkey(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut Encoder<'_>) {
     const ATTEMPTS_MAX: u32 = 100;
     let keys = context.database().keys();
@@ -170,12 +170,12 @@ fn database_number(text: &[u8]) -> Result<u8, &'static str> {
     in_range.ok_or(errors::DATABASE_OUT_OF_RANGE)
 }
 
-/// What a key that is made from this entry expires at.
+/// Returns the expiry for a copy of this entry.
 fn expiry_of(entry: &Entry) -> Expiry {
     entry.expire_at().map_or(Expiry::Clear, Expiry::At)
 }
 
-/// Makes the value and the expiry of one key those of another, and removes the first.
+/// Moves a key's value and expiry to `destination`.
 fn move_key(context: &mut WriteContext<'_>, source: &[u8], destination: &[u8]) {
     if let Some(entry) = context.take(KeyEvent::Generic("rename_from"), source) {
         let expiry = expiry_of(&entry);

@@ -1,14 +1,12 @@
-//! Walking the keys: KEYS and SCAN.
+//! KEYS and SCAN.
 //!
 //! # Cursors
-//! A cursor names a *cell*: 2048 neighbouring positions. The reply ends at the border of a cell, and
-//! the cursor is the number of the first cell not walked. A cell has 53 bits (14 of the slot, 39 of
-//! the hash), so that a cursor is exact also where numbers are doubles, as in JavaScript; and it is
-//! so small a part of the keyspace that hardly ever two keys share one. A cursor needs no memory on
-//! any node, stays valid for ever, on every replica, and across a change of leader.
+//! A *cell* is a range of 2048 keyspace positions. A reply always ends at a cell boundary, and the
+//! cursor is the number of the next cell. That number has 53 bits (14 of the slot, 39 of the hash),
+//! so JavaScript's doubles hold it exactly. Two keys rarely share a cell.
 //!
-//! A key that is there from the first call to the last is in its cell all the time and is returned
-//! exactly once. Redis promises at least once.
+//! Cursors need no server state, so they stay valid on every replica and across leader changes. A
+//! key that exists throughout a scan is returned exactly once; Redis promises at least once.
 
 use resp::Encoder;
 
@@ -22,7 +20,7 @@ use crate::task::{Rows, steps};
 /// The bits of a position within a cell.
 const CELL_BITS: u32 = 11;
 
-/// The number of keys that a call looks at when COUNT does not say.
+/// The number of keys that a call examines without COUNT.
 const COUNT_DEFAULT: usize = 10;
 
 /// `KEYS pattern`
@@ -87,8 +85,8 @@ pub(crate) fn scan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
     reply_keys(&found, out);
 }
 
-/// The entries to show from a cursor on, and the next cursor, 0 at the end. Looks at `count_max`
-/// entries and then at the rest of the last one's cell.
+/// Returns the matching entries from `cursor` on, and the next cursor (0 at the end). Examines
+/// `count_max` entries and the rest of the last cell.
 fn walk<'a>(
     context: &ReadContext<'a>,
     filter: &Filter<'_>,
@@ -121,10 +119,10 @@ fn reply_keys(entries: &[&Entry], out: &mut Encoder<'_>) {
     }
 }
 
-/// What SCAN and KEYS show.
+/// The MATCH and TYPE options.
 struct Filter<'a> {
     pattern: Option<&'a [u8]>,
-    /// A type in any case. One that does not exist matches nothing.
+    /// A case-insensitive type name. An unknown one matches nothing.
     type_name: Option<&'a [u8]>,
 }
 
@@ -139,8 +137,8 @@ impl Filter<'_> {
     }
 }
 
-/// Reads a cursor as `strtoul` does, because Redis does: nothing is 0, a sign is accepted, and a
-/// minus wraps around. Space in front, anything behind, and what does not fit are errors.
+/// Parses a cursor like Redis's `strtoul`: empty means 0, a sign is allowed, and negative numbers
+/// wrap. Leading spaces, trailing bytes and overflow are errors.
 pub(crate) fn parse_cursor(text: &[u8]) -> Option<u64> {
     let (negative, digits) = match text {
         [] => return Some(0),

@@ -1,5 +1,5 @@
-//! Commands of the server that work on the data set: whole databases, how values are kept, and
-//! publishing, which goes through the log so that all nodes see one order of messages.
+//! Server commands that work on the data set: whole databases, introspection of values, and
+//! publishing. Messages go through the log so that all nodes see them in the same order.
 
 use resp::Encoder;
 
@@ -16,7 +16,7 @@ pub(crate) fn dbsize(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut Encod
     out.integer(context.database().keys().key_count() as i64);
 }
 
-/// `FLUSHDB [ASYNC | SYNC]`. Both take the keys out at once, and free them a part per entry.
+/// `FLUSHDB [ASYNC | SYNC]`. Both modes remove the keys at once and free their memory gradually.
 pub(crate) fn flushdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     if !is_flush_mode(&args[1..]) {
         return out.error(errors::SYNTAX);
@@ -92,7 +92,7 @@ pub(crate) fn object_freq(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
     }
 }
 
-/// `OBJECT IDLETIME key`: always 0. Reads leave no trace in the state, or replicas would differ.
+/// `OBJECT IDLETIME key`: always 0. Reads must not change the state, or replicas would diverge.
 pub(crate) fn object_idletime(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     match context.get(args[2]) {
         Some(_) => out.integer(0),
@@ -108,7 +108,7 @@ pub(crate) fn object_refcount(context: &ReadContext<'_>, args: &[&[u8]], out: &m
     }
 }
 
-/// `MEMORY USAGE key [SAMPLES count]`: the entry and what its key and value allocate.
+/// `MEMORY USAGE key [SAMPLES count]`: the size of the entry plus its allocations.
 pub(crate) fn memory_usage(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     for option in args[3..].chunks(2) {
         match option {
@@ -153,7 +153,7 @@ pub(crate) fn debug_digest(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut
     out.simple(&all.to_string());
 }
 
-/// `DEBUG DIGEST-VALUE key [key ...]`: a digest of each value, zeros for a key that is not there.
+/// `DEBUG DIGEST-VALUE key [key ...]`: a digest of each value, or zeros for a missing key.
 pub(crate) fn debug_digest_value(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     out.array(args.len() - 2);
     for key in &args[2..] {
@@ -162,7 +162,7 @@ pub(crate) fn debug_digest_value(context: &ReadContext<'_>, args: &[&[u8]], out:
     }
 }
 
-/// Whether the arguments of FLUSHDB and FLUSHALL are valid.
+/// Returns true if the options are valid for FLUSHDB and FLUSHALL.
 fn is_flush_mode(options: &[&[u8]]) -> bool {
     match options {
         [] => true,

@@ -1,4 +1,4 @@
-//! Which library has a function, and the engines of libraries.
+//! An index from functions to their libraries, and a cache of the libraries' engines.
 
 use std::collections::BTreeMap;
 
@@ -152,7 +152,8 @@ impl Catalogue {
         engine_of(source)
     }
 
-    /// Keeps an engine for the next call. If all take too much memory, the others are made anew when they are needed.
+    /// Caches an engine. If the cache grows too large, the others are dropped and rebuilt on
+    /// demand.
     pub(crate) fn put_engine(&mut self, library: Vec<u8>, engine: Box<Engine>) {
         if !self.has_library(&library) {
             return;

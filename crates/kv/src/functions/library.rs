@@ -47,7 +47,7 @@ impl Library {
     }
 }
 
-/// Runs the program behind the first line of a library.
+/// Runs a library's code after its first line.
 fn run(program: &[u8], steps_max: u64) -> Result<(Box<Engine>, Vec<Function>), Vec<u8>> {
     match catch(|| Engine::load_library(program, steps_max, LOAD_MEMORY_MAX)) {
         Ok(Ok((engine, functions))) => Ok((Box::new(engine), functions)),

@@ -21,7 +21,7 @@ enum Policy {
     Flush,
     /// They stay: a library of the same name is an error.
     Append,
-    /// Those with the name of a new one go.
+    /// New libraries replace existing ones of the same name.
     Replace,
 }
 

@@ -1,34 +1,30 @@
-//! Building a keyspace from entries that come in its own order.
+//! Builds a keyspace from sorted entries, such as those of a snapshot.
 //!
-//! An insertion looks its place up, moves what is behind it, and cuts the segment when it is full. None
-//! of that is needed when the entries arrive in the order of positions, as from a snapshot: each is put
-//! at the end of the last segment, and a segment that has enough is closed.
+//! Each entry is appended to the last segment. This avoids the searching, shifting and splitting of
+//! ordinary insertion.
 
 use super::directory::Directory;
 use super::segment::{SEGMENT_KEYS_LIMIT, SEGMENT_KEYS_MAX, Segment};
 use super::{Entry, Keyspace, Placement, Position};
 use crate::memory::entry_bytes;
 
-/// The keys of each segment that is built. Full segments would all be cut by the first insertions; at
-/// three quarters a fifth more keys fit first, and the arrays have no unused room at all.
+/// Keys per built segment. Completely full segments would all split at the first insertions.
 const FILL_KEYS: usize = SEGMENT_KEYS_MAX / 4 * 3;
 
-/// A keyspace in the making.
 #[derive(Debug)]
 pub(crate) struct Builder {
     keyspace: Keyspace,
-    /// The segment that is being filled, behind those of `keyspace`.
+    /// The segment being filled. It follows those in `keyspace`.
     filling: Segment,
-    /// The first position of its range.
+    /// The first position of `filling`.
     start: Position,
 }
 
-/// Why an entry was not taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PushError {
-    /// It does not come behind the one before.
+    /// The entry does not sort after the previous one.
     Order,
-    /// As many keys as a segment can hold share its position.
+    /// More keys share this position than a segment can hold.
     Crowded,
 }
 
@@ -43,7 +39,7 @@ impl Builder {
         }
     }
 
-    /// Adds an entry, which must come behind all others: in its position, or in its key at the same.
+    /// Appends an entry. It must sort after all earlier ones, by position and then by key.
     pub(crate) fn push(&mut self, entry: Entry) -> Result<(), PushError> {
         let position = self.keyspace.placement.position(&entry.key);
         let is_equal = match self.filling.last() {
@@ -56,7 +52,7 @@ impl Builder {
             }
             _ => false,
         };
-        // Equal positions stay in one segment: look-ups and cuts count on it.
+        // Lookups and splits require equal positions to stay in one segment.
         if !is_equal && self.filling.len() >= FILL_KEYS {
             self.close(Segment::with_capacity(FILL_KEYS));
             self.start = position;
@@ -72,7 +68,6 @@ impl Builder {
         Ok(())
     }
 
-    /// The keyspace of all entries.
     pub(crate) fn finish(mut self) -> Keyspace {
         if self.filling.len() > 0 || self.keyspace.directory.len() == 0 {
             self.filling.shrink_to_fit();

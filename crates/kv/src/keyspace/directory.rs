@@ -1,10 +1,11 @@
-//! The directory: all segments in the order of their ranges, and which of them covers a position.
+//! The directory, which maps a position to its segment.
 //!
-//! Two levels, as in a B-tree of fixed height. A *shelf* holds some hundred neighbouring segments, the
-//! directory the shelves. Both levels are sorted arrays of first positions, searched by halving. Ten
-//! million keys are some hundred shelves, so what a frozen view takes at once is some hundred references;
-//! the first change below a shelf then copies that shelf's references, the first change of a segment its two
-//! lists, and each change puts one entry aside (module `pages`). It also keeps the price of a cut flat: only one shelf moves its tail.
+//! It is a two-level tree. A *shelf* holds about a hundred neighbouring segments, and the directory
+//! holds the shelves. Both levels use binary search over start positions.
+//!
+//! Freezing ten million keys copies only a few hundred shelf references. The rest is copied on
+//! write: a shelf's references, a segment's two lists, and single entries (see `pages`). Splitting
+//! a segment is cheap too, because it shifts only one shelf.
 
 use std::sync::Arc;
 
@@ -17,10 +18,12 @@ pub(super) const SHELF_SEGMENTS_MAX: usize = 128;
 /// A shelf with fewer segments is merged with a neighbour, when they fit together.
 const SHELF_SEGMENTS_MIN: usize = SHELF_SEGMENTS_MAX / 8;
 
-/// The largest result of a merge, and how full shelves are built: far enough from a cut.
+/// The size of a newly built shelf, and the limit for a merged one. It leaves room before the next
+/// split.
 const SHELF_SEGMENTS_FILLED: usize = SHELF_SEGMENTS_MAX / 4 * 3;
 
-/// Where a segment is. Ordered as the segments are; valid until one is added or removed.
+/// The location of a segment. It sorts in segment order, and is valid until a segment is added or
+/// removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct At {
     shelf: usize,
@@ -54,7 +57,6 @@ impl Directory {
         directory
     }
 
-    /// The number of segments.
     pub(super) fn len(&self) -> usize {
         self.segment_count
     }
@@ -72,13 +74,13 @@ impl Directory {
         &self.shelves[at.shelf].segments[at.slot]
     }
 
-    /// The segment, to be changed; what a frozen view shares is copied first.
+    /// Returns the segment for modification, copying it first if a frozen view shares it.
     pub(super) fn get_mut(&mut self, at: At) -> &mut Segment {
         let shelf = Arc::make_mut(&mut self.shelves[at.shelf]);
         Arc::make_mut(&mut shelf.segments[at.slot])
     }
 
-    /// The segment, to be changed; `None` if a frozen view shares it.
+    /// Returns the segment for modification, or `None` if a frozen view shares it.
     pub(super) fn get_unshared(&mut self, at: At) -> Option<&mut Segment> {
         let shelf = Arc::get_mut(&mut self.shelves[at.shelf])?;
         Arc::get_mut(&mut shelf.segments[at.slot])
@@ -104,7 +106,7 @@ impl Directory {
         Some(At { shelf, slot })
     }
 
-    /// The segment behind this one.
+    /// Returns the next segment.
     pub(super) fn behind(&self, at: At) -> Option<At> {
         if at.slot + 1 < self.shelves[at.shelf].segments.len() {
             let slot = at.slot + 1;
@@ -122,7 +124,6 @@ impl Directory {
         first.iter().chain(rest).map(Arc::as_ref)
     }
 
-    /// All segments.
     pub(super) fn segments(&self) -> impl Iterator<Item = &Segment> {
         let shelves = self.shelves.iter();
         shelves.flat_map(|shelf| &shelf.segments).map(Arc::as_ref)
@@ -141,8 +142,8 @@ impl Directory {
         self.shelves.iter().cloned()
     }
 
-    /// A segment for two random numbers, each as likely as any other; `None` where the two name none:
-    /// then with others. The chance of that is less than a half, unless shelves were just merged.
+    /// Picks a segment uniformly from two random numbers. Returns `None` for an unused slot, and
+    /// the caller draws again. That usually happens less than half the time.
     pub(super) fn draw(&self, shelf: u64, slot: u64) -> Option<At> {
         let shelf = (shelf % self.shelves.len() as u64) as usize;
         let count = self.shelves[shelf].segments.len();
@@ -154,7 +155,7 @@ impl Directory {
         (slot < count).then_some(At { shelf, slot })
     }
 
-    /// Adds a segment behind all others.
+    /// Appends a segment.
     pub(super) fn push(&mut self, start: Position, segment: Segment) {
         let is_full = |shelf: &Arc<Shelf>| shelf.segments.len() >= SHELF_SEGMENTS_FILLED;
         if self.shelves.last().is_none_or(is_full) {
@@ -169,7 +170,7 @@ impl Directory {
         }
     }
 
-    /// Adds a segment behind this one, for the positions from `start` on.
+    /// Inserts a segment after `at`, for the positions from `start` on.
     pub(super) fn insert_behind(&mut self, at: At, start: Position, segment: Segment) {
         let shelf = Arc::make_mut(&mut self.shelves[at.shelf]);
         shelf.starts.insert(at.slot + 1, start.0);
@@ -253,7 +254,7 @@ impl Shelf {
     }
 }
 
-/// The index of the last number that is not greater than the position. The first never is.
+/// Returns the index of the last start at or before `position`. The first start always qualifies.
 fn last_at_or_before(starts: &[u64], position: Position) -> usize {
     starts
         .partition_point(|start| *start <= position.0)

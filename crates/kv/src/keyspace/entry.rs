@@ -9,18 +9,16 @@ use crate::types::Value;
 /// A key with its value, version and expiry.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
-    /// The key.
     pub(crate) key: Key,
-    /// Its value.
     pub(crate) value: Value,
     /// The log position of the last change, never 0.
     pub(crate) version: u64,
-    /// When the key expires, in milliseconds since the epoch, of log time.
+    /// The expiry in log time, in milliseconds since the epoch.
     pub(crate) expire_at: Option<NonZeroU64>,
 }
 
 impl Entry {
-    /// No entry: what stands where a page has room.
+    /// The placeholder in unused slots of a page.
     pub(super) const EMPTY: Entry = Entry {
         key: Key::EMPTY,
         value: Value::EMPTY,
@@ -28,7 +26,6 @@ impl Entry {
         expire_at: None,
     };
 
-    /// When the key expires.
     pub(crate) fn expire_at(&self) -> Option<u64> {
         self.expire_at.map(NonZeroU64::get)
     }
@@ -95,7 +92,7 @@ mod tests {
             value[place] = 2;
             add(&entry(b"key", &value));
         }
-        // What is key and what is value matters.
+        // The boundary between key and value matters.
         add(&entry(b"a", b"bc"));
         add(&entry(b"ab", b"c"));
     }

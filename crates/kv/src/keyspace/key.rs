@@ -1,4 +1,4 @@
-//! The bytes of a key, without an allocation when they are few.
+//! Keys, stored inline when they are short.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -22,13 +22,11 @@ enum Repr {
 }
 
 impl Key {
-    /// No bytes.
     pub(super) const EMPTY: Key = Key(Repr::Inline {
         length: 0,
         bytes: [0; INLINE_BYTES_MAX],
     });
 
-    /// A copy of these bytes.
     pub fn new(bytes: &[u8]) -> Self {
         if bytes.len() > INLINE_BYTES_MAX {
             return Key(Repr::Heap(bytes.into()));
@@ -41,7 +39,6 @@ impl Key {
         })
     }
 
-    /// The bytes.
     pub fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Repr::Inline { length, bytes } => &bytes[..usize::from(*length)],

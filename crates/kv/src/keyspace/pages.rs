@@ -1,11 +1,9 @@
-//! The entries of a segment, in pages that are shared with frozen views, and patched while they are.
+//! The entries of a segment, in pages that frozen views can share.
 //!
-//! What is shared must not change. Copying all thousand entries of a segment for that, or only a page
-//! of them, would cost far more than the change itself: fresh memory, and for each value an atomic operation in a
-//! cache line of its own, which in a large keyspace is in no cache. So a changed entry is put beside its
-//! page instead, as a *patch* that stands for the one in the page. When nobody shares the page any more, its
-//! patches go where they belong: with its next change, or when [`Pages::settle`] comes by. Only a page that
-//! changes in many places is copied.
+//! A shared page must not change, but copying it is costly: it needs fresh memory, and an atomic
+//! operation and cache miss for each value. A changed entry is therefore stored beside the page as
+//! a *patch*. Once the page is no longer shared, its next change or [`Pages::settle`] merges the
+//! patches. Only a page with many changes is copied.
 
 use std::array;
 use std::iter;
@@ -15,24 +13,25 @@ use super::entry::Entry;
 use crate::tree::Garbage;
 use crate::types::Value;
 
-/// The entries of a page: with its counts of references two kibibytes less 48 bytes. Allocators have a size
-/// for that; of the next one, a page with one entry more would waste a fifth.
+/// Entries per page. With its reference counts, a page is 48 bytes short of the 2 KiB size class.
+/// One more entry would waste a fifth of the next class.
 const PAGE_ENTRIES: usize = 31;
 
-/// A shared page with as many patches is copied at the next change. They are searched one after the other.
+/// A shared page with this many patches is copied at its next change, because patches are searched
+/// linearly.
 const PATCHES_MAX: usize = 8;
 
 /// A list of entries. Clones share the pages.
 #[derive(Debug, Default)]
 pub(super) struct Pages {
     pages: Vec<Page>,
-    /// The number of entries. Invariant: as many pages as they need.
+    /// The number of entries. Invariant: there are just enough pages for them.
     len: usize,
-    /// Large values in whose places patches went. See [`Pages::settle`].
+    /// Large values that patches have replaced. See [`Pages::settle`].
     garbage: Vec<Garbage>,
 }
 
-/// Some entries. Invariant: behind the last entry of a segment there are [`Entry::EMPTY`].
+/// Invariant: slots after the segment's last entry hold [`Entry::EMPTY`].
 #[derive(Clone, Debug)]
 struct Page {
     entries: Arc<[Entry; PAGE_ENTRIES]>,
@@ -40,7 +39,7 @@ struct Page {
     patches: Option<Box<Patch>>,
 }
 
-/// What stands for an entry of a page.
+/// An entry that overrides one slot of a page.
 #[derive(Clone, Debug)]
 struct Patch {
     slot: usize,
@@ -80,12 +79,13 @@ impl Pages {
         std::mem::replace(self.get_mut(index), last)
     }
 
-    /// Takes an entry out and leaves anything in its place: only for lists that are given up.
+    /// Takes an entry and leaves its slot unspecified. Use this only on a list that will be
+    /// dropped.
     pub(super) fn take(&mut self, index: usize) -> Entry {
         self.pages[index / PAGE_ENTRIES].take(index % PAGE_ENTRIES)
     }
 
-    /// Frees all but the values, which `take` gets. Those that another list shares are left to that.
+    /// Drops the list and passes its unshared values to `take`.
     pub(super) fn into_values(self, mut take: impl FnMut(Value)) {
         let mut take = |entry: &mut Entry| take(std::mem::replace(&mut entry.value, Value::EMPTY));
         for mut page in self.pages {
@@ -99,15 +99,14 @@ impl Pages {
         }
     }
 
-    /// The entry at an index, to be changed.
     pub(super) fn get_mut(&mut self, index: usize) -> &mut Entry {
         self.pages[index / PAGE_ENTRIES].get_mut(index % PAGE_ENTRIES, &mut self.garbage)
     }
 
-    /// Puts all patches into their pages, once no frozen view shares these. So that memory is given back
-    /// which old entries take, it has to be called some time after each frozen view is gone.
+    /// Merges the patches of pages that are no longer shared. Call this after a frozen view is
+    /// dropped, to release the old entries.
     ///
-    /// Returns the large values that were replaced, and are to be freed bit by bit.
+    /// Returns the replaced large values, which the caller frees gradually.
     pub(super) fn settle(&mut self) -> Vec<Garbage> {
         for page in &mut self.pages {
             if page.patches.is_some() && Arc::strong_count(&page.entries) == 1 {
@@ -182,7 +181,7 @@ impl Page {
         self.patches().any(|patch| patch.slot == slot) || self.patches().count() < PATCHES_MAX
     }
 
-    /// The entry that stands for one of a shared page, which is put there if there is none.
+    /// Returns the patch for `slot`, creating it if needed.
     fn patch(&mut self, slot: usize) -> &mut Entry {
         if self.patches().all(|patch| patch.slot != slot) {
             self.patches = Some(Box::new(Patch {
@@ -198,7 +197,7 @@ impl Page {
         &mut patch.entry
     }
 
-    /// The entries themselves, with all patches where they belong. Copies them if they are shared.
+    /// Merges all patches and returns the entries, copying the page if it is shared.
     fn settle(&mut self, garbage: &mut Vec<Garbage>) -> &mut [Entry; PAGE_ENTRIES] {
         let entries = Arc::make_mut(&mut self.entries);
         while let Some(patch) = self.patches.take() {
@@ -227,7 +226,7 @@ impl Page {
 
 #[cfg(test)]
 impl Pages {
-    /// The number of entries that are patches, and of pages that are not those of another list.
+    /// Counts the patches, and the pages that are not shared with `other`.
     pub(super) fn changed_beside(&self, other: &Pages) -> (usize, usize) {
         let patches = self.pages.iter().map(|page| page.patches().count());
         let pairs = self.pages.iter().zip(&other.pages);

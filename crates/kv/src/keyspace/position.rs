@@ -1,4 +1,4 @@
-//! Where keys are placed: slots and positions.
+//! Slots and positions, which define the order of keys.
 
 use std::hash::Hasher;
 
@@ -10,13 +10,12 @@ pub const SLOT_COUNT: u16 = 16_384;
 /// The bits of a position below its slot.
 const HASH_BITS: u32 = 50;
 
-/// The slot of a key: CRC16 of the key, or of the part between the first `{` and the next `}` when
-/// that part is not empty (the *hash tag*), modulo 16384. Redis Cluster specification, "Hash tags".
+/// Returns the key's slot: CRC16 modulo 16384. If the key has a non-empty *hash tag* between the
+/// first `{` and the next `}`, only the tag is hashed (Redis Cluster specification, "Hash tags").
 pub fn key_slot(key: &[u8]) -> u16 {
     crc16_xmodem(hash_tag(key).unwrap_or(key)) % SLOT_COUNT
 }
 
-/// The part of a key that decides its slot, when that is not the whole key.
 fn hash_tag(key: &[u8]) -> Option<&[u8]> {
     let open = key.iter().position(|byte| *byte == b'{')?;
     let tail = &key[open + 1..];
@@ -53,17 +52,14 @@ const CRC16_TABLE: [u16; 256] = {
     table
 };
 
-/// The place of a key in the order of the keyspace: the slot in the upper 14 bits, a keyed hash of
-/// the key in the lower 50.
+/// The sort key of the keyspace: the slot in the upper 14 bits and a keyed hash in the lower 50.
 ///
-/// The slot in front makes the keys of a slot neighbours. The hash is keyed by a secret of the
-/// cluster so that nobody can choose keys that fall on one place. Two keys may share a position;
-/// they are then ordered by their bytes.
+/// The slot comes first so that its keys are adjacent. The hash uses the cluster's secret so that
+/// clients cannot force collisions. Keys with equal positions are ordered by their bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Position(pub(crate) u64);
 
 impl Position {
-    /// Before or at every position.
     pub(crate) const FIRST: Position = Position(0);
 
     /// Returns the position in the same slot that has the upper bits of `hash`.
@@ -71,7 +67,7 @@ impl Position {
         Position(self.0 >> HASH_BITS << HASH_BITS | hash >> (64 - HASH_BITS))
     }
 
-    /// The first position of a slot; of the slot after the last, the end is `None`.
+    /// Returns the first position of a slot, or `None` past the last slot.
     pub(crate) fn of_slot(slot: u16) -> Option<Position> {
         (slot < SLOT_COUNT).then(|| Position(u64::from(slot) << HASH_BITS))
     }
@@ -90,7 +86,6 @@ impl Placement {
         }
     }
 
-    /// The position of a key.
     pub(crate) fn position(&self, key: &[u8]) -> Position {
         let slot = u64::from(key_slot(key));
         let mut hasher = self.keyed;

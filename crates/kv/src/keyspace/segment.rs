@@ -1,12 +1,12 @@
 //! A segment: the keys of one contiguous range of positions.
 //!
-//! Two lists. `places` is sorted by position, and says where in `entries` the key of that position is.
-//! Entries stay where they are when a key is inserted; what moves to make room is ten bytes per key of a
-//! small array. So a change touches one or two entries, and puts no more than these aside when they are shared.
+//! `places` is sorted by position and points into the unordered `entries`. An insertion shifts only
+//! places, which take ten bytes each. A change therefore touches at most two entries, which keeps
+//! copy-on-write cheap.
 //!
-//! A look-up guesses the rank by interpolation, because the hash spreads positions evenly, and gallops
-//! from there. It reads one or two cache lines of places and then the entry. Where positions are
-//! not even (a few slots filled by hash tags), the gallop degrades to a binary search, never to a walk.
+//! Hashed positions are spread evenly, so a lookup estimates the rank by interpolation and gallops
+//! from there. It usually reads one or two cache lines of places, then the entry. If hash tags skew
+//! the positions, the search is still logarithmic.
 
 use super::entry::Entry;
 use super::pages::Pages;
@@ -17,26 +17,24 @@ use crate::types::Value;
 /// A segment is split when it would exceed this many keys.
 pub(super) const SEGMENT_KEYS_MAX: usize = 1_024;
 
-/// The hard limit, from the width of [`Place::slot`]. Only keys that share all 64 bits of their position can
-/// fill a segment beyond [`SEGMENT_KEYS_MAX`], because it cannot be split between them.
+/// The hard limit set by the width of [`Place::slot`]. A segment exceeds [`SEGMENT_KEYS_MAX`] only
+/// if its keys share one position, because it cannot be split between them.
 pub(super) const SEGMENT_KEYS_LIMIT: usize = 1 << 16;
 
-/// The step of the gallop from the guessed rank: the places of about one cache line.
+/// The first galloping step: about one cache line of places.
 const GALLOP_STEP: usize = 8;
 
-/// Where the entry of a key is. Packed, because most of a keyspace's places are in no cache: what a look-up
-/// compares and what it needs next come with one line of memory.
+/// Maps a position to an entry. Packed so that one cache miss loads both fields.
 #[derive(Clone, Copy, Debug)]
 #[repr(C, packed(2))]
 struct Place {
-    /// The position of the key.
     position: u64,
-    /// The index of its entry.
+    /// An index into `entries`.
     slot: u16,
 }
 
 impl Entry {
-    /// The bytes that this entry takes: its part of the segment, and what key and value allocate.
+    /// Returns the bytes used in the segment plus the allocations of key and value.
     pub(crate) fn used_bytes(&self) -> usize {
         let in_segment = size_of::<Entry>() + size_of::<Place>();
         in_segment + self.key.heap_bytes() + self.value.heap_bytes()
@@ -46,10 +44,10 @@ impl Entry {
 /// The keys of one contiguous range of positions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Segment {
-    /// The place of every key, sorted by position; equal ones are ordered by key. Invariant: the slots are a
-    /// permutation of the indexes of `entries`.
+    /// Sorted by position, then by key. Invariant: the slots are a permutation of the indexes of
+    /// `entries`.
     places: Vec<Place>,
-    /// The entries, in no order.
+    /// Unordered.
     entries: Pages,
 }
 
@@ -58,8 +56,8 @@ impl Segment {
         self.places.len()
     }
 
-    /// The rank of a key, or the rank at which it has to be inserted. `range` is the range of
-    /// positions that this segment covers; it only makes the guess better.
+    /// Returns `Ok` with the key's rank, or `Err` with its insertion point. `range` is the
+    /// segment's range of positions and only improves the first estimate.
     pub(super) fn find(
         &self,
         position: Position,
@@ -120,7 +118,6 @@ impl Segment {
         self.entries.push(entry);
     }
 
-    /// Removes the entry at a rank.
     pub(super) fn remove(
         &mut self,
         rank: usize,
@@ -143,8 +140,8 @@ impl Segment {
         removed
     }
 
-    /// The rank in the middle at which the segment can be cut: where the position changes, so that
-    /// equal positions stay together. `None` when all positions are equal.
+    /// Returns a rank near the middle that keeps equal positions together, or `None` if all
+    /// positions are equal.
     pub(super) fn split_rank(&self) -> Option<usize> {
         let middle = self.len() / 2;
         let differs = |rank: &usize| self.position(rank - 1) != self.position(*rank);
@@ -160,7 +157,7 @@ impl Segment {
         }
     }
 
-    /// Cuts the segment at a rank; the upper part is returned.
+    /// Splits the segment at `rank` and returns the upper part.
     pub(super) fn split_off(&mut self, rank: usize) -> Segment {
         let mut all = std::mem::take(self);
         let mut upper = Segment::with_room_for(all.len() - rank);
@@ -186,23 +183,20 @@ impl Segment {
         self.places.capacity() * size_of::<Place>() + self.entries.allocated_bytes()
     }
 
-    /// The last entry, with its position.
     pub(super) fn last(&self) -> Option<(Position, &Entry)> {
         let rank = self.len().checked_sub(1)?;
         Some((self.position(rank), self.entry(rank)))
     }
 
-    /// Gives back the room that no entry uses.
     pub(super) fn shrink_to_fit(&mut self) {
         self.places.shrink_to_fit();
     }
 
-    /// An empty segment that takes this many keys, and some more, without growing.
+    /// Creates an empty segment with capacity for `key_count` keys plus a margin.
     fn with_room_for(key_count: usize) -> Segment {
         Segment::with_capacity(key_count + key_count / 8)
     }
 
-    /// An empty segment that takes this many keys without growing.
     pub(super) fn with_capacity(capacity: usize) -> Segment {
         Segment {
             places: Vec::with_capacity(capacity),
@@ -222,18 +216,18 @@ impl Segment {
         self.entries.settle()
     }
 
-    /// Frees all but the values. See [`Pages::into_values`].
+    /// Frees the segment and passes its values to `take`. See [`Pages::into_values`].
     pub(super) fn into_values(self, take: impl FnMut(Value)) {
         self.entries.into_values(take);
     }
 
-    /// Adds an entry whose place is behind all others.
+    /// Appends an entry that sorts after all others.
     pub(super) fn push(&mut self, position: Position, entry: Entry) {
         self.insert(self.len(), position, entry);
     }
 
-    /// Makes room for one more key. Grows by an eighth, not by doubling: the unused half of a doubled
-    /// array would cost more than moving it a few more times.
+    /// Makes room for one more key. Grows by an eighth, because doubling would waste too much
+    /// memory.
     fn reserve_one(&mut self) {
         let length = self.places.len();
         if length == self.places.capacity() {
@@ -245,7 +239,7 @@ impl Segment {
     fn guess(&self, position: Position, (start, end): (Position, Position)) -> usize {
         let spread = end.0 - start.0;
         let offset = position.0.saturating_sub(start.0);
-        // Scaled so that the product below fits whatever the length.
+        // Scale down so that the product below cannot overflow.
         let shift = (u64::BITS - spread.leading_zeros()).saturating_sub(40);
         let guess = (offset >> shift) * self.len() as u64 / ((spread >> shift) + 1);
         guess as usize
@@ -299,7 +293,7 @@ impl Segment {
         self.entries.changed_beside(&other.entries)
     }
 
-    /// Checks every invariant that the fields state.
+    /// Checks the invariants documented on the fields.
     pub(super) fn check(&self) {
         assert_eq!(self.places.len(), self.entries.len());
         assert!(self.places.is_sorted_by_key(|place| place.position));

@@ -90,7 +90,7 @@ fn growth_to_many_segments_and_back_to_none() {
         (195..450).contains(&segment_count),
         "{segment_count} segments"
     );
-    // What a frozen view takes at once.
+    // Freezing copies only the shelf references.
     assert!(keyspace.freeze().shelves.len() <= segment_count / (directory::SHELF_SEGMENTS_MAX / 2));
     for number in 0..KEY_COUNT {
         assert_eq!(
@@ -240,9 +240,9 @@ enum Step {
     PutMany(u16, bool),
     DeleteMany(u16, bool),
     Take,
-    /// Takes a frozen view, in place of one that there is.
+    /// Takes a frozen view, replacing any earlier one.
     Freeze,
-    /// Gives the view back.
+    /// Drops the view.
     Thaw,
 }
 
@@ -320,8 +320,7 @@ proptest! {
     }
 }
 
-/// The numbers of segments that are not shared with a frozen view, and in them of patches and of pages that
-/// were copied.
+/// Counts the segments not shared with `frozen`, the patches, and the copied pages.
 fn changed_beside(keyspace: &Keyspace, frozen: &FrozenKeyspace) -> (usize, usize, usize) {
     let (mut segments, mut patches, mut copied) = (0, 0, 0);
     let theirs = frozen.shelves.iter().flat_map(|shelf| shelf.segments());
@@ -345,14 +344,14 @@ fn while_a_frozen_view_lives_a_change_copies_one_entry() {
     assert_eq!(changed_beside(&keyspace, &frozen), (0, 0, 0));
     put(&mut keyspace, b"key:7", 2);
     assert_eq!(changed_beside(&keyspace, &frozen), (1, 1, 0));
-    // What is copied already is not copied again.
+    // A second change copies nothing more.
     put(&mut keyspace, b"key:7", 3);
     assert_eq!(changed_beside(&keyspace, &frozen), (1, 1, 0));
     let is_old = |entry: &Entry| entry.version == 1;
     assert!(frozen.entries().all(is_old), "the frozen view changed");
     assert_eq!(frozen.entries().count(), frozen.key_count());
     keyspace.check();
-    // What is given back is not copied at all, and takes its patches in.
+    // After the view is dropped, a change copies nothing and merges the patches.
     drop(frozen);
     let place = keyspace.find(b"key:7").expect("it was put");
     let segment: *const Segment = keyspace.directory.get(place.segment);
@@ -406,7 +405,7 @@ fn a_built_keyspace_is_as_one_that_was_filled() {
             keyspace.entries().map(|entry| entry.version).collect()
         };
         assert_eq!(versions(&built), versions(&filled));
-        // It goes on like any other.
+        // The built keyspace accepts ordinary changes.
         for number in 0..2_000 {
             put(&mut built, format!("more:{number}").as_bytes(), 1);
         }

@@ -87,7 +87,7 @@ static WORK_BY_ID: LazyLock<Vec<Work>> = LazyLock::new(|| {
     by_id
 });
 
-/// What a command counts for.
+/// The cost of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cost {
     /// Its steps, without those of its reply.

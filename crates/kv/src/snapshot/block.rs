@@ -5,14 +5,12 @@ use std::num::NonZeroU64;
 use crate::keyspace::{Entry, Key};
 use crate::types::{MalformedPiece, Value, ValueDecoder};
 
-/// A block is closed when it has this many bytes. It has more by at most one piece of a value, in
-/// encoding 1 by at most one entry.
+/// A block is closed once it reaches this size. It can exceed it by one piece, or in encoding 1 by
+/// one entry.
 pub const BLOCK_BYTES_TARGET: usize = 64 << 10;
 
-/// The length of what stands before the entries.
 const HEADER_BYTES: usize = 8;
 
-/// The compression of blocks that are not compressed.
 const COMPRESSION_NONE: u8 = 0;
 
 /// The flag of a block that begins with the rest of an entry.
@@ -21,13 +19,13 @@ const BLOCK_CONTINUES: u8 = 1;
 /// The flag of an entry that expires.
 const ENTRY_EXPIRES: u8 = 1;
 
-/// The bit in the length of a piece that another piece of the value follows.
+/// The bit in a piece's length that announces another piece.
 const MORE_FOLLOWS: u32 = 1 << 31;
 
 /// The kind of strings that are integers. Encoding 1 gives no length to their eight bytes.
 const KIND_INTEGER: u8 = 1;
 
-/// How blocks are written.
+/// The version of the block encoding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Encoding {
     /// Each entry is in one block, strings only.
@@ -108,7 +106,7 @@ impl BlockWriter {
         self.entry_count += 1;
     }
 
-    /// Adds a piece behind its length. Returns the mark of the next one.
+    /// Appends a length-prefixed piece. Returns the mark of the next piece, if any.
     fn push_piece(&mut self, value: &Value, mark: u64, bytes_max: usize) -> Option<u64> {
         if self.encoding == Encoding::One && value.kind() == KIND_INTEGER {
             return value.encode(mark, bytes_max, &mut self.bytes);
@@ -137,10 +135,10 @@ impl BlockWriter {
     }
 }
 
-/// What is wrong with the bytes of a block.
+/// The reason why a block cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Malformed {
-    /// It ends early, or has a field that cannot be.
+    /// The block is truncated or has an invalid field.
     Bytes,
     /// It was written by a newer encoding.
     Version(u8),
@@ -171,12 +169,13 @@ pub(super) struct BlockReader<'a> {
     is_first_encoding: bool,
     rest: &'a [u8],
     entries_left: u32,
-    /// The entry that the block before has begun, or that the next one goes on with.
+    /// The entry that spans the boundary to the previous or next block.
     open: Option<OpenEntry>,
 }
 
 impl<'a> BlockReader<'a> {
-    /// The number of the database, and the entries. `open` is what the block before has left.
+    /// Returns the block's database number and a reader. `open` is the previous block's unfinished
+    /// entry.
     pub(super) fn new(block: &'a [u8], open: Option<OpenEntry>) -> Result<(u8, Self), Malformed> {
         let (header, rest) = block
             .split_first_chunk::<HEADER_BYTES>()
@@ -205,7 +204,7 @@ impl<'a> BlockReader<'a> {
         Ok((database, reader))
     }
 
-    /// The next entry; `None` behind the last one that ends in this block.
+    /// Returns the next entry, or `None` if no more end in this block.
     pub(super) fn next(&mut self) -> Result<Option<Entry>, Malformed> {
         let open = match self.open.take() {
             Some(open) => open,

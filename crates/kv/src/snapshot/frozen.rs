@@ -7,11 +7,10 @@ use super::block::{BlockWriter, Encoding};
 use crate::keyspace::{FrozenKeyspace, FrozenSegment};
 use crate::store::state_hash;
 
-/// All keys as they were at one position of the log. See [`Store::freeze`](crate::Store::freeze).
+/// An immutable view of all keys at one log position. See [`Store::freeze`](crate::Store::freeze).
 ///
-/// It can be sent to another thread. As long as it lives, the first change of each segment in the
-/// store copies that segment (its keys; values are shared). So it should be used up soon:
-/// [`Frozen::blocks`] gives each segment back as soon as it is written out.
+/// It can move to another thread. While it lives, the store must copy shared data before changing
+/// it, so consume it soon. [`Frozen::blocks`] releases each segment once it is encoded.
 #[derive(Clone, Debug)]
 pub struct Frozen {
     applied: u64,
@@ -55,7 +54,7 @@ impl Frozen {
         databases.map(FrozenKeyspace::key_count).sum()
     }
 
-    /// What [`Store::state_hash`](crate::Store::state_hash) was. Walks all keys.
+    /// Computes the [`Store::state_hash`](crate::Store::state_hash) of this view, reading all keys.
     pub fn state_hash(&self) -> u64 {
         let databases = (0..).zip(&self.databases);
         let entries = databases.flat_map(|(number, database)| {
@@ -85,16 +84,16 @@ impl Frozen {
 /// The blocks of a [`Frozen`]. Each segment is given back when its last key is in a block.
 #[derive(Debug)]
 pub struct Blocks {
-    /// The block that is being filled; `None` behind the last.
+    /// The block being filled, or `None` after the last.
     block: Option<BlockWriter>,
     encoding: Encoding,
     /// The number of the first of `databases`.
     database: u8,
-    /// The segments of its shelf at hand that are not given back yet.
+    /// The remaining segments of the current shelf.
     segments: VecDeque<FrozenSegment>,
     /// The rank of the next entry in the first of them.
     rank: usize,
-    /// The rest of that entry, if a part of it is in a block already.
+    /// The position within that entry, if it is partly encoded.
     mark: Option<u64>,
     keys_left: usize,
     databases: VecDeque<FrozenKeyspace>,
@@ -102,12 +101,12 @@ pub struct Blocks {
 }
 
 impl Blocks {
-    /// The number of keys that are in no block yet.
+    /// Returns the number of keys that are not encoded yet.
     pub fn keys_left(&self) -> usize {
         self.keys_left
     }
 
-    /// The segment that is written next, of the database at hand.
+    /// Returns the next segment of the current database.
     fn segment(&mut self) -> Option<&FrozenSegment> {
         if self.segments.is_empty() {
             self.segments = self.databases.front_mut()?.take_shelf()?;

@@ -1,4 +1,4 @@
-//! From blocks to a store.
+//! Builds a store from snapshot blocks.
 
 use thiserror::Error;
 
@@ -8,62 +8,46 @@ use crate::expiries::Due;
 use crate::keyspace::{Builder, Entry, Key, Placement, PushError};
 use crate::store::{SYSTEM_DATABASE, Store, VERSION_OPERATION_BITS};
 
-/// Why a block cannot be loaded. The loader is of no use any more.
+/// A failure to load a block. The loader must not be used afterwards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum LoadError {
-    /// Caller: the block is of a newer version of this software.
+    /// Caller: a newer release wrote the block.
     #[error(
         "a snapshot block has encoding version {version}, and this program knows versions up to \
          {known}: start the newer version again"
     )]
     NewerVersion {
-        /// Its version.
         version: u8,
-        /// The newest version known here.
+        /// The newest version that this release supports.
         known: u8,
     },
-    /// Caller: a value has a type of a newer version of this software.
+    /// Caller: a value has a type from a newer release.
     #[error(
         "a snapshot block has a value of type {kind}, which this program does not know: start the \
          newer version again"
     )]
-    UnknownType {
-        /// Its type.
-        kind: u8,
-    },
-    /// Caller: a newer version of this software has compressed the block in a way of its own.
+    UnknownType { kind: u8 },
+    /// Caller: the block uses a compression method from a newer release.
     #[error(
         "a snapshot block has compression {compression}, which this program does not know: start the \
          newer version again"
     )]
-    UnknownCompression {
-        /// Its compression.
-        compression: u8,
-    },
-    /// Disk or peer: the bytes are no block.
+    UnknownCompression { compression: u8 },
+    /// Disk or peer: the block cannot be decoded.
     #[error("a snapshot block is malformed")]
     Malformed,
-    /// Disk or peer: an entry does not come behind the one before.
+    /// Disk or peer: an entry does not sort after the previous one.
     #[error("a snapshot block has keys out of order in database {database}")]
-    OutOfOrder {
-        /// The database.
-        database: u8,
-    },
-    /// Disk or peer: an entry was changed by a later log entry than the snapshot's last.
+    OutOfOrder { database: u8 },
+    /// Disk or peer: a key's version is newer than the snapshot.
     #[error(
         "a snapshot block has a key of version {version}, which the snapshot's position cannot have"
     )]
-    Version {
-        /// The version of the key.
-        version: u64,
-    },
+    Version { version: u64 },
     /// Disk or peer: the database does not exist.
     #[error("a snapshot block is of database {database}")]
-    Database {
-        /// The database.
-        database: u8,
-    },
+    Database { database: u8 },
 }
 
 impl LoadError {
@@ -78,11 +62,10 @@ impl LoadError {
     }
 }
 
-/// Builds a [`Store`] from the blocks of a [`Frozen`](crate::Frozen), in their order.
+/// Builds a [`Store`] from the blocks of a [`Frozen`](crate::Frozen), given in order.
 ///
-/// Keys are appended to the last segment, without a search. A store that is loaded is equal to the
-/// one that was frozen: in what commands reply, in when keys expire, in
-/// [`Store::state_hash`]. Any bytes may be given: what cannot be is refused.
+/// The loaded store has the same replies, expiries and [`Store::state_hash`] as the original.
+/// Invalid input produces an error.
 #[derive(Debug)]
 pub struct SnapshotLoader {
     secret: [u8; 16],
@@ -91,18 +74,18 @@ pub struct SnapshotLoader {
     placement: Placement,
     /// The databases that are complete.
     databases: Vec<Database>,
-    /// The database that follows them.
+    /// The keys of the database being loaded.
     keys: Builder,
     /// Its expiries.
     expiries: Vec<(Due, Key)>,
-    /// The entry that the last block has begun and not ended.
+    /// An entry that continues in the next block.
     open: Option<OpenEntry>,
     key_count: usize,
 }
 
 impl SnapshotLoader {
-    /// A loader of the state at the log position `applied`, whose log time is `time_ms`.
-    /// `secret` is the cluster's: see [`Store::bootstrap`].
+    /// Creates a loader for the state at log index `applied` and log time `time_ms`. See
+    /// [`Store::bootstrap`] for `secret`.
     pub fn new(secret: [u8; 16], applied: u64, time_ms: u64) -> Self {
         let placement = Placement::new(secret);
         SnapshotLoader {
@@ -142,12 +125,11 @@ impl SnapshotLoader {
         Ok(())
     }
 
-    /// The number of keys so far, without one whose value goes on in the next block.
+    /// Returns the number of completely loaded keys.
     pub fn key_count(&self) -> usize {
         self.key_count
     }
 
-    /// The store of all blocks.
     pub fn finish(mut self) -> Store {
         while self.databases.len() <= usize::from(SYSTEM_DATABASE) {
             self.close_database();

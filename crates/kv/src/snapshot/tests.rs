@@ -1,4 +1,4 @@
-//! A frozen view costs a segment at a time, and the blocks say what they say.
+//! Tests of frozen views and their blocks.
 
 use super::*;
 
@@ -35,7 +35,7 @@ fn a_segment_is_given_back_when_it_is_written_out() {
     let mut left = all;
     while let Some(block) = blocks.next() {
         let now = shared(&filled);
-        // A block has at most as many keys as its bytes allow: so at least so many segments are back.
+        // Segments are released as their keys are encoded.
         assert!(now <= left && block.len() < 2 * BLOCK_BYTES_TARGET);
         assert!(
             now * 400 <= blocks.keys_left() + 1_024,

@@ -12,15 +12,15 @@ use crate::task::steps;
 use super::{DATABASE_COUNT, FEATURE_LEVEL, Store};
 
 impl Store {
-    /// Executes one command of the entry that was begun last, and serves clients that wait for what it has changed.
+    /// Executes one command of the current entry, then serves clients waiting for the changed keys.
     ///
-    /// A command that is not a write, or a database that does not exist, gets an error reply: an
-    /// entry may come from a node whose table is newer.
+    /// Replies with an error if the command is not a write or the database does not exist. Such an
+    /// entry may come from a node with a newer command table.
     ///
-    /// So does a request that needs a higher feature level than the cluster's. Members of the release
-    /// before skip it, so that this one must, too, and must count it as they do: versions of keys depend
-    /// on it. No gateway lets it into the log, except one of the release before, which does not know what
-    /// newer arguments of its commands mean.
+    /// A request above the cluster's feature level also gets an error. The previous release skips
+    /// it, so this release must skip and count it identically, or key versions would diverge. Only
+    /// a gateway of the previous release proposes one, because it does not recognise newer
+    /// arguments.
     pub fn write(
         &mut self,
         spec: &CommandSpec,
@@ -102,8 +102,8 @@ impl Store {
         context.outcome()
     }
 
-    /// Begins a turn of the node, in which long commands may take so many steps. Without it they take as many as
-    /// they need.
+    /// Starts a turn in which long commands may take `steps` steps. Without this call they never
+    /// pause.
     pub fn begin_turn(&mut self, steps: u64) {
         self.work.begin_turn(steps);
     }

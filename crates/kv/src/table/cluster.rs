@@ -1,4 +1,4 @@
-//! The cluster, in the words of Redis Cluster.
+//! The Redis Cluster commands.
 
 use crate::command::{CommandSpec, Group};
 use crate::commands::slots;

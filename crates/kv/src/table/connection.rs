@@ -1,4 +1,4 @@
-//! The connection itself.
+//! Connection commands.
 
 use crate::command::{CommandSpec, Group};
 use crate::table::row::flag::{ADMIN, ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE};

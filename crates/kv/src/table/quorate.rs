@@ -1,4 +1,4 @@
-//! QUORATE: who belongs to the cluster. No other server has it.
+//! The QUORATE command, which shows and changes the cluster's members.
 
 use crate::command::{CommandSpec, Group};
 use crate::commands::dump;

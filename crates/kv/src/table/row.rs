@@ -1,4 +1,4 @@
-//! How the rows of the table are written: a builder that runs at compile time.
+//! A compile-time builder for rows of the command table.
 
 use crate::command::{
     AclCategories, ArgumentsLevel, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
@@ -77,7 +77,7 @@ pub(crate) const fn unknown_keys(flags: KeyFlags) -> KeySpec {
     }
 }
 
-/// Keys behind their number, which stands at `count_at`; the first follows it.
+/// Keys that follow their count, which is at index `count_at`.
 pub(crate) const fn counted_keys(count_at: i32, step: i32, flags: KeyFlags) -> KeySpec {
     KeySpec {
         flags,
@@ -185,7 +185,7 @@ pub(crate) mod access {
     pub(crate) const CREATE: KeyFlags = KeyFlags::OW.union(KeyFlags::INSERT);
     /// Deletes a part of the data, and shows none of it.
     pub(crate) const CUT: KeyFlags = KeyFlags::RW.union(KeyFlags::DELETE);
-    /// Deletes the key unseen.
+    /// Deletes the key without returning its data.
     pub(crate) const REMOVE: KeyFlags = KeyFlags::RM.union(KeyFlags::DELETE);
     /// Takes some data away, and shows none of it.
     pub(crate) const REDUCE: KeyFlags = KeyFlags::RW.union(KeyFlags::DELETE);
@@ -246,7 +246,7 @@ impl CommandSpec {
             self.acl = self.acl.union(categories[at]);
             at += 1;
         }
-        // Scripts that only read are not among the commands that read.
+        // Read-only scripts are not in the `@read` category.
         if self.acl.contains(AclCategories::SCRIPTING) {
             self.acl = self.acl.difference(AclCategories::READ);
         }
@@ -291,29 +291,29 @@ impl CommandSpec {
         self
     }
 
-    /// Sets the feature level that a cluster must run at to serve the command. Every command that the
-    /// release before does not have needs a level that the release before does not know.
+    /// Sets the feature level that the command needs. A new command needs a level that the previous
+    /// release does not support.
     pub(crate) const fn level(mut self, feature_level: u32) -> Self {
         self.feature_level = feature_level;
         self
     }
 
-    /// Declares that the release before, which serves the command without the log, may be a member below this
-    /// level.
+    /// Marks a command that the previous release serves without the log. Below `feature_level`,
+    /// members may still run that release.
     pub(crate) const fn counted_from(mut self, feature_level: u32) -> Self {
         self.counted_from = feature_level;
         self
     }
 
-    /// Declares arguments that the command did not take before. `level_of` returns the feature level that
-    /// a request needs, and 1 for a request that the release before carries out in the same way. The
-    /// release before must refuse all others, and change nothing.
+    /// Declares new arguments of an existing command. `level_of` returns the feature level that a
+    /// request needs, or 1 if the previous release handles it identically. That release must refuse
+    /// all other requests without effect.
     pub(crate) const fn newer_arguments(mut self, level_of: ArgumentsLevel) -> Self {
         self.arguments_level = Some(level_of);
         self
     }
 
-    /// Marks a command of Redis that makes no sense here. `reason` says why and what to do instead.
+    /// Marks a Redis command as unsupported. `reason` says why, and what to do instead.
     pub(crate) const fn refused(mut self, reason: &'static str) -> Self {
         self.refusal = Some(reason);
         self

@@ -1,4 +1,4 @@
-//! The server: its table of commands, settings, state and diagnosis.
+//! Table rows of the server commands: introspection, settings, state and diagnosis.
 
 use crate::command::{CommandSpec, Group};
 use crate::commands::server_data;
@@ -7,7 +7,7 @@ use crate::table::row::flag::{
 };
 use crate::table::row::{access, category, command, keys, subcommand};
 
-/// The rows of this family, numbers 400 to 499.
+/// Numbers 400 to 499.
 pub(super) static ROWS: &[CommandSpec] = &[
     command(400, "command", -1)
         .in_group(Group::Server, "2.8.13")

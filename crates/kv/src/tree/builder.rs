@@ -27,13 +27,13 @@ pub struct Builder<L: Layout> {
     /// The records of the next leaf.
     records: Vec<u8>,
     sum: Sum,
-    /// Where the last record begins.
+    /// The offset of the last record.
     last: usize,
     /// Subtrees that have no parent yet, by height. Invariant: there are fewer than [`CHILDREN_MAX`] of each.
     levels: Vec<Vec<Child<L>>>,
 }
 
-/// The next element does not belong behind the last one.
+/// The elements are not in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the elements are not in order")]
 pub struct OutOfOrder;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use super::layout::Layout;
 use super::node::Node;
 
-/// Elements that were removed from a collection and are not freed yet.
+/// Removed elements that have not been freed yet.
 ///
-/// Dropping ten million elements at once takes a large part of a second. Give this to whoever frees garbage in
-/// small steps, or call [`Garbage::free`] until it returns false. Dropping it frees all that is left.
+/// Freeing ten million elements takes much of a second. Call [`Garbage::free`] until it returns
+/// false to spread that work. Dropping this frees the rest at once.
 #[must_use = "dropping it frees everything at once"]
 #[derive(Default)]
 pub struct Garbage(Vec<Box<dyn Nodes>>);

@@ -11,8 +11,8 @@ pub(super) const CHILDREN_MAX: usize = if cfg!(test) { 8 } else { 31 };
 
 /// An inner node. Invariant: there is a child, and all children have the same height.
 pub(super) struct Inner<L: Layout> {
-    /// The marks of the children. They stand together, because a search reads nothing else. Those behind the last child
-    /// mean nothing.
+    /// The children's marks, stored together because a search reads nothing else. Slots after the
+    /// last child are unused.
     marks: [L::Mark; CHILDREN_MAX],
     children: SmallVec<[Child<L>; CHILDREN_MAX]>,
 }
@@ -103,7 +103,7 @@ impl<L: Layout> Inner<L> {
             return None;
         }
         let kept = match end {
-            // What grows at an end leaves full nodes behind.
+            // Growth at one end leaves the older nodes full.
             Some(End::Back) => index,
             Some(End::Front) => 1,
             None => count / 2,

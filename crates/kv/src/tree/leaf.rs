@@ -22,8 +22,8 @@ pub(super) const LEAF_RECORDS_MIN: usize = LEAF_RECORDS_MAX / 4;
 /// Leaves that are fuller after a division are not worth it: they would be divided again soon.
 const DIVIDED_RECORDS_MAX: usize = LEAF_RECORDS_MAX / 8 * 7;
 
-/// Divides the elements of neighbouring leaves, which do not fit into as many, or of one that is too full, evenly into
-/// as many or one more.
+/// Spreads the elements of overfull neighbouring leaves evenly over the same number of leaves, or
+/// one more.
 pub(super) fn divide<'a, L: Layout>(leaves: impl Iterator<Item = &'a Strip<L>>) -> Vec<Strip<L>> {
     let mut records = Vec::with_capacity(LEAF_BYTES_MAX * 3);
     let mut count = 0;

@@ -73,8 +73,8 @@ impl<L: Layout> Child<L> {
         child
     }
 
-    /// Puts `element` in the place of `removed_count` elements behind `path`, which is 0 or 1. Returns what
-    /// that does to sums, and the subtrees that are to follow this one. The parent divides a leaf that is too large.
+    /// Replaces `removed_count` elements (0 or 1) at `path` with `element`. Returns the change in
+    /// the sums, and any new subtrees that follow this one. The parent splits an oversized leaf.
     pub(super) fn splice(
         &mut self,
         path: &Path,
@@ -184,7 +184,7 @@ impl<L: Layout> Child<L> {
         }
     }
 
-    /// Counts anew what is known about the subtree, from its root node alone.
+    /// Recomputes the subtree's summary from its root node.
     fn recount(&mut self) {
         match &self.node {
             Node::Leaf(strip) => {
@@ -256,8 +256,8 @@ impl<L: Layout> Clone for Node<L> {
     }
 }
 
-/// Changes a leaf. It may be too large afterwards. Returns what that does to sums, and the leaves that are to
-/// follow this one.
+/// Changes a leaf, which may become oversized. Returns the change in the sums, and any new leaves
+/// that follow it.
 fn splice_leaf<L: Layout>(
     strip: &mut Strip<L>,
     path: &Path,

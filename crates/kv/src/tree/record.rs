@@ -1,7 +1,7 @@
-//! Records: byte strings behind their lengths, one after the other.
+//! Records: consecutive length-prefixed byte strings.
 //!
-//! A length below 128 takes one byte, one below 16,384 two, a longer one five. Bytes from outside never get
-//! here: records are written by layouts only.
+//! A length takes one byte below 128, two below 16,384, and otherwise five. Only layouts write
+//! records, so their framing is trusted.
 
 use super::layout::{Layout, Write};
 
@@ -42,7 +42,7 @@ pub(super) fn put_length(length: usize, out: &mut impl Write) {
     }
 }
 
-/// The first record, and the bytes behind it. `None` at the end.
+/// Splits off the first record, or returns `None` at the end.
 #[inline]
 pub(super) fn split_first(records: &[u8]) -> Option<(&[u8], &[u8])> {
     let (&first, rest) = records.split_first()?;
@@ -69,7 +69,7 @@ pub(super) fn put_with_length(bytes: &[u8], out: &mut impl Write) {
     out.put(bytes);
 }
 
-/// Reads what [`put_with_length`] wrote, and the bytes behind it.
+/// Splits off bytes written by [`put_with_length`].
 #[inline]
 pub(super) fn split_with_length(record: &[u8]) -> (&[u8], &[u8]) {
     split_first(record).expect("a record is what its layout wrote")

@@ -13,7 +13,7 @@ pub(crate) fn put_number(mut number: u64, out: &mut Vec<u8>) {
     out.push(number as u8);
 }
 
-/// Appends bytes behind their number.
+/// Appends length-prefixed bytes.
 pub(crate) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     put_number(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
@@ -58,7 +58,7 @@ pub(crate) fn take_number(piece: &mut &[u8]) -> Result<u64, MalformedPiece> {
     Err(MalformedPiece)
 }
 
-/// Takes bytes behind their number from the front of a piece.
+/// Takes length-prefixed bytes from the front of a piece.
 pub(crate) fn take_bytes<'a>(piece: &mut &'a [u8]) -> Result<&'a [u8], MalformedPiece> {
     let length = usize::try_from(take_number(piece)?).map_err(|_| MalformedPiece)?;
     let (bytes, rest) = piece.split_at_checked(length).ok_or(MalformedPiece)?;

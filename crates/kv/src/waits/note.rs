@@ -1,4 +1,4 @@
-//! What nodes write into the log about waits: commands without a client.
+//! Internal commands that nodes write to the log about waits.
 
 use super::WaitId;
 use crate::command::CommandId;

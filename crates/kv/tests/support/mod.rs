@@ -1,4 +1,4 @@
-//! A replica without a log: applies commands as entries of their own.
+//! A test replica without a log. It applies each command as a separate entry.
 
 #![allow(dead_code, reason = "each test file uses a part")]
 
@@ -7,7 +7,6 @@ use resp::{Encoder, Protocol};
 
 const SECRET: [u8; 16] = *b"0123456789abcdef";
 
-/// A message that was published.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Published {
     pub(crate) sharded: bool,
@@ -15,7 +14,7 @@ pub(crate) struct Published {
     pub(crate) message: Vec<u8>,
 }
 
-/// Records what is published and what happens to keys. Says that three clients received each message.
+/// Records messages and key events. Reports three receivers for each message.
 #[derive(Default)]
 pub(crate) struct Recorder {
     pub(crate) published: Vec<Published>,
@@ -106,14 +105,14 @@ impl Replica {
         self.store.begin_entry(self.index, self.time_ms);
     }
 
-    /// Lets log time pass, with an entry that carries nothing else.
+    /// Advances log time with an empty entry.
     pub(crate) fn advance(&mut self, time_ms: u64) {
         self.time_ms += time_ms;
         self.begin_entry();
     }
 
-    /// Executes a command, words separated by spaces, `""` for an empty one; a write as an entry of
-    /// its own. Returns the reply as it would be sent, with `|` for each line break.
+    /// Executes a command of space-separated words, with `""` for an empty word. A write gets its
+    /// own entry. Returns the encoded reply, with `|` for each line break.
     pub(crate) fn run(&mut self, line: &str) -> String {
         let words: Vec<&[u8]> = line
             .split(' ')
@@ -136,14 +135,14 @@ impl Replica {
         self.run_in_entry(args)
     }
 
-    /// Executes a command, a write in the entry that was begun last.
+    /// Executes a command within the current entry.
     pub(crate) fn run_in_entry(&mut self, args: &[&[u8]]) -> String {
         let (reply, outcome) = self.execute(args);
         assert_eq!(outcome, ReadOutcome::Done, "{args:?}");
         reply
     }
 
-    /// Executes a command that reads, and says what became of it.
+    /// Executes a read and returns its outcome.
     pub(crate) fn outcome(&mut self, line: &str) -> ReadOutcome {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         self.execute(&words).1
@@ -238,7 +237,6 @@ impl Replica {
     }
 }
 
-/// The row of a request.
 pub(crate) fn spec_of(args: &[&[u8]]) -> &'static CommandSpec {
     kv::lookup_request(args).unwrap_or_else(|| panic!("{args:?} is no command"))
 }

@@ -24,7 +24,7 @@ fn count_all(bytes: &[u8]) -> u64 {
 /// Finds the first bit of this value from `first` to `last`, both in the string and included.
 pub(super) fn find(bytes: &[u8], value: bool, first: u64, last: u64) -> Option<u64> {
     let (start, end) = (byte_of(first), byte_of(last));
-    // What is looked for is a set bit of a byte that is turned round if need be.
+    // Invert the bytes when searching for a 0, so that the search is always for a 1.
     let turn = if value { 0 } else { 0xFF };
     let wanted = |at: usize| {
         let from = if at == start { from_bit(first) } else { 0xFF };
@@ -74,7 +74,7 @@ fn window(bytes: &[u8], start: usize) -> u128 {
     u128::from_be_bytes(window)
 }
 
-/// How far above the end of its window an integer ends.
+/// Returns the number of bits between an integer's end and the end of its window.
 fn shift(offset: u64, width: u32) -> u32 {
     WINDOW_BYTES as u32 * 8 - (offset % 8) as u32 - width
 }

@@ -17,8 +17,8 @@ const BIT: &str = "ERR bit is not an integer or out of range";
 /// The event of a change to some bits.
 pub(super) const SETBIT: KeyEvent = KeyEvent::String("setbit");
 
-/// Reads the offset of a bit in the longest string there may be. With a `width`, the offset may be written
-/// `#N`: the place of the Nth integer of so many bits. Such a number wraps round as in Redis.
+/// Parses a bit offset within the longest allowed string. With a `width`, `#N` means the Nth
+/// integer of that width, and wraps as in Redis.
 pub(super) fn parse_offset(text: &[u8], width: Option<u32>) -> Result<u64, &'static str> {
     let offset = match (text, width) {
         ([b'#', number @ ..], Some(width)) => {

@@ -85,12 +85,12 @@ fn position_of(zset: Option<&ZSetValue>, member: &[u8]) -> Option<Position> {
     zset?.score(member).map(Position::of_score)
 }
 
-/// Replies a distance with four digits behind the point.
+/// Writes a distance with four decimals.
 pub(super) fn reply_distance(distance: f64, out: &mut Encoder<'_>) {
     out.bulk(format!("{distance:.4}").as_bytes());
 }
 
-/// Replies a longitude and a latitude with up to 17 digits behind the point.
+/// Writes a longitude and a latitude with up to 17 decimals.
 pub(super) fn reply_position(position: &Position, out: &mut Encoder<'_>) {
     out.array(2);
     for coordinate in [position.longitude, position.latitude] {

@@ -1,7 +1,7 @@
 //! Positions on earth, and their geohashes.
 //!
-//! Sine and its kin come from `libm`, not from the platform: distances are stored, and must be the same on every
-//! replica.
+//! Trigonometry uses `libm` instead of the platform's library, because stored distances must be
+//! equal on every replica.
 
 use std::f64::consts::PI;
 
@@ -152,7 +152,7 @@ impl Cell {
         }
     }
 
-    /// The cell so many cells to the east and to the north. Behind the border of the map it goes on at the other side.
+    /// Returns the cell at this offset, wrapping around the map's edges.
     pub(super) fn moved(&self, east: i64, north: i64) -> Cell {
         let moved = |part: u64, by: i64| match by {
             // The part behind the last one has a cell, too: that of the border itself.
@@ -166,7 +166,7 @@ impl Cell {
         }
     }
 
-    /// The first score of positions in the cell, and the first behind them.
+    /// Returns the half-open range of scores in the cell.
     pub(super) fn scores(&self) -> (f64, f64) {
         let shift = 2 * (STEP_MAX - self.step);
         let align = |bits: u64| (bits << shift) as f64;

@@ -1,4 +1,4 @@
-//! The arguments of GEOSEARCH, GEORADIUS and their kin.
+//! The arguments of the GEOSEARCH and GEORADIUS families.
 
 use std::borrow::Cow;
 
@@ -26,7 +26,7 @@ pub(super) enum Order {
     Descending,
 }
 
-/// What a search is to reply or to store.
+/// The options for a search's result.
 #[derive(Debug)]
 pub(super) struct Request<'a> {
     /// `None` if there is no such key, or if the arguments name no place or no shape.
@@ -106,7 +106,7 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    /// Reads an option. Returns the arguments behind it.
+    /// Parses one option and returns the remaining arguments.
     fn parse_option<'b>(
         &mut self,
         form: Form,

@@ -15,7 +15,7 @@ const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> Co
 
 const SOURCE: KeySpec = keys(1, 0, 1, access::READ);
 
-/// The key behind STORE or STOREDIST.
+/// The key after STORE or STOREDIST.
 const fn stored(keyword: &'static str, start_from: i32) -> KeySpec {
     keys_after(keyword, start_from, 0, 1, access::OVERWRITE)
 }

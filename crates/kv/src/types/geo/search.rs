@@ -1,4 +1,4 @@
-//! Searches of an area: GEOSEARCH, GEORADIUS and their kin.
+//! The GEOSEARCH and GEORADIUS families.
 
 use resp::Encoder;
 

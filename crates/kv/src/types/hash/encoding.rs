@@ -1,5 +1,5 @@
-//! Hashes in snapshots: each field and each value behind its length, in the order of the hash. In a hash with fields
-//! that expire, the time follows each value, or 0.
+//! The snapshot encoding of hashes: length-prefixed fields and values, in the hash's order. If any
+//! field expires, each value is followed by its expiry or 0.
 
 use super::times::{TIME_MAX, Times};
 use super::value::{HashValue, SMALL_BYTES_MAX, SMALL_FIELDS_MAX};

@@ -1,4 +1,4 @@
-//! HEXPIRE, HTTL, HPERSIST and their kin: times to live of fields.
+//! Commands for the expiry of fields, such as HEXPIRE, HTTL and HPERSIST.
 
 use resp::Encoder;
 

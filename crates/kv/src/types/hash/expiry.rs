@@ -1,8 +1,8 @@
 //! Fields that expire.
 //!
-//! A hash with such fields has their times beside it, in [`Times`]. Any other hash is as if there were none. Log
-//! time decides: a field is gone at its time, though it may be removed a little later. So whoever looks at fields
-//! says when, and [`HashValue::at`] leaves out what has expired by then.
+//! Only a hash with such fields has [`Times`]. A field is invisible from its expiry in log time,
+//! although it may be removed later. Readers therefore pass a time, and [`HashValue::at`] omits the
+//! expired fields.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -130,7 +130,7 @@ impl HashValue {
         self.drop_empty_times();
     }
 
-    /// Makes a hash without times one that has nothing to do with them.
+    /// Drops the expiry index if it is empty.
     fn drop_empty_times(&mut self) {
         if let Some(expiring) = self.expiring_mut()
             && expiring.times.len() == 0

@@ -10,7 +10,7 @@ use crate::errors;
 use crate::number::parse_integer;
 use crate::types::Replied;
 
-/// What happens to the times of the fields that a command names.
+/// The change that a command makes to its fields' expiries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Expiry {
     /// HGETEX leaves them, HSETEX ends them.

@@ -42,7 +42,7 @@ pub(crate) fn pfadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
     let added = context.update(key, out, |string: &mut StringValue| {
         let sketch = string.make_mut();
         let added = add_all(sketch, &elements[first_new..]);
-        // An error comes behind the elements that were added.
+        // Elements before the error may have been added.
         let is_changed = *added.as_ref().unwrap_or(&true);
         if is_changed {
             sketch::drop_estimate(sketch);

@@ -88,7 +88,7 @@ fn take(
     }
 }
 
-/// The list of a key. A key of another type is an error for a client that has just come, and nothing to one that waits.
+/// Looks up a list. Another type is an error for a new request, but a waiting client ignores it.
 fn lookup<'a>(
     context: &'a WriteContext<'_>,
     key: &[u8],

@@ -1,4 +1,4 @@
-//! Elements by place: LPUSH, LPOP, LINDEX, LRANGE and their kin.
+//! List commands by position, such as LPUSH, LPOP, LINDEX and LRANGE.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! Lists in snapshots: each element behind its length, in as many pieces as needed.
+//! The snapshot encoding of lists: length-prefixed elements, in as many pieces as needed.
 
 use std::sync::Arc;
 

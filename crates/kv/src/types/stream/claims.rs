@@ -13,7 +13,7 @@ use crate::events::KeyEvent;
 use crate::number::parse_integer;
 use crate::types::Replied;
 
-/// XAUTOCLAIM looks at so many pending entries for each that it may claim.
+/// The number of pending entries that XAUTOCLAIM examines for each one that it may claim.
 const LOOKED_AT_PER_CLAIM: u64 = 10;
 /// The greatest COUNT of XAUTOCLAIM.
 const COUNT_MAX: i64 = i64::MAX / 16;
@@ -79,7 +79,7 @@ struct Claim {
     last_id: StreamId,
 }
 
-/// What became of an entry.
+/// The outcome of claiming an entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Claimed,
@@ -292,7 +292,7 @@ fn parse_autoclaim(args: &[&[u8]], now_ms: u64) -> Result<(Claim, StreamId, u64)
     Ok((claim, first, count))
 }
 
-/// What XAUTOCLAIM found.
+/// The result of an XAUTOCLAIM scan.
 #[derive(Default)]
 struct Walked {
     claimed: Vec<StreamId>,

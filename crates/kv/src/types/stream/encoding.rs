@@ -26,7 +26,7 @@ enum Element<'a> {
     Names(&'a [u8]),
     Entry(StreamId, &'a [u8]),
     Group(&'a [u8], Group),
-    /// A consumer, behind the number of its group.
+    /// A consumer, with the number of its group.
     Consumer(u64, &'a [u8], Consumer),
     Pending(u64, StreamId, Delivery),
 }

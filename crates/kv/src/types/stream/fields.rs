@@ -1,8 +1,8 @@
-//! Fields of an entry.
+//! The fields of a stream entry.
 //!
-//! Most entries of a stream have the same fields. So a stream keeps the first lists of names that it meets, and an
-//! entry has the number of its list instead of the names: from 1 on, or 0 if its own list stands behind it. The values
-//! follow. Names and values stand behind their lengths.
+//! Most entries have the same field names, so a stream stores the first lists of names that it
+//! sees. An entry begins with the number of its list, or with 0 and its own list. The values
+//! follow. Names and values are length-prefixed.
 
 use std::sync::Arc;
 

@@ -73,7 +73,7 @@ impl StreamId {
         }
     }
 
-    /// Reads the last id of a range. Behind a `(` stands the id behind it.
+    /// Parses the last id of a range. A leading `(` makes it exclusive.
     pub(super) fn parse_end(text: &[u8]) -> Result<Self, &'static str> {
         match text {
             [b'(', id @ ..] if !id.is_empty() => StreamId::parse(id, u64::MAX)?

@@ -66,7 +66,7 @@ fn parse_full(args: &[&[u8]]) -> Result<Option<usize>, Vec<u8>> {
     }
 }
 
-/// Replies what both forms begin with, as the first of so many pairs.
+/// Starts a map of `pairs` pairs, and writes those that both forms share.
 fn reply_head(stream: &Stream, pairs: usize, out: &mut Encoder<'_>) {
     let counters = stream.counters();
     // The tree of Redis has a node for each block of entries. Its own nodes follow from their ids.

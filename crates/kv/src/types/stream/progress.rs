@@ -1,6 +1,6 @@
-//! How far a group has read: counts of entries, which are known only as long as no entry was removed on the way.
+//! A group's read counters, which are exact only if no entry in between was deleted.
 //!
-//! The rules are those of Redis, so that `entries-read` and `lag` are null when they are there.
+//! `entries-read` and `lag` are null in the same cases as in Redis.
 
 use super::Stream;
 use super::groups::Group;

@@ -35,7 +35,7 @@ pub(crate) struct Request<'a> {
 pub(super) struct Member<'a> {
     pub(super) group: &'a [u8],
     pub(super) consumer: &'a [u8],
-    /// What it gets is pending until it acknowledges it.
+    /// True if delivered entries stay pending until they are acknowledged.
     pub(super) acknowledges: bool,
 }
 
@@ -146,7 +146,7 @@ pub(crate) fn read_again(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
     })
 }
 
-/// The wait of a request that has found nothing behind some ids.
+/// Builds the wait for a request that found no new entries.
 fn wait_of(
     context: &ReadContext<'_>,
     request: &Request<'_>,
@@ -167,7 +167,8 @@ fn wait_of(
     })
 }
 
-/// The ids behind which a client reads. `$` is the last one now, so a client that waits asks only once.
+/// Resolves the ids after which a client reads. `$` means the current last id, so a waiting client
+/// resolves it only once.
 pub(crate) fn positions(
     context: &ReadContext<'_>,
     request: &Request<'_>,
@@ -194,8 +195,8 @@ pub(crate) fn positions(
     Ok(after)
 }
 
-/// Replies the entries behind the ids `after`, one for each key. Returns false if there are none: nothing is replied
-/// then, and the same call may find some later.
+/// Writes each stream's entries after its id in `after`. If there are none, writes nothing and
+/// returns false.
 pub(crate) fn read(
     context: &ReadContext<'_>,
     request: &Request<'_>,

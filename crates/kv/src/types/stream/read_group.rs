@@ -22,7 +22,7 @@ use crate::types::{Replied, Variant as _};
 enum Asked {
     /// `>`: those that no consumer has got.
     New,
-    /// Those behind this id that are pending for the consumer.
+    /// The consumer's pending entries after this id.
     PendingBehind(StreamId),
 }
 
@@ -156,7 +156,7 @@ fn check(
     Ok(asked)
 }
 
-/// Delivers the entries of one stream. Returns `None` if there is none that is new.
+/// Delivers the entries of one stream. Returns `None` if there are no new ones.
 fn deliver(
     context: &mut WriteContext<'_>,
     key: &[u8],

@@ -293,7 +293,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         ]),
 ];
 
-/// Keys behind the word STREAMS, each with an id behind the last key.
+/// The keys after STREAMS, which are followed by one id each.
 const fn streams(start_from: i32) -> KeySpec {
     KeySpec {
         flags: access::READ,

@@ -58,7 +58,7 @@ enum Kept {
 }
 
 impl Options {
-    /// Reads the arguments behind the key, up to the id if `is_add`.
+    /// Parses the arguments after the key, up to the id if `is_add`.
     pub(super) fn parse(args: &[&[u8]], is_add: bool) -> Result<Options, &'static str> {
         let mut options = Options::default();
         let (mut limit, mut at) = (None, 0);
@@ -135,7 +135,7 @@ impl NewId {
 }
 
 impl Trim {
-    /// Reads the arguments behind MAXLEN or MINID. Returns their number, too.
+    /// Parses the arguments after MAXLEN or MINID, and returns how many it used.
     fn parse(args: &[&[u8]], is_length: bool) -> Result<(Trim, usize), &'static str> {
         let has_sign = args.len() >= 2 && matches!(args[0], b"~" | b"=");
         let limit = args[usize::from(has_sign)];

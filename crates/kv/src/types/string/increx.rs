@@ -33,7 +33,7 @@ enum Kind {
     Float,
 }
 
-/// What to do with the number at a key.
+/// The requested change of a counter.
 #[derive(Clone, Copy, Debug)]
 enum Operation {
     Integer(Bounded<i64>),

@@ -4,7 +4,7 @@ use crate::database::Expiry;
 use crate::errors;
 use crate::number::parse_integer;
 
-/// What SET and GETEX were asked to do about the expiry.
+/// The expiry option of SET or GETEX.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ExpiryOption<'a> {
     /// Nothing: SET takes the expiry off, GETEX leaves it.
@@ -18,8 +18,8 @@ pub(super) enum ExpiryOption<'a> {
 }
 
 impl ExpiryOption<'_> {
-    /// Returns the new expiry of a key that is set at `now_ms`, or an error reply for an invalid time.
-    /// `command` is the name that the error is to show.
+    /// Returns the expiry of a key that is set at `now_ms`. An invalid time gives an error that
+    /// names `command`.
     pub(super) fn resolve(self, now_ms: u64, command: &str) -> Result<Expiry, String> {
         match self {
             ExpiryOption::Keep => Ok(Expiry::Keep),
@@ -56,13 +56,13 @@ impl TimeUnit {
         Some(found.1)
     }
 
-    /// Whether times of this unit are absolute.
+    /// Returns true if times in this unit are absolute.
     pub(super) fn is_absolute(self) -> bool {
         matches!(self, TimeUnit::UnixSeconds | TimeUnit::UnixMilliseconds)
     }
 
-    /// The Unix time in milliseconds that `text` means at `now_ms`; an error reply when it is no
-    /// number, not positive, or too far away. `command` is the name that the error is to show.
+    /// Converts `text` to Unix milliseconds. A malformed, non-positive or overflowing time gives an
+    /// error that names `command`.
     pub(super) fn resolve(self, text: &[u8], now_ms: u64, command: &str) -> Result<u64, String> {
         let number = parse_integer(text).ok_or_else(|| errors::NOT_AN_INTEGER.to_owned())?;
         let scale = match self {
@@ -99,7 +99,7 @@ pub(super) enum Condition<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct SetOptions<'a> {
     pub(super) condition: Condition<'a>,
-    /// Whether the reply is the old value.
+    /// True if the reply is the old value.
     pub(super) replies_old: bool,
     pub(super) expiry: ExpiryOption<'a>,
 }

@@ -1,12 +1,11 @@
 //! The string type.
 //!
-//! A string is kept in one of four ways, and no command's reply depends on which, OBJECT ENCODING
-//! excepted: it names them as Redis does (`int`, `embstr`, `raw`).
+//! A string has one of four representations. Only OBJECT ENCODING reveals which, using Redis's
+//! names (`int`, `embstr`, `raw`).
 //!
-//! Cloning never copies contents. That pays for COPY and, above all, for snapshots: what is
-//! put aside for one shares its strings. A string that grows by APPEND or SETRANGE owns a buffer with
-//! room to spare, so that a thousand small additions cost as much as one large one; only while a
-//! snapshot (or a copy) shares the buffer does the next change copy it once.
+//! Clones share their contents, which makes COPY and snapshots cheap. A string changed by APPEND or
+//! SETRANGE has spare capacity, so appends take amortised constant time. If a snapshot or copy
+//! shares the buffer, the next change copies it once.
 
 use std::hash::Hasher;
 use std::sync::Arc;
@@ -31,14 +30,14 @@ const SHARED_REFERENCE_COUNT: i64 = i32::MAX as i64;
 /// The number of integers, from 0, that Redis preallocates.
 const SHARED_INTEGER_COUNT: i64 = 10_000;
 
-/// The longest string whose rolling hash covers all bytes. That of a longer one covers the length and
-/// both ends: a change in place of a huge string must not cost its length.
+/// The longest string that the rolling hash covers completely. For longer ones it covers the length
+/// and both ends, so a small change to a huge string stays cheap.
 const HASHED_WHOLE_BYTES_MAX: usize = 512;
 
 /// The bytes of each end of a longer string that its rolling hash covers.
 const HASHED_END_BYTES: usize = HASHED_WHOLE_BYTES_MAX / 2;
 
-/// A string value: an integer where the text is the canonical form of one, else bytes.
+/// A string value. The canonical text of an integer is stored as an integer.
 #[derive(Clone, Debug)]
 pub(crate) struct StringValue(Repr);
 
@@ -57,7 +56,7 @@ impl StringValue {
     /// The string `0`.
     pub(crate) const ZERO: StringValue = StringValue(Repr::Integer(0));
 
-    /// The string of these bytes, in the smallest representation.
+    /// Stores `bytes` in the smallest representation.
     pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
         match parse_integer(bytes) {
             Some(integer) => StringValue(Repr::Integer(integer)),
@@ -65,8 +64,7 @@ impl StringValue {
         }
     }
 
-    /// The string of these bytes, kept as bytes even if they are an integer's. INCRBYFLOAT stores
-    /// so: Redis does not look for an integer in what it has just printed.
+    /// Stores `bytes` as text even if they form an integer, as Redis does for INCRBYFLOAT.
     pub(crate) fn from_text(bytes: &[u8]) -> Self {
         if bytes.len() > INLINE_BYTES_MAX {
             return StringValue(Repr::Shared(bytes.into()));
@@ -79,7 +77,6 @@ impl StringValue {
         })
     }
 
-    /// The string of an integer.
     pub(crate) fn from_integer(integer: i64) -> Self {
         StringValue(Repr::Integer(integer))
     }
@@ -89,7 +86,7 @@ impl StringValue {
         StringValue(Repr::Growing(Arc::new(bytes)))
     }
 
-    /// The integer, when the string is kept as one.
+    /// Returns the integer if the string is stored as one.
     pub(crate) fn as_integer(&self) -> Option<i64> {
         match self.0 {
             Repr::Integer(integer) => Some(integer),
@@ -97,7 +94,7 @@ impl StringValue {
         }
     }
 
-    /// The integer whose text the string is, however it is kept.
+    /// Parses the string as an integer, in any representation.
     pub(crate) fn parse_integer(&self) -> Option<i64> {
         match &self.0 {
             Repr::Integer(integer) => Some(*integer),
@@ -115,8 +112,8 @@ impl StringValue {
         }
     }
 
-    /// The bytes, to be changed in place; the string is `raw` from then on. Copies them if they are
-    /// shared or not kept in a buffer of their own yet.
+    /// Returns a mutable buffer and makes the encoding `raw`. Copies the bytes if they are shared
+    /// or have no buffer yet.
     pub(crate) fn make_mut(&mut self) -> &mut Vec<u8> {
         if !matches!(self.0, Repr::Growing(_)) {
             let bytes = self.with_bytes(<[u8]>::to_vec);
@@ -128,14 +125,14 @@ impl StringValue {
         }
     }
 
-    /// Changes the string to these bytes without allocating, if they are as many as the memory that it has
-    /// and shares with nobody. Returns whether it did; the string is as it was otherwise.
+    /// Overwrites the string in place if its allocation is unshared and has the same length.
+    /// Otherwise returns false and changes nothing.
     pub(crate) fn overwrite(&mut self, bytes: &[u8]) -> bool {
         let Repr::Shared(kept) = &mut self.0 else {
             return false;
         };
         match Arc::get_mut(kept) {
-            // What is kept so is longer than any integer, and so are these bytes.
+            // A `Shared` string is longer than any integer, so the new bytes cannot be one.
             Some(kept) if kept.len() == bytes.len() => {
                 kept.copy_from_slice(bytes);
                 true
@@ -232,7 +229,7 @@ impl DataType for StringValue {
     fn form(&self) -> u8 {
         match &self.0 {
             Repr::Integer(_) => encoding::FORM_INTEGER,
-            // Long text is `raw` in any case, and a loaded one may have a buffer where this has none.
+            // Long strings are always `raw`, and loading may change their representation.
             Repr::Growing(bytes) if bytes.len() <= EMBSTR_BYTES_MAX => encoding::FORM_GROWING,
             _ => encoding::FORM_TEXT,
         }
@@ -330,7 +327,7 @@ mod tests {
         assert!(!string.overwrite(&[b'b'; 99]));
         assert!(string.overwrite(&[b'b'; 100]));
         assert_eq!(string, StringValue::from_bytes(&[b'b'; 100]));
-        // A string of few bytes may become an integer, which is kept otherwise.
+        // A short string may become an integer, which has another representation.
         assert!(!StringValue::from_bytes(b"a").overwrite(b"1"));
     }
 

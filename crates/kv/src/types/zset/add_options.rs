@@ -20,7 +20,7 @@ pub(crate) struct AddOptions {
 }
 
 impl AddOptions {
-    /// Reads the arguments behind the key. Returns the options and the pairs of scores and members.
+    /// Parses the arguments after the key into options and score-member pairs.
     pub(super) fn parse<'a, 'b>(
         args: &'b [&'a [u8]],
     ) -> Result<(AddOptions, &'b [&'a [u8]]), &'static str> {

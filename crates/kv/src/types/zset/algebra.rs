@@ -22,7 +22,7 @@ enum Operation {
     Difference,
 }
 
-/// What becomes of the scores of a member that several sets have.
+/// The rule for combining a member's scores from several sets.
 #[derive(Clone, Copy, Debug)]
 enum Aggregate {
     Sum,

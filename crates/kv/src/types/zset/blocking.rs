@@ -62,7 +62,7 @@ fn take(
     out: &mut Encoder<'_>,
 ) {
     for &key in &args[keys.clone()] {
-        // A key of another type is an error for a client that has just come, and nothing to one that waits.
+        // Another type is an error for a new request, but a waiting client ignores it.
         let zset = match context.is_serving() {
             true => context.get(key).and_then(ZSetValue::of),
             false => match context.lookup::<ZSetValue>(key, out) {

@@ -30,7 +30,7 @@ pub(super) struct Bound<T> {
     is_included: bool,
 }
 
-/// A member, or what stands before or behind all of them.
+/// A member, or a bound before or after all members.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Name<'a> {
     First,

@@ -30,7 +30,7 @@ pub(crate) fn zincrby(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     add_pairs(context, args[1], options, &args[2..], out);
 }
 
-/// Adds members, each behind the text of its score, and replies.
+/// Parses and adds score-member pairs, and replies.
 fn add_pairs(
     context: &mut WriteContext<'_>,
     key: &[u8],
@@ -64,7 +64,7 @@ fn add_pairs(
     }
 }
 
-/// Adds members, each behind its score, and replies.
+/// Adds scored members, and replies.
 pub(crate) fn add(
     context: &mut WriteContext<'_>,
     key: &[u8],

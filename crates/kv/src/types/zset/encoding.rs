@@ -1,4 +1,4 @@
-//! Sorted sets in snapshots: each score in eight bytes, and its member behind its length, in the order of the set.
+//! The snapshot encoding of sorted sets: 8-byte scores and length-prefixed members, in order.
 
 use std::sync::Arc;
 

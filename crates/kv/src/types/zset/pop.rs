@@ -133,7 +133,7 @@ pub(crate) fn zmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
     out.null_array();
 }
 
-/// Reads the arguments of ZMPOP, and of BZMPOP behind the time: the keys, the end, and the number of members.
+/// Parses the keys, end and count of ZMPOP, or of BZMPOP after its timeout.
 pub(crate) fn parse_zmpop<'a, 'b>(
     args: &'a [&'b [u8]],
 ) -> Result<(&'a [&'b [u8]], End, usize), &'static str> {

@@ -1,4 +1,4 @@
-//! ZRANGE and its kin.
+//! The ZRANGE family.
 
 use std::ops::Range;
 
@@ -25,8 +25,8 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// Reads the arguments behind the key. Old commands have a kind and a direction of their own, and ZRANGESTORE has
-    /// no scores to reply.
+    /// Parses the arguments after the key. Older commands fix the kind and direction, and
+    /// ZRANGESTORE has no WITHSCORES.
     fn parse(
         args: &[&'a [u8]],
         fixed: Option<(RangeKind, bool)>,
@@ -68,7 +68,7 @@ impl<'a> Request<'a> {
             bounds: Bounds::parse(kind, min, max)?,
             is_reverse,
             with_scores,
-            // Nothing is left behind a negative offset, and a negative limit is none.
+            // A negative offset selects nothing, and a negative limit means no limit.
             offset: usize::try_from(offset).unwrap_or(usize::MAX),
             limit: usize::try_from(limit).unwrap_or(usize::MAX),
         })
