@@ -51,9 +51,9 @@ pub(crate) use self::refusal::replace_advice;
 pub use self::refusal::{RefusalReason, Refused};
 use self::runs::LostHistory;
 
-/// The newest peer protocol of this release. Version 2 brought snapshots, version 3 feature levels, version 4
-/// what a node remembers of the other, questions of nodes without data ([`Purpose::Question`]), and the word of
-/// a node that it stops.
+/// The newest peer protocol of this release. Version 2 added snapshots, and version 3 feature
+/// levels. Version 4 added remembered runs, [`Purpose::Question`] and the notice that a node is
+/// stopping.
 pub const PROTOCOL_VERSION: u32 = 4;
 
 /// The oldest peer protocol that knows questions of nodes without data.
@@ -63,40 +63,36 @@ pub const PROTOCOL_VERSION_QUESTION: u32 = 4;
 /// without asking. Older nodes skip message kinds that came later.
 pub const PROTOCOL_VERSION_MIN: u32 = 2;
 
-/// The description that a node gives of itself when it meets another.
+/// The greeting with which a node identifies itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
     /// The newest protocol it speaks.
     pub protocol_version: u32,
     /// The oldest protocol it speaks.
     pub protocol_version_min: u32,
-    /// Its cluster.
     pub cluster: ClusterId,
     /// The name of its cluster, for the refusal's text only.
     pub cluster_name: String,
-    /// Its id.
     pub node: NodeId,
-    /// The node it believes it is talking to.
+    /// The node that the sender expects at the other end.
     pub target: NodeId,
     /// The purpose of the connection. Only a `Hello` says it; a `Welcome` repeats it.
     pub purpose: Purpose,
-    /// How often it has been started on its data directory.
+    /// The number of starts on this data directory.
     pub incarnation: u64,
-    /// Drawn at random at its start: tells two processes with one id and one incarnation apart.
+    /// Random for each start. Distinguishes two processes with the same id and incarnation.
     pub process: u64,
-    /// Drawn at random when its data directory was made: tells a new directory from the one before.
-    /// 0 if it does not say.
+    /// Random for each new data directory. Zero if unknown.
     pub directory: u64,
-    /// Where clients reach it.
     pub client_addr: String,
-    /// Where other nodes reach it; empty if it does not say.
+    /// Empty if unknown.
     pub peer_addr: String,
     /// Its software version.
     pub version: String,
     /// The feature levels that it knows.
     pub levels: FeatureLevels,
-    /// A number drawn when its cluster was founded, the same on all members. Two clusters may have one
-    /// name and one id, and still differ in this. 0: it does not know it yet, or does not say.
+    /// Drawn at random when the cluster was founded. Distinguishes clusters with the same name and
+    /// id. Zero if unknown.
     pub history: u64,
     /// The newest run of the addressed node that it has met.
     pub remembered: Option<PeerRun>,
@@ -114,7 +110,7 @@ impl Hello {
     }
 }
 
-/// The purpose of a peer connection. Its number is what travels.
+/// The purpose of a peer connection. The discriminant is its wire code.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[repr(u32)]
 pub enum Purpose {
@@ -128,7 +124,6 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    /// Reads the number that travels.
     pub fn from_code(code: u32) -> Option<Purpose> {
         match code {
             0 => Some(Purpose::Messages),
@@ -142,14 +137,12 @@ impl Purpose {
 /// The members of the cluster, as far as this node knows them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberList {
-    /// The members.
     pub members: BTreeSet<NodeId>,
     /// Ids below this one were given away. A node with such an id that is no member was removed.
     pub ids_used_below: u64,
-    /// True if this node leads and has applied all that earlier leaders have committed: it knows all members.
+    /// True if this node leads and has applied all earlier commits, so its list is complete.
     pub is_leader: bool,
-    /// The cluster's feature level as this node has applied it; 0: it does not know it yet. It may have
-    /// risen since.
+    /// The applied feature level, or zero if unknown. The cluster's level may be higher by now.
     pub feature_level: u32,
 }
 
@@ -170,7 +163,7 @@ impl MemberList {
     }
 }
 
-/// The connection on which a node is heard already.
+/// An existing connection from the same node id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LivePeer {
     /// The process at its other end.
@@ -180,9 +173,9 @@ pub struct LivePeer {
 /// A handshake that does not succeed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Denial {
-    /// The other node is refused. It is told so, and knows by the reason whether it has to stop.
+    /// The other node is refused. The reason tells it if it must stop.
     Refuse(Refused),
-    /// This node has to stop: the other one remembers what this one has lost.
+    /// This node must stop, because the other remembers a run that it has forgotten.
     Stop(Refused),
 }
 
@@ -327,8 +320,8 @@ fn judge_history(
     }
 }
 
-/// Refuses a node that cannot be what this node looks for. The protocol's version comes first: nothing else in
-/// a message of another protocol can be relied upon.
+/// Checks the other node's identity. The protocol version comes first, because no other field can
+/// be trusted if it is unsupported.
 fn judge_identity(ours: &Hello, theirs: &Hello) -> Result<(), Refused> {
     if theirs.protocol_version < ours.protocol_version_min {
         return refuse(
@@ -426,9 +419,9 @@ fn judge_membership(ours: &Hello, members: &MemberList, theirs: &Hello) -> Resul
     Ok(())
 }
 
-/// Refuses a program that does not know the cluster's feature level. Every node can tell that a program knows
-/// too little, since a level never falls. Only the leader can tell that it knows too much: others may be
-/// behind.
+/// Refuses a release that does not support the cluster's feature level. Levels never fall, so any
+/// node can detect a release that is too old. Only the leader can detect one that is too new,
+/// because followers may lag.
 fn judge_levels(ours: &Hello, members: &MemberList, theirs: &Hello) -> Result<(), Refused> {
     let (level, id) = (members.feature_level, theirs.node.0);
     let (who, release) = (ours.node.0, &theirs.version);

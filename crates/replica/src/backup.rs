@@ -1,12 +1,11 @@
-//! Backups: a snapshot on its way to a client, and on its way into a new cluster.
+//! Backups: sending a snapshot to a client, and adapting it for a new cluster.
 //!
-//! QUORATE BACKUP hands out the file of the newest snapshot in pieces. This crate has no files: it
-//! passes each request on ([`crate::Output::backups`]) and the answer back
-//! ([`crate::Replica::answer_backup`]). `BEGIN` chooses the file and tells what it is; each `READ`
-//! then is of that file, whatever newer ones there are meanwhile.
+//! QUORATE BACKUP returns the newest snapshot file in pieces. `BEGIN` selects the file, and each
+//! `READ` uses it even if newer ones appear. The shell does the reading: see
+//! [`crate::Output::backups`] and [`crate::Replica::answer_backup`].
 //!
-//! A restored state belongs to another cluster: it keeps the keys, the position in the log and the
-//! time, and has members, addresses and gateways of its own ([`adopt`]).
+//! A restored state keeps its keys, log position and time, but gets new members and gateways
+//! ([`adopt`]).
 
 use std::collections::BTreeMap;
 
@@ -26,25 +25,23 @@ use crate::snapshot::SnapshotError;
 /// The longest piece of a file that one request gets.
 pub const BACKUP_PIECE_BYTES_MAX: usize = 1 << 20;
 
-/// What a client wants of a snapshot file. Answer it by [`crate::Replica::answer_backup`].
+/// A client's request for snapshot data. Answer it with [`crate::Replica::answer_backup`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackupRequest {
-    /// Who asks. It has one request at a time.
+    /// The client, which has one request at a time.
     pub client: ClientId,
-    /// For what.
     pub wish: BackupWish,
 }
 
-/// What is wanted of a snapshot file.
+/// The operation of a [`BackupRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupWish {
-    /// Choose the newest file, and say which it is. It stays chosen for this client.
+    /// Selects the newest file for this client, and describes it.
     Begin,
-    /// Some bytes of the file that was chosen: fewer, or none, at its end.
+    /// Reads part of the selected file. The result is short at the end of the file.
     Read {
-        /// Where they begin.
         offset: u64,
-        /// How many, at most [`BACKUP_PIECE_BYTES_MAX`].
+        /// The length, at most [`BACKUP_PIECE_BYTES_MAX`].
         count: usize,
     },
 }
@@ -52,13 +49,12 @@ pub enum BackupWish {
 /// The answer to a [`BackupRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupAnswer {
-    /// Which file was chosen.
+    /// A description of the selected file.
     File {
         /// The index of the last log entry that it contains.
         index: u64,
         /// The term of that entry.
         term: u64,
-        /// Its length.
         bytes: u64,
         /// Its checksum, as its format defines it.
         checksum: u32,
@@ -67,7 +63,7 @@ pub enum BackupAnswer {
     Piece(Vec<u8>),
 }
 
-/// What the head of a snapshot says of itself, for people.
+/// A summary of a snapshot's head, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeadSummary {
     /// The index of the last log entry that the state contains.
@@ -82,10 +78,7 @@ pub struct HeadSummary {
     pub members: BTreeMap<NodeId, String>,
 }
 
-/// Reads the head of a snapshot.
-///
-/// # Errors
-/// If a later version has written it, or its bytes make no sense.
+/// Summarizes a snapshot's head. Fails if it is malformed or too new.
 pub fn summary(head: &[u8]) -> Result<HeadSummary, SnapshotError> {
     let head = decode(head)?;
     let members = head.meta.conf.members().into_iter().map(|id| {
@@ -101,13 +94,11 @@ pub fn summary(head: &[u8]) -> Result<HeadSummary, SnapshotError> {
     })
 }
 
-/// The head of the same state in a new cluster of these members, all of which vote.
+/// Rewrites a head for a new cluster in which `members` are the voters. Fails if it is malformed or
+/// too new.
 ///
-/// The secret stays, because it places the keys. What gateways have sent is forgotten: the new
-/// cluster's nodes may have the ids of the old one's, and begin their numbers anew.
-///
-/// # Errors
-/// If a later version has written the head, or its bytes make no sense.
+/// The secret stays, because it determines the keys' positions. Batch numbers are dropped, because
+/// the new nodes may reuse the old ids.
 pub fn adopt(head: &[u8], members: &BTreeMap<NodeId, String>) -> Result<Bytes, SnapshotError> {
     let mut head = decode(head)?;
     let known = FeatureLevels::OF_THIS_RELEASE.check(head.feature_level);
@@ -132,12 +123,11 @@ pub(crate) struct Backups {
 }
 
 impl Backups {
-    /// What is to be carried out.
     pub(crate) fn take_requests(&mut self) -> Vec<BackupRequest> {
         std::mem::take(&mut self.requests)
     }
 
-    /// A client is gone.
+    /// Forgets a disconnected client.
     pub(crate) fn forget(&mut self, client: ClientId) {
         self.waiting.remove(&client);
     }
@@ -156,7 +146,7 @@ pub(crate) fn begin(node: &mut Node, deferred: Deferred) {
 }
 
 impl Replica {
-    /// What came of a [`BackupRequest`]: the answer, or why there is none, in words for the client.
+    /// Completes a [`BackupRequest`] with its result or an error text for the client.
     pub fn answer_backup(
         &mut self,
         now: Now,

@@ -19,23 +19,22 @@ use crate::session::Watch;
 
 const VERSION: u8 = 1;
 
-/// Stands where a command's id would: what follows is a transaction. No command has this id.
+/// A reserved command id that marks a transaction.
 const TRANSACTION: u16 = 0xFFFF;
 
 /// The id of the command that names the caller of the next record.
 const CALLER: u16 = 0xFFFD;
 
-/// Bytes of the header.
 pub(crate) const HEADER_LENGTH: usize = 25;
 
-/// Whose batch it is, and which.
+/// The identity of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchHeader {
     /// The node that holds the clients.
     pub(crate) gateway: NodeId,
-    /// How often that node had been started when it made the batch.
+    /// The gateway's start count when it made the batch.
     pub(crate) incarnation: u64,
-    /// 1 for the first batch of an incarnation, then without a gap.
+    /// Consecutive numbers from 1 within an incarnation.
     pub(crate) sequence: u64,
 }
 
@@ -54,11 +53,11 @@ impl BatchHeader {
 pub(crate) enum Record<'a> {
     /// One write.
     Command(Command<'a>),
-    /// EXEC: `writes` commands follow, to be run if every watched key has its version.
+    /// An EXEC, whose commands run only if no watched key has changed.
     Transaction {
-        /// What WATCH saw.
+        /// The database, name and version of each watched key.
         watches: Vec<(u8, &'a [u8], u64)>,
-        /// How many commands follow that belong to it.
+        /// The number of following commands that belong to the transaction.
         writes: u32,
     },
 }
@@ -71,7 +70,7 @@ pub(crate) struct BatchReader<'a> {
 }
 
 impl<'a> BatchReader<'a> {
-    /// Reads the header; the reader then stands at the first record.
+    /// Reads the header, and returns a reader at the first record.
     pub(crate) fn open(bytes: &'a [u8]) -> Result<(BatchHeader, Self), MalformedCommand> {
         let mut reader = Reader::new(bytes);
         if reader.u8()? != VERSION {
@@ -131,7 +130,7 @@ impl<'a> BatchReader<'a> {
         Ok(Some(Record::Transaction { watches, writes }))
     }
 
-    /// The next record, which must be a command: one of a transaction's.
+    /// Reads the next command of a transaction.
     pub(crate) fn next_command(&mut self) -> Result<Command<'a>, MalformedCommand> {
         self.read_caller()?;
         self.reader.command()
@@ -208,7 +207,7 @@ mod tests {
         bytes
     }
 
-    /// Reads a batch to its end or to where it is malformed: the records seen.
+    /// Reads a batch until it ends or is malformed, and counts the records.
     fn read(bytes: &[u8]) -> (usize, Result<(), MalformedCommand>) {
         let mut seen = 0;
         let outcome = BatchReader::open(bytes).and_then(|(_, mut reader)| {
@@ -273,7 +272,7 @@ mod tests {
                 whole.push(seen);
             }
         }
-        // Only between records is a cut not seen: a batch is whole in its entry or not at all.
+        // A cut between records goes unnoticed. That is safe, because log entries are atomic.
         assert_eq!(whole, [0, 1, 4]);
     }
 
@@ -288,7 +287,7 @@ mod tests {
                 changed[place] = random.next_u64() as u8;
             }
             let length = random.next_u64() as usize % (changed.len() + 1);
-            // Each record takes bytes: what is read is bounded by what is there.
+            // Every record consumes bytes, so the input's length bounds their number.
             assert!(read(&changed[..length]).0 <= length);
         }
     }

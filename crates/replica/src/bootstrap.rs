@@ -6,7 +6,7 @@ use crate::encoding::{MalformedCommand, Reader};
 
 const VERSION: u8 = 1;
 
-/// What a cluster is born with.
+/// The initial data of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Bootstrap {
     /// The rules by which entries are applied, until an entry raises the level: see
@@ -18,7 +18,7 @@ pub(crate) struct Bootstrap {
     pub(crate) members: Vec<(NodeId, String)>,
 }
 
-/// The log begins with a record that cannot be used.
+/// The reason why a bootstrap record cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub(crate) enum BootstrapError {
@@ -27,7 +27,6 @@ pub(crate) enum BootstrapError {
         "the log begins with a record of version {0}, this is version {VERSION}: run a newer quorate"
     )]
     Newer(u8),
-    /// Its bytes make no sense.
     #[error("the log begins with a malformed record: {0}")]
     Malformed(#[from] MalformedCommand),
 }

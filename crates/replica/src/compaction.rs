@@ -1,12 +1,11 @@
-//! When a snapshot is taken, and how far the log may then be cut.
+//! Decides when to take a snapshot and how far to compact the log.
 //!
-//! Replaying the log takes time and keeping it takes disk, so both are bounded by a share of the
-//! state: a snapshot is due when the log on disk has more bytes of records behind the last one, up to
-//! what is applied, than [`Config::snapshot_state_percent`] of what the last snapshot held, within
-//! [`Config::snapshot_log_bytes_min`] and [`Config::snapshot_log_bytes_max`]. Writing state then
-//! costs, over time, at most a constant share of writing the log (thesis, section 5.1.3).
+//! A snapshot is due when the applied log since the last one exceeds
+//! [`Config::snapshot_state_percent`] of that snapshot's size. The threshold is clamped between
+//! [`Config::snapshot_log_bytes_min`] and [`Config::snapshot_log_bytes_max`]. This bounds disk use
+//! and replay time, and keeps snapshot writes proportional to log writes (thesis, section 5.1.3).
 //!
-//! There is one snapshot at a time. One that fails is tried again later, not at once.
+//! Only one snapshot runs at a time. A failed one is retried after a delay.
 
 use buggify::Point;
 use raft::{EntryId, LogIndex, SnapshotMeta};
@@ -15,55 +14,51 @@ use wal::Record;
 use crate::config::{Config, Now};
 use crate::log_places::LogPlaces;
 
-/// How long to wait after a snapshot that failed, at first; doubles each time, up to
-/// [`RETRY_US_MAX`].
+/// The first delay after a failed snapshot. It doubles up to [`RETRY_US_MAX`].
 const RETRY_US_MIN: u64 = 1_000_000;
-/// See [`RETRY_US_MIN`].
 const RETRY_US_MAX: u64 = 60_000_000;
 
-/// How finely the tail of the log is measured: marks per tail that is kept.
+/// The number of position marks within the retained tail of the log.
 const MARKS_PER_TAIL: u64 = 16;
 
-/// The log that makes a snapshot due, so many times over, is kept at most for followers that are being
-/// sent a snapshot or the entries behind it.
+/// The most log kept for lagging followers, as a multiple of the snapshot threshold.
 const HELD_PARTS: u64 = 2;
 
-/// A state larger than this is not written only because the node stops.
+/// The largest state for which a clean exit takes a snapshot.
 const CHEAP_STATE_BYTES_MAX: u64 = 32 << 20;
 
-/// At a clean exit a snapshot is taken if the log behind the last one has come so far, in parts of
-/// what makes one due anyway.
+/// A clean exit takes a snapshot if the log exceeds the threshold divided by this.
 const EXIT_PARTS: u64 = 8;
 
-/// The least entries between two snapshots that are taken without a reason, in a simulator.
+/// The fewest entries between the extra snapshots that the simulator triggers.
 const ENTRIES_UNASKED: u64 = 5;
 
-/// Snapshots of this node: those that were, the one under way, the next.
+/// The schedule and status of this node's snapshots.
 #[derive(Debug, Default)]
 pub(crate) struct Compaction {
     /// The last entry that was applied.
     applied: LogIndex,
-    /// How many entries have been applied since the start.
+    /// The number of entries applied since startup.
     applied_entries: u64,
-    /// Where entries stand in the log.
+    /// The byte positions of entries in the log.
     places: LogPlaces,
     /// Changes of keys by commands since the start.
     pub(crate) changes: u64,
-    /// The newest that is durable here.
+    /// The newest durable snapshot.
     last: Option<Last>,
-    /// The one being written.
+    /// The snapshot being written.
     running: Option<Running>,
-    /// One was asked for, and is cut at the end of the turn.
+    /// A snapshot was requested, and starts at the end of this turn.
     is_wanted: bool,
-    /// How many have been asked for or begun: the name of the latest.
+    /// The number of the latest requested or started snapshot.
     begun: u64,
-    /// How many have ended.
+    /// The number of the latest finished snapshot.
     ended: u64,
-    /// How the last one ended that did, and how long it took, in seconds.
+    /// The result of the latest finished snapshot, and its duration in seconds.
     outcome: Option<(Result<(), String>, u64)>,
-    /// None is begun by itself before this time, after one that failed.
+    /// After a failure, no automatic snapshot starts before this time.
     retry_at_us: u64,
-    /// How long to wait after the next that fails.
+    /// The current retry delay.
     retry_us: u64,
 }
 
@@ -74,16 +69,15 @@ pub(crate) struct Last {
     pub(crate) last: EntryId,
     /// Its size.
     pub(crate) bytes: u64,
-    /// When it was finished, or, of one that was there at the start, its own time; ms since the
-    /// Unix epoch.
+    /// The completion time in Unix milliseconds, or the state's time for a loaded snapshot.
     pub(crate) wall_ms: u64,
     cut: Cut,
 }
 
-/// The figures when a snapshot was cut.
+/// The counters at the start of a snapshot.
 #[derive(Clone, Copy, Debug, Default)]
 struct Cut {
-    /// The place in the log behind its last entry.
+    /// The byte position after the snapshot's last entry.
     place: u64,
     entries: u64,
     changes: u64,
@@ -97,13 +91,12 @@ struct Running {
 }
 
 impl Compaction {
-    /// An entry has been applied.
     pub(crate) fn note_applied(&mut self, index: LogIndex) {
         self.applied = index;
         self.applied_entries += 1;
     }
 
-    /// Records go to the disk.
+    /// Accounts for records handed to the disk.
     pub(crate) fn note_written(&mut self, config: &Config, records: &[Record]) {
         let measured = match config.log_tail_bytes {
             0 => config.snapshot_log_bytes_min,
@@ -112,7 +105,7 @@ impl Compaction {
         self.places.written(records, measured / MARKS_PER_TAIL);
     }
 
-    /// What the log on disk held at the start. The state has been loaded, if there was any.
+    /// Accounts for the recovered log. Call this after loading the snapshot, if there is one.
     pub(crate) fn note_recovered(&mut self, places: &[(u64, u64)], last: LogIndex) {
         self.places.recovered(places, last);
         if let Some(last) = &mut self.last {
@@ -120,7 +113,7 @@ impl Compaction {
         }
     }
 
-    /// The state comes from a snapshot: it was loaded, or installed.
+    /// Records a loaded or installed snapshot.
     pub(crate) fn note_loaded(&mut self, meta: &SnapshotMeta, bytes: u64) {
         // A snapshot under way is older, and of no use.
         self.applied = meta.last.index;
@@ -133,12 +126,12 @@ impl Compaction {
         });
     }
 
-    /// There is no durable snapshot any more.
+    /// Records that the durable snapshot was lost.
     pub(crate) fn forget_last(&mut self) {
         self.last = None;
     }
 
-    /// Asks for a snapshot, unless one is under way. Returns its name, for
+    /// Requests a snapshot unless one is in progress. Returns its number for
     /// [`Compaction::has_ended`].
     pub(crate) fn request(&mut self) -> Option<u64> {
         if self.is_running() {
@@ -149,38 +142,38 @@ impl Compaction {
         Some(self.begun)
     }
 
-    /// Whether a snapshot is asked for or under way.
+    /// Returns true if a snapshot is requested or being written.
     pub(crate) fn is_running(&self) -> bool {
         self.is_wanted || self.running.is_some()
     }
 
-    /// Whether the snapshot of this name has ended, one way or the other.
+    /// Returns true if the snapshot with this number has succeeded or failed.
     pub(crate) fn has_ended(&self, name: u64) -> bool {
         self.ended >= name
     }
 
-    /// How the last one ended.
+    /// Returns the result of the latest finished snapshot.
     pub(crate) fn outcome(&self) -> Option<&Result<(), String>> {
         self.outcome.as_ref().map(|(outcome, _)| outcome)
     }
 
-    /// How long the last one took, in seconds.
+    /// Returns the duration of the latest finished snapshot.
     pub(crate) fn took_seconds(&self) -> Option<u64> {
         self.outcome.as_ref().map(|(_, seconds)| *seconds)
     }
 
-    /// How long the one under way has taken, in seconds.
+    /// Returns the age of the snapshot in progress.
     pub(crate) fn running_seconds(&self, now: Now) -> Option<u64> {
         let running = self.running?;
         Some(now.mono_us.saturating_sub(running.started.mono_us) / 1_000_000)
     }
 
-    /// The newest that is durable here.
+    /// Returns the newest durable snapshot.
     pub(crate) fn last(&self) -> Option<&Last> {
         self.last.as_ref()
     }
 
-    /// Bytes of the log on disk behind the last snapshot, up to what is applied.
+    /// Returns the size of the applied log since the last snapshot.
     pub(crate) fn log_bytes(&self) -> u64 {
         let applied = self.places.behind(self.applied);
         applied.saturating_sub(self.last_cut().place)
@@ -191,7 +184,7 @@ impl Compaction {
         self.changes - self.last_cut().changes
     }
 
-    /// Whether a snapshot is to be cut now.
+    /// Returns true if a snapshot should start now.
     pub(crate) fn is_due(&self, config: &Config, now: Now) -> bool {
         if self.running.is_some() {
             return false;
@@ -202,13 +195,13 @@ impl Compaction {
         self.is_wanted || (is_due && now.mono_us >= self.retry_at_us)
     }
 
-    /// Whether a snapshot before a clean exit saves more time at the next start than it costs now.
+    /// Returns true if a snapshot at exit would save more startup time than it costs.
     pub(crate) fn is_cheap_at_exit(&self, config: &Config, state_bytes: u64) -> bool {
         let bytes = state_bytes.max(self.last.map_or(0, |last| last.bytes));
         bytes <= CHEAP_STATE_BYTES_MAX && self.log_bytes() > self.log_bytes_max(config) / EXIT_PARTS
     }
 
-    /// Cuts a snapshot. The one that was asked for is this one.
+    /// Records the start of a snapshot, which satisfies any pending request.
     pub(crate) fn begin(&mut self, last: EntryId, now: Now) {
         if !std::mem::take(&mut self.is_wanted) {
             self.begun += 1;
@@ -220,7 +213,7 @@ impl Compaction {
         });
     }
 
-    /// What is due is there already: the state has not changed since the last one, only the log has.
+    /// Completes a snapshot without writing, because the state has not changed since the last one.
     pub(crate) fn end_unchanged(&mut self, now: Now) {
         self.is_wanted = false;
         let cut = self.cut_now();
@@ -231,7 +224,7 @@ impl Compaction {
         self.end(Ok(()), 0);
     }
 
-    /// What was asked for cannot be, or the one under way has failed.
+    /// Records a failed snapshot and schedules the retry.
     pub(crate) fn fail(&mut self, reason: String, now: Now) {
         self.is_wanted = false;
         let seconds = self.running_seconds(now).unwrap_or(0);
@@ -241,7 +234,7 @@ impl Compaction {
         self.end(Err(reason), seconds);
     }
 
-    /// The one under way is durable. Returns whether it is newer than what this node has.
+    /// Records that the running snapshot is durable. Returns true if it is now the newest.
     pub(crate) fn succeed(&mut self, last: EntryId, bytes: u64, now: Now) -> bool {
         let Some(running) = self.running.take_if(|running| running.last == last) else {
             return false;
@@ -286,14 +279,14 @@ impl Compaction {
         cut_to
     }
 
-    /// The bytes of log that are kept at most for followers that are on their way.
+    /// Returns the most log bytes kept for followers that are catching up.
     fn held_bytes_max(&self, config: &Config) -> u64 {
         let held = self.log_bytes_max(config).saturating_mul(HELD_PARTS);
         held.saturating_add(config.log_tail_bytes)
     }
 
-    /// The last known place in the log, up to the newest snapshot, that has at least so many bytes
-    /// behind it.
+    /// Returns the last marked entry, up to the newest snapshot, that is followed by at least
+    /// `bytes` of log.
     fn place_before(&self, bytes: u64) -> LogIndex {
         let Some(last) = self.last else {
             return LogIndex(0);
@@ -306,7 +299,7 @@ impl Compaction {
         entry.unwrap_or_default()
     }
 
-    /// How much log makes a snapshot due.
+    /// Returns the log size at which a snapshot is due.
     fn log_bytes_max(&self, config: &Config) -> u64 {
         let state_bytes = self.last.map_or(0, |last| last.bytes);
         let share = state_bytes.saturating_mul(config.snapshot_state_percent) / 100;

@@ -9,8 +9,7 @@ use crate::features::FeatureLevels;
 /// The time of an input, read by the shell and passed in: this crate sees no clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// Milliseconds since the Unix epoch. May jump either way: nothing but the log's time is steered by
-    /// it, slowly.
+    /// Unix time in milliseconds. It may jump either way, and only steers the log's time slowly.
     pub wall_ms: u64,
     /// Microseconds since an arbitrary start. Never goes back; deadlines are kept in it.
     pub mono_us: u64,
@@ -25,13 +24,13 @@ pub struct Config {
     pub group: GroupId,
     /// This node. Its id is never reused after removal.
     pub node: NodeId,
-    /// How often this node has been started: the session of its gateway (see [the crate](crate#exactly-once)).
+    /// The node's start count, which identifies its gateway's session (see [the
+    /// crate](crate#exactly-once)).
     pub incarnation: u64,
-    /// Peer address by node, this node included: the first members of a cluster, or where a node that
-    /// joins one finds it. Once the log says who belongs to the cluster, it alone counts; addresses
-    /// that it does not tell yet are looked for here.
+    /// Initial peer addresses, including this node's: the founders, or the members at the time of
+    /// joining. The log overrides them; they fill in addresses that it does not have yet.
     pub members: BTreeMap<NodeId, String>,
-    /// Peer addresses that stand in the log on disk, in entries that are not applied at the start: see
+    /// Peer addresses from log entries that are not applied yet at startup. See
     /// [`storage::addresses`](crate::storage::addresses).
     pub addresses: BTreeMap<NodeId, String>,
     /// The feature levels that this program knows: [`FeatureLevels::OF_THIS_RELEASE`], except in tests.
@@ -71,23 +70,22 @@ pub struct Config {
     /// Between the two: one is taken when the log since the last one holds more than this share of
     /// the last one's size, in percent.
     pub snapshot_state_percent: u64,
-    /// Bytes of the log that are kept when it is cut behind a snapshot: a follower that is behind
-    /// by less is sent entries, not a snapshot.
+    /// Bytes of log kept after a compaction, so that a slightly lagging follower needs no snapshot.
     pub log_tail_bytes: u64,
     /// After every entry whose index is a multiple of this the state is compared with the other
     /// members'; 0: never.
     pub state_check_entries: u64,
     /// The most client connections at once.
     pub clients_max: usize,
-    /// The most bytes of messages that may wait for a subscriber before it is disconnected. Of
-    /// replies, eight times as many may wait for any client before no more of its requests are
-    /// started: pipelines are often written in full before a reply is read.
+    /// The limit on a subscriber's unread messages, above which it is disconnected. Any client may
+    /// have eight times as much in replies before its requests are paused, because clients often
+    /// send a whole pipeline before reading.
     pub output_bytes_max: usize,
     /// The password of the default user, if one is required.
     pub requirepass: Option<String>,
     /// The address at which clients reach this node, told to clients and peers.
     pub client_addr: String,
-    /// Facts about the process, for INFO and its kin.
+    /// Facts about the process, for INFO and similar commands.
     pub info: NodeInfo,
 }
 
@@ -171,7 +169,6 @@ pub struct NodeInfo {
     pub bind: String,
     /// True if the node listens on all addresses and no setting names its host.
     pub lacks_client_host: bool,
-    /// The cluster's name.
     pub cluster_name: String,
 }
 
@@ -189,35 +186,34 @@ pub struct ClientInfo {
 /// A peer's description of itself, from the handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerInfo {
-    /// Where clients reach it.
+    /// The peer's client address.
     pub client_addr: String,
     /// Its software version.
     pub version: String,
-    /// How often it has been started.
+    /// The peer's start count.
     pub incarnation: u64,
-    /// The highest feature level that it knows; 0: it does not say.
+    /// The highest feature level that the peer supports, or 0 if it reports none.
     pub feature_level: u32,
-    /// Where other nodes reach it, as it says itself; empty if it does not say.
+    /// The peer address that it reports, or empty.
     pub peer_addr: String,
 }
 
 /// The members of the cluster, for the shell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// The peer addresses of all with whom a connection is to stand, this node included if it is a
-    /// member: the members by the latest configuration in the log, and by the last committed one.
+    /// The peer addresses of the members of the latest and the committed configuration, including
+    /// this node.
     pub members: BTreeMap<NodeId, String>,
-    /// Ids below this one were given away, by a committed entry. One that is not in `members` belongs
-    /// to a node that was removed, for good; ids from here on may belong to nodes that this one has
-    /// not heard of yet.
+    /// All lower ids were assigned by committed entries. A lower id that is not in `members` was
+    /// removed for good. A higher one may be a new member.
     pub ids_used_below: u64,
     /// True if this node was removed, by a committed entry: it has to stop, for good.
     pub is_removed: bool,
     /// True if this node leads and has applied what earlier leaders have committed: it knows every id that was
     /// ever given away.
     pub is_leader: bool,
-    /// The cluster's feature level, by committed entries; 0: not known yet. Who does not know it is
-    /// not to be let in.
+    /// The committed feature level, or 0 if it is not known yet. Peers that do not support it must
+    /// be refused.
     pub feature_level: u32,
     /// A number drawn when the cluster was founded, the same on all members: it tells apart two clusters of
     /// the same name. 0: not known yet.

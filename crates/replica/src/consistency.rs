@@ -1,81 +1,75 @@
-//! Replicas compare what they hold, and one that differs stops.
+//! Compares the states of replicas, and stops one that diverges.
 //!
-//! All replicas apply the same entries, so after the same entry they hold the same state. When one does
-//! not, a disk, a memory or this program has failed, and nothing that is built upon Raft will notice:
-//! the log is right, and what was made of it is wrong (etcd's data inconsistencies of 2022, issues 13766
-//! and 14139, went unseen for months in clusters that did not look). So they look:
+//! Replicas that applied the same entries must have the same state. A hardware fault or a bug can
+//! break this while the log stays correct, so Raft would not notice (compare etcd issues 13766 and
+//! 14139).
 //!
-//! - After every entry whose index is a multiple of an interval, each replica hashes its state and
-//!   tells the hash to every other member. Indexes decide when, never time, so all look at the same
-//!   state.
-//! - A replica keeps the newest [`CHECKS_MAX`] hashes of itself and of each member, and compares those
-//!   of the same index, whichever came first. One that lags further behind than that is not compared
-//!   until it has caught up.
-//! - A replica that finds that the voters of a majority agree on another hash than its own stops: it may
-//!   have answered wrongly already, and must not go on, nor lead, nor send its state to others.
-//!   The others raise an alarm. Where no majority agrees, nobody can tell who is right: all raise the
-//!   alarm, and nobody stops.
-//! - A replica that receives a hash other than its own answers with its own, because the sender
-//!   may have been out of reach when it was first told.
+//! - At fixed multiples of the log index, each replica hashes its state and sends the hash to all
+//!   members.
+//! - Each replica keeps the newest [`CHECKS_MAX`] hashes per member, and compares those of the same
+//!   index. A member that lags further is compared once it catches up.
+//! - A replica stops if a majority of voters agrees on another hash. It must not serve, lead or
+//!   send snapshots. The others raise an alarm.
+//! - If no majority agrees, all raise the alarm and none stops.
+//! - A replica answers a differing hash with its own, which the sender may have missed.
 //!
-//! Hashes are compared only if their [`StateHash::scheme`] is the same: a release that hashes in another
-//! way must not stop the nodes of the release before.
+//! Only hashes with the same [`StateHash::scheme`] are compared, so that an upgrade does not stop
+//! nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft::{ConfState, LogIndex, NodeId};
 
-/// How the state is hashed. Raised when the same state gets another hash.
+/// The version of the hash. Raise it whenever the same state would hash differently.
 pub(crate) const SCHEME: u32 = 2;
 
-/// Hashes that are kept of each member.
+/// The number of hashes kept per member.
 const CHECKS_MAX: usize = 64;
 
-/// What a replica has found its state to be.
+/// The hash of a replica's state at one log index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateHash {
     /// The last entry applied to the state.
     pub index: LogIndex,
-    /// How the hash was made: those of different schemes say nothing of each other.
+    /// The version of the hash. Different versions are not comparable.
     pub scheme: u32,
-    /// The hash.
     pub hash: u64,
-    /// Whether it answers another's, and wants no answer.
+    /// True if this answers another hash, and so needs no answer.
     pub is_answer: bool,
 }
 
-/// What a comparison shows.
+/// The result of a comparison that found a difference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// A majority of the voters has another state: these nodes.
+    /// These nodes differ from this one and include a majority of the voters.
     WeDiffer(BTreeSet<NodeId>),
-    /// These nodes have another state than a majority, to which we belong.
+    /// This node agrees with a majority, and these nodes differ.
     TheyDiffer(BTreeSet<NodeId>),
-    /// These nodes have another state than we, and no majority is known to agree.
+    /// These nodes differ from this one, and no majority is known to agree.
     Undecided(BTreeSet<NodeId>),
 }
 
-/// The hashes that are known, and what they have shown.
+/// Recent hashes and the results of comparing them.
 #[derive(Debug, Default)]
 pub(crate) struct Consistency {
-    /// By member, this node included; of each, the newest [`CHECKS_MAX`].
+    /// The newest [`CHECKS_MAX`] hashes of each member, including this node.
     hashes: BTreeMap<NodeId, BTreeMap<LogIndex, u64>>,
-    /// Members whose state was found to differ from ours, and at which index first. One that agrees
-    /// again at a later index has been replaced or restarted, and is struck out.
+    /// Differing members, with the first index at which they differed. A member is removed when it
+    /// agrees again.
     differing: BTreeMap<NodeId, LogIndex>,
     /// The newest index at which a majority was found to agree with us.
     agreed: LogIndex,
-    /// How many comparisons have shown a difference.
+    /// The number of differences found.
     mismatches: u64,
 }
 
 impl Consistency {
-    /// Notes the hash of a member, of this node too.
+    /// Records the hash of a member, which may be this node.
     pub(crate) fn note(&mut self, node: NodeId, index: LogIndex, hash: u64) {
         self.hashes.entry(node).or_default().insert(index, hash);
     }
 
-    /// Forgets what is too old, and who is no member.
+    /// Drops old hashes and former members.
     pub(crate) fn trim(&mut self, conf: &ConfState, own: NodeId) {
         let is_member = |node: &NodeId| *node == own || conf.contains(*node);
         self.hashes.retain(|node, _| is_member(node));
@@ -97,7 +91,7 @@ impl Consistency {
         self.hashes.get(&own)?.get(&index).copied()
     }
 
-    /// Compares what is known of an index. `None`: nobody differs from this node, as far as is known.
+    /// Compares the hashes at `index`. Returns `None` if no known hash differs from ours.
     pub(crate) fn compare(
         &mut self,
         own: NodeId,
@@ -162,7 +156,7 @@ impl Consistency {
         self.agreed
     }
 
-    /// How often a difference was found that was not known before.
+    /// Returns the number of distinct differences found.
     pub(crate) fn mismatches(&self) -> u64 {
         self.mismatches
     }
@@ -179,7 +173,7 @@ mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    /// The verdict of node 1 where node N has the Nth hash; 0 is one that is not known.
+    /// Returns node 1's verdict if node N has the Nth hash. 0 means unknown.
     fn verdict(conf: &ConfState, hashes: &[u64]) -> Option<Verdict> {
         let mut consistency = Consistency::default();
         for (number, hash) in hashes.iter().enumerate().filter(|(_, hash)| **hash != 0) {
@@ -210,7 +204,7 @@ mod tests {
             (5, vec![7, 8, 8, 8, 7], we(&[2, 3, 4])),
             (5, vec![7, 8, 9, 7, 7], they(&[2, 3])),
             (4, vec![7, 7, 8, 8], undecided(&[3, 4])),
-            // The fourth is no voter: it counts for nothing, and may differ all the same.
+            // Node 4 is not a voter. It can differ, but is part of no majority.
             (3, vec![7, 7, 0, 8], they(&[4])),
             (3, vec![7, 8, 0, 8], undecided(&[2, 4])),
         ] {

@@ -1,14 +1,14 @@
-//! From bytes to runs: parses a client's requests, checks them, and cuts them into runs.
+//! Parses and checks a client's requests, and groups them into runs.
 //!
-//! Replies on a connection are in order, and so are effects. What may be started when:
+//! A connection's replies and effects keep their order by three rules:
 //!
-//! - A write may follow writes that are still on their way: batches are applied in order.
-//! - Anything else may join a run that has a write in it already, and is then run at apply, in its
-//!   place. Otherwise it waits until nothing of the connection is in flight.
-//! - What changes the session (HELLO, SELECT, SUBSCRIBE, …) runs alone.
+//! - A write may follow writes in flight, because batches are applied in order.
+//! - Any other command may join a run that has a write, and executes when that run is applied.
+//!   Otherwise it waits until the connection has nothing in flight.
+//! - A command that changes the session, such as HELLO, SELECT or SUBSCRIBE, runs alone.
 //!
-//! A request that has to wait is not taken from the input: the raw bytes are the queue, and a
-//! client whose queue is full is not read.
+//! A waiting request stays in the input buffer, which serves as the queue. The socket is not read
+//! while that buffer is full.
 
 mod access;
 mod levels;
@@ -41,7 +41,7 @@ use multi::leaves_queue;
 
 type Request<'a> = SmallVec<[&'a [u8]; 8]>;
 
-/// The run that is being cut.
+/// The run that is being built.
 #[derive(Debug, Default)]
 struct Run {
     target: Target,
@@ -80,8 +80,8 @@ struct Started {
 }
 
 impl Node<'_> {
-    /// Starts as many of a client's requests as may be started: those in its stored input, then
-    /// those in `fresh`. What is left is stored.
+    /// Starts as many requests as possible, first from the stored input and then from `fresh`.
+    /// Stores the rest.
     pub(crate) fn advance(&mut self, client: ClientId, fresh: &[u8]) {
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
@@ -233,7 +233,8 @@ impl Node<'_> {
         true
     }
 
-    /// A request of this client waits for something other than its own runs: look again at ticks.
+    /// Retries this client's request at each tick, because it waits for something other than its
+    /// own runs.
     fn note_waiting(&mut self, client: ClientId) {
         self.gateway.waiting.insert(client);
     }
@@ -264,7 +265,7 @@ impl Node<'_> {
                 let plan = self.plan(run);
                 plan.literal(client, &reply);
                 plan.close(client);
-                // Nothing behind it means anything.
+                // The rest of the input is meaningless.
                 self.session(client).solo = true;
             }
         }
@@ -339,7 +340,7 @@ impl Node<'_> {
                     Kind::Write => self.start_write(client, run, spec, args),
                     _ => self.start_read(client, run, spec, args),
                 };
-                // It may wait, and what follows it with it.
+                // A blocking command also holds back the requests after it.
                 let may_wait = spec.flags.contains(CommandFlags::BLOCKING);
                 let is_started = taken == Taken::Yes && run.target != Target::Undecided;
                 self.session(client).solo |= may_wait && is_started;
@@ -353,7 +354,7 @@ impl Node<'_> {
                 None => self.start_session(client, run, spec, command.schedule, args),
             },
             Kind::Unwatch => self.start_session(client, run, spec, Schedule::Alone, args),
-            // EXEC carries what WATCH saw: it may not be cut before WATCH has run.
+            // EXEC carries the watched versions, so it cannot start before WATCH has run.
             Kind::Watch => self.start_session(client, run, spec, Schedule::ReadAlone, args),
             Kind::Multi => self.start_multi(client, run),
             Kind::Exec => self.start_exec(client, run),
@@ -405,7 +406,7 @@ impl Node<'_> {
         None
     }
 
-    /// The plan of the run being cut.
+    /// Returns the plan that holds the current run.
     fn plan(&mut self, run: &Run) -> &mut Plan {
         match run.target {
             Target::Log => &mut self.gateway.outbox.gathering().plan,
@@ -443,7 +444,7 @@ impl Node<'_> {
         session.runs_in_flight == 0 || session.writes_in_flight || run.target == Target::Log
     }
 
-    /// Puts a reply that is known already in its place.
+    /// Queues a ready-made reply in order.
     fn reply_literal(&mut self, client: ClientId, run: &mut Run, reply: &[u8]) -> Taken {
         if !self.may_join(client, run) {
             return Taken::No;
@@ -583,7 +584,7 @@ impl Node<'_> {
         self.gateway.name_caller(client);
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.write(client);
-        // An option behind a large value must not make the buffer double.
+        // Reserve first, so that an option after a large value does not double the buffer.
         gathering.records().reserve(bytes);
         push_command(gathering.records(), spec.id, db, args.iter().copied());
         Taken::Yes
@@ -624,7 +625,7 @@ impl Node<'_> {
         None
     }
 
-    /// A write finds the gateway's queue full: it waits until its deadline.
+    /// Makes a write wait for room in the outbox, until its deadline.
     fn wait_for_room(&mut self, client: ClientId, run: &mut Run) -> Taken {
         let now_us = self.gateway.now.mono_us;
         let session = self.session(client);
@@ -643,7 +644,7 @@ impl Node<'_> {
         taken
     }
 
-    /// Ends the run being cut: from here on it is in flight.
+    /// Ends the current run, which is then in flight.
     fn end_run(&mut self, client: ClientId, run: &Run) {
         if run.target == Target::Undecided {
             return;
@@ -657,8 +658,7 @@ impl Node<'_> {
     }
 }
 
-/// Looks a request's command up and checks the number of its arguments; the error's text if it
-/// fails.
+/// Looks up a request's command and checks its arity. The error is the reply's text.
 fn find_command(args: &[&[u8]]) -> Result<&'static CommandSpec, Vec<u8>> {
     let Some(spec) = kv::lookup(args[0]) else {
         return Err(error_text::unknown_command(args));

@@ -1,8 +1,7 @@
-//! A command as bytes: the same from the gateway to every replica, parsed once.
+//! The binary encoding of a command, used in batches, plans and MULTI queues.
 //!
-//! `u16 id | u8 database | u32 argument count | (u32 length, bytes)*`, little-endian, the command's
-//! name (argument 0, as the client typed it) included. A batch holds its writes so, a run its
-//! reads, MULTI its queue.
+//! The layout is `u16 id | u8 database | u32 argument count | (u32 length, bytes)*`, little-endian.
+//! Argument 0 is the command's name as the client typed it.
 
 use kv::CommandId;
 use smallvec::SmallVec;
@@ -15,9 +14,9 @@ pub(crate) type Args<'a> = SmallVec<[&'a [u8]; 8]>;
 pub(crate) struct Command<'a> {
     /// The command, or the subcommand of a container.
     pub(crate) id: CommandId,
-    /// The database it concerns: any number, if the bytes came from elsewhere.
+    /// The database number, which is not validated yet.
     pub(crate) db: u8,
-    /// Its arguments, its name as typed included.
+    /// The arguments, starting with the name as typed.
     pub(crate) args: Args<'a>,
 }
 
@@ -25,11 +24,10 @@ pub(crate) struct Command<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed command at byte {at} of its batch")]
 pub(crate) struct MalformedCommand {
-    /// Where the reader stood.
     pub(crate) at: usize,
 }
 
-/// How many bytes a command will take.
+/// Returns the encoded size of a command.
 pub(crate) fn encoded_length<'a>(args: impl Iterator<Item = &'a [u8]>) -> usize {
     length_of_arguments(args.map(<[u8]>::len))
 }
@@ -67,7 +65,7 @@ impl<'a> Reader<'a> {
         Reader { bytes, at: 0 }
     }
 
-    /// Where the next read starts.
+    /// Returns the offset of the next read.
     pub(crate) fn position(&self) -> usize {
         self.at
     }
@@ -81,7 +79,6 @@ impl<'a> Reader<'a> {
         self.at == self.bytes.len()
     }
 
-    /// The next `count` bytes.
     pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], MalformedCommand> {
         let error = MalformedCommand { at: self.at };
         let end = self.at.checked_add(count).ok_or(error)?;
@@ -111,13 +108,12 @@ impl<'a> Reader<'a> {
         ))
     }
 
-    /// Bytes behind their length.
+    /// Reads length-prefixed bytes.
     pub(crate) fn prefixed(&mut self) -> Result<&'a [u8], MalformedCommand> {
         let length = self.u32()? as usize;
         self.take(length)
     }
 
-    /// The next command.
     pub(crate) fn command(&mut self) -> Result<Command<'a>, MalformedCommand> {
         let id = CommandId(self.u16()?);
         let db = self.u8()?;

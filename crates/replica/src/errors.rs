@@ -1,27 +1,20 @@
-//! Error replies that say whether a command took effect: no, or unknown. Never "no" for something
-//! that happened.
+//! Errors for commands in flight. Each says either that the command had no effect, or that its
+//! effect is unknown.
 
-/// Why a command in flight is answered with an error.
+/// The reason why a command in flight failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
     /// It was never handed to a leader.
-    NeverHanded {
-        /// How long it waited.
-        waited_ms: u64,
-    },
-    /// It was handed to a leader and what became of it is not known.
-    Uncertain {
-        /// How long it waited.
-        waited_ms: u64,
-    },
-    /// The leader has no room for it on its disk and said so.
+    NeverHanded { waited_ms: u64 },
+    /// The command was sent to a leader, and its outcome is unknown.
+    Uncertain { waited_ms: u64 },
+    /// The leader refused the batch because its disk is full.
     DiskFull,
-    /// The leader takes no entry as large as its batch.
+    /// The batch exceeds the leader's entry size limit.
     TooLarge,
     /// A script runs for longer than busy-reply-threshold.
     Busy(&'static str),
-    /// It was executed elsewhere: this node caught up by a snapshot that contains it, and never saw
-    /// what it came to.
+    /// This node installed a snapshot that includes the command, so it never saw the result.
     ContainedInSnapshot,
 }
 

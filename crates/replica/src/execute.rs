@@ -32,11 +32,10 @@ pub(crate) struct PausedBatch {
     writes_left: u32,
 }
 
-/// Applies a batch that holds no client of this node: nobody hears the replies. Returns the place where to go on in
-/// the next turn, if a command takes longer than this one.
+/// Applies a batch without local clients, discarding the replies. Returns the position at which to
+/// resume if a command outlasts this turn.
 ///
-/// # Errors
-/// If the bytes are malformed. All replicas have the same bytes and stop at the same record.
+/// Fails on malformed bytes. All replicas then stop at the same record.
 pub(crate) fn apply(
     gateway: &mut Gateway,
     group: &mut Group,
@@ -92,8 +91,8 @@ pub(crate) fn apply(
     }
 }
 
-/// Applies a batch of this gateway: its plan makes the replies, in order. Returns the place where to go on in the next
-/// turn, if a command takes longer than this one.
+/// Applies one of this gateway's batches, and produces the replies from its plan. Returns the
+/// position at which to resume if a command outlasts this turn.
 pub(crate) fn apply_with_plan(
     gateway: &mut Gateway,
     group: &mut Group,
@@ -104,9 +103,11 @@ pub(crate) fn apply_with_plan(
     Runner::new(gateway, group, plan, Point::Log, Some(batch)).run(paused, None)
 }
 
-/// Runs reads at a point of the log that was confirmed after they arrived. Runs that meet a key due
-/// by this node's clock but not by the log's are moved into `deferred`, to go through the log. Returns the place where
-/// to go on in the next turn, if a command takes longer than this one.
+/// Executes reads at a confirmed read index. Returns the position at which to resume if a command
+/// outlasts this turn.
+///
+/// A run moves to `deferred` if it finds a key that has expired by this node's clock but not yet in
+/// the log. It must then go through the log.
 pub(crate) fn run_reads(
     gateway: &mut Gateway,
     group: &mut Group,
@@ -125,7 +126,7 @@ pub(crate) fn fail(gateway: &mut Gateway, group: &mut Group, plan: &Plan, failur
     fail_rest(gateway, group, plan, None, failure);
 }
 
-/// Answers what is left of a plan that is paused and will not go on.
+/// Fails the remaining steps of a paused plan.
 pub(crate) fn fail_rest(
     gateway: &mut Gateway,
     group: &mut Group,
@@ -183,9 +184,9 @@ struct Transaction {
 /// The log position at which a plan runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Point {
-    /// At its own entry: time is the entry's.
+    /// At the plan's own entry, with that entry's time.
     Log,
-    /// At a confirmed read index: time is this node's clock too.
+    /// At a confirmed read index. This node's clock is consulted too.
     Confirmed,
     /// Nowhere: every command that needs the log gets an error.
     Failed(Failure),
@@ -256,7 +257,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Runs the plan, or goes on with it, to its end or to a command that takes longer than this turn.
+    /// Runs or resumes the plan, until it ends or a command outlasts this turn.
     fn run(
         mut self,
         paused: Option<PausedPlan>,
@@ -341,7 +342,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Lets a read wait that has found nothing and wants to. In a transaction none does.
+    /// Blocks a read that found nothing and asked to wait. Reads in a transaction never block.
     fn begin_read_wait(&mut self, begun: Begun) {
         let wait = self.group.machine.store.take_read_wait();
         let is_read = matches!(self.plan.steps[begun.step], Step::Read { .. });
@@ -439,8 +440,8 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Runs what makes one reply, and drops the reply if CLIENT REPLY says so. The replies within that of
-    /// EXEC are looked at one by one.
+    /// Executes the step for one reply, and drops the reply if CLIENT REPLY says so. Inside EXEC,
+    /// this applies to each command.
     fn unit(&mut self, step: Step) -> ReadOutcome {
         let start = self.out.len();
         let outcome = match step {
@@ -518,8 +519,8 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Gives the output back. Messages that came to this very client meanwhile, from another's
-    /// command, stand behind its replies.
+    /// Returns the output to the session. Messages that arrived for this client meanwhile follow
+    /// its replies.
     fn leave(&mut self) {
         let Some(client) = self.client.take() else {
             self.out.clear();
@@ -686,7 +687,7 @@ impl<'a> Runner<'a> {
                 self.executed = Some(self.records);
             }
             _ => {
-                // As on the other replicas, nothing behind it is run.
+                // Skip the rest of the batch, as the other replicas do.
                 self.batch = None;
                 self.encoder()
                     .error("ERR this batch is malformed, the command had no effect");
@@ -824,8 +825,8 @@ impl<'a> Runner<'a> {
         is_push(command.id)
     }
 
-    /// Runs a transaction, or goes on with it. The length of what it watches is given for one without a write; for
-    /// one with writes the watches are in the batch.
+    /// Runs or resumes a transaction. `watches_length` is set if it has no writes; otherwise its
+    /// watches are in the batch.
     fn exec(&mut self, steps: u32, watches_length: Option<usize>) -> ReadOutcome {
         let mut transaction = match self.transaction.take() {
             Some(transaction) => transaction,
@@ -927,8 +928,8 @@ impl<'a> Runner<'a> {
     }
 }
 
-/// Executes one write. The table decides what it may be: bytes of the log may come from a node
-/// whose table is newer.
+/// Executes one write. Its id is checked against the table, because a newer release may have logged
+/// it.
 fn write(
     gateway: &mut Gateway,
     group: &mut Group,

@@ -1,27 +1,26 @@
-//! Feature levels: by which rules entries are applied, agreed on in the log.
+//! Feature levels.
 //!
-//! All replicas apply the same entries and must come to the same state, whatever release each of them
-//! runs. So a release that gives entries a new meaning does not use it as soon as it is installed: the
-//! new meaning belongs to a new *level*, and the cluster's level stands in its log. The bootstrap record
-//! names the one that the cluster was born at; an entry of its own kind raises it. Every replica changes
-//! to the new rules at that entry, and none before.
+//! A feature level is a version of the rules for applying log entries. All replicas must apply an
+//! entry by the same rules, or their states differ. During a rolling upgrade the nodes run
+//! different releases, so a new release does not use its new rules at once. The cluster's level is
+//! stored in the log: the bootstrap record sets the first one, and a special entry raises it. Every
+//! replica switches to the new rules when it applies that entry.
 //!
-//! # Who raises it
-//! The leader, by itself, when every member of the configuration in effect, learners too, is connected
-//! and has said in its handshake that it knows a higher level. (As etcd's `monitorVersions`, which
-//! decides nothing while a member's version is unknown, and CockroachDB's cluster version, which is
-//! finalized automatically.) A member that is away could come back as the release that it was, so it
-//! holds the level back until it is back, or removed.
+//! # Raising the level
+//! The leader raises the level by itself once every member, learners included, is connected and has
+//! reported in its handshake that it supports a higher level. A member that is offline might come
+//! back with an old release. It therefore holds the level back until it returns or is removed.
+//! (etcd's `monitorVersions` and CockroachDB's automatic finalization follow the same rule.)
 //!
-//! A level never falls: the entries written under it mean what they mean. Until it is raised, nodes can
-//! go back to the release before. An operator who wants to keep that way open sets `feature-level-max`,
-//! above which a node that leads does not raise.
+//! The level never falls, because entries written under it keep their meaning. Until it is raised,
+//! every node can go back to the previous release. Operators who want to keep that option set
+//! `feature-level-max`.
 //!
-//! # Who is left out
-//! A program that does not know the cluster's level must not apply, acknowledge or elect anything: it
-//! is refused when it asks to join, when it starts on a directory whose log or snapshot tells of the
-//! level, and by every peer that has applied it. One that is sent an entry of a level above its own
-//! stops before the entry is written.
+//! # Programs that are too old
+//! A program that does not support the cluster's level must not apply entries, acknowledge them or
+//! vote. It is refused when it joins, when it starts on a data directory at that level, and when it
+//! connects to a peer at that level. If it receives an entry that raises the level beyond what it
+//! supports, it stops before it writes the entry.
 
 use bytes::Bytes;
 use raft::NodeId;
@@ -31,32 +30,28 @@ use crate::encoding::{MalformedCommand, Reader};
 /// The version of an entry that raises the level.
 const VERSION: u8 = 1;
 
-/// The feature levels that a program can apply entries by.
+/// The range of feature levels that a program supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FeatureLevels {
-    /// The lowest.
     pub least: u32,
-    /// The highest.
     pub newest: u32,
 }
 
 impl FeatureLevels {
-    /// Those of this release.
+    /// The levels that this release supports.
     pub const OF_THIS_RELEASE: FeatureLevels = FeatureLevels {
         least: 1,
         newest: kv::FEATURE_LEVEL,
     };
 
-    /// Those of the first release, and so of a node that does not say.
+    /// The levels of the first release. Nodes that report no levels are assumed to run it.
     pub const OF_FIRST_RELEASE: FeatureLevels = FeatureLevels {
         least: 1,
         newest: 1,
     };
 
-    /// Whether a cluster may be at this level. 0, of a log that does not tell one yet, is fine.
-    ///
-    /// # Errors
-    /// If not: with what to do about it.
+    /// Returns an error if this program does not support `level`. Level 0 is always accepted: it
+    /// means that the log has no level yet.
     pub fn check(self, level: u32) -> Result<(), FeatureLevelError> {
         let FeatureLevels { least, newest } = self;
         match level {
@@ -67,50 +62,38 @@ impl FeatureLevels {
         }
     }
 
-    /// The level that a new cluster is born at, if its operator wants none above `max`; 0: any.
+    /// Returns the first level of a new cluster: the newest that is not above `max`. A `max` of 0
+    /// means no limit.
     pub(crate) fn at_birth(self, max: u32) -> u32 {
         let max = limit(max).max(self.least);
         self.newest.min(max)
     }
 }
 
-/// A cluster's feature level cannot be applied here.
+/// The reason why this program cannot run at a cluster's feature level.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FeatureLevelError {
-    /// It is above what this program knows.
+    /// The cluster's level is newer than this program.
     #[error(
         "this cluster runs at feature level {level}, this program knows {newest}: install a newer Quorate"
     )]
-    Newer {
-        /// The cluster's.
-        level: u32,
-        /// The highest that is known.
-        newest: u32,
-    },
-    /// It is below what this program still knows.
+    Newer { level: u32, newest: u32 },
+    /// The cluster's level is older than this program supports.
     #[error(
         "this cluster runs at feature level {level}, this program needs {least}: install the Quorate before \
          it on all nodes first, until the level has risen"
     )]
-    Older {
-        /// The cluster's.
-        level: u32,
-        /// The lowest that is known.
-        least: u32,
-    },
-    /// An entry raises the level in a way that a later release has brought.
+    Older { level: u32, least: u32 },
+    /// The entry that raises the level uses a later release's encoding.
     #[error(
         "a change of the feature level is written in version {0}, this program knows {VERSION}: install a \
          newer Quorate"
     )]
     Encoding(u8),
-    /// The bytes of such an entry make no sense.
+    /// The entry that raises the level is damaged.
     #[error("a change of the feature level is malformed at byte {at}")]
-    Malformed {
-        /// Where.
-        at: usize,
-    },
+    Malformed { at: usize },
 }
 
 impl From<MalformedCommand> for FeatureLevelError {
@@ -126,10 +109,7 @@ pub(crate) fn encode(level: u32) -> Bytes {
     Bytes::from(out)
 }
 
-/// Reads back what [`encode`] wrote.
-///
-/// # Errors
-/// For other bytes.
+/// Decodes a payload written by [`encode`].
 pub(crate) fn decode(payload: &[u8]) -> Result<u32, FeatureLevelError> {
     let mut reader = Reader::new(payload);
     match reader.u8()? {
@@ -145,8 +125,8 @@ pub(crate) fn decode(payload: &[u8]) -> Result<u32, FeatureLevelError> {
     }
 }
 
-/// The level to raise a cluster at `level` to, if there is one: the highest that all members know, of
-/// which `None` is one of whom that is not known now. `max` is the operator's limit; 0: none.
+/// Returns the highest level that all members support, if it is above `level`. A member's `None`
+/// means that its level is unknown. `max` is the operator's limit, or 0.
 pub(crate) fn next_level(
     level: u32,
     max: u32,
@@ -157,7 +137,7 @@ pub(crate) fn next_level(
     (next > level).then_some(next)
 }
 
-/// A member as far as a node knows it that is asked for a command of a higher level.
+/// A member's release and level, for explaining why a command is refused.
 pub(crate) struct MemberLevel<'a> {
     pub(crate) id: NodeId,
     /// The release that it runs.
@@ -166,7 +146,7 @@ pub(crate) struct MemberLevel<'a> {
     pub(crate) known: Option<u32>,
 }
 
-/// Says what a cluster waits for that runs below the level `needed`. `max` is this node's limit; 0: none.
+/// Explains why the cluster has not reached the level `needed`. `max` is this node's limit, or 0.
 pub(crate) fn waits_for<'a>(
     needed: u32,
     max: u32,

@@ -1,11 +1,9 @@
-//! The bytes in log entries and snapshots, kept for ever.
+//! Checks the encodings in log entries and snapshots against fixtures.
 //!
-//! `tests/fixtures/encodings-1.txt` holds one value of each kind as a release writes it whose cluster was
-//! never raised to another feature level; `encodings-2.txt` what there is beyond that. They must never be
-//! rewritten: logs and snapshots with such bytes are out there. If this test fails
-//! because one is read as something else, or not at all, the change is wrong. If it fails because one is
-//! written otherwise, that is right only under a new version of that encoding, with a file of its own
-//! beside the old one.
+//! `tests/fixtures/encodings-1.txt` has one value of each kind from a cluster whose level was never
+//! raised. `encodings-2.txt` has the later additions. Never rewrite them, because existing data
+//! contains these bytes. A change of encoding needs a new version and a new fixture, and must still
+//! read the old ones.
 
 use std::collections::BTreeMap;
 
@@ -93,7 +91,7 @@ fn head() -> Head {
     }
 }
 
-/// The same of a cluster whose feature level was raised.
+/// Returns the head of a cluster whose feature level was raised.
 fn raised_head() -> Head {
     Head {
         feature_level: 7,

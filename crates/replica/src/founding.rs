@@ -52,7 +52,6 @@ const ANSWER_AGE_MAX_US: u64 = 1_000_000;
 /// Invariant: it is one of the founders, or may join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Its id.
     pub node: NodeId,
     /// The cluster's name. Clusters of other names are none of its business.
     pub cluster_name: String,
@@ -69,7 +68,6 @@ pub struct Plan {
 /// The answer of a node that was asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// Its id.
     pub node: NodeId,
     /// The name of its cluster.
     pub cluster_name: String,

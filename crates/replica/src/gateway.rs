@@ -182,10 +182,8 @@ impl Gateway {
         output.witnesses.append(&mut self.witnesses);
     }
 
-    /// The session of `client`. Session commands run only for a client that is there.
-    ///
-    /// # Panics
-    /// If the client is gone: the caller has checked it.
+    /// Returns the session of a connected client. Panics if the client is gone, which the caller
+    /// must rule out.
     pub(crate) fn session(&mut self, client: ClientId) -> &mut Session {
         self.sessions
             .find_mut(client)

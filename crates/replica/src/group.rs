@@ -160,7 +160,7 @@ impl Group {
         self.raft.set_wall_ms(time_ms.unwrap_or(0));
     }
 
-    /// A connection to a peer stands: both ways of speaking to it start afresh.
+    /// Handles a new connection to a peer.
     pub(crate) fn peer_connected(&mut self, peer: NodeId, info: PeerInfo) {
         self.ask_for_clock(peer, info.feature_level);
         match self.members.contains_key(&peer) {
@@ -198,8 +198,8 @@ impl Group {
         self.held.iter().map(|(_, envelopes)| envelopes.len()).sum()
     }
 
-    /// The time by which a key counts as due on this node. Before the log's time is known, its own clock
-    /// has to do: a key that is due by it is looked at again when an entry tells the time.
+    /// Returns the time by which this node suspects that keys have expired. It uses the wall clock
+    /// until the log's time is known; such keys are then rechecked in the log.
     pub(crate) fn due_ms(&self) -> u64 {
         self.log_clock.time_ms().unwrap_or(self.now.wall_ms)
     }
@@ -298,8 +298,8 @@ impl Group {
         })
     }
 
-    /// As the leader, moves the log's time on when a key is due, so that keys go on time. Not during
-    /// CLIENT PAUSE: as in Redis, the data then stays as it is. Clients that wait are answered in time all the same.
+    /// As the leader, proposes an entry that advances the log's time when a key or wait is due.
+    /// During CLIENT PAUSE, only waits count.
     pub(crate) fn propose_time(&mut self, is_paused: bool) {
         let applied = self.consensus.applied;
         let is_under_way = self.time_entry.is_some_and(|index| index > applied);

@@ -1,7 +1,4 @@
-//! The head of a snapshot: all of the replicated state that is not a key.
-//!
-//! A snapshot is the state after one entry of the log. Its keys are blocks of the keyspace, which
-//! this crate does not look into; the head is what stands before them:
+//! The head of a snapshot: the replicated state apart from the keys.
 //!
 //! ```text
 //! u8  version (2; 1 if the feature level is that of the bootstrap record, and does not follow)
@@ -15,10 +12,10 @@
 //! u32 feature level      of version 2: by which rules entries are applied from here on
 //! ```
 //!
-//! Little-endian. Lists are in order of the node, so that equal states have equal heads.
+//! Numbers are little-endian. Lists are sorted by node, so that equal states have equal heads.
 //!
-//! A level is raised only when all members know it, and so the later version. Until then the version
-//! is 1, which the release before can read: a follower that runs it may need this snapshot.
+//! Version 1 is written until the feature level is first raised, because a follower on the previous
+//! release may need the snapshot.
 
 use std::collections::BTreeMap;
 
@@ -31,27 +28,26 @@ use crate::membership::{Roster, RosterError};
 
 const VERSION: u8 = 2;
 
-/// Of a state whose feature level was never raised.
+/// The version written until the feature level is first raised.
 const VERSION_NEVER_RAISED: u8 = 1;
 
-/// What a snapshot holds beside the keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
-    /// The last entry contained, the log's time after it, and who belonged to the group then.
+    /// The snapshot's log position, time and configuration.
     pub(crate) meta: SnapshotMeta,
     /// The record that the log began with.
     pub(crate) bootstrap: Bootstrap,
     /// The last batch of each gateway that was applied.
     pub(crate) gateways: BTreeMap<NodeId, LastBatch>,
-    /// Where each member's peers reach it, and the ids that are left.
+    /// The members' addresses and the next free id.
     pub(crate) roster: Roster,
-    /// How many keys there are, so that a snapshot which lacks blocks is noticed.
+    /// The number of keys, which reveals missing blocks.
     pub(crate) keys: u64,
     /// The rules by which entries are applied from here on.
     pub(crate) feature_level: u32,
 }
 
-/// The head of a snapshot cannot be used.
+/// The reason why a head cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HeadError {
     /// It was written by a later version.
@@ -59,25 +55,21 @@ pub(crate) enum HeadError {
         "the snapshot's head has version {0}, this program knows {VERSION}: run a newer quorate"
     )]
     Newer(u8),
-    /// The record in it that the log began with cannot be used.
+    /// The bootstrap record is invalid.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// Who belongs to the group cannot be read.
+    /// The configuration is invalid.
     #[error("the members in the snapshot's head cannot be read: {0}")]
     Members(#[from] ConfDecodeError),
-    /// Where its members are reached cannot be read.
+    /// The roster is invalid.
     #[error("the addresses in the snapshot's head cannot be read: {0}")]
     Roster(#[from] RosterError),
-    /// Its bytes make no sense.
     #[error("the snapshot's head is malformed at byte {at}")]
-    Malformed {
-        /// Where it was read.
-        at: usize,
-    },
+    Malformed { at: usize },
 }
 
 impl HeadError {
-    /// Whether a later version could read it.
+    /// Returns true if the head needs a newer release.
     pub(crate) fn is_newer(&self) -> bool {
         matches!(
             self,

@@ -1,7 +1,5 @@
-//! The payload of a Batch entry as a value: for checkers and tools, which read logs from outside.
-//!
-//! A replica reads batches record by record without copying (module `batch`); this is the same
-//! format as a whole, and back.
+//! Decodes and encodes whole batches, for checkers and tools. Replicas use the streaming reader in
+//! `batch`.
 
 use kv::CommandId;
 use raft::NodeId;
@@ -15,30 +13,28 @@ use crate::session::Watch;
 pub struct Batch<'a> {
     /// The node that holds the clients.
     pub gateway: NodeId,
-    /// How often that node had been started when it made the batch.
+    /// The gateway's start count when it made the batch.
     pub incarnation: u64,
-    /// 1 for the first batch of an incarnation, then without a gap.
+    /// Consecutive numbers from 1 within an incarnation.
     pub sequence: u64,
-    /// What is to be executed, in order.
+    /// The writes and transactions, in execution order.
     pub records: Vec<BatchRecord<'a>>,
 }
 
 /// One write, or one transaction with writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchRecord<'a> {
-    /// What WATCH saw, if this is a transaction: none of its commands is run unless every key still
-    /// has its version.
+    /// The watched keys, if this is a transaction. Its commands run only if none of them has
+    /// changed.
     pub watches: Option<Vec<WatchedKey<'a>>>,
-    /// The writes: exactly one, if this is no transaction.
+    /// The writes. There is exactly one outside a transaction.
     pub commands: Vec<LoggedCommand<'a>>,
 }
 
 /// A key and the version that WATCH saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchedKey<'a> {
-    /// Its database.
     pub db: u8,
-    /// The key.
     pub key: &'a [u8],
     /// The version, 0 if there was no such key.
     pub version: u64,
@@ -47,11 +43,9 @@ pub struct WatchedKey<'a> {
 /// One write as it stands in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedCommand<'a> {
-    /// Which command it is.
     pub id: CommandId,
-    /// The database it concerns.
     pub db: u8,
-    /// Its arguments, its name as the client typed it included.
+    /// The arguments, starting with the name as typed.
     pub args: Vec<&'a [u8]>,
 }
 
@@ -59,15 +53,12 @@ pub struct LoggedCommand<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed batch at byte {at}")]
 pub struct MalformedBatch {
-    /// Where the reader stood.
     pub at: usize,
 }
 
 impl<'a> Batch<'a> {
-    /// Reads the payload of a Batch entry.
-    ///
-    /// # Errors
-    /// If it is malformed anywhere. A replica executes what stands before that place.
+    /// Decodes a Batch entry's payload. Fails if any part is malformed, whereas a replica executes
+    /// the records before that part.
     pub fn decode(payload: &'a [u8]) -> Result<Batch<'a>, MalformedBatch> {
         let (header, mut reader) = BatchReader::open(payload)?;
         let mut records = Vec::new();

@@ -25,7 +25,7 @@ pub(crate) enum Kind {
     Watch,
     /// Forgets them.
     Unwatch,
-    /// In the table, and nothing runs it.
+    /// The command is in the table but has no implementation.
     Unsupported,
 }
 

@@ -1,9 +1,7 @@
-//! Where entries stand in the log on disk, in bytes of records.
+//! Byte positions of entries in the log on disk.
 //!
-//! The log holds more than entries: hard states, bases, truncations, and entries that were truncated.
-//! A cluster that does little but elect leaders fills its log with them. So what makes a snapshot due
-//! and what is kept behind one is measured by all records that were handed to the disk, not by the
-//! entries that came of it.
+//! The log also holds hard states, bases, truncations and truncated entries, and repeated elections
+//! can fill it with these. Compaction therefore measures all records, not only live entries.
 
 use std::collections::VecDeque;
 
@@ -11,20 +9,19 @@ use raft::LogIndex;
 use wal::format::record_bytes;
 use wal::{Record, RecordKind};
 
-/// A place in the log is the number of bytes handed to the disk before it. It counts from the first
-/// record that the disk held at the start.
+/// A *place* is a byte position, counted from the first record on disk at startup.
 #[derive(Debug, Default)]
 pub(crate) struct LogPlaces {
     /// The place of the next record.
     end: u64,
     /// The last entry of the log.
     last: LogIndex,
-    /// The places behind some entries, in order of both.
+    /// Sampled entries with the place after each, in ascending order.
     marks: VecDeque<(LogIndex, u64)>,
 }
 
 impl LogPlaces {
-    /// What the disk held at the start: see [`wal::GroupLog::places`], and its last entry.
+    /// Initializes the marks from [`wal::GroupLog::places`] and the last recovered index.
     pub(crate) fn recovered(&mut self, places: &[(u64, u64)], last: LogIndex) {
         self.end = places.first().map_or(0, |&(_, behind)| behind);
         self.last = last;
@@ -32,14 +29,14 @@ impl LogPlaces {
         self.marks = places.iter().map(mark).collect();
     }
 
-    /// The log begins, and ends for now, behind this entry.
+    /// Resets to an empty log after `last`.
     pub(crate) fn begin_behind(&mut self, last: LogIndex) {
         self.last = last;
         self.marks.clear();
         self.marks.push_back((last, self.end));
     }
 
-    /// Records go to the disk. Marks are made where so many bytes lie between them.
+    /// Accounts for written records, and adds a mark about every `apart` bytes.
     pub(crate) fn written(&mut self, records: &[Record], apart: u64) {
         for record in records {
             self.end += record_bytes(record.body.len() as u64);
@@ -61,7 +58,7 @@ impl LogPlaces {
         }
     }
 
-    /// Entries up to this one are gone.
+    /// Drops the marks up to `to`.
     pub(crate) fn cut(&mut self, to: LogIndex) {
         self.marks.retain(|&(index, _)| index > to);
     }
@@ -71,7 +68,7 @@ impl LogPlaces {
         self.end
     }
 
-    /// The place behind an entry, or a little before it.
+    /// Returns the place after an entry, rounded down to the nearest mark.
     pub(crate) fn behind(&self, index: LogIndex) -> u64 {
         if index >= self.last {
             return self.end;
@@ -80,7 +77,7 @@ impl LogPlaces {
         after.checked_sub(1).map_or(0, |mark| self.marks[mark].1)
     }
 
-    /// The last marked entry, up to this one, whose end is at this place or before.
+    /// Returns the last marked entry up to `index` that ends at or before `place`.
     pub(crate) fn entry_before(&self, place: u64, index: LogIndex) -> Option<LogIndex> {
         let fits = |&&(marked, at): &&(LogIndex, u64)| at <= place && marked <= index;
         let mark = self.marks.iter().take_while(fits).last();

@@ -23,7 +23,6 @@ use crate::membership::Roster;
 /// The state that is equal on all replicas.
 #[derive(Debug)]
 pub(crate) struct Machine {
-    /// The keyspace.
     pub(crate) store: Store,
     /// Per gateway, the last batch applied.
     gateways: BTreeMap<NodeId, LastBatch>,
@@ -74,8 +73,8 @@ impl Machine {
         }
     }
 
-    /// All of the state that is not a key, for a snapshot cut now; `None` before the bootstrap
-    /// record was applied: there is nothing to keep then.
+    /// Returns the state apart from the keys, for a snapshot. Returns `None` before the bootstrap
+    /// record is applied.
     pub(crate) fn head(&self, meta: SnapshotMeta) -> Option<Head> {
         Some(Head {
             meta,
@@ -120,7 +119,7 @@ impl Machine {
         Some(self.bootstrap.as_ref()?.members.clone())
     }
 
-    /// The founders of the cluster as voters: who belongs to it until an entry says otherwise.
+    /// Returns the initial configuration, in which the founders are the voters.
     pub(crate) fn founders(&self) -> ConfState {
         let founders = self.bootstrap.iter().flat_map(|record| &record.members);
         ConfState::of_voters(founders.map(|&(node, _)| node))
@@ -132,8 +131,8 @@ impl Machine {
         self.hash_with(self.store.state_hash())
     }
 
-    /// A hash of the same that takes no time: see [`Store::rolling_hash`]. What goes into it is
-    /// [`crate::consistency::SCHEME`].
+    /// Hashes the state in constant time; see [`Store::rolling_hash`]. A change of its inputs needs
+    /// a new [`crate::consistency::SCHEME`].
     pub(crate) fn rolling_hash(&self) -> u64 {
         self.hash_with(self.store.rolling_hash())
     }
@@ -156,7 +155,7 @@ impl Machine {
         hasher.finish()
     }
 
-    /// Begins an entry: its time becomes the log's, and keys that are due by it go.
+    /// Starts an entry: advances the log's time and expires the keys that are due.
     pub(crate) fn begin_entry(&mut self, index: LogIndex, time_ms: u64) {
         self.store.begin_entry(index.0, time_ms);
     }
@@ -178,7 +177,7 @@ impl Machine {
         }
     }
 
-    /// Changes to the rules of a higher level. Whether it is one.
+    /// Raises the feature level. Returns false if `level` is not higher.
     pub(crate) fn raise_feature_level(&mut self, level: u32) -> bool {
         let is_higher = level > self.feature_level();
         if is_higher {

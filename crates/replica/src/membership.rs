@@ -1,20 +1,18 @@
-//! Who belongs to the cluster, beside what Raft knows: where each member is reached, what is to
-//! become of it, and which ids were ever given away.
+//! Member data beyond Raft's configuration: addresses, pending changes and used ids.
 //!
-//! Raft's configuration says who votes. A [`Roster`] is what travels with it, as the context of every
-//! membership entry. Like the configuration it counts from the moment its entry stands in the log, and
-//! is undone if the entry is: a node may have to ask a voter for its vote before the entry that names
-//! the voter's address is committed.
+//! A [`Roster`] is the context of a membership entry. Like the configuration, it takes effect when
+//! the entry is appended, and is undone if the entry is truncated. A candidate may need a voter's
+//! address before that entry commits.
 //!
 //! # Ids
-//! An id is given once. `next_id` rises with every addition and is never taken back, so that a node
-//! which was removed, or lost its disk, cannot come back as a voter that has forgotten what it promised
-//! (raft-rs and others had to learn it: openraft issue 2002, swarmkit issue 1815).
+//! `next_id` only increases, so no id is used twice. A node that was removed or lost its disk
+//! cannot return as a voter that has forgotten its votes (openraft issue 2002, swarmkit issue
+//! 1815).
 //!
 //! # Wishes
-//! Some changes take several entries with waiting in between: a new node votes when it has caught up,
-//! a voter that is removed is a learner first. What is still to be done stands in the roster, so that
-//! whoever leads goes on with it.
+//! Some changes take several entries: a new node must catch up before it votes, and a voter is
+//! demoted before its removal. The roster stores the remaining step as a *wish*, so that any leader
+//! can continue it.
 
 use std::collections::BTreeMap;
 
@@ -29,39 +27,38 @@ const VERSION: u8 = 1;
 /// The longest address of a member, in bytes.
 pub(crate) const ADDRESS_BYTES_MAX: usize = 256;
 
-/// Members with their addresses, and the ids that are left.
+/// The members' addresses and pending changes, and the next free id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Roster {
-    /// Those that Raft's configuration names, and perhaps some that it has dropped since: leaving a
-    /// joint configuration brings no roster of its own.
+    /// The configuration's members. It may include former ones, because the entry that leaves a
+    /// joint configuration has no roster.
     pub(crate) members: BTreeMap<NodeId, Enrolled>,
     /// The least id that was never given to a node. It never falls.
     pub(crate) next_id: u64,
 }
 
-/// What the roster says of a member.
+/// One member's entry in the roster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Enrolled {
-    /// Where the other nodes reach it: `host:port`.
+    /// The peer address, as `host:port`.
     pub(crate) peer_addr: String,
-    /// The number that its data directory drew before it asked for an id: who asks again with the
-    /// same gets the same id. 0: it was added by somebody else, or at the birth of the cluster.
+    /// The token of the member's join request, so that a retry gets the same id. 0 for a founder or
+    /// a member added by an operator.
     pub(crate) token: u64,
-    /// What is still to be done.
     pub(crate) wish: Wish,
 }
 
-/// What is to become of a member, and is the leader's to do.
+/// A pending change of a member, which the leader carries out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Wish {
-    /// Nothing.
+    /// No change.
     #[default]
     Stay,
-    /// It is to vote, as soon as it has caught up.
+    /// Promote the member once it has caught up.
     Vote,
-    /// It is to vote in the place of this member, as soon as it has caught up.
+    /// Give the member this node's vote once it has caught up.
     Replace(NodeId),
-    /// It is to go.
+    /// Remove the member.
     Leave,
 }
 
@@ -74,7 +71,6 @@ pub(crate) enum RosterError {
         "a change of members is written in version {0}, this program knows {VERSION}: run a newer quorate"
     )]
     Newer(u8),
-    /// Its bytes make no sense.
     #[error("a change of members is malformed: {0}")]
     Malformed(#[from] MalformedCommand),
 }
@@ -96,13 +92,12 @@ impl Roster {
         Roster { members, next_id }
     }
 
-    /// Where a member is reached.
     pub(crate) fn address(&self, id: NodeId) -> Option<&str> {
         let enrolled = self.members.get(&id)?;
         Some(enrolled.peer_addr.as_str())
     }
 
-    /// The member that is reached there; of two, the newer one, which takes the other's place.
+    /// Returns the member at this address. During a replacement, returns the newer one.
     pub(crate) fn at_address(&self, peer_addr: &str) -> Option<NodeId> {
         let mut members = self.members.iter().rev();
         members
@@ -110,7 +105,7 @@ impl Roster {
             .map(|(id, _)| *id)
     }
 
-    /// The member whose data directory drew this number.
+    /// Returns the member that joined with this token.
     pub(crate) fn with_token(&self, token: u64) -> Option<NodeId> {
         let mut members = self.members.iter();
         members
@@ -118,7 +113,7 @@ impl Roster {
             .map(|(id, _)| *id)
     }
 
-    /// The member that is to vote in the place of `old`.
+    /// Returns the member that will replace `old`.
     pub(crate) fn replacement_of(&self, old: NodeId) -> Option<NodeId> {
         let mut members = self.members.iter();
         members
@@ -126,7 +121,6 @@ impl Roster {
             .map(|(id, _)| *id)
     }
 
-    /// What is still to be done with a member.
     pub(crate) fn wish(&self, id: NodeId) -> Wish {
         let enrolled = self.members.get(&id);
         enrolled.map_or(Wish::Stay, |enrolled| enrolled.wish)
@@ -155,10 +149,7 @@ impl Roster {
         Bytes::from(out)
     }
 
-    /// Reads back what [`encode`](Self::encode) wrote.
-    ///
-    /// # Errors
-    /// For bytes that are no roster, or one of a later version.
+    /// Decodes bytes written by [`encode`](Self::encode).
     pub(crate) fn decode(bytes: &[u8]) -> Result<Roster, RosterError> {
         let mut reader = Reader::new(bytes);
         match reader.u8()? {
@@ -206,34 +197,34 @@ pub(crate) struct Rosters {
 }
 
 impl Rosters {
-    /// The one in effect: the latest in the log, or else the one applied.
+    /// Returns the roster in force: the latest in the log, or else `applied`.
     pub(crate) fn latest<'a>(&'a self, applied: &'a Roster) -> &'a Roster {
         self.later.last().map_or(applied, |(_, roster)| roster)
     }
 
-    /// Whether there is none.
+    /// Returns true if all rosters in the log are applied.
     pub(crate) fn is_settled(&self) -> bool {
         self.later.is_empty()
     }
 
-    /// The entry at `index` stands in the log.
+    /// Adds the roster of the entry at `index`.
     pub(crate) fn append(&mut self, index: LogIndex, roster: Roster) {
         self.truncate_from(index);
         self.later.push((index, roster));
     }
 
-    /// The entries from `index` on do not, any more.
+    /// Drops the rosters from `index` on.
     pub(crate) fn truncate_from(&mut self, index: LogIndex) {
         self.later.retain(|(at, _)| *at < index);
     }
 
-    /// Everything up to `index` is applied.
+    /// Drops the rosters up to `index`, which are now applied.
     pub(crate) fn applied(&mut self, index: LogIndex) {
         self.later.retain(|(at, _)| *at > index);
     }
 }
 
-/// Whether an address can be the one at which other nodes reach a member: a host and a port.
+/// Returns true if `text` is a `host:port` that peers could dial.
 pub(crate) fn is_address(text: &str) -> bool {
     let Some((host, port)) = text.rsplit_once(':') else {
         return false;

@@ -1,4 +1,4 @@
-//! What replicas say to each other: Raft's messages, and batches on their way to the leader.
+//! Messages between replicas.
 
 use bytes::Bytes;
 use raft::{LogIndex, NodeId, Term};
@@ -9,13 +9,13 @@ use crate::log_clock::{ClockRequest, ClockResponse};
 /// A message between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerMessage {
-    /// The algorithm's own.
+    /// A message of the Raft algorithm.
     Raft(raft::Message),
-    /// A gateway hands a batch to the node it takes for the leader.
+    /// A gateway sends a batch to the presumed leader.
     Forward(Forward),
     /// The answer if that node did not append it.
     ForwardRefused(ForwardRefused),
-    /// A replica tells what it has found its state to be.
+    /// A replica reports the hash of its state.
     StateHash(StateHash),
     /// A replica asks for the clocks of another.
     ClockRequest(ClockRequest),
@@ -37,19 +37,18 @@ pub enum PeerMessage {
     Copies(Copies),
 }
 
-/// A follower asks the leader on which disks the log is, up to an entry, and wants to be told when that
-/// changes.
+/// A follower subscribes to the members' durable indexes, up to `until`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AskCopies {
     /// The last entry that its clients wait for.
     pub until: LogIndex,
 }
 
-/// How far the disks of the members are, as the leader knows it.
+/// The members' durable indexes, as the leader knows them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Copies {
-    /// Members that answer the leader, itself included, and the last entry on the disk of each: at most
-    /// [`AskCopies::until`].
+    /// Each responsive member, including the leader, with its last durable index. The index is
+    /// capped at [`AskCopies::until`].
     pub held: Vec<(NodeId, LogIndex)>,
 }
 
@@ -84,36 +83,34 @@ pub struct Subscribers {
 /// A node stops soon: leadership is not handed to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stopping {
-    /// Clients of the sender still wait for answers. While they do, others that stop do not leave.
+    /// True if the sender's clients still wait for replies. Other stopping nodes stay until they
+    /// have them.
     pub has_waiting_clients: bool,
 }
 
 /// A batch on its way from its gateway to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forward {
-    /// The term in which the gateway takes the receiver for the leader.
+    /// The term in which the gateway believes that the receiver leads.
     pub term: Term,
     /// The encoded batch (see [the crate](crate#exactly-once)), appended as it is.
     pub batch: Bytes,
 }
 
-/// A batch was not appended by the node it was forwarded to, and never will be because of that
-/// forward: the gateway may hand it to another leader.
+/// The definite refusal of one [`Forward`]. The gateway may send the batch to another leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForwardRefused {
     /// The term of the gateway's [`Forward`].
     pub term: Term,
     /// The incarnation of the gateway that sent the batch.
     pub incarnation: u64,
-    /// The batch's sequence number.
     pub sequence: u64,
-    /// Why.
     pub reason: Refusal,
     /// The leader that the refusing node knows, if any.
     pub leader: Option<NodeId>,
 }
 
-/// Why a forwarded batch was refused.
+/// The reason why a forwarded batch was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// The receiver does not lead.
@@ -122,6 +119,6 @@ pub enum Refusal {
     Busy,
     /// The leader's disk is full.
     DiskFull,
-    /// The bytes are no batch of the sender's.
+    /// The payload is not a valid batch of the sender.
     Malformed,
 }

@@ -4,18 +4,15 @@ use raft::Role;
 
 use crate::replica::Replica;
 
-/// What a replica can be watched by. Counters count from the start of the process.
+/// A replica's metrics. Counters start at 0 with the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Metrics {
     /// The term this node is in.
     pub term: u64,
-    /// Its role.
     pub role: Role,
     /// The leader it knows, 0 for none.
     pub leader: u64,
-    /// The last committed index.
     pub commit_index: u64,
-    /// The last applied index.
     pub applied_index: u64,
     /// The last index of the log.
     pub last_index: u64,
@@ -23,16 +20,15 @@ pub struct Metrics {
     pub first_index: u64,
     /// The last index that the newest snapshot of this node contains, 0 for none.
     pub snapshot_index: u64,
-    /// Its size.
+    /// The size of the newest snapshot.
     pub snapshot_bytes: u64,
-    /// When it was finished, or, of one that was there at the start, its own time; ms since the Unix
-    /// epoch.
+    /// Its completion time in Unix milliseconds, or the state's time for a loaded snapshot.
     pub snapshot_wall_ms: u64,
     /// Bytes of the entries applied since it was cut.
     pub log_bytes_since_snapshot: u64,
-    /// Whether one is asked for or being written.
+    /// True if a snapshot is requested or being written.
     pub snapshot_running: bool,
-    /// Whether the last one failed.
+    /// True if the last snapshot failed.
     pub snapshot_failed: bool,
     /// Snapshots of this node that became durable.
     pub snapshots_taken: u64,
@@ -44,7 +40,7 @@ pub struct Metrics {
     pub feature_level_known: u64,
     /// How often the leader changed.
     pub leader_changes: u64,
-    /// Voters that a connection stands to, this node included.
+    /// Connected voters, including this node.
     pub members_connected: u64,
     /// Voters.
     pub members: u64,
@@ -99,7 +95,7 @@ pub struct Metrics {
     pub keyspace_hits: u64,
     /// Reads that did not.
     pub keyspace_misses: u64,
-    /// Whether writes are refused for lack of disk space.
+    /// True while writes are refused for lack of disk space.
     pub disk_full: bool,
     /// The newest entry after which a majority was found to have this node's data.
     pub state_agreed_index: u64,
@@ -112,7 +108,7 @@ pub struct Metrics {
     pub clock_off_ms: i64,
     /// Members whose wall clocks are more than a second off it.
     pub clocks_off: u64,
-    /// Whether reads can be served now.
+    /// True if the node can serve reads now.
     pub ready: bool,
 }
 

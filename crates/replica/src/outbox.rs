@@ -1,17 +1,14 @@
-//! The way of writes into the log: batches, their sequence, and handing them to the leader until
-//! they are applied.
+//! Gathers writes into batches and sends them to the leader until they are applied.
 //!
-//! A batch is numbered when it is first handed over, kept until this node's own replica has applied
-//! it, and handed over again whenever it may have been lost: to a new leader, after the connection
-//! to the leader was restored, after a refusal, after a gap showed. The state machine applies each
-//! number once (see [`crate::machine`]), so handing over too often costs bytes and nothing else.
+//! A batch gets its sequence number when it is first sent, and is kept until this node applies it.
+//! It is resent whenever it may be lost: after a leader change, a reconnect, a refusal or a gap.
+//! The state machine applies each number once (see [`crate::machine`]), so duplicates are harmless.
 //!
-//! A new leader may have inherited a copy. So a batch is handed over again only after this node has applied an
-//! entry of that leader's term. Otherwise each leader that fails to commit would leave one more copy
-//! of every batch, and the next one would have still more to replicate before it can commit.
+//! A new leader may have inherited a copy. A batch is therefore resent only after this node has
+//! applied an entry of that leader's term. Otherwise each leader that fails to commit would add
+//! another copy, leaving its successor even more to replicate.
 //!
-//! Clients are answered in the order of the batches, whatever becomes of each: a batch that was
-//! refused for certain waits until those before it are answered.
+//! Clients are answered in batch order. Even a refused batch waits until earlier ones are answered.
 
 use std::collections::VecDeque;
 
@@ -31,9 +28,8 @@ use crate::plan::Plan;
 pub(crate) struct Outbox {
     node: NodeId,
     incarnation: u64,
-    /// The number of the next batch that is handed over for the first time.
+    /// The number for the next batch that is sent for the first time.
     next_sequence: u64,
-    /// The batch being gathered.
     gathering: Gathering,
     /// Batches that are closed and not applied, oldest first.
     /// Invariant: the numbered ones come first, without a gap.
@@ -46,19 +42,19 @@ pub(crate) struct Outbox {
     last_applied: u64,
     /// The number of unapplied batches that `target` has been sent.
     handed: usize,
-    /// The leader, and its term, that batches are handed to.
+    /// The leader that receives batches, and its term.
     target: Option<(NodeId, Term)>,
     /// The time at which a batch was last applied or sent again.
     progress_us: u64,
-    /// Hand over again if nothing is applied for so long. Doubles each time nothing was, up to
-    /// [`PATIENCE_GROWTH_MAX`] times the least.
+    /// The resend timeout. It doubles after each timeout, up to [`PATIENCE_GROWTH_MAX`] times its
+    /// minimum.
     patience_us: u64,
     patience_least_us: u64,
-    /// From the next tick on, hand over again from this sequence on: it was refused or skipped.
+    /// The next tick resends from this sequence, which was refused or skipped.
     rewind: Option<u64>,
-    /// True while the log that `target` inherited is not applied here: nothing is handed over again.
+    /// Blocks resending until this node has applied the log that `target` inherited.
     awaits_inherited: bool,
-    /// `target` said that it does not lead (any more): nothing is handed to it.
+    /// True if `target` has said that it is not the leader. Nothing more is sent to it.
     target_resigned: bool,
     /// `target` said that its disk is full, and nothing of ours has been applied since.
     target_disk_full: bool,
@@ -69,9 +65,8 @@ pub(crate) struct Outbox {
 /// See [`Outbox::patience_us`].
 const PATIENCE_GROWTH_MAX: u64 = 8;
 
-/// Bytes of batches that are handed over and not applied beyond which no more are. It bounds what is
-/// handed over again when the leader changes, all in one turn, and what stands before the heartbeats
-/// on the connection to the leader: a backlog must not keep them from it.
+/// The limit on bytes sent but not applied. It bounds the burst after a leader change, and keeps a
+/// backlog from delaying heartbeats on the same connection.
 const HANDED_BYTES_MAX: u64 = 4 << 20;
 
 /// The batch that commands are being added to.
@@ -87,7 +82,7 @@ pub(crate) struct Gathering {
 
 #[derive(Debug)]
 struct Unapplied {
-    /// Its number, once it has been handed over; 0 before.
+    /// Zero until the batch is first sent.
     sequence: u64,
     /// Bytes of all batches that were closed before it.
     offset: u64,
@@ -109,16 +104,16 @@ struct Unapplied {
 enum Payload {
     /// Not numbered: the header is not written.
     Open(Vec<u8>),
-    /// As it enters the log.
+    /// Numbered and ready for the log.
     Sealed(Bytes),
 }
 
 /// The result of looking up an applied batch.
 #[derive(Debug)]
 pub(crate) enum OwnBatch {
-    /// It was the oldest unapplied one; its plan makes the replies, if they are still wanted.
+    /// The oldest unapplied batch. Has a plan if its clients still wait for replies.
     Next(Option<Plan>),
-    /// It is not known here (any more).
+    /// The outbox does not hold the batch.
     Unknown,
 }
 
@@ -129,7 +124,7 @@ impl Gathering {
         }
     }
 
-    /// The batch's bytes, to add a record to.
+    /// Returns the buffer to append a record to.
     pub(crate) fn records(&mut self) -> &mut Vec<u8> {
         self.begin();
         &mut self.payload
@@ -169,7 +164,6 @@ impl Outbox {
         }
     }
 
-    /// The batch being gathered.
     pub(crate) fn gathering(&mut self) -> &mut Gathering {
         &mut self.gathering
     }
@@ -229,7 +223,7 @@ impl Outbox {
         self.closed_bytes += bytes as u64;
     }
 
-    /// Takes note of who leads. A change means that everything unapplied is handed over again.
+    /// Records the leader. After a change, all unapplied batches are resent.
     pub(crate) fn set_leader(&mut self, leader: Option<NodeId>, term: Term) {
         let target = leader.map(|leader| (leader, term));
         if target != self.target {
@@ -253,9 +247,8 @@ impl Outbox {
         }
     }
 
-    /// Hands what has not been handed over to the leader: into this replica's own log if it leads,
-    /// as messages otherwise. `time_ms` is the log's time: while this replica leads and does not know it,
-    /// nothing is handed over. Returns how many batches were handed over again.
+    /// Proposes unsent batches if this node leads, or forwards them otherwise. A leader proposes
+    /// nothing until it knows the log time, `time_ms`. Returns the number of batches resent.
     pub(crate) fn hand_over(
         &mut self,
         raft: &mut Raft,
@@ -310,8 +303,8 @@ impl Outbox {
         again
     }
 
-    /// A batch of this gateway and incarnation is being applied. It is the oldest unapplied one,
-    /// unless an earlier incarnation's table survived it.
+    /// Records that a batch of this gateway and incarnation is being applied. It is normally the
+    /// oldest unapplied one.
     pub(crate) fn applied(&mut self, sequence: u64, now_us: u64) -> OwnBatch {
         self.last_applied = self.last_applied.max(sequence);
         let is_next = self
@@ -332,10 +325,9 @@ impl Outbox {
         OwnBatch::Next(batch.plan)
     }
 
-    /// A snapshot has replaced the state: it contains this gateway's batches up to `sequence`. What
-    /// they came to is not known here, so their clients get no replies but an error that says so.
-    /// What the snapshot does not contain is handed over again: it may have been in the log that the
-    /// snapshot replaced.
+    /// Handles an installed snapshot that contains this gateway's batches up to `sequence`. Their
+    /// replies are unknown here, so their clients get an error that says so. Later batches are
+    /// resent, because the snapshot may have replaced the log that held them.
     pub(crate) fn contained(
         &mut self,
         sequence: u64,
@@ -364,7 +356,6 @@ impl Outbox {
         self.last_applied
     }
 
-    /// The number of the next batch that is handed over for the first time.
     pub(crate) fn next_sequence(&self) -> u64 {
         self.next_sequence
     }
@@ -376,12 +367,12 @@ impl Outbox {
             .any(|batch| batch.sequence == sequence)
     }
 
-    /// A batch of this gateway was skipped, because one before it is not in the log.
+    /// Schedules a resend after a batch was skipped because its predecessor is not in the log.
     pub(crate) fn gap(&mut self) {
         self.rewind = Some(0);
     }
 
-    /// The leader did not append a batch.
+    /// Handles the leader's refusal of a batch.
     pub(crate) fn refused(&mut self, from: NodeId, refusal: &ForwardRefused) {
         let in_force = self.target == Some((from, refusal.term));
         if refusal.incarnation != self.incarnation || !in_force {
@@ -397,7 +388,7 @@ impl Outbox {
         };
         let failure = match refusal.reason {
             Refusal::NotLeader => {
-                // A node leads a term once or never: only another term brings it back.
+                // A node never regains leadership within the same term.
                 self.target_resigned = true;
                 return;
             }
@@ -419,12 +410,12 @@ impl Outbox {
             // The notes may be the part that is too large, and would block every later batch.
             batch.notes.clear();
         }
-        // Its number is spent: it stays without its commands, so that those behind it have no gap.
+        // Keep the batch without its commands, so that the sequence has no gap.
         self.unapplied_bytes -= batch.drop_commands();
         self.refused_count += usize::from(batch.plan.is_some());
     }
 
-    /// Takes out the plan of a batch that was refused for certain, once all before it are answered.
+    /// Takes the plan of a definitely refused batch, once all earlier batches are answered.
     pub(crate) fn take_refused(&mut self) -> Option<(Plan, Failure)> {
         if self.refused_count == 0 {
             return None;
@@ -439,7 +430,7 @@ impl Outbox {
         batch.plan.take().map(|plan| (plan, failure))
     }
 
-    /// Looks at deadlines and lost batches. Appends the plans to be failed, and why.
+    /// Checks deadlines and resends lost batches. Appends failed plans to `failed`.
     pub(crate) fn tick(&mut self, now_us: u64, failed: &mut Vec<(Plan, Failure)>) {
         self.expire(now_us, failed);
         self.resend_lost(now_us);
@@ -448,7 +439,7 @@ impl Outbox {
     /// Arranges for batches that may be lost to be handed over again.
     pub(crate) fn resend_lost(&mut self, now_us: u64) {
         if self.target.is_none_or(|(leader, _)| leader == self.node) {
-            // What stands in this node's own log cannot be lost while it leads.
+            // A leader cannot lose entries from its own log.
             self.rewind = None;
             return;
         }
@@ -467,8 +458,8 @@ impl Outbox {
         }
     }
 
-    /// Answers batches whose deadline has passed: those handed over stay, their number must not be
-    /// missing; those never handed over go, except for their notes.
+    /// Fails batches whose deadline has passed. Sent batches stay, to avoid a gap in the sequence.
+    /// Unsent batches are dropped, except for their notes.
     fn expire(&mut self, now_us: u64, failed: &mut Vec<(Plan, Failure)>) {
         let mut dropped = 0;
         for batch in &mut self.unapplied {
@@ -521,7 +512,7 @@ impl Unapplied {
         freed
     }
 
-    /// A proposal was refused before it was ever handed over: its number stays free.
+    /// Releases the number of a batch that was refused before it was ever sent.
     fn unnumber_if_never_handed(&mut self) {
         if self.hands == 0 {
             self.sequence = 0;
@@ -530,7 +521,7 @@ impl Unapplied {
 }
 
 impl Payload {
-    /// The bytes with the header written, shared from now on.
+    /// Writes the header and returns the bytes, which are shared from then on.
     fn seal(&mut self, header: &BatchHeader) -> Bytes {
         match self {
             Payload::Sealed(bytes) => bytes.clone(),

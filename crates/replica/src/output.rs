@@ -15,17 +15,16 @@ use crate::witness::Witness;
 pub struct Output {
     /// Messages to send now, in order per peer.
     pub messages: Vec<(NodeId, PeerMessage)>,
-    /// Writes for the log on disk, in order. When one is durable, say so by
-    /// [`crate::Replica::persisted`].
+    /// Log writes, in order. Report each with [`crate::Replica::persisted`] once it is durable.
     pub writes: Vec<Write>,
     /// Entries to read back from the log on disk, answered by [`crate::Replica::entries_read`].
     pub entry_reads: Vec<ReadEntries>,
-    /// A snapshot to be written, beside everything else. When it is durable under its final name,
-    /// say so by [`crate::Replica::snapshot_written`]; if that fails, by
+    /// A snapshot to write in the background. Report the result with
+    /// [`crate::Replica::snapshot_written`], once it is durable under its final name, or with
     /// [`crate::Replica::snapshot_failed`].
     pub snapshot: Option<Snapshot>,
-    /// Followers that lag behind the log, each to be sent the newest snapshot. When the transfer has
-    /// ended, one way or the other, say so by [`crate::Replica::snapshot_sent`].
+    /// Followers that need the newest snapshot. Report each outcome with
+    /// [`crate::Replica::snapshot_sent`].
     pub send_snapshots: Vec<SendSnapshot>,
     /// Requests for snapshot files. [`crate::Replica::answer_backup`] answers each.
     pub backups: Vec<BackupRequest>,
@@ -39,7 +38,7 @@ pub struct Output {
     pub membership: Option<Membership>,
     /// A client asked this node to stop.
     pub shutdown: Option<Shutdown>,
-    /// The replica cannot go on: say why and exit. Nothing more is to be sent.
+    /// A fatal error. Report it and exit without sending anything more.
     pub fatal: Option<String>,
     /// Proof that this node has lost entries that it acknowledged. It must stop for good, and send nothing more.
     pub outdated: Option<Refused>,

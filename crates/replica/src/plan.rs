@@ -10,7 +10,7 @@ use crate::encoding::{encoded_length, push_command};
 use crate::session::Watch;
 use kv::CommandId;
 
-/// One step of a plan. What a step needs beyond its length stands in the plan's buffer.
+/// One step of a plan. Its data, of `length` bytes, is in the plan's buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// The steps that follow are this client's.
@@ -23,18 +23,18 @@ pub(crate) enum Step {
     Session { length: u32 },
     /// A reply that was known when the command arrived: its bytes.
     Literal { length: u32 },
-    /// EXEC of a transaction with writes: they and what it watches are the next record of the batch,
-    /// and the next `steps` steps are its commands.
+    /// An EXEC with writes. The batch's next record holds its watches and writes, and the next
+    /// `steps` steps are its commands.
     LoggedExec { steps: u32 },
-    /// EXEC of a transaction without a write: what it watches, encoded as in a batch. The next
+    /// An EXEC without writes. Its data holds the watches, encoded as in a batch, and the next
     /// `steps` steps are its commands.
     ///
-    /// The watches are here and not left in the session, because commands behind this one, already
-    /// cut while it waits, may end what the session watches.
+    /// The watches are copied from the session, because later pipelined commands may clear them
+    /// while this step waits.
     ReadExec { steps: u32, length: u32 },
     /// The client's run ends here.
     EndRun,
-    /// The client is to be disconnected.
+    /// Disconnects the client.
     Close,
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct Plan {
     client: Option<ClientId>,
 }
 
-/// A place in a plan, to move what was added behind it.
+/// A position in a plan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mark {
     /// The next step.
@@ -138,7 +138,7 @@ impl Plan {
         self.push(client, Step::Close);
     }
 
-    /// Moves all that stands behind `mark` to the end of `other`.
+    /// Moves everything after `mark` to the end of `other`.
     pub(crate) fn move_tail(&mut self, mark: Mark, other: &mut Plan) {
         other.steps.extend(self.steps.drain(mark.step..));
         other.buffer.extend(self.buffer.drain(mark.byte..));
@@ -155,7 +155,7 @@ impl Plan {
         self.client = None;
     }
 
-    /// Adds another plan behind this one.
+    /// Appends another plan.
     pub(crate) fn append(&mut self, other: Plan) {
         self.steps.extend(other.steps);
         self.buffer.extend(other.buffer);
@@ -194,7 +194,7 @@ mod tests {
         generation: 1,
     };
 
-    /// What a plan does, with the clients named where they change.
+    /// Describes a plan as text.
     fn told(plan: &Plan) -> String {
         let mut byte = 0;
         let mut words = Vec::new();

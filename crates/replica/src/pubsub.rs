@@ -1,9 +1,8 @@
-//! Who on this node is subscribed to what, and the delivery of messages.
+//! This node's subscriptions, and message delivery.
 //!
-//! A PUBLISH is an entry of the log; every replica hands it to its own subscribers when it applies
-//! the entry. So every node knows only its own clients' subscriptions, all subscribers see messages
-//! in one order, and a client that is connected when the entry is applied gets each message once.
-//! What a client misses while it is away is gone, as with Redis.
+//! PUBLISH is a log entry, and each replica delivers it to its own subscribers when it applies it.
+//! All subscribers therefore see each message once and in the same order. As in Redis, a
+//! disconnected client misses messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +13,7 @@ use resp::{Encoder, Protocol};
 use crate::config::ClientId;
 use crate::session::{Session, Sessions};
 
-/// What a subscription names.
+/// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Topic {
     /// A channel: SUBSCRIBE, PUBLISH.
@@ -26,8 +25,7 @@ pub(crate) enum Topic {
     ShardChannel,
 }
 
-/// Subscriptions of this node's clients. The sessions hold the same facts by client
-/// ([`PubSub::subscribe`] and its kin keep both), so that neither side is ever searched.
+/// Subscribers by channel. Each session holds the reverse index, and these methods update both.
 ///
 /// Invariant: no set of listeners is empty.
 #[derive(Debug, Default)]
@@ -115,17 +113,17 @@ impl PubSub {
         delivered
     }
 
-    /// What is subscribed to at all, in order.
+    /// Returns the subscribed names in order.
     pub(crate) fn names(&self, topic: Topic) -> impl Iterator<Item = &[u8]> {
         self.listeners(topic).keys().map(|name| &name[..])
     }
 
-    /// How many different things are subscribed to.
+    /// Returns the number of distinct subscribed names.
     pub(crate) fn name_count(&self, topic: Topic) -> usize {
         self.listeners(topic).len()
     }
 
-    /// How many clients are subscribed to one of them.
+    /// Returns the number of subscribers to `name`.
     pub(crate) fn listener_count(&self, topic: Topic, name: &[u8]) -> usize {
         self.listeners(topic).get(name).map_or(0, BTreeSet::len)
     }

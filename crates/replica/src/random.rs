@@ -8,12 +8,10 @@ pub(crate) struct Random {
 }
 
 impl Random {
-    /// A generator whose whole sequence follows from `seed`.
     pub(crate) fn new(seed: u64) -> Self {
         Random { state: seed }
     }
 
-    /// The next 64 bits.
     pub(crate) fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.state;

@@ -1,7 +1,6 @@
-//! Reads: gathered, confirmed by a read index, run when this replica has applied so far.
+//! Pending reads, which run once their read index is confirmed and applied.
 //!
-//! All runs of reads that arrive in one turn share one read index (thesis 6.4): a leader confirms
-//! that it still leads after they arrived, and tells how far its log was committed then.
+//! All reads that arrive in one turn share a read index (thesis, section 6.4).
 
 use std::collections::VecDeque;
 
@@ -11,7 +10,7 @@ use raft::{LogIndex, Raft, ReadToken};
 use crate::errors::Failure;
 use crate::plan::Plan;
 
-/// Runs of reads on their way.
+/// The queue of pending reads.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     /// The reads of this turn.
@@ -36,8 +35,8 @@ struct Waiting {
 enum Stage {
     /// No leader has been asked.
     Unasked,
-    /// A leader was asked, by this token; what piled up without a leader shares one. Raft asks
-    /// again by itself if the question may be lost, and says so if it never will be answered.
+    /// A read index was requested under this token. Raft retries the request, and reports if it
+    /// fails for good.
     Asked(ReadToken),
     /// The reads may run when this index has been applied.
     Confirmed(LogIndex),
@@ -59,7 +58,7 @@ impl Reads {
         self.waiting.len()
     }
 
-    /// Closes the gathering of this turn, and asks for what has not been asked.
+    /// Queues this turn's reads, and requests a read index for all that need one.
     pub(crate) fn ask(&mut self, raft: &mut Raft, now_us: u64, timeout_us: u64) {
         if !self.gathering.is_empty() {
             let plan = std::mem::take(&mut self.gathering);
@@ -89,7 +88,7 @@ impl Reads {
         }
     }
 
-    /// Asks for a read index on behalf of all that has not been asked for, if there is a leader.
+    /// Requests one read index for all `Unasked` reads, if a leader is known.
     fn ask_for_all(&mut self, raft: &mut Raft) {
         let token = ReadToken(self.last_token + 1);
         if raft.read_index(token).is_err() {
@@ -111,7 +110,7 @@ impl Reads {
         self.answered(token, Stage::Confirmed(index));
     }
 
-    /// A question will not be answered: the leader stepped down.
+    /// Marks the reads of a failed request for a retry.
     pub(crate) fn refused(&mut self, token: ReadToken) {
         self.answered(token, Stage::Unasked);
     }
@@ -124,8 +123,8 @@ impl Reads {
         }
     }
 
-    /// The rest of a run may go on: its client has taken the replies that were made. It is read later than
-    /// was confirmed, which is no less true.
+    /// Queues the rest of a run after its client has taken the earlier replies. Reading at a later
+    /// index is still linearizable.
     pub(crate) fn go_on(&mut self, rest: Plan) {
         self.begun.push_back(rest);
     }
@@ -150,13 +149,13 @@ impl Reads {
         self.waiting.remove(ready).map(|waiting| waiting.plan)
     }
 
-    /// Takes out all that has not begun, to be failed.
+    /// Moves all waiting reads to `failed`.
     pub(crate) fn give_up(&mut self, failure: Failure, failed: &mut Vec<(Plan, Failure)>) {
         let waiting = self.waiting.drain(..);
         failed.extend(waiting.map(|waiting| (waiting.plan, failure)));
     }
 
-    /// Asks what has not been asked, and appends the plans whose deadline has passed.
+    /// Moves overdue reads to `failed`, and retries those without a request.
     pub(crate) fn tick(&mut self, raft: &mut Raft, now_us: u64, failed: &mut Vec<(Plan, Failure)>) {
         while self
             .waiting
@@ -182,7 +181,7 @@ mod tests {
 
     const TIMEOUT_US: u64 = 1_000;
 
-    /// A replica's Raft that knows no leader (of three), or leads (alone).
+    /// Returns a leader for a group of one, or otherwise a node that knows no leader.
     fn raft(members: u64) -> Raft {
         let config = raft::Config::new(raft::NodeId(1), (1..=members).map(raft::NodeId));
         let mut raft = Raft::new(config, raft::Recovered::default()).expect("valid");
@@ -194,7 +193,7 @@ mod tests {
         raft
     }
 
-    /// Carries out what Raft wants done on its disk; what it says of reads is dropped.
+    /// Drains Raft, completing its writes, and returns the confirmed reads.
     fn settle(raft: &mut Raft) -> Vec<(ReadToken, LogIndex)> {
         let mut reads = Vec::new();
         while let Some(ready) = raft.ready() {

@@ -31,14 +31,15 @@ use crate::tracking::Mode;
 use self::requests::Waiting;
 use self::unfinished::Unfinished;
 
-/// A replica. See the [crate](crate) for what it does; the shell's duties are:
+/// One replica with its clients; see the [crate](crate) documentation. The shell must follow three
+/// rules:
 ///
-/// 1. Call [`tick`](Self::tick) every [`Config::tick_ms`], and pass every input as it comes.
-/// 2. After the inputs of a turn, call [`drain`](Self::drain) once and carry out its [`Output`]:
-///    writes strictly in order, messages to one peer in order and each at most once: a refused
-///    batch is certain not to be in the log only because there was one copy of it.
-/// 3. Never report a write as [`persisted`](Self::persisted) before it and all writes before it are
-///    on stable storage. The promise of this system rests on that.
+/// 1. Call [`tick`](Self::tick) every [`Config::tick_ms`], and pass each input as it arrives.
+/// 2. End each turn with one [`drain`](Self::drain), and carry out its [`Output`]. Keep writes in
+///    order. Send each peer's messages in order and at most once: a refusal proves that a batch is
+///    not in the log only if it had no duplicate.
+/// 3. Report a write as [`persisted`](Self::persisted) only when it and all earlier writes are
+///    durable. Every acknowledgement depends on this.
 #[derive(Debug)]
 pub struct Replica {
     pub(crate) gateway: Gateway,
@@ -56,7 +57,7 @@ pub struct Replica {
     /// True in the turn that finishes a paused entry. No other entry begins in it, so that a series of long
     /// entries cannot starve reads and snapshots.
     is_resting: bool,
-    /// Runs of reads that met a key due by the clock: they go through the log.
+    /// Reads that found a possibly expired key, and must go through the log.
     deferred: Plan,
     /// The time of the last search for idle clients.
     clients_checked_us: u64,
@@ -67,13 +68,9 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A replica that starts from what was recovered: from the newest good snapshot, if there is one,
-    /// and the log behind it. Without one the state machine is empty, and is rebuilt by applying the
-    /// whole log.
+    /// Starts a replica from the newest intact snapshot, if any, and the log after it.
     ///
-    /// # Errors
-    /// If the configuration contradicts itself or what was recovered, or the log does not continue
-    /// the snapshot.
+    /// Fails if the configuration is inconsistent or the log does not continue the snapshot.
     pub fn new(
         config: Config,
         recovered: Recovered,
@@ -324,8 +321,7 @@ impl Replica {
             || self.is_resting
     }
 
-    /// Ends a turn: starts what can be started, hands over what was gathered, applies what was
-    /// committed, and fills `output` with everything that leaves.
+    /// Ends a turn: starts requests, sends batches, applies committed entries, and fills `output`.
     pub fn drain(&mut self, now: Now, output: &mut Output) {
         self.set_now(now);
         output.clear();

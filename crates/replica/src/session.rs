@@ -20,9 +20,8 @@ use self::buffers::{InputBuffer, OutputBuffer};
 /// The state of one client's connection on its gateway. None of it is replicated.
 #[derive(Debug)]
 pub(crate) struct Session {
-    /// The id that CLIENT ID tells: rising, never reused while the process lives.
+    /// The id shown by CLIENT ID. It is never reused within a process.
     pub(crate) id: u64,
-    /// Its addresses.
     pub(crate) info: ClientInfo,
     /// The time at which the client connected.
     pub(crate) connected_us: u64,
@@ -81,8 +80,8 @@ pub(crate) struct Session {
     pub(crate) waits: Option<SessionWait>,
     /// The entry of the last write of this client that was applied.
     pub(crate) last_logged: LogIndex,
-    /// The leader has been asked how far the log is committed, on behalf of a request that this
-    /// node's feature level is too low for. The request comes first in the input.
+    /// The next request needs a higher feature level, and a read index was requested in case this
+    /// node is lagging.
     pub(crate) level_asked: bool,
 
     pub(crate) input: InputBuffer,
@@ -104,9 +103,9 @@ pub(crate) struct Session {
 /// The kind of a wait for keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SessionWait {
-    /// It is state of the log.
+    /// A wait that is part of the replicated state.
     Logged(WaitId),
-    /// It takes nothing away, and only this node knows of it.
+    /// A wait that removes nothing, and is local to this node.
     Read,
 }
 
@@ -131,8 +130,8 @@ impl ReplyMode {
         }
     }
 
-    /// Returns true if what a command replies now is dropped. CLIENT REPLY changes the mode while it
-    /// runs, and its own reply goes by the new one, as do those behind it in a transaction.
+    /// Returns true if replies are dropped now. CLIENT REPLY takes effect at once, for its own
+    /// reply and the rest of its transaction.
     pub(crate) fn is_silent(self) -> bool {
         matches!(self, ReplyMode::Off | ReplyMode::Skipping)
     }
@@ -159,7 +158,7 @@ pub(crate) struct Multi {
     pub(crate) has_read: bool,
     /// At least one concerns the connection, the node or the cluster.
     pub(crate) has_session: bool,
-    /// At least one changes the session, so that nothing may be started behind EXEC until it ran.
+    /// A queued command changes the session, so later requests must wait for EXEC.
     pub(crate) solo: bool,
     /// The database SELECT inside the transaction has chosen, `None` before one.
     pub(crate) db: Option<u8>,

@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use crate::config::Config;
 
-/// What is in force on this node. Changed as a whole: CONFIG SET works on a copy and puts it in
-/// place when all its arguments are right.
+/// This node's current settings. CONFIG SET edits a copy, and installs it only if all arguments are
+/// valid.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     /// `requirepass`: the default user's password, if one is required.
@@ -60,7 +60,7 @@ impl Settings {
     }
 }
 
-/// The password that a configured text means: an empty one is none.
+/// Returns the password, or `None` for an empty text.
 pub(crate) fn password(text: &[u8]) -> Option<Bytes> {
     (!text.is_empty()).then(|| Bytes::copy_from_slice(text))
 }

@@ -1,7 +1,7 @@
-//! The slow log: commands whose time from arrival to reply was long.
+//! The slow log.
 //!
-//! In Redis the time is that of the execution alone. Here a command may spend its time waiting for a
-//! majority's disks, and that is what one wants to find, so all of it counts.
+//! Redis measures only a command's execution. Quorate measures from arrival to reply, because
+//! waiting for a majority's disks is the usual cause of delay.
 
 use std::collections::VecDeque;
 
@@ -27,17 +27,14 @@ pub(crate) struct Slowlog {
 /// A slow command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SlowEntry {
-    /// Rising, not reset by SLOWLOG RESET.
+    /// An increasing id, which SLOWLOG RESET does not reset.
     pub(crate) id: i64,
-    /// When it was answered, in milliseconds since the Unix epoch.
+    /// The time of the reply, in Unix milliseconds.
     pub(crate) wall_ms: u64,
-    /// How long it took, in microseconds.
     pub(crate) duration_us: u64,
-    /// Its arguments, cut down and without secrets.
+    /// The arguments, shortened and with secrets redacted.
     pub(crate) args: Vec<Bytes>,
-    /// The address of its client.
     pub(crate) client_addr: String,
-    /// The name of its client.
     pub(crate) client_name: Bytes,
 }
 
@@ -76,12 +73,10 @@ impl Slowlog {
         self.entries.iter()
     }
 
-    /// How many there are.
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Forgets them all.
     pub(crate) fn clear(&mut self) {
         self.entries.clear();
     }
@@ -92,7 +87,7 @@ impl Slowlog {
     }
 }
 
-/// Arguments as the slow log keeps them: at most 32 of at most 128 bytes, what was cut off told.
+/// Shortens a command to 32 arguments of 128 bytes, and notes how much was omitted.
 fn shortened(args: &[&[u8]]) -> Vec<Bytes> {
     let secrets = secret_arguments(args);
     let kept = if args.len() > ARGUMENTS_MAX {

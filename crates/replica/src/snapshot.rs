@@ -1,4 +1,4 @@
-//! Snapshots: the replicated state after one entry of the log, on its way out and back in.
+//! Snapshots of the replicated state, for writing and loading.
 
 use bytes::Bytes;
 use kv::{Frozen, LoadError};
@@ -8,14 +8,13 @@ use snapshot::Unloadable;
 use crate::head::{Head, HeadError};
 use crate::machine::Machine;
 
-/// The state after one entry, cut off: for a thread of the shell to write while the replica goes on.
+/// The frozen state after one entry, which a background thread writes.
 ///
-/// Write `head` and then the blocks of `frozen`; [`SnapshotLoader`] takes them back in that order.
-/// Say what came of it by [`crate::Replica::snapshot_written`] or
-/// [`crate::Replica::snapshot_failed`]: there is no other snapshot before that.
+/// Write `head`, then the blocks of `frozen`; [`SnapshotLoader`] expects that order. Report the
+/// result with [`crate::Replica::snapshot_written`] or [`crate::Replica::snapshot_failed`]. No
+/// other snapshot starts before that.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// What it stands for: the state after `meta.last`.
     pub meta: SnapshotMeta,
     /// All of the state that is not a key. Opaque outside this crate.
     pub head: Bytes,
@@ -23,8 +22,8 @@ pub struct Snapshot {
     pub frozen: Frozen,
 }
 
-/// Rebuilds the state from a snapshot's head and blocks: in a thread of the shell, since it takes as
-/// long as there are keys.
+/// Rebuilds the state from a snapshot's head and blocks. Run it in a background thread, because its
+/// time grows with the data.
 #[derive(Debug)]
 pub struct SnapshotLoader {
     head: Head,
@@ -32,7 +31,7 @@ pub struct SnapshotLoader {
     bytes: u64,
 }
 
-/// A file is a state of this replica if its head is of the entry that its header names.
+/// Also checks that the head and the file's header name the same entry.
 impl snapshot::Load for SnapshotLoader {
     type State = LoadedSnapshot;
 
@@ -70,14 +69,13 @@ impl From<SnapshotError> for Unloadable {
 /// A state that was read back, for [`crate::Replica::new`] or [`crate::Replica::install`].
 #[derive(Debug)]
 pub struct LoadedSnapshot {
-    /// What it stands for.
     pub meta: SnapshotMeta,
     pub(crate) machine: Machine,
     /// Bytes of its head and blocks.
     pub(crate) bytes: u64,
 }
 
-/// A state that another has replaced. There is nothing to be done with it but to drop it.
+/// A replaced state, which the caller only needs to drop.
 #[derive(Debug)]
 pub struct Retired(#[expect(dead_code, reason = "only dropped")] pub(crate) Machine);
 
@@ -86,7 +84,7 @@ pub struct Retired(#[expect(dead_code, reason = "only dropped")] pub(crate) Mach
 #[error("{reason}")]
 pub struct SnapshotError {
     reason: String,
-    /// A later version has written it: there is nothing wrong with it.
+    /// The snapshot is intact but needs a newer release.
     is_newer: bool,
 }
 
@@ -96,7 +94,7 @@ impl SnapshotError {
         SnapshotError { reason, is_newer }
     }
 
-    /// Whether a later version of this software could use it. Otherwise nothing can.
+    /// Returns true if the snapshot is intact but needs a newer release.
     pub fn is_newer(&self) -> bool {
         self.is_newer
     }
@@ -137,10 +135,7 @@ impl LoadedSnapshot {
 }
 
 impl SnapshotLoader {
-    /// Begins with a snapshot's head.
-    ///
-    /// # Errors
-    /// If a later version has written it, or its bytes make no sense.
+    /// Starts loading. Fails if the head is malformed or too new.
     pub fn new(head: &[u8]) -> Result<Self, SnapshotError> {
         let bytes = head.len() as u64;
         let head = Head::decode(head)?;
@@ -157,24 +152,17 @@ impl SnapshotLoader {
         Ok(SnapshotLoader { head, keys, bytes })
     }
 
-    /// What the snapshot stands for.
     pub fn meta(&self) -> &SnapshotMeta {
         &self.head.meta
     }
 
-    /// Takes the next block.
-    ///
-    /// # Errors
-    /// If its bytes make no sense.
+    /// Adds the next block. Fails if it is malformed.
     pub fn block(&mut self, block: &[u8]) -> Result<(), SnapshotError> {
         self.bytes += block.len() as u64;
         Ok(self.keys.block(block)?)
     }
 
-    /// Ends the snapshot: that was its last block.
-    ///
-    /// # Errors
-    /// If they do not hold as many keys as the head says.
+    /// Returns the state. Fails if the number of keys differs from the head's.
     pub fn finish(self) -> Result<LoadedSnapshot, SnapshotError> {
         let (keys, expected) = (self.keys.key_count() as u64, self.head.keys);
         if keys != expected {

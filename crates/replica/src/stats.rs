@@ -53,13 +53,13 @@ pub(crate) struct Stats {
     pub(crate) uncertain: u64,
     /// Error replies sent.
     pub(crate) error_replies: u64,
-    /// How fast commands, bytes in and bytes out have been coming lately.
+    /// Recent rates of commands and network bytes.
     pub(crate) rates: Rates,
     /// Commands that took long, by kind, for LATENCY.
     pub(crate) latency: LatencyMonitor,
     /// Failed authentications, for ACL LOG.
     pub(crate) acl_log: AclLog,
-    /// What CONFIG RESETSTAT found in figures that are counted elsewhere and never fall.
+    /// External counters as of the last CONFIG RESETSTAT.
     pub(crate) base: Base,
     /// The fields of `INFO status` that the shell provides.
     pub(crate) status_fields: Vec<(String, String)>,
@@ -96,18 +96,18 @@ pub(crate) struct CommandStats {
     pub(crate) rejected: u64,
     /// Time from arrival to reply, in microseconds, added up.
     pub(crate) total_us: u64,
-    /// The same by size.
+    /// A histogram of those times.
     pub(crate) durations: Durations,
 }
 
-/// How often a duration was at most a power of two, and more than the power before, microseconds.
+/// A histogram of microseconds, with a bucket for each power of two.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Durations {
     counts: [u64; 32],
 }
 
 impl Stats {
-    /// A command ran for a client and replied so.
+    /// Counts a client's command and its reply.
     pub(crate) fn count_call(&mut self, id: CommandId, reply: &[u8], failed: bool) {
         self.commands_processed += 1;
         let command = self.command(id);
@@ -131,7 +131,7 @@ impl Stats {
         self.count_error(reply);
     }
 
-    /// A command was answered so because there was no quorum or no room.
+    /// Counts a command that failed in flight.
     pub(crate) fn count_failure(&mut self, failure: Failure) {
         match failure {
             Failure::NeverHanded { .. } => {
@@ -164,7 +164,7 @@ impl Stats {
         }
     }
 
-    /// How long a command took from arrival to reply.
+    /// Records a command's time from arrival to reply.
     pub(crate) fn count_time(
         &mut self,
         settings: &Settings,
@@ -196,7 +196,7 @@ impl Stats {
             .sample(host.net_output_bytes, now.mono_us);
     }
 
-    /// CONFIG RESETSTAT: what Redis resets. What tells the state of the cluster goes on counting.
+    /// Resets the counters that CONFIG RESETSTAT resets in Redis. Cluster counters continue.
     pub(crate) fn reset(&mut self, base: Base) {
         self.commands_processed = 0;
         self.rejected_connections = 0;
@@ -241,8 +241,7 @@ impl Durations {
         self.counts[bucket.min(self.counts.len() - 1)] += 1;
     }
 
-    /// Upper bounds in microseconds, with how many durations were at most so long; only bounds that
-    /// say something new.
+    /// Returns each nonempty bucket's upper bound in microseconds, with the cumulative count.
     pub(crate) fn cumulative(&self) -> impl Iterator<Item = (u64, u64)> {
         let mut total = 0;
         self.counts
@@ -254,7 +253,7 @@ impl Durations {
             })
     }
 
-    /// The bound that at least this many thousandths of all durations keep; 0 if there are none.
+    /// Returns the upper bound of the bucket that holds this quantile, or 0 without samples.
     pub(crate) fn quantile(&self, thousandths: u64) -> u64 {
         let all: u64 = self.counts.iter().sum();
         let wanted = (all * thousandths).div_ceil(1_000);

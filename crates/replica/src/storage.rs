@@ -1,9 +1,8 @@
-//! Between Raft's terms and the records of the log on disk, which knows nothing of Raft.
+//! Converts between Raft's types and the records of the log on disk.
 //!
-//! An entry's kind and time travel in the record's `tag` and `stamp`, its payload is the body. Hard
-//! state is a State record. It stands before the entries that are written with it: a torn write must
-//! not leave entries of a term that the node does not know it was in. Its commit index never
-//! exceeds what was durable before, so it never speaks of entries that are not there.
+//! An entry's kind, time and payload become a record's `tag`, `stamp` and body. The hard state is a
+//! State record. It precedes the entries of the same write, so a torn write cannot leave entries of
+//! an unknown term. Its commit index covers only entries that were already durable.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +20,7 @@ use crate::head::Head;
 use crate::membership::Roster;
 use crate::snapshot::LoadedSnapshot;
 
-/// What the log holds does not make sense as a Raft log.
+/// The reason why the records on disk are not a valid Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {
@@ -30,20 +29,10 @@ pub enum StorageError {
     HardState(String),
     /// An entry has a kind that this version does not know.
     #[error("log entry {index} has kind {kind}, which this version does not know")]
-    EntryKind {
-        /// Where it stands.
-        index: u64,
-        /// What it says.
-        kind: u8,
-    },
+    EntryKind { index: u64, kind: u8 },
     /// A change of members cannot be decoded.
     #[error("the change of members at log index {index} cannot be read: {reason}")]
-    Membership {
-        /// Where it stands.
-        index: u64,
-        /// What is wrong with it.
-        reason: String,
-    },
+    Membership { index: u64, reason: String },
     /// A record that is no entry was read as one.
     #[error("the record at log index {0} is not an entry")]
     NotAnEntry(u64),
@@ -60,8 +49,8 @@ pub(crate) fn always_finds_room(entry: &Entry) -> bool {
     is_needed && entry.payload.len() <= wal::SMALL_ENTRY_BYTES
 }
 
-/// The records that carry out a [`Persist`], in the order in which they must reach the disk. A base
-/// carries the time of the newest snapshot: if the log ends there, the next entry is not earlier.
+/// Converts a [`Persist`] into records, in write order. A base carries the snapshot's time, so that
+/// log time does not go back if the log is empty.
 pub(crate) fn records(group: GroupId, persist: &Persist, snapshot_time_ms: u64) -> Vec<Record> {
     let mut records = Vec::with_capacity(persist.entries.len() + 3);
     if let Some(state) = persist.hard_state {
@@ -117,8 +106,7 @@ pub fn entry(record: Record) -> Result<Entry, StorageError> {
 /// The tag of the records that hold changes of members.
 pub const MEMBERSHIP_TAG: u8 = EntryKind::Membership as u8;
 
-/// The tags of the records that must be known before a node does anything: a log is to be opened with
-/// [`wal::Options::keep_tags`] set to them.
+/// The tags of the entries needed at startup. Pass them as [`wal::Options::keep_tags`].
 pub const KEPT_TAGS: &[u8] = &[
     EntryKind::Bootstrap as u8,
     MEMBERSHIP_TAG,
@@ -131,9 +119,9 @@ fn changes(log: &GroupLog) -> impl Iterator<Item = &Record> {
     tagged.filter(|record| record.tag == MEMBERSHIP_TAG)
 }
 
-/// The highest feature level that an entry in the log on disk names, committed or not; 0: none does. For
-/// [`Config::feature_level_found`](crate::Config::feature_level_found). What cannot be read is passed
-/// over here, and refused when it is applied.
+/// Returns the highest feature level in the log, committed or not, or 0. See
+/// [`Config::feature_level_found`](crate::Config::feature_level_found). Malformed entries are
+/// skipped here and refused when applied.
 pub fn feature_level(log: Option<&GroupLog>) -> u32 {
     let levels = log.iter().flat_map(|log| &log.tagged).filter_map(|record| {
         match EntryKind::try_from(record.tag) {
@@ -154,9 +142,9 @@ fn conf(record: &Record) -> Result<(LogIndex, ConfState), StorageError> {
     Ok((LogIndex(record.index), change.conf))
 }
 
-/// The peer addresses in the changes of members that the log on disk holds: for
-/// [`Config::addresses`](crate::Config::addresses). What cannot be read is passed over here, and
-/// refused when it is applied.
+/// Returns the peer addresses in the log's membership entries, for
+/// [`Config::addresses`](crate::Config::addresses). Malformed entries are skipped here and refused
+/// when applied.
 pub fn addresses(log: Option<&GroupLog>) -> BTreeMap<NodeId, String> {
     let mut addresses = BTreeMap::new();
     for record in log.into_iter().flat_map(changes) {
@@ -168,8 +156,7 @@ pub fn addresses(log: Option<&GroupLog>) -> BTreeMap<NodeId, String> {
     addresses
 }
 
-/// The first members of the cluster and their peer addresses then, by the log on disk or by the snapshot that
-/// stands for its beginning.
+/// Returns the founders and their original peer addresses, from the log or the snapshot.
 pub fn founders(
     log: Option<&GroupLog>,
     snapshot: Option<&LoadedSnapshot>,
@@ -182,8 +169,8 @@ pub fn founders(
         .or_else(|| snapshot?.machine.founding_members())
 }
 
-/// The payload of a membership entry that makes a node the whole of its cluster. The next free id stays
-/// above all that the log, the head of a snapshot, or the log's first entry tell of.
+/// Encodes a membership entry that makes `node` the only member. The next free id stays above every
+/// id in the log, the snapshot's `head` and the `first` entry.
 pub fn sole_membership(
     node: NodeId,
     log: &GroupLog,
@@ -212,8 +199,8 @@ pub fn sole_membership(
     .encode()
 }
 
-/// What Raft starts from, given what the log on disk holds of its group; `None` at the first start. The
-/// log was opened with [`KEPT_TAGS`] kept.
+/// Builds Raft's startup state from a log opened with [`KEPT_TAGS`]. `log` is `None` at the first
+/// start.
 pub fn recovered(log: Option<&GroupLog>) -> Result<Recovered, StorageError> {
     let Some(log) = log else {
         return Ok(Recovered::default());

@@ -84,7 +84,7 @@ pub(crate) fn overhead(watches: &[Watch]) -> usize {
         .sum::<usize>()
 }
 
-/// Adds the steps of a queued transaction behind its `Exec` step.
+/// Adds a transaction's commands after its `Exec` step.
 pub(crate) fn push_steps(plan: &mut Plan, client: ClientId, multi: &Multi) {
     for_each(multi, |kind, bytes| {
         let length = bytes.len() as u32;

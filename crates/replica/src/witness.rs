@@ -1,24 +1,20 @@
-//! What a replica tells a simulator about its replies: where in the log each was made.
+//! Tells the simulator at which log position each reply was produced.
 //!
-//! A checker that knows the positions replays the log once and compares every reply, instead of
-//! searching for an order that explains them. Nothing here exists for a server: all of it hangs on
-//! [`buggify::ENABLED`].
+//! A checker can then replay the log once instead of searching for a linearization. This is active
+//! only with [`buggify::ENABLED`].
 
 use raft::LogIndex;
 
 use crate::config::ClientId;
 
-/// The reply of a data command that was executed: which reply it is, and where it was made.
+/// The log position of one reply.
 ///
-/// There is one for each reply to a read or a write that was executed, and one for each EXEC that
-/// was (also if what it watched had changed). Errors that say that nothing was executed, session
-/// commands and replies that CLIENT REPLY suppresses have none.
+/// Every executed read, write and EXEC has a witness, including an EXEC that WATCH aborted. Refused
+/// commands, session commands and suppressed replies have none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Witness {
-    /// Who is answered.
     pub client: ClientId,
-    /// How many bytes of output the session had ever produced before the reply: names the reply on
-    /// the connection.
+    /// The reply's byte offset in the connection's output.
     pub offset: u64,
     /// The entry at which it was executed: for a read outside a batch the last entry applied.
     pub index: LogIndex,

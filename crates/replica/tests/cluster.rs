@@ -1,4 +1,4 @@
-//! Whole clusters of replicas, without I/O: what a client sees through failures.
+//! Client-visible behaviour of in-memory clusters under failures.
 
 mod common;
 
@@ -69,7 +69,7 @@ fn increments_in_flight_through_a_survivor_are_applied_once_when_the_leader_dies
         let requests: Vec<[&str; 2]> = vec![["INCR", "counter"]; 20];
         let requests: Vec<&[&str]> = requests.iter().map(|request| &request[..]).collect();
         world.send(client, &requests);
-        // The batch is on its way to the leader, or in its log, or committed: one turn each.
+        // Vary how far the batch gets: in flight, appended or committed.
         for _ in 0..round % 4 {
             world.settle_once();
         }
@@ -161,7 +161,7 @@ fn a_minority_answers_no_quorum_within_the_deadline_and_never_a_stale_read() {
     let leader = world.leader();
     let other = world.client(leader);
     assert_eq!(world.show(other, &["SET", "k", "new"]), "OK");
-    // The node still takes the leader for one, for a moment.
+    // For a moment the node still believes in its leader.
     let early = world.client(follower);
     let reply = world.show(early, &["GET", "k"]);
     assert!(reply.starts_with("-NOQUORUM"), "{reply}");
@@ -198,7 +198,7 @@ fn an_isolated_leader_serves_no_stale_read_and_says_that_it_does_not_know() {
     assert!(reply.starts_with("-NOQUORUM"), "{reply}");
     world.heal();
     world.run_ms(2_000);
-    // The batch was kept and resent: its number must not be missing.
+    // The batch was kept and resent, to avoid a gap in the sequence.
     assert_eq!(world.show(elsewhere, &["GET", "n"]), "1");
     assert_eq!(world.show(client, &["INCR", "n"]), "2");
 }
@@ -234,7 +234,7 @@ fn what_a_transaction_watches_stays_its_own_while_more_is_cut_behind_it() {
         &["GET", "w"],
         &["EXEC"],
     ];
-    // Each of these ends what the session watches, before the EXEC in front of them is run.
+    // Each of these clears the session's watches before the preceding EXEC has run.
     let followers: [&[&[&str]]; 4] = [
         &[&["MULTI"], &["DISCARD"]],
         &[&["MULTI"], &["NOSUCH"], &["EXEC"]],
@@ -404,7 +404,8 @@ fn one_reply_may_be_larger_than_the_output_limit_and_many_at_one_place_of_the_lo
     let large = "x".repeat(5_000);
     assert_eq!(world.show(patient, &["SET", "k", &large]), "OK");
     assert_eq!(world.show(patient, &["GET", "k"]), large);
-    // Reads alone are made as their replies are taken. Behind a write they belong to its place.
+    // Plain reads execute as the client takes replies. Reads after a write must execute at its log
+    // position.
     let get: &[&str] = &["GET", "k"];
     assert_eq!(world.pipeline(greedy, &[get; 5]).len(), 5);
     assert!(!world.node(1).closed.contains(&greedy.id));
@@ -430,7 +431,7 @@ fn a_full_disk_on_the_leader_refuses_writes_on_every_node_and_serves_reads() {
     }
     let now = world.now;
     world.replica(leader).disk_space(now, false);
-    // The follower finds out when what was refused is handed over again.
+    // The follower finds out when it resends the refused batch.
     world.run_ms(2 * common::TICK_MS);
     assert_eq!(world.show(b, &["SET", "d", "3"]), "OK");
     assert_eq!(world.show(a, &["GET", "d"]), "3");
@@ -469,7 +470,7 @@ fn a_follower_with_a_full_disk_takes_no_entries_lives_on_and_catches_up() {
     let reader = world.client(leader);
     assert_eq!(world.show(reader, &["GET", "d"]), "20");
 
-    // It votes: of the others only one is left, and that one must lead.
+    // The full node must still vote, or the only other survivor could not be elected.
     world.crash(leader);
     let other = (1..=3)
         .find(|id| ![leader, full].contains(id))

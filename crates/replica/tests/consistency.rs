@@ -1,4 +1,4 @@
-//! Replicas compare their states, and one whose state is bent stops before it does more harm.
+//! Replicas compare state hashes, and a replica that has diverged stops.
 
 mod common;
 
@@ -9,7 +9,7 @@ use replica::{Config, PeerMessage, StateHash};
 /// Entries between two comparisons.
 const INTERVAL: u64 = 4;
 
-/// Compared often; all of the log is kept.
+/// Compares states often and keeps the whole log.
 fn often(config: &mut Config) {
     config.state_check_entries = INTERVAL;
     config.log_tail_bytes = u64::MAX;
@@ -36,7 +36,7 @@ fn await_equal(world: &mut World, ids: &[u64]) {
     });
 }
 
-/// Restarts a node from a snapshot in which one byte of one value is another.
+/// Restarts a node from a snapshot with one corrupted value byte.
 fn bend(world: &mut World, id: u64) {
     let client = world.client(id);
     world.call(client, &["SET", "victim", "straight"]);
@@ -117,7 +117,7 @@ fn a_follower_whose_state_is_bent_stops_and_the_others_go_on() {
         assert!(info.contains(&field), "no {field} in {info}");
     }
 
-    // From a good snapshot, or none, it makes its state anew, and the alarm ends.
+    // Without the corrupt snapshot the node rebuilds its state, and the alarm ends.
     world.node(bent).stored = None;
     world.start(bent);
     write(&mut world, client, 2 * INTERVAL);
@@ -132,7 +132,7 @@ fn a_leader_whose_state_is_bent_stops_and_another_leads() {
     let mut world = World::ready_with(3, often);
     let bent = world.follower();
     bend(&mut world, bent);
-    // Hashes do not pass until it leads.
+    // Drop hashes until this node leads.
     world.fate = Box::new(|_, _, message| match message {
         PeerMessage::StateHash(_) => Fate::IsLost,
         _ => Fate::Arrives,

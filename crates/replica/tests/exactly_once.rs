@@ -1,5 +1,4 @@
-//! A batch takes effect once: whatever becomes of it and of its leader on the way, and whatever
-//! becomes of its gateway.
+//! A batch is applied exactly once, despite lost messages and failures of its leader or gateway.
 
 mod common;
 
@@ -13,8 +12,7 @@ fn is_forward(message: &PeerMessage) -> bool {
     matches!(message, PeerMessage::Forward(_))
 }
 
-/// What a client has in flight when trouble comes: three increments and three appended bytes, three
-/// of the six in a transaction.
+/// Sends three increments and three one-byte appends. Three of the six are in a transaction.
 fn send_mixture(world: &mut World, client: Client) {
     world.send(client, &[&["INCR", "n"], &["APPEND", "text", "a"]]);
     world.send(
@@ -50,7 +48,7 @@ fn batches_lost_doubled_or_late_on_their_way_are_applied_once_and_in_order() {
             let count = Cell::new(0);
             world.fate = Box::new(move |_, _, message| {
                 count.set(count.get() + u32::from(is_forward(message)));
-                // The first attempts have trouble, so that there is an end.
+                // Disturb only the first attempts, so that the test ends.
                 match is_forward(message) && count.get().is_multiple_of(every) && count.get() < 4 {
                     true => fate,
                     false => Fate::Arrives,
@@ -107,7 +105,7 @@ fn the_batch_of_a_dead_gateway_that_arrives_late_is_applied_once_or_never() {
         let client = world.client(gateway);
         assert_eq!(world.show(client, &["INCR", "n"]), "1");
         let leader = world.leader();
-        // Handed over twice: one copy at once, one after the gateway has come back.
+        // Deliver one copy at once and another after the gateway has restarted.
         let held = Rc::new(Cell::new(None));
         let keep = Rc::clone(&held);
         world.fate = Box::new(move |_, _, message| {
@@ -189,7 +187,7 @@ fn a_peer_that_sends_rubbish_for_a_batch_harms_nobody() {
         header(peer, incarnation, 0),
         header(peer, u64::MAX, u64::MAX),
         header(99, 1, 1),
-        // Counts that nothing stands behind, unknown commands, databases that are not there.
+        // False counts, unknown commands and invalid databases.
         [header(peer, incarnation, 2), transaction(u32::MAX, 0)].concat(),
         [header(peer, incarnation, 3), transaction(0, u32::MAX)].concat(),
         [
@@ -228,8 +226,8 @@ fn a_peer_that_sends_rubbish_for_a_batch_harms_nobody() {
     assert_eq!(hashes, [hashes[0]; 3]);
 }
 
-/// What a data directory restored from an old copy looks like to the others: an incarnation, and
-/// numbers, that they have seen before.
+/// A node restored from an old copy repeats an incarnation and sequence numbers that the others
+/// have seen.
 #[test]
 #[should_panic(expected = "its data directory is an old copy")]
 fn a_node_whose_numbers_were_used_before_stops() {

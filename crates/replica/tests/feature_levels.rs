@@ -1,5 +1,5 @@
-//! Nodes of two releases in one cluster: its feature level rises when all know a higher one, never
-//! before, and nobody who does not know it takes part.
+//! Clusters of mixed releases. The feature level rises only when all members support it, and nodes
+//! that do not are excluded.
 
 mod common;
 
@@ -22,7 +22,7 @@ fn level(world: &mut World, id: u64) -> u64 {
     world.replica(id).metrics().feature_level
 }
 
-/// Whether these nodes have all applied this level.
+/// Returns true if all these nodes have applied the level.
 fn are_at(world: &mut World, ids: &[u64], wanted: u64) -> bool {
     ids.iter().all(|id| level(world, *id) == wanted)
 }
@@ -125,7 +125,7 @@ fn an_operator_holds_the_level_back_and_lets_it_rise() {
     }
     give_time(&mut world);
     assert!(are_at(&mut world, &[1, 2, 3], 1));
-    // The way back is open.
+    // A downgrade is still possible.
     upgrade(&mut world, 1, 1);
     assert_eq!(ask(&mut world, 1, &["SET", "k", "v"]), "OK");
     upgrade(&mut world, 1, 2);
@@ -205,7 +205,7 @@ fn a_node_that_is_sent_a_level_that_it_does_not_know_stops_before_it_acknowledge
         let leader = world.leader();
         leader != old || ask(world, leader, &["QUORATE", "TRANSFER", "1"]) == "OK"
     });
-    // The others take it for a newer one: as if it had been exchanged behind their back.
+    // The others believe that it runs the newer release, as if it had been downgraded unnoticed.
     world.node(old).levels = up_to(2);
     world.heal();
     world.node(old).may_fail = true;
@@ -219,7 +219,7 @@ fn a_node_that_is_sent_a_level_that_it_does_not_know_stops_before_it_acknowledge
     );
     let others: Vec<u64> = (1..=3).filter(|id| *id != old).collect();
     await_level(&mut world, &others, 2);
-    // Nothing of the entry is on its disk: nobody was told that it is.
+    // The node neither stored nor acknowledged the entry.
     world.node(old).levels = up_to(1);
     assert!(world.try_start(old).is_ok());
 }

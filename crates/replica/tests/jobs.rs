@@ -14,7 +14,7 @@ const STEPS: u32 = 600;
 /// The jobs that a worker takes with one command.
 const JOBS_AT_ONCE_MAX: usize = 3;
 
-/// Numbers that follow from a seed (xorshift).
+/// A xorshift generator.
 struct Dice(u64);
 
 impl Dice {
@@ -170,8 +170,8 @@ impl Factory {
         self.producer = Some(client);
     }
 
-    /// A worker goes away that waits, perhaps with a job on its way to it. One whose command is not in the log yet would take
-    /// a job along.
+    /// Disconnects a waiting worker, possibly while a job is on its way. Its command must already
+    /// be in the log, or a job could be lost legitimately.
     fn leave(&mut self, place: usize) {
         let Some((client, _)) = self.workers[place] else {
             return;
@@ -220,7 +220,7 @@ impl Factory {
         }
     }
 
-    /// Lets everything end, and compares what was done and what is left with what was pushed.
+    /// Lets the cluster settle, then compares the pushed jobs with those done and left.
     fn judge(mut self, seed: u64) {
         self.world.fate = Box::new(|_, _, _| Fate::Arrives);
         if let Some((node, was_killed, _)) = self.broken.take() {

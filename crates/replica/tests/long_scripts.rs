@@ -1,4 +1,5 @@
-//! Scripts and commands that take more than a turn: the node goes on, and nobody sees half of their effects.
+//! Scripts and commands that take several turns. The node stays responsive, and partial effects are
+//! never visible.
 
 mod common;
 
@@ -247,7 +248,7 @@ fn the_limit_of_steps_stands_in_the_log() {
         );
         assert_eq!(world.show(here, request), expected);
     }
-    // It outlives the nodes.
+    // The setting survives a restart of all nodes.
     for id in 1..=3 {
         world.crash(id);
     }
@@ -294,7 +295,7 @@ fn others_are_told_when_a_script_takes_too_long() {
     assert_eq!(world.show(other, &["DISCARD"]), "OK");
     let killed = world.show(other, &["SCRIPT", "KILL"]);
     assert!(killed.starts_with("-UNKILLABLE Sorry the script already executed write commands"));
-    // The threshold is that of each node.
+    // Each node has its own threshold.
     let there = world.client(leader);
     world.send(there, &[&["PING"]]);
     world.settle();
@@ -322,7 +323,7 @@ fn a_script_that_only_reads_can_be_killed_at_its_node() {
     assert!(replies[0].contains(", on @user_script:"), "{replies:?}");
     assert_eq!(replies[1], "1");
     assert_eq!(world.show(other, &["SCRIPT", "KILL"]), NOT_BUSY);
-    // One whose client leaves is given up.
+    // A read-only script is abandoned when its client disconnects.
     world.send(caller, &[&["EVAL_RO", endless, "0"]]);
     await_pause(&mut world, node);
     world.replica(node).client_disconnected(caller.id);
@@ -472,7 +473,7 @@ fn endless_scripts_do_not_queue_in_the_log() {
     let writer = world.client(node);
     world.send(writer, &[&["SET", "k", "v"]]);
     assert!(rest(&mut world, first, 1)[0].contains("took more than 6000000 steps"));
-    // What was held goes on at once.
+    // Held commands resume at once.
     world.settle();
     assert_eq!(world.replies(writer), ["OK"]);
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use common::{Client, World, show};
 
-/// The nodes that are members, by the word of one of them.
+/// Returns the voters as reported by `node`.
 fn voters(world: &mut World, node: u64) -> String {
     let client = world.client(node);
     let info = world.show(client, &["INFO", "raft"]);
@@ -17,14 +17,14 @@ fn voters(world: &mut World, node: u64) -> String {
         .to_owned()
 }
 
-/// Asks whoever leads.
+/// Sends a request to the leader.
 fn ask(world: &mut World, request: &[&str]) -> String {
     let leader = world.leader();
     let client = world.client(leader);
     world.show(client, request)
 }
 
-/// Asks until no other change is in the way.
+/// Retries a request until no other change is in progress.
 fn change(world: &mut World, request: &[&str]) -> String {
     let mut reply = String::new();
     world.run_until("a change is taken", |world| {
@@ -82,7 +82,7 @@ impl Load {
         world.send(client, &[&["INCR", &key]]);
     }
 
-    /// Takes the replies that are there, and asks for more.
+    /// Collects replies and sends more requests.
     fn go_on(&mut self, world: &mut World) {
         for at in 0..self.clients.len() {
             let client = self.clients[at].0;
@@ -261,7 +261,7 @@ fn join_request<'a>(address: &'a str, token: &'a str) -> [&'a str; 7] {
     ["QUORATE", "JOIN", address, token, "LEVELS", "1", "1000"]
 }
 
-/// The members with their roles, by the word of whoever leads.
+/// Returns the members and their roles, as reported by the leader.
 fn roles(world: &mut World) -> BTreeMap<u64, String> {
     let leader = world.leader();
     let client = world.client(leader);
@@ -376,7 +376,7 @@ fn a_learner_stays_one_until_it_is_promoted_and_a_leader_is_moved() {
     assert!(members.contains("role learner"), "{members}");
 }
 
-/// Whether nothing is left to be done with the members, by the word of whoever leads.
+/// Returns true if the leader reports no pending membership change.
 fn is_settled(world: &mut World) -> bool {
     let leader = world.leader();
     let client = world.client(leader);
@@ -384,8 +384,8 @@ fn is_settled(world: &mut World) -> bool {
     !members.contains("under way") && !members.contains("removed") && !members.contains("caught up")
 }
 
-/// A change is begun, the leader dies a few steps later, and whoever leads next ends it or never heard
-/// of it. Returns the voters then, and what the client was told if it was told anything.
+/// Starts a change and kills the leader after `steps` steps. Returns the final voters and the
+/// client's reply, if any.
 fn leader_dies_in(steps: usize, request: &[&str], joins: bool) -> (String, Option<String>) {
     let mut world = World::ready(3);
     if joins {

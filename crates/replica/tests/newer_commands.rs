@@ -1,5 +1,5 @@
-//! Commands and arguments that need a higher feature level: refused by every node below it, served by
-//! every node from the moment that one of them has served it.
+//! Every node refuses commands above the feature level. Once one node has served such a command,
+//! all do.
 
 mod common;
 

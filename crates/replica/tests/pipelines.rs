@@ -1,4 +1,4 @@
-//! One pipeline of every kind of command, cut at every byte: always the same replies.
+//! A pipeline of every kind of command gets the same replies wherever its bytes are split.
 
 mod common;
 
@@ -168,7 +168,7 @@ fn a_client_that_leaves_in_the_middle_is_not_missed() {
         }
         world.replica(node).client_disconnected(leaving.id);
         world.settle();
-        // Its slot is used again, and its replies do not come to the next one.
+        // A client that reuses the slot must not get the previous client's replies.
         let client = world.client(node);
         world.call(client, &["FLUSHALL"]);
         world.receive(client, &bytes);

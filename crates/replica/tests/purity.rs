@@ -1,5 +1,4 @@
-//! The crate does no I/O, reads no clock, starts no thread and iterates nothing in an order that can
-//! differ between replicas: a rule of the house, kept by reading the source.
+//! Scans the source for I/O, clocks, threads and unordered maps, which this crate must not use.
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,9 @@
-//! A random workload under random trouble. What the clients saw is checked: nothing acknowledged is
-//! missing or counted twice, nothing that was said not to have happened did, no read goes back
-//! behind what was known when it began, every request is answered by its deadline, and replicas that
-//! have applied the same entries are equal.
+//! Runs a random workload under random faults, and checks that:
+//!
+//! - acknowledged writes are applied exactly once, and refused writes never;
+//! - no read is stale;
+//! - every request is answered by its deadline;
+//! - replicas that have applied the same entries are equal.
 
 mod common;
 
@@ -33,21 +35,18 @@ impl Dice {
     }
 }
 
-/// What is known of a write.
+/// The outcome of a write, as its client knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// It was acknowledged.
     Done,
-    /// It was said not to have taken effect.
     NotDone,
-    /// Nobody can tell.
     Unknown,
 }
 
 /// One part of a request in flight, and what its reply is checked against.
 #[derive(Clone, Debug)]
 enum Part {
-    /// Whatever the reply.
+    /// Any reply is accepted.
     Any,
     /// The counter is greater than `floor` afterwards.
     Increment { key: u64, floor: i64 },
@@ -131,7 +130,7 @@ impl Run {
         run
     }
 
-    /// Two clients of a node.
+    /// Connects two clients to a node.
     fn join(&mut self, node: u64) {
         for _ in 0..2 {
             let client = self.world.client(node);
@@ -194,7 +193,7 @@ impl Run {
         self.world.send(actor.client, &requests);
     }
 
-    /// Takes what has been answered, and checks it.
+    /// Collects and checks replies.
     fn hear(&mut self) {
         let mut actors = std::mem::take(&mut self.actors);
         for actor in &mut actors {
@@ -271,7 +270,7 @@ impl Run {
         *known = (*known).max(value);
     }
 
-    /// What a client waits for whose node died is unknown for ever.
+    /// Marks the pending requests of a dead node's clients as unknown.
     fn forget(&mut self, node: u64) {
         let (gone, stay) = std::mem::take(&mut self.actors)
             .into_iter()
@@ -431,7 +430,8 @@ fn run(seed: u64, steps: u64) -> (u64, u64) {
     run.world.latency_ms = [0, 0, 1, 25][dice.below(4) as usize];
     run.world.fate = Box::new(move |_, _, message| match dice.below(200) {
         roll if roll < loss => Fate::IsLost,
-        // What is refused must have been the only copy: the shell owes that (see `Replica`).
+        // The transport must not duplicate forwarded batches, or a refusal would not be definite
+        // (see `Replica`).
         roll if roll < loss + twice => match message {
             PeerMessage::Raft(_) => Fate::ArrivesTwice,
             _ => Fate::Arrives,

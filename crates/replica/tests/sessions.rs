@@ -1,10 +1,9 @@
-//! What one connection sees: nothing it sent is forgotten, and nothing is answered out of turn.
+//! A connection gets a reply to every request, in order.
 
 mod common;
 
 use common::{Client, World, show};
 
-/// A request as bytes.
 fn encoded(request: &[&str]) -> Vec<u8> {
     let mut bytes = Vec::new();
     resp::encode_request(&mut bytes, request);
@@ -343,7 +342,8 @@ fn a_client_whose_output_is_half_written_may_ask_for_figures_about_it() {
     }
 }
 
-/// A client asks for 50 values of 200 KiB and reads nothing, then everything. Returns how much waited for it.
+/// Requests 50 values of 200 KiB without reading, then reads them all. Returns how much output had
+/// been buffered.
 fn waits_for_a_deaf_client(world: &mut World) -> usize {
     const READS: usize = 50;
     let leader = world.leader();

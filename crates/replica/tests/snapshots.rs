@@ -1,5 +1,4 @@
-//! Snapshots: when they are taken, what a start makes of them, and what becomes of clients when one
-//! takes the place of the state they were talking to.
+//! Snapshots: when they are taken, restarts from them, and how installing one affects clients.
 
 mod common;
 
@@ -28,7 +27,7 @@ fn write(world: &mut World, client: Client, count: u32) {
     }
 }
 
-/// The number behind a field of INFO.
+/// Reads a numeric INFO field.
 fn info(world: &mut World, client: Client, field: &str) -> i64 {
     let text = world.show(client, &["INFO", "everything"]);
     let line = text
@@ -79,13 +78,13 @@ fn others(world: &World, id: u64) -> Vec<u64> {
     ids.filter(|other| *other != id).collect()
 }
 
-/// The others go on writing and cut their logs, so that only a snapshot brings `id` up to date.
+/// Writes and compacts the other nodes' logs, so that `id` needs a snapshot.
 fn go_on_without(world: &mut World, id: u64, requests: &[&[&str]]) {
     let leader = world.leader();
     let client = world.client(leader);
     world.pipeline(client, requests);
     world.settle();
-    // A follower that was heard just now is on its way, and the log is kept for it.
+    // The leader keeps its log for a follower that it has heard from recently.
     world.run_ms(300);
     for other in others(world, id) {
         snapshot(world, other);
@@ -135,7 +134,7 @@ fn the_log_is_cut_behind_snapshots_and_the_state_survives_restarts() {
 #[test]
 fn snapshot_and_tail_make_the_state_that_the_whole_log_makes() {
     let mut world = World::ready_with(3, |config| {
-        // Nothing is ever cut: the same log does for both.
+        // Keep the whole log, so that it serves both cases.
         config.log_tail_bytes = u64::MAX;
     });
     let leader = world.leader();
@@ -232,7 +231,7 @@ fn what_a_snapshot_contains_is_uncertain_and_what_it_does_not_is_sent_again() {
     let mut world = World::ready_with(3, when_asked);
     let follower = world.follower();
     let (first, second) = (world.client(follower), world.client(follower));
-    // The batch gets through, the news of it does not.
+    // The leader receives the batch, but the follower hears nothing back.
     world.fate = Box::new(move |_, to, _| match to == follower {
         true => Fate::IsLost,
         false => Fate::Arrives,
@@ -405,7 +404,7 @@ fn save_answers_when_the_snapshot_is_durable() {
     world.send(saver, &[&["SAVE"], &["GET", "a"]]);
     world.run_ms(2_100);
     assert!(world.replies(saver).is_empty());
-    // Others do not wait, and are told.
+    // Other clients get an error at once.
     let busy = "-ERR Background save already in progress";
     assert_eq!(world.show(other, &["SAVE"]), busy);
     assert_eq!(world.show(other, &["BGSAVE"]), busy);
@@ -464,7 +463,7 @@ fn bgsave_answers_at_once_and_failures_are_told() {
     world.settle();
     assert_eq!(world.node(1).snapshots_taken, 1);
     assert_eq!(world.show(client, &["BGSAVE", "now"]), "-ERR syntax error");
-    // Nothing has changed since: that is as good as another.
+    // Nothing has changed, so the existing snapshot is enough.
     assert_eq!(world.show(client, &["SAVE"]), "OK");
     assert_eq!(world.node(1).snapshots_taken, 1);
     let text = world.show(client, &["INFO", "persistence"]);

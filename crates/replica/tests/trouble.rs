@@ -1,5 +1,4 @@
-//! Slow disks, links that carry one way only, clocks that disagree, queues that are full: what a
-//! client is told, and when.
+//! Replies and their timing under slow disks, one-way links, skewed clocks and full queues.
 
 mod common;
 
@@ -69,7 +68,7 @@ fn links_that_carry_one_way_only_cost_at_most_a_pause() {
             let leader = world.leader();
             let client = world.client(leader);
             assert_eq!(world.show(client, &["INCR", "n"]), "1", "{from} to {to}");
-            // A node that can neither ask nor be answered says so; it never answers wrongly.
+            // A node without two-way contact returns an error, never a wrong answer.
             for node in 1..=3 {
                 let client = world.client(node);
                 let reply = world.show(client, &["GET", "n"]);
@@ -102,7 +101,7 @@ fn clocks_half_a_minute_apart_move_expiry_and_nothing_else() {
             assert_eq!(world.show(client, &["SET", &key, "v", "PX", "400"]), "OK");
             assert_eq!(world.show(client, &["SET", "stays", "v"]), "OK");
         }
-        // All nodes agree on what is there, at each moment: once gone, gone everywhere.
+        // Once a key has expired on one node, no node may show it.
         let mut is_gone = [false; 4];
         // A clock that is behind the log's time has to catch up with it first.
         for _ in 0..45 {
@@ -270,7 +269,7 @@ fn nothing_grows_while_a_client_waits_for_its_password() {
     let mut world = World::with(1, |config| config.requirepass = Some("secret".into()));
     world.leader();
     let client = world.client(1);
-    // Errors that it does not read stop its input; what it sends is not taken without end.
+    // Unread error replies apply backpressure, so the client's input stays bounded.
     let mut request = Vec::new();
     resp::encode_request(&mut request, &["GET", "a"]);
     let flood = request.repeat(50_000);

@@ -1,4 +1,4 @@
-//! Where in the log replies were made, as a simulator is told.
+//! The log positions of replies, which the replica reports to the simulator.
 
 mod common;
 
@@ -6,7 +6,7 @@ use common::{Client, World, show};
 use replica::{AFTER_ENTRY, Witness};
 use resp::ReplyBuffer;
 
-/// What a client was sent, reply by reply, each with its witness.
+/// Returns a client's replies, each with its witness.
 fn witnessed(world: &mut World, client: Client) -> Vec<(String, Option<(u64, u32)>)> {
     let node = world.node(client.node);
     let sent = node.sent.get(&client.id).cloned().unwrap_or_default();
@@ -108,7 +108,7 @@ fn a_pipeline_is_witnessed_record_by_record() {
     let mut world = World::ready(3);
     let node = world.follower();
     let client = world.client(node);
-    // What the socket does not take at once is not counted twice.
+    // Partial socket writes must not be counted twice.
     world.node(node).socket_bytes_max = 3;
     world.pipeline(
         client,

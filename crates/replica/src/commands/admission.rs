@@ -1,17 +1,17 @@
-//! Which commands a connection may run in which state. The dispatcher asks before anything else.
+//! The commands that a connection may run in each state. The dispatcher checks this first.
 
 use kv::{CommandFlags, CommandSpec};
 
 /// The reply to a command that needs authentication first.
 pub(crate) const NOAUTH: &str = "NOAUTH Authentication required.";
 
-/// Whether a command may be run before authentication: AUTH, HELLO, QUIT, RESET.
+/// Returns true for AUTH, HELLO, QUIT and RESET.
 pub(crate) fn allowed_without_authentication(spec: &CommandSpec) -> bool {
     spec.flags.contains(CommandFlags::NO_AUTH)
 }
 
-/// Whether a command may be run by a RESP2 client that has subscriptions. RESP2 has no way to tell a
-/// message from a reply, so such a client gets nothing but messages and what looks like them.
+/// Returns true if a subscribed RESP2 client may run the command. Few qualify, because RESP2 cannot
+/// distinguish replies from messages.
 pub(crate) fn allowed_in_subscriber_mode(spec: &CommandSpec) -> bool {
     spec.container.is_empty()
         && matches!(

@@ -1,4 +1,4 @@
-//! CLIENT: connections, this one and others. What lists and kills them stands beside.
+//! The CLIENT command. LIST and KILL have their own modules.
 
 use bytes::Bytes;
 use kv::{UnblockReply, WaitId};
@@ -14,7 +14,7 @@ use super::reply::{NOT_AN_INTEGER, SYNTAX, error_about, integer, is, switch, wro
 use super::wait::UNBLOCKED;
 use super::{SessionCommand, alone, client_kill, client_list, command, in_place, tracking};
 
-/// The reply to a name with spaces or worse in it: it would break the lines of CLIENT LIST.
+/// The error for a name that would break the lines of CLIENT LIST.
 pub(super) const BAD_NAME: &str =
     "ERR Client names cannot contain spaces, newlines or special characters.";
 
@@ -43,7 +43,7 @@ pub(super) fn find(name: &str) -> Option<SessionCommand> {
     })
 }
 
-/// Whether a text has none but visible ASCII characters.
+/// Returns true if `text` has only visible ASCII characters.
 pub(super) fn is_printable(text: &[u8]) -> bool {
     text.iter().all(u8::is_ascii_graphic)
 }
@@ -124,10 +124,10 @@ fn reply(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_
     }
 }
 
-/// `CLIENT PAUSE timeout [WRITE | ALL]`. A pause in force is never shortened or weakened by another.
+/// `CLIENT PAUSE timeout [WRITE | ALL]`. A new pause never shortens or weakens the current one.
 ///
-/// It holds the clients of this node. A leader also lets no keys expire by itself meanwhile; a key that
-/// is due still goes when somebody reads it or writes anything, because every node must give the same answer.
+/// It holds only this node's clients. A paused leader also stops active expiry. A read or write can
+/// still expire a key, because all nodes must give the same answer.
 fn pause(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     if args.len() > 4 {
         return wrong_arguments(out, args);
@@ -226,8 +226,9 @@ pub(crate) fn close_idle(node: &mut Node) {
     }
 }
 
-/// `CLIENT UNBLOCK client-id [TIMEOUT | ERROR]`: ends the wait of a client: that of WAIT here, that of BLPOP and its kin
-/// in the log. Outside of transactions the latter never comes here. One that is held by CLIENT PAUSE stays so.
+/// `CLIENT UNBLOCK client-id [TIMEOUT | ERROR]`: ends a client's wait, but not a CLIENT PAUSE.
+/// Outside transactions, dispatch sends requests about logged waits, such as BLPOP, to the log
+/// instead.
 fn unblock(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     if args.len() > 4 {
         return wrong_arguments(out, args);
@@ -265,7 +266,7 @@ pub(crate) fn unblocked_wait(node: &Node, args: &[&[u8]]) -> Option<(WaitId, Unb
     }
 }
 
-/// The end that CLIENT UNBLOCK asks for; `None` if there is no such end.
+/// Parses the TIMEOUT or ERROR option.
 fn unblock_end(args: &[&[u8]]) -> Option<WaitEnd> {
     let Some(reason) = args.get(3) else {
         return Some(WaitEnd::Timeout);
@@ -284,7 +285,7 @@ fn unblock_reply(end: WaitEnd) -> UnblockReply {
     }
 }
 
-/// The client that CLIENT ID calls so, and its wait for keys.
+/// Finds a client by its CLIENT ID, and returns its wait for keys too.
 fn find_by_id(node: &Node, id: i64) -> Option<(ClientId, Option<SessionWait>)> {
     let mut sessions = node.gateway.sessions.iter();
     let found = sessions.find(|(_, session)| i64::try_from(session.id) == Ok(id))?;

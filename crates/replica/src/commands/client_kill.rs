@@ -9,7 +9,7 @@ use crate::session::Session;
 use super::client_list::ClientType;
 use super::reply::{SYNTAX, error_about, integer, is, switch};
 
-/// Which clients are meant: those that fit everything that was given.
+/// The conditions that a client must all meet to be killed.
 #[derive(Default)]
 struct Filter<'a> {
     id: Option<u64>,
@@ -17,7 +17,7 @@ struct Filter<'a> {
     addr: Option<&'a [u8]>,
     local_addr: Option<&'a [u8]>,
     client_type: Option<ClientType>,
-    /// Whether the caller is meant too, if it fits.
+    /// True if the caller may be killed too.
     with_self: bool,
 }
 

@@ -12,7 +12,7 @@ use crate::tracking::{Mode, Tracker};
 
 use super::reply::{SYNTAX, error_about, integer, is, text};
 
-/// What CLIENT LIST and CLIENT KILL call a connection.
+/// The client types of CLIENT LIST and CLIENT KILL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClientType {
     /// A client that sends commands.

@@ -1,8 +1,8 @@
-//! CLUSTER: this cluster in the words of Redis Cluster, as one shard.
+//! The CLUSTER command, which presents the cluster as one Redis Cluster shard.
 //!
-//! All 16384 slots belong to the leader, the other nodes are its replicas. While there is no leader
-//! the slots stay with the last one known: clients refuse a map with holes, and the state says
-//! `fail` for those who ask. No reply ever redirects a client, since every node serves every key.
+//! The leader owns all 16384 slots, and the other nodes are its replicas. Without a leader, the
+//! state is `fail` but the slots stay with the last one, because clients reject incomplete maps.
+//! Every node serves every key, so there are no redirections.
 
 use raft::NodeId;
 use resp::Encoder;
@@ -54,8 +54,8 @@ fn name(kind: &[u8], cluster: u64, id: u64) -> String {
     digits
 }
 
-/// The node that the slots are said to belong to: the leader, the last one, or, before any was seen
-/// or its address known, this node, which serves every key as well.
+/// Returns the node shown as the owner of all slots: the current or last leader, or this node if
+/// their address is unknown.
 pub(super) fn slot_owner(node: &Node) -> NodeId {
     let has_address = |id: &NodeId| !client_addr(node, *id).is_empty();
     node.group
@@ -76,7 +76,7 @@ fn client_addr<'a>(node: &'a Node, id: NodeId) -> &'a str {
         .map_or("", |member| member.client_addr.as_str())
 }
 
-/// Whether a member can be reached, as far as this node sees.
+/// Returns true for this node and for connected members.
 fn is_there(node: &Node, id: NodeId, member: &Member) -> bool {
     id == node.gateway.config.node || member.connected
 }

@@ -23,8 +23,8 @@ pub(super) fn find(name: &str) -> Option<SessionCommand> {
     })
 }
 
-/// `CONFIG GET pattern [pattern ...]`. A plain name is repeated as it was typed; what is not known is
-/// no error.
+/// `CONFIG GET pattern [pattern ...]`. A literal name is echoed as typed, and unknown names are
+/// ignored.
 fn get(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let patterns = &args[2..];
     let shown: Vec<(&[u8], Vec<u8>)> = parameters::named()
@@ -153,7 +153,7 @@ fn resetstat(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Enco
     out.ok();
 }
 
-/// `CONFIG REWRITE`: the configuration file is its owner's.
+/// `CONFIG REWRITE`. Quorate never modifies its configuration file.
 fn rewrite(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     match node.gateway.config.info.config_file.as_str() {
         "" => out.error("ERR The server is running without a config file"),

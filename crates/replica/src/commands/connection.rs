@@ -47,8 +47,7 @@ pub(super) fn quit(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut
     node.gateway.close(client);
 }
 
-/// `RESET`: the connection as it was when it began, except for its id and for what CLIENT SETINFO
-/// told of it.
+/// `RESET`: restores the connection's initial state, except for its id and CLIENT SETINFO.
 pub(super) fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     node.reset_login(client);
     let Gateway {
@@ -111,7 +110,7 @@ pub(super) fn select(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mu
     }
 }
 
-/// What the options of HELLO ask for.
+/// The options of HELLO.
 #[derive(Default)]
 struct Hello<'a> {
     protocol: Option<Protocol>,
@@ -188,8 +187,8 @@ fn parse_hello<'a>(args: &[&'a [u8]], out: &mut Encoder<'_>) -> Option<Hello<'a>
     Some(hello)
 }
 
-/// The reply to HELLO: names, order and types are what clients cast on. `server` stays "redis", the
-/// value that clients compare; `server_name` of INFO tells who it is.
+/// Writes the reply to HELLO. Clients depend on its names, order and types, and on `server` being
+/// "redis". INFO's `server_name` gives the real name.
 fn greet(node: &Node, id: u64, out: &mut Encoder<'_>) {
     out.map(7);
     key(out, "server");

@@ -1,4 +1,4 @@
-//! DEBUG, as far as it does what it says. What looks at keys is kv's.
+//! The supported DEBUG subcommands. Those that read keys are in `kv`.
 
 use resp::Encoder;
 
@@ -25,8 +25,8 @@ pub(super) fn find(name: &str) -> Option<SessionCommand> {
     })
 }
 
-/// How long DEBUG SLEEP is to sleep, in microseconds; `None` if that is too long. What is no number
-/// counts as 0, as in Redis.
+/// Parses the duration of DEBUG SLEEP, or returns `None` if it is too long. As in Redis, a
+/// malformed number counts as 0.
 fn sleep_us(args: &[&[u8]]) -> Option<u64> {
     let seconds: f64 = std::str::from_utf8(args[2])
         .ok()

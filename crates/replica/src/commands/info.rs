@@ -1,7 +1,7 @@
-//! INFO: the sections and fields of Redis that tools read, and our own.
+//! The INFO command, with Redis's fields and our own.
 //!
-//! A field stands here only if its value is true. Fields about what we do not have (forks, AOF
-//! rewrites, defragmentation) are left out, except where tools do not do without.
+//! Every value is real. Fields for missing features, such as forks and AOF rewrites, appear only if
+//! tools require them.
 
 use std::fmt::{Display, Write as _};
 
@@ -72,7 +72,7 @@ impl Fields {
         let _ = write!(self.lines, "{name}:{value}\r\n");
     }
 
-    /// A number of bytes, and the same for people.
+    /// Adds a byte count and its `_human` form.
     fn add_bytes(&mut self, name: &str, bytes: u64) {
         self.add(name, bytes);
         self.add(format_args!("{name}_human"), human_bytes(bytes));

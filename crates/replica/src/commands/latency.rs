@@ -12,7 +12,7 @@ use crate::stats::{CommandStats, LatencyEvent};
 use super::reply::{error_about, key, text};
 use super::{SessionCommand, command, in_place};
 
-/// How wide the longest bar of LATENCY GRAPH is.
+/// The width of the longest bar in LATENCY GRAPH.
 const BAR_WIDTH: u64 = 60;
 
 pub(super) fn find(name: &str) -> Option<SessionCommand> {

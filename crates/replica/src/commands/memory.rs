@@ -1,4 +1,4 @@
-//! MEMORY, except MEMORY USAGE, which looks at a key and is kv's.
+//! The MEMORY command. MEMORY USAGE reads a key and is in `kv`.
 
 use resp::Encoder;
 
@@ -62,8 +62,8 @@ fn purge(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder
     out.ok();
 }
 
-/// `MEMORY STATS`: the names of Redis in its order, those of them that have a value here. The
-/// allocator is not asked; what the process takes is its resident memory.
+/// `MEMORY STATS`: the applicable fields, in Redis's order. Totals are resident memory, not
+/// allocator statistics.
 fn stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let store = &node.group.machine.store;
     let keys: usize = (0..kv::DATABASE_COUNT).map(|db| store.key_count(db)).sum();
@@ -107,7 +107,7 @@ fn stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<
     out.double(percentage(total, peak));
 }
 
-/// A part of a whole in percent; 0 of nothing.
+/// Returns `part` as a percentage of `whole`, or 0 if `whole` is 0.
 pub(super) fn percentage(part: u64, whole: u64) -> f64 {
     match whole {
         0 => 0.0,

@@ -57,9 +57,8 @@ use crate::encoding::Command;
 use crate::kinds::{Kind, kind};
 use crate::node::Node;
 
-/// Runs a session command for a client that is there. `args[0]` is the command's name as typed;
-/// of a subcommand, `args[0]` is the container's and `args[1]` its own. Their number fits the
-/// command's arity.
+/// Runs a session command for a connected client. The arguments begin with the command and
+/// subcommand names, and their arity has been checked.
 pub(crate) type Handler = fn(&mut Node, ClientId, &[&[u8]], &mut Encoder<'_>);
 
 /// Begins a command that is answered later, by [`Gateway::answer`](crate::gateway::Gateway::answer).
@@ -68,14 +67,13 @@ pub(crate) type Begin = fn(&mut Node, Deferred);
 /// The order of a session command among the other requests of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Schedule {
-    /// In its place, at no particular point of the log: it neither needs the keyspace nor changes
-    /// what later commands of the connection mean (PING, INFO, CONFIG GET).
+    /// Runs in order, at any log position. The command neither reads keys nor affects later
+    /// commands (PING, INFO, CONFIG GET).
     InPlace,
     /// Runs alone on its connection, because it changes the session (HELLO, SELECT).
     Alone,
-    /// In its place, at a point of the log that was confirmed after it arrived, and nothing behind it
-    /// is started before it is done. A subscription begins there: a node that is still applying the
-    /// past delivers none of it.
+    /// Runs at a confirmed read index, and holds back later commands. A subscription on a lagging
+    /// node thus receives no old messages.
     ReadAlone,
     /// As [`Schedule::Alone`], once enough disks have the client's writes: WAIT.
     AfterCopies,
@@ -92,8 +90,8 @@ pub(crate) struct SessionCommand {
     pub(crate) is_push: bool,
 }
 
-/// Finds what runs a session command; `None` for a command that is not one. Meant to be asked once
-/// per command, when the node starts.
+/// Returns the implementation of a session command, or `None` for other commands. It is called once
+/// per command at startup.
 pub(crate) fn find(spec: &CommandSpec) -> Option<SessionCommand> {
     match spec.container {
         "" => top_level(spec.name),

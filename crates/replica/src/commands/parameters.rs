@@ -16,7 +16,6 @@ use crate::settings::{Settings, password};
 
 use super::reply::{host_and_port, integer};
 
-/// A parameter.
 pub(super) struct Parameter {
     /// Its name, lower case.
     pub(super) name: &'static str,
@@ -24,7 +23,7 @@ pub(super) struct Parameter {
 }
 
 enum Kind {
-    /// Changed by CONFIG SET, at once. The error is what Redis says behind the name.
+    /// CONFIG SET changes it at once. The error is the reason in Redis's message.
     Settable {
         read: fn(&Node) -> Vec<u8>,
         set: fn(&mut Settings, &[u8]) -> Result<(), Cow<'static, str>>,
@@ -165,7 +164,7 @@ impl Parameter {
         !matches!(self.kind, Kind::Fixed { .. })
     }
 
-    /// Changes it in the settings. The error is what Redis says behind the name.
+    /// Sets the parameter. The error is the reason in Redis's message.
     pub(super) fn set(
         &self,
         node: &Node,
@@ -194,7 +193,7 @@ fn number(value: impl ToString) -> Vec<u8> {
     value.to_string().into_bytes()
 }
 
-/// An integer between two bounds, or what Redis says of it.
+/// Parses an integer within bounds, with Redis's error texts.
 fn bounded(text: &[u8], least: i64, most: i64) -> Result<i64, Cow<'static, str>> {
     let Some(value) = integer(text) else {
         return Err("argument couldn't be parsed into an integer".into());

@@ -1,6 +1,7 @@
-//! SAVE, BGSAVE, LASTSAVE and INFO's section about them. What Redis calls saving is here a snapshot
-//! of this node's state: it makes the next start short and the log on disk too. No write depends on
-//! it: every one that was acknowledged is in the logs of a majority.
+//! SAVE, BGSAVE, LASTSAVE and INFO's persistence section.
+//!
+//! Saving takes a snapshot on this node, which shortens the log and the next start. Durability does
+//! not depend on it, because acknowledged writes are in a majority's logs.
 
 use resp::Encoder;
 

@@ -1,4 +1,4 @@
-//! SUBSCRIBE and its kin, PUBSUB. PUBLISH and SPUBLISH are writes: they are kv's.
+//! The subscription commands and PUBSUB. PUBLISH and SPUBLISH are writes, and are in `kv`.
 
 use std::collections::BTreeMap;
 

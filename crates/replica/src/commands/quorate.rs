@@ -1,4 +1,4 @@
-//! QUORATE: who belongs to the cluster. What changes it is in [`crate::replica`]; here are the words.
+//! Parses the QUORATE command and formats its replies. The group carries out membership changes.
 
 use raft::NodeId;
 use resp::Encoder;
@@ -39,46 +39,41 @@ fn change_members(node: &mut Node, deferred: Deferred) {
 pub(crate) enum Request {
     /// A new node.
     Add {
-        /// Where the others will reach it.
         peer_addr: String,
-        /// The id it is to have, if not the next one.
+        /// The requested id, or `None` for the next free one.
         id: Option<NodeId>,
-        /// The number that its data directory drew; 0 if somebody else asks for it.
+        /// The node's join token, or 0 if an operator adds it.
         token: u64,
-        /// The member in whose place it is to vote.
+        /// The member that it replaces.
         replaces: Option<NodeId>,
-        /// Whether it is to stay without a vote.
+        /// True if the node should remain a learner.
         is_learner: bool,
-        /// Whether the node itself asks, and is to be told all it needs.
+        /// True if the node itself asks, and needs the cluster's details in the reply.
         is_join: bool,
         /// The feature levels that it knows, if it has said so.
         levels: Option<FeatureLevels>,
     },
-    /// A member is to go.
+    /// Removes a member.
     Remove {
-        /// Which.
         id: NodeId,
-        /// Whether a failure that could be borne before may not be afterwards.
+        /// Allows a change that leaves no room for a failure.
         force: bool,
     },
-    /// A learner is to vote.
+    /// Makes a learner a voter.
     Promote(NodeId),
-    /// A voter is to vote no more.
+    /// Makes a voter a learner.
     Demote {
-        /// Which.
         id: NodeId,
         /// See [`Request::Remove`].
         force: bool,
     },
-    /// Another member is to lead.
+    /// Transfers leadership.
     Transfer(NodeId),
 }
 
 impl Request {
-    /// Reads the arguments of a subcommand that changes something. `args[1]` is its name.
-    ///
-    /// # Errors
-    /// The text of the error reply.
+    /// Parses a subcommand that changes the cluster. `args[1]` is its name, and the error is the
+    /// reply's text.
     pub(crate) fn parse(args: &[&[u8]]) -> Result<Request, String> {
         let options = &args[3..];
         let name = args[1].to_ascii_lowercase();
@@ -141,8 +136,8 @@ fn add(peer_addr: String, mut options: &[&[u8]]) -> Result<Request, String> {
     })
 }
 
-/// `QUORATE JOIN peer-address token [REPLACE id] [LEARNER] [LEVELS least newest]`. Who says no levels
-/// knows those of the first release.
+/// `QUORATE JOIN peer-address token [REPLACE id] [LEARNER] [LEVELS least newest]`. Without LEVELS,
+/// the first release is assumed.
 fn join(args: &[&[u8]]) -> Result<Request, String> {
     let token = std::str::from_utf8(args[3]).ok();
     let token = token.and_then(|digits| u64::from_str_radix(digits, 16).ok());
@@ -218,7 +213,7 @@ fn address(arg: &[u8]) -> Result<String, String> {
     })
 }
 
-/// Why a change is refused by a node that does not lead: nothing was done.
+/// Returns the NOTLEADER error, which names the leader if it is known.
 pub(crate) fn not_leader(group: &Group) -> String {
     let Some(leader) = group.consensus.leader else {
         return "NOTLEADER no leader is known at the moment, nothing was changed; try again"
@@ -230,7 +225,7 @@ pub(crate) fn not_leader(group: &Group) -> String {
     }
 }
 
-/// The ids that there are, for whoever names one that there is not.
+/// Returns the error for an unknown node id, listing the valid ones.
 pub(crate) fn unknown_id(group: &Group, id: NodeId, next_id: u64) -> String {
     let ids: Vec<String> = group.members.keys().map(|id| id.0.to_string()).collect();
     let before = match id.0 < next_id {
@@ -244,7 +239,7 @@ pub(crate) fn unknown_id(group: &Group, id: NodeId, next_id: u64) -> String {
     )
 }
 
-/// `QUORATE MEMBERS`: what this node knows, which is most at the leader.
+/// `QUORATE MEMBERS`: this node's view. The leader's is the most complete.
 fn members(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let consensus = &node.group.consensus;
     out.map(7);

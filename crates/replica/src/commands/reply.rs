@@ -1,4 +1,4 @@
-//! Pieces that handlers share: arguments read the way Redis reads them, errors that quote bytes.
+//! Helpers for parsing arguments and writing replies as Redis does.
 
 use kv::number::parse_integer;
 use resp::Encoder;
@@ -9,7 +9,7 @@ pub(super) const SYNTAX: &str = "ERR syntax error";
 /// A number that is not a signed 64-bit integer.
 pub(super) const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
 
-/// Whether an argument is this word, in any case.
+/// Compares an argument with `word`, ignoring case.
 pub(super) fn is(arg: &[u8], word: &str) -> bool {
     arg.eq_ignore_ascii_case(word.as_bytes())
 }
@@ -19,7 +19,7 @@ pub(super) fn integer(arg: &[u8]) -> Option<i64> {
     parse_integer(arg)
 }
 
-/// `yes` or `no`, or by `on` and `off`, in any case.
+/// Parses the word `on` as true and `off` as false, ignoring case.
 pub(super) fn switch(arg: &[u8], on: &str, off: &str) -> Option<bool> {
     match () {
         () if is(arg, on) => Some(true),
@@ -33,14 +33,14 @@ pub(super) fn error_about(out: &mut Encoder<'_>, before: &str, quoted: &[u8], af
     out.error([before.as_bytes(), quoted, after.as_bytes()].concat());
 }
 
-/// What Redis says of a subcommand whose arguments fit its arity and are still too many.
+/// Writes Redis's error for a subcommand that passes the arity check but has too many arguments.
 pub(super) fn wrong_arguments(out: &mut Encoder<'_>, args: &[&[u8]]) {
     let before = "ERR unknown subcommand or wrong number of arguments for '";
     let container = String::from_utf8_lossy(args[0]).to_ascii_uppercase();
     error_about(out, before, args[1], &format!("'. Try {container} HELP."));
 }
 
-/// A text for people, as RESP3 marks it.
+/// Writes a verbatim string in the `txt` format.
 pub(super) fn text(out: &mut Encoder<'_>, text: &[u8]) {
     out.verbatim("txt", text);
 }

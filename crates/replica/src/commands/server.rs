@@ -33,7 +33,7 @@ pub(super) fn peers<'a>(node: &'a Node) -> impl Iterator<Item = (NodeId, &'a Mem
         .filter(move |(id, _)| *id != own)
 }
 
-/// How far a follower is, in the terms of the leader's own offset: what is not committed does not count.
+/// Returns a follower's replication offset, capped at the commit index like the leader's.
 pub(super) fn replica_offset(node: &Node, member: &Member) -> u64 {
     member.matched.min(node.group.consensus.commit.0)
 }

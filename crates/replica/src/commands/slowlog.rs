@@ -8,7 +8,7 @@ use crate::node::Node;
 use super::reply::{integer, wrong_arguments};
 use super::{SessionCommand, command, in_place};
 
-/// How many entries SLOWLOG GET shows unless told.
+/// The default count of SLOWLOG GET.
 const SHOWN_BY_DEFAULT: usize = 10;
 
 pub(super) fn find(name: &str) -> Option<SessionCommand> {

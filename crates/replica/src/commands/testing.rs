@@ -1,4 +1,4 @@
-//! A node for tests of commands, and a client of it: no log, no shell.
+//! A node and clients for command tests, without a log or I/O.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,6 @@ use crate::membership::Wish;
 use crate::node::Node;
 use crate::session::Session;
 
-/// When the node of a test was started.
 const STARTED: Now = Now {
     wall_ms: 1_700_000_000_000,
     mono_us: 1_000_000,
@@ -110,7 +109,7 @@ impl TestNode {
         client
     }
 
-    /// What a client is replied, checks of the dispatcher included, escaped to be readable.
+    /// Runs a request, including the dispatcher's checks, and returns the escaped reply.
     pub(crate) fn reply(&mut self, client: ClientId, request: &str) -> String {
         let words = resp::split_args(request.as_bytes()).expect("a request");
         let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();

@@ -1,4 +1,4 @@
-//! Requests of a transaction: queued behind MULTI, cut into a run by EXEC.
+//! Queues commands after MULTI, and turns them into a run at EXEC.
 
 use kv::{CommandFlags, CommandSpec, error_text};
 
@@ -14,9 +14,8 @@ use crate::transaction;
 use super::{Run, Taken, Target};
 
 impl Node<'_> {
-    /// A command that is refused spoils the transaction in which it stands, and EXEC ends it.
-    /// Returns the reply. Doing it again changes nothing, so it need not wait until the reply has
-    /// found its place.
+    /// Marks the open transaction as failed after a refused command, or ends it if that command is
+    /// EXEC. Returns the reply. It is idempotent, so the request may be retried.
     pub(super) fn spoil_transaction(
         &mut self,
         client: ClientId,
@@ -140,8 +139,8 @@ impl Node<'_> {
             return Taken::Yes;
         };
         if multi.has_read && multi.has_session {
-            // A read that meets a key due by the clock is repeated in the log, and the transaction
-            // with it: what must not be done twice is done there at once.
+            // A read that finds a possibly expired key is repeated in the log, with its whole
+            // transaction. Commands that must not run twice therefore go to the log directly.
             self.target_log(run);
         } else {
             self.target_reads(run);

@@ -9,8 +9,8 @@ use crate::message::PeerMessage;
 use super::Group;
 
 impl Group {
-    /// After an entry: hashes the state if it is one that all replicas hash it after, and tells the
-    /// others.
+    /// Hashes the state and sends the hash to the members, if `index` is a multiple of the
+    /// interval.
     pub(crate) fn check_state(&mut self, index: LogIndex) {
         let interval = self.config.state_check_entries;
         if interval == 0 || !index.0.is_multiple_of(interval) || self.fatal.is_some() {
@@ -32,7 +32,7 @@ impl Group {
         self.compare_states(index);
     }
 
-    /// Another member tells its state.
+    /// Handles another member's state hash.
     pub(crate) fn state_told(&mut self, from: NodeId, told: StateHash) {
         let own = self.config.node;
         let is_comparable = told.scheme == SCHEME && self.raft.conf().contains(from);

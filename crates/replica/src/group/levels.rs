@@ -60,8 +60,7 @@ impl Group {
         levels.check(raised.max(self.machine.feature_level()))
     }
 
-    /// An entry is about to stand in this node's log. One that takes the cluster to a level which is not
-    /// known here stops the node, before it is acknowledged.
+    /// Stops the node before it writes or acknowledges an entry with an unsupported level.
     pub(super) fn check_level_of(&mut self, entry: &Entry) {
         let level = match entry.kind {
             EntryKind::FeatureLevel => features::decode(&entry.payload),

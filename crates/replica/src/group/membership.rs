@@ -24,7 +24,7 @@ pub(crate) use self::requests::{Answer, Begun, Goal};
 pub(crate) struct Changes {
     /// Rosters in the log that are not applied.
     rosters: Rosters,
-    /// The latest configuration or roster is another than the one that was told.
+    /// The configuration or roster may have changed since it was last reported.
     is_dirty: bool,
     /// The membership that the shell last received.
     told: Membership,
@@ -65,8 +65,7 @@ impl Group {
         self.changes.rosters.latest(&self.machine.roster)
     }
 
-    /// Takes note of what a write does to the log: rosters count from the moment their entry stands
-    /// there.
+    /// Updates the rosters for a write. A roster takes effect as soon as its entry is in the log.
     pub(super) fn note_appended(&mut self, persist: &raft::Persist) {
         if let Some(first) = persist.truncate_from {
             self.changes.rosters.truncate_from(first);
@@ -122,15 +121,14 @@ impl Group {
         self.changes.is_dirty = true;
     }
 
-    /// Everything up to `index` is applied: rosters behind it stay undecided.
+    /// Drops the pending rosters up to the applied `index`.
     pub(crate) fn note_applied(&mut self, index: LogIndex) {
         if !self.changes.rosters.is_settled() {
             self.changes.rosters.applied(index);
         }
     }
 
-    /// The state was replaced by that of a snapshot of the entries up to `index`: what became of changes
-    /// in between is not known.
+    /// Resets the pending rosters after a snapshot up to `index` is installed.
     pub(crate) fn forget_changes(&mut self, index: LogIndex) {
         self.changes.rosters.applied(index);
         let end = self.raft.last_index().next();
@@ -138,8 +136,8 @@ impl Group {
         self.changes.is_dirty = true;
     }
 
-    /// Brings what this node and its shell know of the members in line with the configuration. Returns
-    /// what the shell has to be told.
+    /// Updates the members from the configuration. Returns the new membership if the shell must be
+    /// told.
     pub(crate) fn refresh_membership(&mut self) -> Option<Membership> {
         let is_leader = self.raft.knows_all_members();
         if !self.changes.is_dirty && is_leader == self.changes.told.is_leader {
@@ -256,7 +254,7 @@ impl Group {
         self.changes.strangers.insert(peer, info);
     }
 
-    /// It is not connected any more.
+    /// Forgets a disconnected non-member.
     pub(super) fn stranger_disconnected(&mut self, peer: NodeId) {
         self.changes.strangers.remove(&peer);
     }
@@ -266,8 +264,8 @@ impl Group {
         self.raft.conf() != self.raft.conf_committed().1 || self.raft.conf().is_joint()
     }
 
-    /// A copy of the roster to be changed, without those that have gone, and with this node's own
-    /// address as it is now: that of a cluster of one may have been set since its birth.
+    /// Returns a copy of the roster to edit, without former members. It has this node's current
+    /// address, which a cluster of one may have gained after its founding.
     fn own_roster(&self) -> Roster {
         let mut roster = self.roster().clone();
         let conf = self.raft.conf();

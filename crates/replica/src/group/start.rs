@@ -49,8 +49,8 @@ pub(super) fn raft_config(config: &Config) -> raft::Config {
     }
 }
 
-/// The configuration before the log says anything. A node that joins belongs to none: it never stands
-/// for election, and follows whoever leads, until its log says who belongs.
+/// Returns the configuration before the first entry. It is empty on a joining node, which follows
+/// any leader until its log names the members.
 fn first_conf(config: &Config) -> ConfState {
     match config.is_joined {
         true => ConfState::default(),
@@ -93,23 +93,18 @@ pub(super) fn members(config: &Config) -> BTreeMap<NodeId, Member> {
     config.members.iter().map(member).collect()
 }
 
-/// A replica cannot be made of this configuration and what was recovered.
+/// The reason why a replica cannot start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// Raft refuses them.
+    /// Raft refuses the configuration or the recovered state.
     #[error(transparent)]
     Raft(#[from] raft::ConfigError),
     /// The tick does not divide time finely enough.
     #[error(
         "the tick ({tick_ms} ms) must be shorter than the heartbeat interval ({heartbeat_ms} ms)"
     )]
-    Tick {
-        /// The tick.
-        tick_ms: u64,
-        /// The heartbeat interval.
-        heartbeat_ms: u64,
-    },
+    Tick { tick_ms: u64, heartbeat_ms: u64 },
     /// The log or the snapshot is of a cluster whose rules this program does not know.
     #[error(transparent)]
     FeatureLevel(#[from] FeatureLevelError),

@@ -1,8 +1,7 @@
-//! Snapshots of this replica: cut, and reported on; and those of others, installed.
+//! Takes this replica's snapshots and installs those of others.
 //!
-//! A snapshot is cut between two entries. Cutting copies no key: a thread of the shell turns the
-//! frozen state into blocks while the replica goes on, and says when they are durable. Then the log
-//! is cut behind it.
+//! The state is frozen between two entries, without copying keys. A thread of the shell writes it
+//! while the replica continues. Once it is durable, the log is compacted.
 
 use raft::{EntryId, NodeId, SnapshotMeta};
 
@@ -56,8 +55,8 @@ impl Replica {
         self.group.compaction.forget_last();
     }
 
-    /// The transfer of a snapshot of the entries up to `last` to a follower has begun: the log behind
-    /// it is kept until it has ended, within a bound.
+    /// Reports the start of a snapshot transfer. The log after `last` is kept until it ends, within
+    /// a limit.
     pub fn snapshot_sending(&mut self, now: Now, to: NodeId, last: EntryId) {
         self.set_now(now);
         self.group.sending.insert(to, last.index);
@@ -71,15 +70,14 @@ impl Replica {
         self.group.raft.snapshot_sent(to, last, is_installed);
     }
 
-    /// Puts the state of another node's snapshot, complete and durable here, in the place of this
-    /// one. It is ignored if it is not newer than what is known to be committed here.
+    /// Replaces the state with another node's durable snapshot, unless that is not newer than the
+    /// commit index.
     ///
-    /// Clients stay. Commands of theirs that the snapshot contains have been executed, and what they
-    /// came to is not known: they are answered with UNCERTAIN. What it does not contain is handed to
-    /// the leader again. Subscribers have missed messages, and are disconnected.
+    /// Clients stay connected. Their commands inside the snapshot get UNCERTAIN, because the
+    /// results are unknown, and later ones are resent. Subscribers have missed messages and are
+    /// disconnected.
     ///
-    /// Returns the state that is not needed any more, to be dropped elsewhere: that takes as long as
-    /// there are keys.
+    /// Returns the unused state. Drop it on another thread, because freeing takes time.
     pub fn install(&mut self, now: Now, snapshot: LoadedSnapshot) -> Retired {
         self.set_now(now);
         let level = snapshot.machine.feature_level();
@@ -138,7 +136,7 @@ impl Replica {
         }
     }
 
-    /// Stops a replica that finds batches of its own in a state, which it has not made.
+    /// Stops the replica if the state has batches under its numbers that it did not send.
     pub(super) fn check_own_numbers(&mut self) {
         let (node, incarnation) = (self.gateway.config.node, self.gateway.config.incarnation);
         let next = self.gateway.outbox.next_sequence();

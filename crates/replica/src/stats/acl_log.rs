@@ -22,7 +22,6 @@ pub(crate) struct AclLog {
 /// Refusals that differ only in time and client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AclLogEntry {
-    /// How often.
     pub(crate) count: u64,
     pub(crate) reason: &'static str,
     pub(crate) context: &'static str,
@@ -64,7 +63,6 @@ impl AclLog {
         self.entries.truncate(entries_max);
     }
 
-    /// Forgets them all.
     pub(crate) fn clear(&mut self) {
         self.entries.clear();
     }

@@ -1,4 +1,4 @@
-//! Samples of commands that took long: what LATENCY shows.
+//! Samples of slow events, for the LATENCY command.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -21,7 +21,7 @@ pub(crate) struct LatencyEvent {
 }
 
 impl LatencyMonitor {
-    /// Adds a sample. Samples of one second are one, the longest.
+    /// Adds a sample. Only the longest of each second is kept.
     pub(crate) fn add(&mut self, event: &'static str, wall_seconds: u64, duration_ms: u64) {
         let event = self.events.entry(event).or_default();
         event.longest_ms = event.longest_ms.max(duration_ms);

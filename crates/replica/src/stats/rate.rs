@@ -1,9 +1,9 @@
-//! How fast a counter has been rising lately.
+//! The recent rate of a counter.
 
 /// The time between samples; Redis's, so that `instantaneous_ops_per_sec` means the same.
 const SAMPLE_US: u64 = 100_000;
 
-/// How many samples are averaged.
+/// The number of samples in the average.
 const SAMPLES: usize = 16;
 
 /// The average speed of a counter over the last 1.6 seconds.

@@ -1,4 +1,4 @@
-//! A cluster of replicas in one thread: a network, disks and clocks that do what a test says.
+//! A single-threaded test cluster with a controllable network, disks and clocks.
 
 #![allow(
     dead_code,
@@ -23,15 +23,14 @@ use wal::{Options, Wal};
 pub const TICK_MS: u64 = 10;
 const GROUP: u64 = 1;
 
-/// The whole cluster.
 pub struct World {
     pub nodes: Vec<Node>,
-    /// How many nodes the cluster was born with; those behind them have joined.
+    /// The number of founding nodes. Later nodes have joined.
     pub first: u64,
     /// The feature levels that the program of a new node knows.
     levels: FeatureLevels,
     pub now: Now,
-    /// Messages under way.
+    /// Messages in flight.
     pub network: VecDeque<Packet>,
     /// Directed links that lose everything.
     pub cut: BTreeSet<(u64, u64)>,
@@ -40,9 +39,9 @@ pub struct World {
     /// Decides what becomes of each message when it is sent.
     pub fate: Judge,
     pub config: fn(&mut Config),
-    /// Transfers of snapshots that were asked for: from, and what.
+    /// Requested snapshot transfers, with their senders.
     pub transfers: VecDeque<(u64, SendSnapshot)>,
-    /// No transfer goes on while set.
+    /// Suspends all transfers.
     pub transfers_stalled: bool,
     /// Nodes that take no turns.
     pub frozen: BTreeSet<u64>,
@@ -83,22 +82,19 @@ impl Stored {
 /// Decides the fate of a message: from, to, what.
 pub type Judge = Box<dyn FnMut(u64, u64, &PeerMessage) -> Fate>;
 
-/// A message under way.
 pub struct Packet {
     pub from: u64,
     pub to: u64,
     pub message: PeerMessage,
-    /// When it arrives.
     pub due_us: u64,
 }
 
-/// What becomes of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     Arrives,
     IsLost,
     ArrivesTwice,
-    /// It arrives so much later than others.
+    /// Arrives with an extra delay.
     IsLate {
         ms: u64,
     },
@@ -137,11 +133,11 @@ pub struct Node {
     pub socket_bytes_max: usize,
     /// Clients whose sockets have not taken all of their output.
     unwritten: BTreeSet<ClientId>,
-    /// What each client was sent since the start of the process.
+    /// The bytes sent to each client since the process started.
     pub sent: BTreeMap<ClientId, Vec<u8>>,
-    /// Where replies were made, since the start of the process.
+    /// The log positions of all replies since the process started.
     pub witnesses: Vec<Witness>,
-    /// Why the replica could not go on. A test that does not expect it fails.
+    /// The replica's fatal error. It fails the test unless `may_fail` is set.
     pub fatal: Option<String>,
     pub may_fail: bool,
     /// Clients that the replica said may be read again.
@@ -222,7 +218,7 @@ impl World {
         self.try_start(id).expect("valid");
     }
 
-    /// Starts a node, which may refuse what it finds: then it does not run.
+    /// Starts a node, or returns its reason for refusing to start.
     pub fn try_start(&mut self, id: u64) -> Result<(), StartError> {
         let count = self.nodes.len() as u64;
         let first = self.first;
@@ -302,7 +298,7 @@ impl World {
         self.replica(id).peer_connected(now, NodeId(peer), info);
     }
 
-    /// kill -9, and loss of power: what is not durable is gone.
+    /// Simulates a power loss, which discards all unsynced data.
     pub fn crash(&mut self, id: u64) {
         let node = self.node(id);
         node.replica = None;
@@ -348,7 +344,7 @@ impl World {
         }
     }
 
-    /// Lets everything happen that needs no time.
+    /// Runs until the cluster is idle, without advancing time.
     pub fn settle(&mut self) {
         for _ in 0..10_000 {
             let mut quiet = true;
@@ -369,7 +365,7 @@ impl World {
         panic!("the cluster does not settle");
     }
 
-    /// Carries out one transfer of a snapshot. Whether there was one.
+    /// Completes one snapshot transfer. Returns false if there was none.
     fn transfer(&mut self) -> bool {
         if self.transfers_stalled {
             return false;
@@ -423,10 +419,9 @@ impl World {
         }
     }
 
-    /// Puts a message on its way.
     fn post(&mut self, from: u64, to: u64, message: PeerMessage) {
         if to > self.nodes.len() as u64 {
-            // It is a member and was not started yet.
+            // The recipient is a member that has not started yet.
             return;
         }
         let (copies, late_ms) = match (self.fate)(from, to, &message) {
@@ -455,7 +450,7 @@ impl World {
         now
     }
 
-    /// One turn of one node: drain, then its disk. Whether anything happened.
+    /// Drains one node and runs its disk. Returns true if anything happened.
     fn turn(&mut self, index: usize) -> bool {
         if self.frozen.contains(&(index as u64 + 1)) {
             return false;
@@ -636,20 +631,20 @@ impl World {
             .client_received(now, client.id, bytes);
     }
 
-    /// Lets the shell ask, as it does before each read, whether to read from the client.
+    /// Asks the replica if it accepts more input, as the server does before each read.
     pub fn wants_input(&mut self, client: Client) -> bool {
         self.node(client.node).resumed.remove(&client.id);
         self.replica(client.node).client_wants_input(client.id)
     }
 
-    /// All replies of a client that are there.
+    /// Takes all replies that have arrived.
     pub fn replies(&mut self, client: Client) -> Vec<String> {
         std::iter::from_fn(|| self.reply(client))
             .map(|reply| show(&reply))
             .collect()
     }
 
-    /// The next reply of a client, if it is there.
+    /// Takes the next reply, if one has arrived.
     pub fn reply(&mut self, client: Client) -> Option<Value> {
         let buffer = self.node(client.node).replies.get_mut(&client.id)?;
         buffer.next_value().expect("well-formed replies")
@@ -674,13 +669,13 @@ impl World {
         self.pipeline(client, &[request]).remove(0)
     }
 
-    /// What `call` replies, as redis-cli would show it.
+    /// Sends a request and formats its reply.
     pub fn show(&mut self, client: Client, request: &[&str]) -> String {
         show(&self.call(client, request))
     }
 }
 
-/// A reply in few characters.
+/// Formats a reply compactly.
 pub fn show(value: &Value) -> String {
     match value {
         Value::Integer(number) => number.to_string(),
@@ -728,7 +723,7 @@ impl Node {
 }
 
 impl World {
-    /// One turn of every node and one delivery of what is under way.
+    /// Gives each node one turn and delivers messages once.
     pub fn settle_once(&mut self) {
         for index in 0..self.nodes.len() {
             self.turn(index);
@@ -736,7 +731,7 @@ impl World {
         self.deliver();
     }
 
-    /// Waits for replies to what was sent before.
+    /// Waits for the replies to earlier requests.
     pub fn pipeline_rest(&mut self, client: Client, count: usize) -> Vec<Value> {
         let mut replies = Vec::new();
         self.run_until("replies", |world| {

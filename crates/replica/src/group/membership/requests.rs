@@ -9,7 +9,7 @@ use crate::membership::{Enrolled, Roster, Wish};
 
 use super::wishes::{next_change, set_wish, wish_to_vote};
 
-/// How far above the next free id that of a new node may be.
+/// The most by which a requested id may exceed the next free one.
 const ID_LEAP_MAX: u64 = 1000;
 
 /// The numbers of voters and of live voters, which tell how many may still fail.
@@ -121,7 +121,7 @@ impl Group {
             );
         }
         let mut roster = self.own_roster();
-        // A machine that lost its disk comes back at its old address, in the place of its old self.
+        // A replacement may reuse the address of the node that it replaces.
         if let Some(id) = roster.at_address(peer_addr)
             && Some(id) != *replaces
         {
@@ -180,8 +180,8 @@ impl Group {
         Ok(wish)
     }
 
-    /// A node is to be added at the address of a member. If nobody has come yet, it is the one that was
-    /// expected: its token is written down, so that whoever leads knows that somebody has come.
+    /// Handles a request to add a node at a member's address. If that member was only announced,
+    /// this is the expected node, and its token is recorded for future leaders.
     fn add_known(&mut self, id: NodeId, is_join: bool, token: u64) -> Result<Begun, String> {
         let was_met = self
             .members
@@ -263,7 +263,7 @@ impl Group {
         }
     }
 
-    /// Refuses to take the vote of a node if then a failure could not be borne that could be before.
+    /// Refuses to take a node's vote if that would leave no room for a failure.
     fn must_be_spared(&self, id: NodeId, force: bool) -> Result<(), String> {
         let voters = &self.raft.conf().voters;
         if voters.len() == 1 {
@@ -312,14 +312,14 @@ impl Group {
 
 /// The immediate result of a valid request.
 pub(crate) enum Begun {
-    /// It is so already.
+    /// The cluster is already in the requested state.
     Already(Answer),
-    /// It stands in the leader's log.
+    /// The change is in progress.
     Proposed(Goal, Answer),
 }
 
-/// The id of a new node: the one that was asked for, or else the next. What is skipped is lost for ever,
-/// since ids only rise, so one that is far away is taken for a slip.
+/// Returns the requested id, or the next free one. Skipped ids are lost forever, so a large jump is
+/// refused as a typing error.
 fn new_id(wanted: Option<NodeId>, next_id: u64) -> Result<NodeId, String> {
     let next_id = next_id.max(1);
     let id = wanted.map_or(next_id, |id| id.0);

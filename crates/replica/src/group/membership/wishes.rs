@@ -6,7 +6,7 @@ use crate::group::Group;
 use crate::membership::{Enrolled, Roster, Wish, is_address};
 
 impl Group {
-    /// As the leader, goes on with what rosters say is still to be done: one change at a time.
+    /// As the leader, proposes the next step of a pending change.
     pub(crate) fn pursue_wishes(&mut self) {
         if !self.raft.is_leader() || !self.changes.rosters.is_settled() {
             return;
@@ -39,8 +39,7 @@ impl Group {
         }
     }
 
-    /// As the leader, writes down where members are that have moved. They come back with their data under another
-    /// address, and say so when they connect.
+    /// As the leader, records the new addresses that members report in their handshakes.
     fn write_addresses(&mut self) {
         if !self.changes.may_have_moved || !self.raft.knows_all_members() {
             return;
@@ -84,7 +83,7 @@ pub(super) fn wish_to_vote(roster: &Roster, id: NodeId) -> Wish {
     }
 }
 
-/// The next step towards a wish, with the roster as it is to be then. `None` if there is none.
+/// Returns the next change towards a wish, if any, and updates `roster` to match.
 pub(super) fn next_change(
     conf: &ConfState,
     roster: &mut Roster,
