@@ -1,14 +1,13 @@
-//! The admin port: HTTP for monitoring, on a thread of its own.
+//! The admin port: an HTTP server for monitoring, on its own thread.
 //!
-//! - `/` and `/status.json`: the state of the cluster as this node sees it;
-//! - `/metrics`: figures in the Prometheus (OpenMetrics) text format;
-//! - `/healthz`: 200 while the process runs, for "restart it if this fails";
-//! - `/readyz`: 200 while this node can serve reads, else 503 and the reason, for "send clients
-//!   here".
+//! - `/` and `/status.json`: the state of the cluster as this node sees it.
+//! - `/metrics`: metrics in the Prometheus (OpenMetrics) text format.
+//! - `/healthz`: 200 while the process runs. Use it as a liveness probe.
+//! - `/readyz`: 200 while this node can serve reads, otherwise 503 with the reason.
 //!
-//! It answers from what the reactor last published, so it can neither slow the reactor down nor
-//! hang with it: a reactor that is stuck shows as a 503. Nothing here changes anything, and there
-//! is no authentication: bind it where only monitoring can reach it.
+//! Replies come from the reactor's last published state. Requests therefore cannot slow the
+//! reactor, and a stuck reactor shows as a 503. The port is read-only and has no authentication, so
+//! bind it where only monitoring can reach it.
 
 use std::convert::Infallible;
 use std::io;
@@ -51,7 +50,7 @@ const CONNECTIONS_MAX: usize = 64;
 /// A client that does not finish its request's head within this time is disconnected.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the port rests after a failed accept, so that a lack of descriptors is not a busy loop.
+/// The pause after a failed accept. It prevents a busy loop when descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The running admin port; dropping it stops it.
@@ -61,7 +60,7 @@ pub(crate) struct Admin {
     thread: Option<JoinHandle<()>>,
 }
 
-/// What requests are answered from.
+/// The data behind the replies.
 #[derive(Debug)]
 struct Sources {
     registry: Registry,
@@ -91,7 +90,7 @@ impl Admin {
                         Err(error) => warn!(%error, "the admin port cannot be served"),
                     }
                 }
-                // Either the word to stop, or the end of the one who could have said it.
+                // Stop both on request and when the sender is dropped.
                 let _ = stopped.await;
             });
         })?;

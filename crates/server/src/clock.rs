@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use replica::Now;
 use rustix::time::{ClockId, clock_gettime};
 
-/// A clock that never jumps. On Linux it goes on while the machine is suspended: keys age meanwhile, and
-/// clients do not wait any longer.
+/// A clock that never jumps. On Linux it includes suspension, during which keys age and clients
+/// time out.
 #[cfg(target_os = "linux")]
 const MONOTONIC: ClockId = ClockId::Boottime;
 #[cfg(not(target_os = "linux"))]

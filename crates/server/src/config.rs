@@ -1,20 +1,16 @@
-//! Every setting of a node: its name, its default, what it means, and how it is read and checked.
+//! The settings of a node.
 //!
-//! A setting is stated once, in the `settings!` table below. From that one line come the field of
-//! [`Config`], the key in a TOML file (`election-timeout`), the environment variable
-//! (`QUORATE_ELECTION_TIMEOUT`), the flag (`--election-timeout`), the help text, the default, and the
-//! line that `--print-config` prints. The three sources say the same things in the same words, and
-//! the nearest to the person who types wins: flag, then environment, then file, then default.
+//! Each setting is one row of the `settings!` table below. The row generates its [`Config`] field,
+//! TOML key (`election-timeout`), environment variable (`QUORATE_ELECTION_TIMEOUT`), flag, help
+//! text and default. A flag overrides the environment, which overrides the file.
 //!
-//! All sources are text, so there is one parser a type ([`value`]) and none a source. What cannot be
-//! read, what no setting has as its name, and what contradicts itself is a [`ConfigError`]: one line
-//! that says what is wrong, where it was said, and what to do. Nothing is created or opened before a
-//! configuration is whole, so a refusal leaves nothing behind.
+//! All sources provide text, so each type needs only one parser ([`value`]). An invalid value, an
+//! unknown name or a contradiction is a [`ConfigError`], which names the source and the remedy.
+//! Nothing is created before the whole configuration is valid.
 //!
-//! Settings that all nodes must agree on are kept in the log. The leader writes the values given here
-//! into it. The environment is read by name only: unknown `QUORATE_…` variables are not
-//! errors, because Kubernetes puts such variables (`QUORATE_SERVICE_HOST`, `QUORATE_PORT`) into the
-//! containers beside a service of that name.
+//! Settings that all nodes must agree on are stored in the log, where the leader writes its
+//! configured values. Unknown `QUORATE_…` variables are ignored, because Kubernetes defines some,
+//! such as `QUORATE_PORT`, for a service of that name.
 
 mod check;
 mod cluster;
@@ -241,11 +237,10 @@ pub(crate) fn cluster_id(
 }
 
 impl Config {
-    /// Reads the configuration of a founder, or of a node that is told by nobody: see [`Config::load_any`]. If
-    /// there is a list of first members, the node must be in it.
+    /// Like [`Config::load_any`], but a list of first members must include this node.
     ///
     /// # Errors
-    /// As `load_any`.
+    /// As `load_any`, or if the list omits this node.
     pub fn load(
         file: Option<&Path>,
         environment: impl Fn(&str) -> Option<String>,
@@ -256,15 +251,14 @@ impl Config {
         Ok(config)
     }
 
-    /// Reads the configuration from its sources and checks it. The node may be missing in the list of first
-    /// members: its data directory says who it is, or the cluster that it joins does.
+    /// Reads and validates the configuration. The list of first members may omit this node, which
+    /// then gets its id from its data directory or by joining.
     ///
-    /// `file` is the path given by `--config` or `QUORATE_CONFIG`; `environment` looks a variable up
-    /// (a function, so that tests need not change the process's environment); `flags` are setting
-    /// names with the values given on the command line.
+    /// `file` comes from `--config` or `QUORATE_CONFIG`. `environment` looks up a variable. `flags`
+    /// holds setting names and their command-line values.
     ///
     /// # Errors
-    /// For a value that cannot be read, and for settings that contradict each other.
+    /// If a value is invalid or settings contradict each other.
     pub fn load_any(
         file: Option<&Path>,
         environment: impl Fn(&str) -> Option<String>,
@@ -328,8 +322,8 @@ impl Config {
         settings.map(|setting| setting.key).collect()
     }
 
-    /// The configuration as a TOML file, each line with where its value came from. Reading it back
-    /// gives the same configuration, but for a password that was not given by a file: it is not shown.
+    /// Prints the configuration as TOML, with the source of each value. Reading it back gives the
+    /// same configuration, except that a literal password is omitted.
     pub fn to_toml(&self) -> String {
         print::to_toml(self)
     }
@@ -351,8 +345,7 @@ impl Config {
         }
     }
 
-    /// Whether there is a port for other nodes: always with other first members, and where a cluster of
-    /// one is to be able to grow.
+    /// Returns true if the node has a peer port: it has other first members, or may grow later.
     pub fn serves_peers(&self) -> bool {
         self.cluster.len() > 1 || self.peer_bind.is_some()
     }
@@ -370,11 +363,11 @@ impl Config {
         }
     }
 
-    /// The cluster's id (design section 5, "Birth"): equal exactly where `cluster-name` and the list
-    /// of first members are. A cluster of one has no list, so that its node may move.
+    /// Returns the cluster id, a hash of `cluster-name` and the list of first members. A cluster of
+    /// one has no list, so its node may move.
     ///
-    /// Invariant: the value for given settings never changes between releases; it is on disk. FNV-1a
-    /// is enough: ids tell clusters of one operator apart, they are no secret and no defence.
+    /// The id is stored on disk, so this function must never change. FNV-1a suffices, because the
+    /// id guards against mistakes and not against attackers.
     pub fn cluster_id(&self) -> u64 {
         cluster_id(&self.cluster_name, self.cluster.iter())
     }
@@ -431,12 +424,10 @@ impl Config {
             && self.client_address().is_loopback()
     }
 
-    /// Whether client connections speak TLS.
     pub fn has_client_tls(&self) -> bool {
         self.tls_cert.is_some()
     }
 
-    /// Whether peer connections speak TLS.
     pub fn has_peer_tls(&self) -> bool {
         self.peer_tls_cert.is_some()
     }

@@ -1,32 +1,33 @@
-//! The disk thread: it alone writes, syncs and reads the log, so that the reactor never waits for a
-//! disk.
+//! The disk thread. It does all I/O on the log, so the reactor never waits for a disk.
 //!
 //! # Group commit
-//! While one sync runs, the reactor goes on handing over writes. The thread then takes all of them
-//! at once: one append, one sync, one completion that names the last. The more there is to do, the
-//! more one sync carries; when there is little, a write waits for nobody.
+//! The reactor keeps submitting writes during a sync. The thread then handles them together, with
+//! one append, one sync and one completion. Batches grow with load, and a lone write is not
+//! delayed.
 //!
 //! # Waking up
-//! A wake-up is a system call and a context switch, and under load both sides are awake anyway. So
-//! each side says when it is about to sleep, and is only woken then. The flags are checked after
-//! the queue has been filled on one side, and raised before the queue is checked on the other, in
-//! one total order (`SeqCst`, or under the queue's lock), so that no wake-up is lost.
+//! A wake-up costs a system call and a context switch, so each side is woken only if it has
+//! announced that it sleeps. The sleeper sets its flag and then checks the queue. The other side
+//! fills the queue and then checks the flag. `SeqCst` or the queue's lock orders these steps, so no
+//! wake-up is lost.
 //!
 //! # Failure
-//! A failed write or sync is final: what the disk holds is unknown, and trying again can report
-//! success for data that is gone (the PostgreSQL fsync bug of 2018; Rebello et al., USENIX ATC
-//! 2020). The process says so in one line and exits, without another word to anybody. A *full* disk
-//! is no failure: nothing was written. The write is kept, the replica refuses new ones and serves
-//! reads, and the write is carried out when there is space. Because one that is held holds back what
-//! is behind it, votes among them, the replica hears that space is short before it is used up, and at
-//! a start before anything else; what it hands over then is small, and the log keeps room for it.
-//! On a copy-on-write file system even a write into an allocated segment may find no space. The thread then
-//! reports a full disk and waits inside that write.
+//! A failed write or sync is fatal. The contents of the disk are unknown, and a retry can report
+//! success for lost data (Rebello et al., USENIX ATC 2020). The process logs one line and exits
+//! without sending anything more.
+//!
+//! # A full disk
+//! A full disk is not a failure, because nothing was written. The thread holds the write until
+//! there is space. Meanwhile the replica refuses new writes and serves reads.
+//!
+//! A held write blocks later ones, including votes. The thread therefore reports low space before
+//! it runs out, and at startup before anything else. The replica then submits only small records,
+//! for which the log reserves room. On a copy-on-write file system, even a write to an allocated
+//! segment can lack space. The thread then reports a full disk and waits inside that write.
 //!
 //! # Damage
-//! In its spare time the thread reads the log again, at a limited rate. Bytes that are not what was
-//! written are a failure like any other: the node stops before anybody relies on them, while its
-//! peers still have what they were.
+//! When idle, the thread rereads the log at a limited rate. If it finds corruption the node stops,
+//! while its peers still have good copies.
 
 mod ballast;
 mod guarded;
@@ -54,54 +55,44 @@ pub(crate) use crate::disk::guarded::GuardedVfs;
 use crate::disk::spare::{SpareTime, Step};
 use crate::metrics::DiskMetrics;
 
-/// How often a disk that is short of space is asked whether it has some again.
+/// The interval between space checks while the disk is low.
 const SPACE_POLL: Duration = Duration::from_millis(250);
 
-/// A sync that takes longer is worth a line.
+/// Syncs slower than this are logged.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
 
-/// What the disk thread has done.
+/// A report from the disk thread.
 #[derive(Debug)]
 pub(crate) enum Completion {
     /// This write and all before it are durable.
     Persisted(WriteId),
-    /// Entries that were asked for.
     EntriesRead(ReadRequestId, Vec<Entry>),
-    /// The disk is short of space, or no longer.
+    /// The disk became low on space, or recovered.
     Space {
-        /// Whether it is short.
         is_low: bool,
     },
     /// Bytes of entries that the log still takes while the disk is short of space.
     Room(u64),
-    /// The log is unusable. Only seen where [`OnFailure::Report`] was asked for.
+    /// The log is unusable. Sent only with [`OnFailure::Report`].
     Failed(DiskError),
 }
 
-/// Why the disk thread gave up.
+/// A fatal error of the disk thread.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum DiskError {
-    /// The disk, or the log on it.
     #[error("{}: {source}", dir.display())]
-    Wal {
-        /// The log's directory.
-        dir: PathBuf,
-        /// What happened.
-        source: WalError,
-    },
-    /// The log holds a record that is no entry of ours.
+    Wal { dir: PathBuf, source: WalError },
+    /// A log record is not a valid entry.
     #[error("{}: {source}", dir.display())]
     Record {
-        /// The log's directory.
         dir: PathBuf,
-        /// What is wrong with it.
         source: storage::StorageError,
     },
 }
 
 impl DiskError {
-    /// Whether what the disk has is not what was written: then a start on it would be refused, too.
+    /// Returns true if the log is corrupt, in which case a restart would fail too.
     pub fn is_damage(&self) -> bool {
         matches!(
             self,
@@ -113,30 +104,29 @@ impl DiskError {
     }
 }
 
-/// What to do when the log is unusable.
+/// The reaction to an unusable log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnFailure {
-    /// End the process at once, as a server must: not even replies that wait in buffers leave.
+    /// Exits at once, without sending buffered replies. Production uses this.
     Exit,
     /// Tell the reactor, which ends its loop. For tests that run several nodes in one process.
     Report,
 }
 
-/// An opened log, and what the thread needs to know of it.
+/// An open log and its settings.
 #[derive(Debug)]
 pub(crate) struct Log {
     pub(crate) wal: Wal,
-    /// The disk under it.
     pub(crate) vfs: GuardedVfs,
-    /// Where it is, for messages.
+    /// Used in messages.
     pub(crate) dir: PathBuf,
     /// The group whose entries are read back.
     pub(crate) group: GroupId,
-    /// How fast it is read again; 0: never.
+    /// Zero disables scrubbing.
     pub(crate) scrub_bytes_per_second: u64,
 }
 
-/// The reactor's end.
+/// The reactor's handle to the disk thread.
 #[derive(Debug)]
 pub(crate) struct Disk {
     shared: Arc<Shared>,
@@ -150,13 +140,13 @@ struct Shared {
     /// Signalled when the inbox is filled while the thread sleeps.
     filled: Condvar,
     completions: Mutex<Vec<Completion>>,
-    /// Raised while the reactor is in, or about to enter, its poll.
+    /// True while the reactor is in its poll or about to enter it.
     is_reactor_asleep: AtomicBool,
-    /// Raised while the reactor was last told that the disk is short of space.
+    /// The space state last reported to the reactor.
     is_low: AtomicBool,
-    /// What the log takes on disk, for INFO.
+    /// The log's size on disk, for INFO.
     log_bytes: AtomicU64,
-    /// How often the log was synced.
+    /// The number of log syncs.
     syncs: Arc<AtomicU64>,
     waker: Arc<Waker>,
 }
@@ -169,7 +159,6 @@ struct Inbox {
     is_closed: bool,
 }
 
-/// The thread's end.
 struct DiskThread {
     shared: Arc<Shared>,
     wal: Wal,
@@ -179,29 +168,29 @@ struct DiskThread {
     group: GroupId,
     on_failure: OnFailure,
     metrics: DiskMetrics,
-    /// Taken over and not yet on disk. Longer than one turn only while the disk is full.
+    /// Writes that are not yet on disk. They outlast a turn only while the disk is full.
     writes: VecDeque<Write>,
     reads: Vec<ReadEntries>,
-    /// Kept so that a turn does not allocate it anew.
+    /// A reused buffer.
     records: Vec<Record>,
     spare: SpareTime,
 }
 
-/// What the thread is to do next.
+/// The thread's next task.
 #[derive(PartialEq, Eq)]
 enum Work {
-    /// Something was handed over, or is held.
+    /// Handle new or held requests.
     Requests,
-    /// Nothing: time for what can wait.
+    /// Do background work.
     Spare,
-    /// Everything is done, and nothing will follow.
+    /// Exit: all requests are done and no more will come.
     End,
 }
 
-/// What became of the writes that were taken over.
+/// The outcome of an attempt to write.
 enum Progress {
     Done,
-    /// Some are held until there is space.
+    /// Some writes are held until there is space.
     Held,
 }
 
@@ -241,7 +230,7 @@ impl Disk {
         disk_thread
             .wal
             .wait_for_space_with(move || waiter.wait_for_space(&dir));
-        // The first completion of all, so that nothing is taken that would not fit.
+        // Report space first, so the replica accepts no write that would not fit.
         let is_low = disk_thread.wal.space() == Space::Low;
         disk_thread.say_space(is_low);
         let thread = thread::Builder::new()
@@ -254,8 +243,8 @@ impl Disk {
         })
     }
 
-    /// Hands over writes, in order, and requests to read; both vectors are emptied and keep their
-    /// memory.
+    /// Submits writes, in order, and read requests. Both vectors are emptied and keep their
+    /// capacity.
     pub(crate) fn submit(&mut self, writes: &mut Vec<Write>, reads: &mut Vec<ReadEntries>) {
         if writes.is_empty() && reads.is_empty() {
             return;
@@ -270,23 +259,22 @@ impl Disk {
         }
     }
 
-    /// Moves what has been done since the last call into `completions`.
+    /// Moves new completions into `completions`.
     pub(crate) fn completions(&mut self, completions: &mut Vec<Completion>) {
         completions.append(&mut lock(&self.shared.completions));
     }
 
-    /// The reactor is about to sleep. Returns false if it must not, because something is done.
+    /// Announces that the reactor will sleep. Returns false if a completion is waiting.
     pub(crate) fn before_sleep(&mut self) -> bool {
         self.shared.is_reactor_asleep.store(true, Ordering::SeqCst);
         lock(&self.shared.completions).is_empty()
     }
 
-    /// The reactor is awake.
     pub(crate) fn after_sleep(&mut self) {
         self.shared.is_reactor_asleep.store(false, Ordering::SeqCst);
     }
 
-    /// What the log takes on disk.
+    /// Returns the log's size on disk.
     pub(crate) fn log_bytes(&self) -> u64 {
         self.shared.log_bytes.load(Ordering::Relaxed)
     }
@@ -296,7 +284,7 @@ impl Disk {
         self.vfs.expect_snapshot(state_bytes);
     }
 
-    /// Counts the syncs of the log, for those who use the same disk and are not to hold them up.
+    /// Returns the sync counter, which lets other users of the disk yield to the log.
     pub(crate) fn syncs(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.shared.syncs)
     }
@@ -373,7 +361,7 @@ impl DiskThread {
                 Work::Requests => {
                     let progress = self.write_all()?;
                     self.read_all()?;
-                    // While space is short, every chance to get some is taken.
+                    // While space is low, remove old segments as soon as possible.
                     if self.is_low() {
                         self.spare.must_remove();
                     }
@@ -389,11 +377,11 @@ impl DiskThread {
                 Work::End => break,
             }
         }
-        // What is still held for lack of space was never acknowledged to anybody.
+        // Writes still held for lack of space were never acknowledged, so they may be dropped.
         self.wal.sync().map_err(|source| self.wal_error(source))
     }
 
-    /// Takes everything that has been handed over; sleeps while there is nothing to do.
+    /// Takes all submitted requests. Sleeps while there is nothing to do.
     fn take_work(&mut self) -> Work {
         let mut inbox = lock(&self.shared.inbox);
         loop {
@@ -428,8 +416,8 @@ impl DiskThread {
         }
     }
 
-    /// Carries out the writes: all in one append if they fit, else one after the other as far as
-    /// the space that is left goes.
+    /// Appends all writes together if they fit. Otherwise appends them one by one until space runs
+    /// out.
     fn write_all(&mut self) -> Result<Progress, DiskError> {
         let Some(last) = self.writes.back().map(|write| write.id) else {
             return Ok(Progress::Done);
@@ -506,7 +494,7 @@ impl DiskThread {
             let (first, last) = (read.first.0, read.last.0);
             let found = self.wal.read(self.group.0, first, last, read.bytes_max);
             let records = match found {
-                // A snapshot has replaced them since they were asked for: that is no fault.
+                // A snapshot replaced the entries after they were requested. This is not an error.
                 Err(WalError::NotHeld { .. }) => Vec::new(),
                 found => found.map_err(|source| self.wal_error(source))?,
             };
@@ -524,7 +512,7 @@ impl DiskThread {
         Ok(())
     }
 
-    /// A step of what can wait, while there is nothing else to do.
+    /// Does one step of background work while idle.
     fn spare_step(&mut self) -> Result<(), DiskError> {
         let step = self
             .spare
@@ -536,7 +524,7 @@ impl DiskThread {
         Ok(())
     }
 
-    /// What has waited too long, between two turns.
+    /// Does overdue background work between two turns.
     fn late_steps(&mut self) -> Result<(), DiskError> {
         let now = Instant::now();
         if self.spare.is_late(now) {
@@ -554,10 +542,10 @@ impl DiskThread {
         self.metrics.observe_size(bytes);
     }
 
-    /// Says when space runs short, before it is needed, and when there is enough again.
+    /// Reports the disk's space state to the reactor.
     fn say_space(&mut self, is_low: bool) {
         if is_low {
-            // A write that is held stands before all others.
+            // A held write blocks all later ones.
             let room = match self.writes.is_empty() {
                 true => self.wal.room_for_entries(),
                 false => 0,
@@ -593,12 +581,12 @@ impl DiskThread {
     }
 }
 
-/// Whether the log begins later from here on.
+/// Returns true if a record moves the start of the log.
 fn has_base(records: &[Record]) -> bool {
     records.iter().any(|record| record.kind == RecordKind::Base)
 }
 
-/// A lock whose holder panicked ends the process in production; in tests, what it guards is whole.
+/// Ignores poisoning. A panic ends a production process, and in tests the data stays consistent.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

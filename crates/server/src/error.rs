@@ -1,4 +1,5 @@
-//! Why a node does not start, or stops: always one line that says what happened and what to do.
+//! Errors that prevent a node from starting or running. Each is one line that says what happened
+//! and what to do.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,17 +13,16 @@ use crate::snapshots::SnapshotStartError;
 /// The exit code of a node that failed while it ran.
 pub(crate) const EXIT_FAILURE: i32 = 1;
 
-/// The exit code of a node that cannot start as it is configured: it has changed nothing.
+/// The exit code of a node that cannot start with its configuration. It has changed nothing.
 const EXIT_USAGE: i32 = 2;
 
-/// The exit code of a node that was removed from its cluster: there is no use in starting it again.
+/// The exit code of a node that was removed from its cluster and should not be restarted.
 const EXIT_REMOVED: i32 = 3;
 
-/// Why [`serve`](crate::serve) returned without having been asked to.
+/// A reason for [`serve`](crate::serve) to fail.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ServeError {
-    /// An address cannot be listened on.
     #[error(
         "cannot listen on {address} ({setting}): {source}{}",
         bind_advice(source)
@@ -30,9 +30,7 @@ pub enum ServeError {
     Bind {
         /// The setting that names the address.
         setting: &'static str,
-        /// The address.
         address: String,
-        /// What the system says.
         source: io::Error,
     },
     /// A certificate, key or authority cannot be used.
@@ -40,12 +38,11 @@ pub enum ServeError {
     Tls {
         /// The setting that names the file.
         setting: &'static str,
-        /// The file.
         path: PathBuf,
-        /// What is wrong with it.
         reason: String,
     },
-    /// The data directory is of another cluster or node, in use, too new, damaged, or unreadable.
+    /// The data directory belongs to another cluster or node, or is in use, too new, damaged or
+    /// unreadable.
     #[error("{0}")]
     DataDir(#[from] wal::DataDirError),
     /// This process lacks the rights to its data directory.
@@ -54,7 +51,6 @@ pub enum ServeError {
          access; run `{remedy}`", path.display()
     )]
     NotPermitted {
-        /// The file or directory.
         path: PathBuf,
         /// The id of its owner.
         owner: u32,
@@ -63,32 +59,27 @@ pub enum ServeError {
         /// The command that gives the rights.
         remedy: String,
     },
-    /// The snapshots in the data directory cannot be used, or do not meet the log.
+    /// The snapshots are unusable or do not connect to the log.
     #[error("{0}")]
     Snapshot(#[from] SnapshotStartError),
-    /// The log in the data directory cannot be opened.
     #[error("{0}")]
     Log(#[from] wal::OpenError),
-    /// The log holds what this release cannot read as a Raft log.
+    /// The log contains a record that this release cannot decode.
     #[error("{}: {source}; if a newer release wrote it, start that one", dir.display())]
     Storage {
-        /// The log's directory.
         dir: PathBuf,
-        /// What is wrong.
         source: replica::storage::StorageError,
     },
     /// The replica refuses its configuration.
     #[error("the configuration does not fit together: {0}")]
     Replica(replica::StartError),
-    /// The cluster's feature level is one that this program does not know.
+    /// This release does not support the cluster's feature level.
     #[error("{0}")]
     FeatureLevel(String),
-    /// The operating system refuses something that every process needs.
+    /// A basic operating system call failed.
     #[error("cannot {what}: {source}")]
     System {
-        /// What was asked of it.
         what: &'static str,
-        /// What it says.
         source: io::Error,
     },
     /// The disk failed while the node ran.
@@ -97,37 +88,31 @@ pub enum ServeError {
     /// Another member knows a newer run of this node than its data directory does.
     #[error("{0}")]
     Outdated(Refused),
-    /// The node has peers, by its log, and its configuration gives them no address.
+    /// The log lists peers, but the configuration has no peer address to listen on.
     #[error(
         "node {node} has other nodes beside it by now, and its configuration gives them no address to \
          reach it: set peer-bind to the one it was added with"
     )]
-    NoPeerPort {
-        /// The node.
-        node: u64,
-    },
-    /// The node has no data, and must not found a cluster or enter one: another node says why.
+    NoPeerPort { node: u64 },
+    /// The node has no data, and another node's answer forbids it to found or enter a cluster.
     #[error("{0}")]
     NotFounded(String),
-    /// The node began to join a cluster, and was not answered.
+    /// An earlier join ended before the node received an id.
     #[error(
         "{}: began to join a cluster and was not given an id yet: start with --join again", path.display()
     )]
-    NotJoined {
-        /// The data directory.
-        path: PathBuf,
-    },
+    NotJoined { path: PathBuf },
     /// The cluster has removed this node.
     #[error("{0}")]
     Removed(String),
-    /// The replica cannot go on without risking what it promises.
+    /// The replica cannot continue safely.
     #[error("{0}")]
     Replicated(String),
 }
 
 impl ServeError {
-    /// The process's exit code: 2 when the node is not to be started as it is, 1 when a running node
-    /// failed.
+    /// Returns the exit code, which distinguishes a refused start, a failure while running, and
+    /// removal.
     pub fn exit_code(&self) -> i32 {
         match self {
             ServeError::DataDir(wal::DataDirError::Removed { .. }) => EXIT_REMOVED,
@@ -174,7 +159,7 @@ impl From<replica::StartError> for ServeError {
     }
 }
 
-/// What to do after a disk failed; damage says so itself.
+/// Returns advice for a disk failure. Errors about damage include their own.
 fn after_failure(error: &DiskError) -> &'static str {
     if error.is_damage() {
         return "";

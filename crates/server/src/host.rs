@@ -1,7 +1,6 @@
-//! What the operating system says about this process and machine, for INFO and /metrics.
+//! Process and machine statistics for INFO and /metrics.
 //!
-//! Read from /proc about once a second. A figure that cannot be read is zero: none of them decides
-//! anything.
+//! They are read from /proc about once a second. An unreadable value is reported as zero.
 
 use std::fs;
 
@@ -11,7 +10,7 @@ use replica::HostStats;
 /// every architecture, in microseconds.
 const CPU_TICK_US: u64 = 10_000;
 
-/// The figures of this moment, without those the reactor knows itself.
+/// Reads the current statistics. The reactor fills in the remaining fields.
 pub(crate) fn stats() -> HostStats {
     let mut stats = HostStats::default();
     if let Ok(status) = fs::read_to_string("/proc/self/status") {
@@ -35,7 +34,7 @@ pub(crate) fn os_name() -> String {
     format!("Linux {} {}", release.trim(), std::env::consts::ARCH)
 }
 
-/// A line `Name:   1234 kB`, in bytes.
+/// Parses a line such as `Name: 1234 kB` into bytes.
 fn kib_field(text: &str, name: &str) -> u64 {
     text.lines()
         .find_map(|line| line.strip_prefix(name))
@@ -44,8 +43,8 @@ fn kib_field(text: &str, name: &str) -> u64 {
         .map_or(0, |kib| kib.saturating_mul(1024))
 }
 
-/// User and system CPU time of /proc/self/stat: fields 14 and 15. The second field is the program's
-/// name in parentheses, which may hold spaces, so fields are counted behind the last parenthesis.
+/// Parses user and system CPU time, fields 14 and 15 of /proc/self/stat. The program's name may
+/// contain spaces, so counting starts after its closing parenthesis.
 fn cpu_times(stat: &str) -> (u64, u64) {
     let Some((_, rest)) = stat.rsplit_once(')') else {
         return (0, 0);

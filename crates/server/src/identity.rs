@@ -1,11 +1,10 @@
-//! The identity of a node: what its data directory says, and if the configuration agrees.
+//! Determines a node's identity and checks the configuration against it.
 //!
-//! A node with data is who its data directory says. The configuration helps to find the other members, and must
-//! not name another node or cluster. The list of first members may have changed since: it is written anew when
-//! hosts get other names, or when there are more of them.
+//! The data directory is authoritative. The configuration must not name another node or cluster,
+//! but its member list may change.
 //!
-//! Directories of earlier releases have no CHARTER if their node was a founder. The cluster's id is made of its
-//! name and its first members, whom the log names. So the name can still be compared: see [`Identity::prove`].
+//! Founders from earlier releases have no CHARTER. Their cluster id is a hash of the name and the
+//! founders in the log, so [`Identity::prove`] can still check the name.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,17 +16,13 @@ use wal::{Charter, DataDirError};
 use crate::config::{Config, Origin, cluster_id};
 use crate::error::ServeError;
 
-/// The identity of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// The cluster's id.
     pub(crate) cluster: u64,
-    /// The cluster's name.
     pub(crate) cluster_name: String,
-    /// The node's id.
     pub(crate) node: u64,
-    /// Peer addresses, this node's included: of the first members, or of those that a node which joined
-    /// was told of.
+    /// The peer addresses of the founders, or of the members when this node joined. They include
+    /// this node.
     pub(crate) members: BTreeMap<NodeId, String>,
     /// True if it joined a cluster that was there before.
     pub(crate) is_joined: bool,
@@ -36,7 +31,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Reads who the node is, and compares the configuration with it.
+    /// Reads the identity and checks the configuration against it.
     pub(crate) fn of(config: &Config, vfs: &dyn Vfs) -> Result<Identity, ServeError> {
         match Charter::read(vfs, &config.data_dir)? {
             None => Identity::without_charter(config, vfs),
@@ -67,8 +62,8 @@ impl Identity {
         })
     }
 
-    /// Compares the cluster's name with its id, given the founders that the log names. Only needed without a
-    /// CHARTER, and with another list of members than at the birth of the cluster.
+    /// Checks the configured cluster name against the cluster id, using the founders from the log.
+    /// This is needed only without a CHARTER, after the member list has changed.
     pub(crate) fn prove(
         &self,
         config: &Config,
@@ -92,7 +87,7 @@ impl Identity {
         }
     }
 
-    /// The CHARTER that says the same.
+    /// Returns the CHARTER for this identity.
     pub(crate) fn charter(&self) -> Charter {
         let members = self.members.iter();
         Charter {
@@ -134,7 +129,7 @@ impl Identity {
         }
     }
 
-    /// Where other nodes reach this one.
+    /// Returns this node's peer address.
     pub(crate) fn peer_addr(&self) -> String {
         let address = self.members.get(&NodeId(self.node));
         address.cloned().unwrap_or_default()
@@ -167,27 +162,17 @@ fn check(config: &Config, charter: &Charter) -> Result<(), ServeError> {
     Ok(())
 }
 
-/// The CHARTER of a data directory, for the tools that make one.
-///
-/// # Errors
-/// If it cannot be read.
+/// Reads a data directory's CHARTER, for the command-line tools.
 pub fn read_charter(data_dir: &Path) -> Result<Option<Charter>, DataDirError> {
     Charter::read(&vfs::StdVfs::new(), data_dir)
 }
 
-/// Whether a data directory has been used by a node.
-///
-/// # Errors
-/// If that cannot be seen.
+/// Returns true if a node has used this data directory.
 pub(crate) fn is_in_use(data_dir: &Path) -> Result<bool, DataDirError> {
     Ok(wal::data_dir::read_identity(&vfs::StdVfs::new(), data_dir)?.is_some())
 }
 
-/// Begins the CHARTER of a node that is to join, and is to listen for its peers at `peer_bind`: draws the
-/// number under which it asks, durably.
-///
-/// # Errors
-/// If no number can be drawn, or the disk does not take it.
+/// Draws a join token and durably writes it into a new CHARTER, together with `peer_bind`.
 pub fn begin_charter(data_dir: &Path, peer_bind: &str) -> Result<Charter, ServeError> {
     let charter = Charter {
         token: draw_token()?,
@@ -208,10 +193,7 @@ pub(crate) fn draw_token() -> Result<u64, ServeError> {
     Ok(u64::from_le_bytes(drawn).max(1))
 }
 
-/// Writes the CHARTER of a data directory, durably.
-///
-/// # Errors
-/// If the disk does not take it.
+/// Durably writes a data directory's CHARTER.
 pub fn write_charter(data_dir: &Path, charter: &Charter) -> Result<(), DataDirError> {
     charter.write(&vfs::StdVfs::new(), data_dir)
 }

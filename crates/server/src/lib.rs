@@ -1,33 +1,25 @@
-//! The shell of a Quorate node: sockets, peers, disk thread, timers, admin HTTP, configuration,
-//! TLS.
+//! The I/O layer of a node: sockets, peers, disk, timers, admin HTTP, configuration and TLS.
 //!
-//! Everything that decides anything is in `replica` and below, which see no socket, no clock and no
-//! thread. This crate is the outside that they lack: it turns readiness, time and finished disk
-//! work into calls of the replica, and what the replica wants into system calls.
+//! Consensus and command logic live in `replica` and below, which use no sockets, clocks or
+//! threads. This crate turns socket events, time and disk completions into calls to the replica. It
+//! turns the replica's output into system calls.
 //!
 //! # Threads
-//! - The **reactor** (`reactor`) owns all sockets of clients and peers and the replica. No lock is
-//!   on a command's way.
-//! - The **disk thread** (`disk`) owns the log: it gathers what comes while it syncs, and never
-//!   makes the reactor wait.
-//! - The **snapshot threads** (`snapshots`) write snapshots, send them to peers that are too far
-//!   behind, and take them from peers.
-//! - The **admin thread** (`admin`) serves the status page, /metrics, /healthz and /readyz from
-//!   what the reactor publishes.
-//! - A **resolver thread** exists only where peers are given by name, a **certificate thread** only with TLS.
+//! - The **reactor** (`reactor`) owns the replica and all client and peer sockets, so commands
+//!   execute without locks.
+//! - The **disk thread** (`disk`) owns the log and batches the writes that arrive during a sync.
+//! - The **snapshot threads** (`snapshots`) write, send and receive snapshots.
+//! - The **admin thread** (`admin`) serves the status page, /metrics, /healthz and /readyz.
+//! - A **resolver thread** runs if peers have host names, and a **certificate thread** if TLS is
+//!   on.
 //!
-//! # What is promised here
-//! - Bytes from clients and peers are bounded before they are believed: the largest frame, the
-//!   share of a turn, the output of a client that does not read, the queue of a peer that does not.
-//! - A write is reported to the replica as durable only after the sync that covers it has returned.
-//! - A disk that fails ends the process at once (`disk`); a disk that is full does not.
-//! - A node that forgot what it promised, because its data directory was lost or is an old copy, is not
-//!   let in by its peers and stops (`replica::admission`).
-//! - A node that cannot start has changed nothing, says why in one line, and exits with code 2.
-//!
-//! # What is left out
-//! Rules of consensus and of commands. More reactors: they come with more groups, each with its
-//! own.
+//! # Guarantees
+//! - Frame sizes, reads per turn, unread client output and peer queues are all bounded.
+//! - A write is reported as durable only after its sync has returned.
+//! - A disk failure ends the process at once. A full disk does not.
+//! - Peers refuse a node whose data directory is lost or outdated, and that node stops
+//!   (`replica::admission`).
+//! - A node that cannot start changes nothing, says why in one line and exits with code 2.
 
 pub mod config;
 pub mod peer;
@@ -71,14 +63,13 @@ pub use server::{Options, Server, check};
 pub use snapshots::SnapshotStartError;
 pub use tls::server_verifier;
 
-/// Runs a node until SIGTERM, SIGINT or a SHUTDOWN command stops it. SIGHUP renews its certificates,
-/// and reads its settings again through `loader`.
+/// Runs a node until SIGTERM, SIGINT or SHUTDOWN. SIGHUP reloads the certificates, and the settings
+/// through `loader`.
 ///
-/// Sets up the process: its log on standard error, its signals, and a panic hook that ends it.
+/// Also sets up logging to standard error, signal handlers, and a panic hook that ends the process.
 ///
 /// # Errors
-/// Every reason why the node did not start, or could not go on. The text is one line for the person
-/// who started it; [`ServeError::exit_code`] is the process's exit code.
+/// If the node cannot start or continue. Print the error and exit with [`ServeError::exit_code`].
 pub fn serve(config: &Config, loader: Loader) -> Result<(), ServeError> {
     logging::init(config);
     signals::outlive_hangups().map_err(ServeError::system("handle signals"))?;

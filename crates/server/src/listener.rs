@@ -1,8 +1,8 @@
-//! Listening sockets: bound before the data directory is touched, and drained without spinning.
+//! Listening sockets.
 //!
-//! A process that is out of file descriptors, or kept from accepting by a security module, cannot accept, and its
-//! listener stays readable. Trying again at once would burn a core; so a listener that meets such an error rests
-//! for [`ACCEPT_PAUSE`] and is then tried again by the reactor's clock.
+//! A process may be unable to accept because it lacks descriptors or a security module forbids it.
+//! The listener then stays readable. To avoid a busy loop, it pauses for [`ACCEPT_PAUSE`] before
+//! retrying.
 
 mod local;
 
@@ -23,10 +23,10 @@ use crate::config::Address;
 use crate::error::ServeError;
 use crate::tokens::Source;
 
-/// Connections that the system may hold until they are accepted, as Redis's `tcp-backlog`.
+/// The listen backlog, equal to Redis's default `tcp-backlog`.
 const BACKLOG: i32 = 511;
 
-/// How long a listener rests when the system does not let it accept.
+/// The pause after a failed accept.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Connections accepted per listener and turn, so that a flood of them cannot starve the others.
@@ -35,15 +35,14 @@ const ACCEPTS_PER_TURN: usize = 64;
 /// Idle time before the system probes a client that may have vanished, as Redis's `tcp-keepalive`.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 
-/// One listening socket.
 #[derive(Debug)]
 pub(crate) struct Listener {
     socket: ListenerSocket,
-    /// Set by an edge, cleared when there was nothing left to accept.
+    /// Set by a poll event. Cleared when nothing is left to accept.
     is_readable: bool,
     /// No accept before this time, in microseconds of the reactor's clock.
     resume_at_us: Option<u64>,
-    /// The reason why it rests was told, and nothing was accepted since.
+    /// True if an error was reported and no accept has succeeded since.
     has_complained: bool,
 }
 
@@ -56,13 +55,12 @@ enum ListenerSocket {
 /// The place that a connection comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// A machine and its port.
     Network(SocketAddr),
-    /// This machine, by the unix socket at this path.
+    /// The unix socket at this path.
     Local(PathBuf),
 }
 
-/// As Redis shows it in CLIENT LIST.
+/// Uses the format of Redis's CLIENT LIST.
 impl fmt::Display for Origin {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -72,18 +70,16 @@ impl fmt::Display for Origin {
     }
 }
 
-/// What a turn of accepting ended with.
 #[derive(Debug)]
 pub(crate) enum Accepted {
-    /// A connection.
     Connection(TcpStream, Origin),
-    /// Nothing more for now.
+    /// No connection is waiting.
     Empty,
-    /// The system does not let the process accept; the listener rests.
+    /// The accept failed, and the listener must pause.
     Refused(io::Error),
 }
 
-/// Binds every socket address that `address` stands for.
+/// Binds every socket address that `address` resolves to.
 pub(crate) fn bind(
     setting: &'static str,
     address: &Address,
@@ -129,7 +125,7 @@ fn bind_one(address: SocketAddr) -> io::Result<StdListener> {
         Type::STREAM,
         Some(Protocol::TCP),
     )?;
-    // Without it, a restart within the minute in which old connections linger could not bind.
+    // Lets a restarted node bind while old connections are in TIME_WAIT.
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
@@ -141,7 +137,6 @@ fn bind_one(address: SocketAddr) -> io::Result<StdListener> {
 }
 
 impl Listener {
-    /// Puts a bound socket into the poll.
     pub(crate) fn register(
         socket: StdListener,
         registry: &Registry,
@@ -152,7 +147,6 @@ impl Listener {
         Ok(Listener::new(ListenerSocket::Tcp(socket)))
     }
 
-    /// The same for a unix socket.
     pub(crate) fn register_local(
         socket: LocalListener,
         registry: &Registry,
@@ -171,13 +165,12 @@ impl Listener {
         }
     }
 
-    /// An edge came: there is something to accept.
     pub(crate) fn set_readable(&mut self) {
         self.is_readable = true;
     }
 
-    /// Accepts up to the turn's share, handing each connection to `take`. Returns an error that keeps the listener
-    /// from accepting, once.
+    /// Accepts up to one turn's limit and passes each connection to `take`. A persistent error is
+    /// returned only once.
     pub(crate) fn accept_all(
         &mut self,
         now_us: u64,
@@ -207,12 +200,12 @@ impl Listener {
         None
     }
 
-    /// Whether accepting makes sense now.
+    /// Returns true if the listener is readable and not paused.
     pub(crate) fn is_due(&self, now_us: u64) -> bool {
         self.is_readable && self.resume_at_us.is_none_or(|at| at <= now_us)
     }
 
-    /// When a resting listener is to be tried again.
+    /// Returns the end of the current pause.
     pub(crate) fn resume_at_us(&self) -> Option<u64> {
         self.resume_at_us
     }
@@ -229,7 +222,8 @@ impl Listener {
             match accepted {
                 Ok((socket, origin)) => return Accepted::Connection(socket, origin),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Accepted::Empty,
-                // Not the listener's trouble: the next one is asked for. A filter may give such an error for ever.
+                // Only this connection failed, so try the next. The limit guards against a filter
+                // that fails every accept.
                 Err(error) if is_of_one_connection(&error) && failures < ACCEPTS_PER_TURN => {
                     failures += 1
                 }
@@ -258,7 +252,7 @@ fn is_of_one_connection(error: &io::Error) -> bool {
     )
 }
 
-/// Returns true if the machine lacks the address, or does not know its kind at all.
+/// Returns true if the machine lacks the address or its address family.
 fn is_of_missing_family(error: &io::Error) -> bool {
     is_one_of(error, &[Errno::ADDRNOTAVAIL, Errno::AFNOSUPPORT])
 }
@@ -270,8 +264,7 @@ fn is_one_of(error: &io::Error, errnos: &[Errno]) -> bool {
         .is_some_and(|code| codes.into_iter().any(|it| it == code))
 }
 
-/// Options for a connection that carries requests and replies: no delay for small segments, and a
-/// probe that finds clients whose machine vanished.
+/// Disables Nagle's algorithm, and enables keepalive to detect vanished clients.
 pub(crate) fn set_client_options(socket: &TcpStream, origin: &Origin) -> io::Result<()> {
     if let Origin::Local(_) = origin {
         return Ok(());

@@ -1,8 +1,7 @@
-//! The node's own log: lines on standard error, for people or for machines.
+//! Diagnostic logging to standard error, as text or JSON.
 //!
-//! Not to be confused with the replicated log. What is worth a line: starting and stopping, role
-//! changes, peers that come, go or are refused, disks that are slow or full, and whatever ends the
-//! process.
+//! A node logs its start and stop, role changes, peer connections and refusals, slow or full disks,
+//! and fatal errors.
 
 use std::panic;
 use std::sync::{Once, OnceLock};
@@ -15,8 +14,8 @@ use crate::config::{Config, LogFormat, LogLevel};
 
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 
-/// Sets up the process-wide subscriber and the panic hook. A subscriber that is already there
-/// stays: a process that embeds a node has its own.
+/// Installs the global subscriber and the panic hook. Keeps a subscriber that an embedding process
+/// has installed.
 pub(crate) fn init(config: &Config) {
     let (filter, handle) = reload::Layer::new(EnvFilter::new(config.log_level.word()));
     let lines = tracing_subscriber::fmt::layer()
@@ -45,9 +44,8 @@ pub(crate) fn set_level(level: LogLevel) {
     }
 }
 
-/// A panic anywhere ends the process: a reactor without its disk thread, or a disk thread without
-/// its reactor, is a node that neither serves nor fails over. The other nodes see the connections
-/// reset and go on within milliseconds.
+/// Makes a panic in any thread end the process. A node that has lost a thread would neither serve
+/// nor fail over. After an exit, its peers see reset connections and take over within milliseconds.
 fn abort_on_panic() {
     let default_hook = panic::take_hook();
     panic::set_hook(Box::new(move |info| {

@@ -1,8 +1,7 @@
-//! What /metrics shows: histograms that the disk thread fills, and figures that the reactor
-//! publishes a few times a second as one snapshot.
+//! The metrics behind /metrics.
 //!
-//! The reactor takes one uncontended lock per publication. The text is
-//! made on the admin thread, from the last snapshot, when somebody asks.
+//! The disk thread fills histograms, and the reactor publishes a snapshot a few times per second.
+//! That costs the reactor one lock. The admin thread formats the latest snapshot on request.
 
 mod cluster;
 mod process;
@@ -28,7 +27,7 @@ use crate::peer::PeerStatistics;
 use crate::snapshots::SnapshotStatistics;
 use crate::status::{NodeInfo, Row, Status};
 
-/// A snapshot older than this means that the reactor does not turn: the node cannot serve.
+/// An older snapshot means that the reactor is stuck and the node cannot serve.
 const STALE_AFTER: Duration = Duration::from_secs(2);
 
 /// The disk thread's figures. Clones share them.
@@ -50,7 +49,7 @@ pub(crate) struct Snapshot {
     pub(crate) snapshots: SnapshotStatistics,
     pub(crate) host: HostStats,
     pub(crate) turns: u64,
-    /// The node is stopping: load balancers should look elsewhere.
+    /// True while the node stops, so that load balancers avoid it.
     pub(crate) is_stopping: bool,
     pub(crate) traffic: Traffic,
     /// This node's description of itself.
@@ -59,10 +58,10 @@ pub(crate) struct Snapshot {
     pub(crate) rows: Vec<Row>,
 }
 
-/// Where reactor and admin thread meet.
+/// State shared by the reactor and the admin thread.
 #[derive(Debug)]
 pub(crate) struct Published {
-    /// The work of the node before the reactor's first turn.
+    /// Describes the startup phase before the reactor's first turn.
     before: &'static str,
     snapshot: Mutex<Option<(Instant, Snapshot)>>,
 }
@@ -70,7 +69,7 @@ pub(crate) struct Published {
 impl DiskMetrics {
     pub(crate) fn new() -> DiskMetrics {
         DiskMetrics {
-            // 32 µs to 1 s: from a write cache that lies to a disk in trouble.
+            // From 32 µs (a write cache) to 1 s (a failing disk).
             sync_seconds: Histogram::new(exponential_buckets(0.000_032, 2.0, 16)),
             batch_records: Histogram::new(exponential_buckets(1.0, 2.0, 12)),
             batch_bytes: Histogram::new(exponential_buckets(64.0, 4.0, 10)),
@@ -113,7 +112,7 @@ impl DiskMetrics {
     }
 }
 
-/// When the certificates of the ports end.
+/// Metrics of the ports' certificates.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CertificateMetrics {
     expiry: Family<[(&'static str, &'static str); 1], Gauge>,
@@ -148,12 +147,11 @@ impl Published {
         })
     }
 
-    /// The reactor's figures of this moment.
     pub(crate) fn publish(&self, snapshot: Snapshot) {
         *self.lock() = Some((Instant::now(), snapshot));
     }
 
-    /// Why the node cannot serve reads now; `None` if it can.
+    /// Returns the reason why the node cannot serve reads, if any.
     pub(crate) fn unready_reason(&self) -> Option<String> {
         let guard = self.lock();
         let Some((published, snapshot)) = guard.as_ref() else {
@@ -611,7 +609,6 @@ fn counter(
     metric.encode(encoder.encode_descriptor(name, help, None, metric.metric_type())?)
 }
 
-/// One series a role, 1 for the one this node has: the usual form of an enumeration.
 fn acl_denied(encoder: &mut DescriptorEncoder<'_>, counts: [u64; 4]) -> Result<(), fmt::Error> {
     let kind = ConstCounter::new(0u64).metric_type();
     let mut family = encoder.encode_descriptor(

@@ -1,11 +1,8 @@
-//! A new cluster out of what one node of a lost one has left.
+//! Creates a new cluster from one node's data, after a majority is lost for good.
 //!
-//! When a majority of the voters is gone for good, nobody can decide anything, and nobody knows what the
-//! lost ones had acknowledged. What this node has can be made the whole of a new cluster: its snapshot and
-//! its log are copied into a new data directory under a new cluster id, and an entry behind them says that
-//! this node alone belongs. The old directory is only read, not a byte of it changes, so that nothing is lost
-//! by trying. The new id
-//! keeps nodes of the old cluster, should they come back, from ever meeting the new one.
+//! The node's snapshot and log are copied into a new data directory, followed by an entry that
+//! makes it the only member. A new cluster id keeps out any old nodes that return. The old
+//! directory is only read, so trying is safe.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,41 +23,23 @@ use crate::server::GROUP;
 /// Bytes of entries that are copied at a time.
 const COPY_BYTES: usize = 1 << 20;
 
-/// Why no new cluster is made. The old directory is as it was.
+/// The reason why recovery failed. The old directory is unchanged.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum RebirthError {
-    /// There is nothing to make it of.
     #[error("{}: holds no node's data", path.display())]
-    Empty {
-        /// The directory.
-        path: PathBuf,
-    },
-    /// The new directory is there already.
+    Empty { path: PathBuf },
     #[error("{}: exists already: name a directory that does not, for the new cluster's data", path.display())]
-    Exists {
-        /// The directory.
-        path: PathBuf,
-    },
-    /// The log begins behind what the snapshot holds.
+    Exists { path: PathBuf },
+    /// Entries are missing between the snapshot and the log.
     #[error("{}: the log begins behind entry {base}, and no good snapshot holds what is before", path.display())]
-    Gap {
-        /// The directory.
-        path: PathBuf,
-        /// Where the log begins.
-        base: u64,
-    },
-    /// Snapshot and log are not of one history.
+    Gap { path: PathBuf, base: u64 },
+    /// The snapshot and the log conflict.
     #[error(
         "{}: the newest snapshot ends with entry {index}, and the log knows that entry by another term: one of \
          them is not this node's", path.display()
     )]
-    OtherHistory {
-        /// The directory.
-        path: PathBuf,
-        /// Where they should meet.
-        index: u64,
-    },
+    OtherHistory { path: PathBuf, index: u64 },
     /// The data directory cannot be used.
     #[error("{0}")]
     DataDir(#[from] DataDirError),
@@ -73,15 +52,13 @@ pub enum RebirthError {
     /// A snapshot cannot be read or written.
     #[error("{0}")]
     Snapshot(#[from] SnapshotError),
-    /// The log holds what is no Raft log.
+    /// The records are not a valid Raft log.
     #[error("{0}")]
     Storage(#[from] storage::StorageError),
-    /// The operating system refuses.
+    /// A system call failed.
     #[error("cannot {what}: {source}")]
     System {
-        /// What was asked of it.
         what: &'static str,
-        /// What it says.
         source: io::Error,
     },
 }
@@ -96,13 +73,13 @@ impl RebirthError {
     }
 }
 
-/// What a node of a lost cluster has.
+/// The data of one node of a lost cluster.
 pub struct Remains {
     vfs: Arc<dyn Vfs>,
     path: PathBuf,
     identity: IdentityFile,
     cluster_name: String,
-    /// What configurations of the old cluster make of its name and members.
+    /// The cluster id that the old cluster's settings produce.
     former_cluster: u64,
     wal: ReadOnlyLog,
     log: GroupLog,
@@ -124,10 +101,7 @@ impl std::fmt::Debug for Remains {
 }
 
 impl Remains {
-    /// Looks at a data directory, and locks it.
-    ///
-    /// # Errors
-    /// If it holds nothing, is in use, or is damaged.
+    /// Locks and reads a data directory. Fails if it is empty, in use or damaged.
     pub fn of(path: &Path, cluster_name: &str) -> Result<Remains, RebirthError> {
         let vfs: Arc<dyn Vfs> = Arc::new(StdVfs::new());
         let empty = || RebirthError::Empty {
@@ -179,18 +153,16 @@ impl Remains {
         })
     }
 
-    /// The node.
     pub fn node(&self) -> u64 {
         self.identity.node
     }
 
-    /// The cluster's id.
     pub fn cluster(&self) -> u64 {
         self.identity.cluster
     }
 
-    /// The last entry that this node has. Of several nodes of a cluster, the one with the greatest has
-    /// every entry that any of them knows to be committed: terms count first (section 5.4.1).
+    /// Returns this node's last entry. The node with the greatest has every entry that any survivor
+    /// knows to be committed (section 5.4.1).
     pub fn last(&self) -> EntryId {
         let (term, index) = match self.tail_end() {
             0 => self.start(),
@@ -204,13 +176,13 @@ impl Remains {
         self.hard_state.commit.max(LogIndex(self.start().1))
     }
 
-    /// Where the snapshot ends: term and index.
+    /// Returns the term and index of the snapshot's last entry.
     fn start(&self) -> (u64, u64) {
         let meta = self.snapshot.as_ref().map(|found| &found.meta);
         meta.map_or((0, 0), |meta| (meta.term, meta.index))
     }
 
-    /// The last entry of the log that goes on where the snapshot ends; 0 if it does not.
+    /// Returns the log's last index, or 0 if the log does not continue the snapshot.
     fn tail_end(&self) -> u64 {
         let (term, index) = self.start();
         let is_inside = self.log.base == (term, index) || self.term_at(index) == Some(term);

@@ -1,11 +1,11 @@
-//! From a configuration to a running node, in an order that leaves nothing behind when it fails.
+//! Starts a node, in an order that changes nothing if the start fails.
 //!
-//! 1. Certificates are read and every port is bound. What fails here has touched nothing.
-//! 2. The data directory is locked and checked; its incarnation is raised. A directory of another
-//!    cluster or node, in use, too new or damaged is refused unchanged.
-//! 3. The newest good snapshot is loaded, the log behind it recovered; the replica is made of both.
-//! 4. The threads start, and the reactor turns. Committed entries are applied from the log as its
-//!    first work, while clients may already connect and wait.
+//! 1. Read the certificates and bind every port.
+//! 2. Lock and check the data directory, then raise its incarnation. Refuse a directory that is
+//!    foreign, in use, too new or damaged.
+//! 3. Load the newest valid snapshot, recover the log after it, and build the replica.
+//! 4. Start the threads and the reactor. It first applies the committed entries, while clients may
+//!    already connect and wait.
 
 mod recover;
 
@@ -49,42 +49,38 @@ use crate::{descriptors, host, ownership};
 
 use self::recover::{Storage, choose_vfs, open_storage};
 
-/// The one group of this release. Messages and records name it, because there will be more.
+/// The only Raft group. Messages and records name it so that later releases can add more.
 pub(crate) const GROUP: GroupId = GroupId(1);
 
-/// The software version, as peers and INFO are told.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The shortest time after which a silent peer connection is given up.
+/// The minimum idle timeout of a peer connection.
 const PEER_IDLE_MIN: Duration = Duration::from_secs(2);
 
-/// That time in election timeouts, where those are long.
+/// The idle timeout in election timeouts, if that is longer.
 const PEER_IDLE_ELECTIONS: u32 = 10;
 
-/// Segments of the log beside those that are full of what is needed: the first one, the one being
-/// written, and one prepared; and one because records do not fill a segment to its end.
+/// Log segments allowed beyond the needed data: the oldest, the active one, a prepared one, and one
+/// for unused segment ends.
 const SPARE_SEGMENTS: u64 = 4;
 
-/// Batches of this gateway that are not applied may hold this many entries' worth of bytes.
+/// The limit on unapplied batches, as a multiple of the maximum entry size.
 const UNAPPLIED_ENTRIES: usize = 4;
 
-/// The most that they hold beside one entry, where entries may be very large.
+/// Caps that limit at one entry plus this many bytes when entries may be very large.
 const UNAPPLIED_EXTRA_BYTES: usize = 96 << 20;
 
-/// What a process that runs a node may choose beside its configuration. The default is what
-/// [`serve`](crate::serve) uses.
+/// Options for a process that embeds a node. [`serve`](crate::serve) uses the defaults.
 pub struct Options {
-    /// The disk; chosen by the configuration if `None`. Tests put one in memory here.
+    /// Overrides the configured file system. Tests use one in memory.
     pub vfs: Option<Arc<dyn Vfs>>,
-    /// Whether SIGTERM and SIGINT stop the node. Signals belong to a process, so only one node of a
-    /// process can have them.
+    /// If true, SIGTERM and SIGINT stop the node. Only one node per process can set this.
     pub has_signals: bool,
-    /// What to do when the disk fails.
     pub on_failure: OnFailure,
     /// Bound sockets to serve clients on, instead of binding `bind`.
     pub client_listeners: Option<Vec<TcpListener>>,
-    /// Bound sockets to serve peers on, instead of binding `peer-bind`. So that a test can know the
-    /// ports of a cluster before it starts the first node.
+    /// Bound sockets to use instead of binding `peer-bind`. They let a test know all ports before
+    /// it starts a node.
     pub peer_listeners: Option<Vec<TcpListener>>,
     /// Reads the configuration again on SIGHUP.
     pub loader: Option<Loader>,
@@ -135,7 +131,7 @@ struct Bound {
     tls: NodeTls,
 }
 
-/// Numbers drawn from the system at a start.
+/// Random values drawn at startup.
 struct Drawn {
     seed: u64,
     process: u64,
@@ -154,7 +150,7 @@ impl Server {
         let loading = Loading::begin();
         descriptors::raise_limit();
         let bound = Bound::new(config, &mut options)?;
-        // Whoever restarts nodes that do not answer must not do so while a long log is read.
+        // Start the admin port first, so liveness probes succeed while a long log is read.
         let disk_metrics = DiskMetrics::new();
         let published = Published::new("the log is being read");
         let certificate_metrics = CertificateMetrics::default();
@@ -351,12 +347,10 @@ impl Server {
         self.stopper.clone()
     }
 
-    /// Where clients are served.
     pub fn client_addrs(&self) -> &[SocketAddr] {
         &self.client_addrs
     }
 
-    /// Where /metrics, /healthz and /readyz are served.
     pub fn admin_addrs(&self) -> &[SocketAddr] {
         &self.admin_addrs
     }
@@ -452,7 +446,7 @@ fn bind_all(setting: &'static str, addresses: &[Address]) -> Result<Vec<TcpListe
     for address in addresses {
         listeners.extend(listener::bind(setting, address)?);
     }
-    // One place is left for the unix socket.
+    // Leave one slot for the unix socket.
     listeners.truncate(Source::CLIENT_LISTENERS_MAX - 1);
     Ok(listeners)
 }
@@ -597,7 +591,7 @@ fn join(addresses: &[Address]) -> String {
     texts.join(" ")
 }
 
-/// The address told to clients. A port that was left to the system to choose is known only now.
+/// Returns the address to announce to clients, with the actual port if the system chose it.
 fn announced_address(config: &Config, client_addrs: &[SocketAddr]) -> Address {
     let mut announced = config.client_address();
     if announced.port == 0
@@ -683,8 +677,8 @@ fn snapshot_settings(config: &Config, cluster: ClusterId) -> SnapshotSettings {
     }
 }
 
-/// The members by the log, by the snapshot before it, or by the founding of the cluster. None for a node that
-/// joined, and has no log yet.
+/// Finds the membership in the log, the snapshot or the list of founders, in that order. It is
+/// empty for a node that has joined and has no log yet.
 fn conf_found(
     identity: &Identity,
     recovered: &raft::Recovered,
@@ -699,7 +693,7 @@ fn conf_found(
     }
 }
 
-/// Binds the ports of a node and lets them go: what is taken is said before anything is decided.
+/// Binds and releases the node's ports, to report a conflict before anything is changed.
 pub(crate) fn check_ports(config: &Config) -> Result<(), ServeError> {
     Bound::new(config, &mut Options::default()).map(drop)
 }
@@ -739,7 +733,7 @@ fn check_data_dir(config: &Config) -> Result<(), ServeError> {
     })
 }
 
-/// A node that has peers must be reachable for them.
+/// Refuses a node that has peers but no peer port.
 fn check_peer_port(
     config: &Config,
     identity: &Identity,

@@ -1,11 +1,10 @@
-//! SIGTERM, SIGINT and SIGHUP, turned into a readable socket for the reactor's poll.
+//! Delivers SIGTERM, SIGINT and SIGHUP to the reactor through a self-pipe.
 //!
-//! A handler may do next to nothing, so it only writes one byte to a socket pair (signal-hook's
-//! "self-pipe"). The first signal asks for an orderly stop; a second one ends the process from
-//! within the handler, so that it works even if the reactor is stuck.
+//! The first SIGTERM or SIGINT requests a graceful stop. The second exits from within the handler,
+//! so it works even if the reactor is stuck.
 //!
-//! SIGHUP comes from `systemctl reload`, from log rotation, and when a terminal is closed. It asks for nothing but to
-//! read the settings and certificates again.
+//! SIGHUP only reloads settings and certificates. It may come from `systemctl reload`, log rotation
+//! or a closed terminal.
 
 use std::io;
 use std::io::Read as _;
@@ -20,7 +19,7 @@ use signal_hook::{flag, low_level};
 /// The exit code of a stop that a second signal forced.
 const FORCED_EXIT_CODE: i32 = 1;
 
-/// The process's signal handlers; dropping it takes them away.
+/// The process's signal handlers. Dropping this unregisters them.
 #[derive(Debug)]
 pub(crate) struct Signals {
     receiver: mio::net::UnixStream,
@@ -29,7 +28,7 @@ pub(crate) struct Signals {
     wants_reload: Arc<AtomicBool>,
 }
 
-/// What signals have asked for.
+/// The requests made by signals.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Asked {
     pub(crate) stop: bool,
@@ -42,7 +41,6 @@ pub(crate) fn outlive_hangups() -> io::Result<()> {
 }
 
 impl Signals {
-    /// Installs the handlers.
     pub(crate) fn install() -> io::Result<Signals> {
         let (receiver, sender) = UnixStream::pair()?;
         receiver.set_nonblocking(true)?;
@@ -55,8 +53,8 @@ impl Signals {
             wants_reload: Arc::default(),
         };
         for signal in [SIGTERM, SIGINT] {
-            // Order matters: the first signal finds the flag down, then raises it; the second finds
-            // it up and ends the process.
+            // Register the exit check before the handler that sets the flag, so only the second
+            // signal exits.
             signals.handlers.push(flag::register_conditional_shutdown(
                 signal,
                 FORCED_EXIT_CODE,
@@ -82,7 +80,7 @@ impl Signals {
         &mut self.receiver
     }
 
-    /// Returns what has been asked for: a stop for ever, a reload since the last call.
+    /// Returns the pending requests. A stop stays pending; a reload is returned once.
     pub(crate) fn take(&mut self) -> Asked {
         let mut buffer = [0; 16];
         while self.receiver.read(&mut buffer).is_ok_and(|count| count > 0) {}

@@ -1,8 +1,7 @@
-//! Certificates, keys and authorities from PEM files to rustls configurations.
+//! Builds rustls configurations from PEM files.
 //!
-//! Clients may be asked for a certificate; peers always are, both ways: the peer port can change
-//! the data, so only holders of a certificate of the cluster's own authority get to say a word
-//! there.
+//! Client certificates are optional. Peer TLS is always mutual, because the peer port can change
+//! the data.
 
 mod expiry;
 mod failures;

@@ -1,8 +1,8 @@
-//! What each of the poll's tokens stands for.
+//! Maps poll tokens to event sources.
 
 use mio::Token;
 
-/// Where the ranges of tokens begin. A range is as wide as the distance to the next one.
+/// The first token of each range.
 const PEER_LISTENER: usize = 2;
 const CLIENT_LISTENERS: usize = 16;
 const OUTBOUND: usize = 1 << 12;

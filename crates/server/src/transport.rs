@@ -1,15 +1,13 @@
-//! A byte stream that is either plain TCP or TLS over it, for a readiness loop.
+//! A non-blocking stream over plain TCP or TLS.
 //!
-//! The reactor is edge-triggered: it reads or writes a stream until the stream says
-//! [`WouldBlock`](io::ErrorKind::WouldBlock), and then waits for the next edge. rustls keeps its
-//! own buffers between the socket and the plaintext, so two questions have other answers over TLS
-//! than over a bare socket, and both are asked here rather than guessed by the caller:
+//! The reactor is edge-triggered: it reads or writes until
+//! [`WouldBlock`](io::ErrorKind::WouldBlock), then waits for the next event. rustls has its own
+//! buffers, which causes two differences:
 //!
-//! - "Did a short read empty the socket?" ([`Transport::short_read_is_empty`]): yes on a bare
-//!   socket, which saves one system call a turn; never over TLS, where records and reads do not
-//!   line up.
-//! - "Is there output that the caller has already handed over?" ([`Transport::wants_write`]): never
-//!   on a bare socket; over TLS, records may wait for the socket, handshake records among them.
+//! - A short read empties a plain socket, which saves a system call. Over TLS it proves nothing
+//!   ([`Transport::short_read_is_empty`]).
+//! - Over TLS, accepted bytes and handshake records may still wait for the socket
+//!   ([`Transport::wants_write`]).
 
 use std::io;
 use std::io::{Read as _, Write as _};
@@ -21,14 +19,13 @@ use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 use rustls::pki_types::ServerName;
 
-/// The most plaintext rustls may hold for a socket that does not take it. What does not fit stays
-/// with the caller, whose own limits then apply.
+/// The most plaintext that rustls buffers for a blocked socket. The rest stays with the caller,
+/// under its limits.
 const TLS_BUFFER_BYTES_MAX: usize = 256 * 1024;
 
 /// One non-blocking stream.
 #[derive(Debug)]
 pub(crate) enum Transport {
-    /// TCP as it is.
     Plain(TcpStream),
     /// TLS over TCP.
     Tls(Box<TlsStream>),
@@ -94,7 +91,7 @@ impl Transport {
         }
     }
 
-    /// Pushes out what an earlier call has taken. Over plain TCP there is nothing to push.
+    /// Writes buffered TLS records. Does nothing on plain TCP.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         match self {
             Transport::Plain(_) => Ok(()),
@@ -102,8 +99,7 @@ impl Transport {
         }
     }
 
-    /// Says goodbye: TLS's close alert if there is room for it, then the end of our half of the
-    /// stream. Errors are of no interest to anybody here.
+    /// Sends the TLS close alert if possible, then shuts down writing. Errors are ignored.
     pub(crate) fn close(&mut self) {
         if let Transport::Tls(stream) = self {
             stream.session.send_close_notify();
@@ -124,13 +120,12 @@ impl Transport {
         self.socket_mut().deregister(registry)
     }
 
-    /// Whether a read that did not fill its buffer has emptied the socket.
+    /// Returns true if a short read implies an empty socket.
     pub(crate) fn short_read_is_empty(&self) -> bool {
         matches!(self, Transport::Plain(_))
     }
 
-    /// Whether bytes taken by [`write`](Self::write), or made by the TLS handshake, wait for the
-    /// socket.
+    /// Returns true if TLS records are waiting for the socket.
     pub(crate) fn wants_write(&self) -> bool {
         match self {
             Transport::Plain(_) => false,
@@ -160,8 +155,8 @@ impl TlsStream {
             match self.session.reader().read(buffer) {
                 Ok(count) => return Ok(count),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                // The peer ended TCP without the TLS alert. RESP and peer frames know by themselves
-                // whether they were cut, so truncation needs no error of its own.
+                // The peer closed without a TLS alert. RESP and peer frames detect truncation
+                // themselves.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 Err(error) => return Err(error),
             }

@@ -1,10 +1,9 @@
-//! The bytes that nodes say to each other, kept for ever.
+//! Pins the wire format of the peer protocol.
 //!
-//! `fixtures/frames-N.txt` holds one frame of every kind as protocol version N writes it; all are read, the
-//! newest is also written. They must never be rewritten: nodes of that release are out there. If this test fails because a frame is read as
-//! something else, or not at all, the change is wrong. If it fails because a frame is written otherwise,
-//! that is right only under a new protocol version, with a file of its own beside the old one.
-//! `QUORATE_WRITE_FIXTURES=1` writes a file that is missing.
+//! `fixtures/frames-N.txt` holds one frame of every kind in protocol version N. All versions must
+//! decode, and the newest must also match the encoder. Never rewrite these files, because released
+//! nodes use their formats. A changed encoding needs a new protocol version and a new file.
+//! `QUORATE_WRITE_FIXTURES=1` creates a missing file.
 
 use std::path::{Path, PathBuf};
 
@@ -28,7 +27,7 @@ use server::peer::frame::{FRAME_BYTES_MAX, FrameReader};
 use server::peer::handshake::{Hello, MAGIC, PROTOCOL_VERSION, Purpose, RefusalReason, Refused};
 use server::peer::transfer::{Offer, Transfer, decode_transfer, encode_transfer};
 
-/// The name and the bytes of a frame that is kept, with what it means.
+/// A fixture's name and bytes, paired with the expected frame.
 type Kept = ((String, Vec<u8>), (&'static str, Frame));
 
 /// The oldest version whose frames are kept.
@@ -39,7 +38,6 @@ const SCOPE: Scope = Scope {
     group: GroupId(1),
 };
 
-/// What a frame says.
 #[derive(Clone, Debug, PartialEq)]
 enum Frame {
     Greeting(Greeting),
@@ -261,7 +259,7 @@ fn greetings(version: u32) -> Vec<(&'static str, Frame)> {
         peer_addr: "127.0.0.1:8002".into(),
         client_addr: "127.0.0.1:7002".into(),
         version: "0.1.0".into(),
-        // Older protocols do not say.
+        // Older protocols carry no feature levels.
         levels: match version {
             ..3 => FeatureLevels::OF_FIRST_RELEASE,
             _ => FeatureLevels {
@@ -376,7 +374,7 @@ fn transfers() -> Vec<(&'static str, Frame)> {
         .collect()
 }
 
-/// What protocol 3 has brought.
+/// The frames that are new in protocol 3.
 fn of_protocol_3() -> Vec<(&'static str, Frame)> {
     let entry = Entry {
         id: EntryId::new(300, 70_001),
@@ -524,7 +522,7 @@ fn every_kind_of_frame_is_read_and_written_as_ever() {
     }
 }
 
-/// Reads what is kept of a version, and compares it with what it means.
+/// Decodes the fixtures of a version and compares them with the expected frames.
 fn check(version: u32) -> Vec<Kept> {
     let text =
         std::fs::read_to_string(fixture(version)).expect("the fixture of this protocol version");

@@ -1,4 +1,4 @@
-//! The peer port as a stranger sees it: every refusal, on a real socket.
+//! Tests each refusal of the peer handshake over a real socket.
 
 mod common;
 
@@ -71,7 +71,7 @@ impl Scene {
         }
     }
 
-    /// A greeting of node 2 that would be welcome.
+    /// A valid greeting from node 2.
     fn hello(&self) -> Hello {
         Hello {
             cluster: self.scope().cluster,
@@ -315,7 +315,7 @@ fn a_welcomed_peer_gets_pongs() {
     assert_eq!(decode_message(scene.scope(), body), Ok(Incoming::Pong(7)));
 }
 
-/// A frame of a kind that there is not.
+/// Builds a frame of an unknown kind.
 fn unknown_kind(scope: Scope) -> Vec<u8> {
     let mut frame = Vec::new();
     let start = begin_frame(&mut frame);
@@ -338,7 +338,7 @@ fn what_a_newer_peer_says_and_this_release_does_not_know_costs_nothing_but_itsel
     wire.send(&bytes);
     let body = wire.frame().expect("an answer");
     assert_eq!(decode_message(scene.scope(), body), Ok(Incoming::Pong(7)));
-    // A peer of this protocol has no reason to.
+    // A peer with the same protocol version must not send unknown kinds.
     let (mut wire, answer) = scene.greet(|hello| hello.node = NodeId(3));
     assert!(matches!(answer, Greeting::Welcome(_)), "{answer:?}");
     wire.send(&unknown_kind(scene.scope()));
@@ -421,7 +421,7 @@ fn a_peer_that_falls_silent_is_given_up_and_dialled_anew() {
         let mut wire = Wire::new(stream);
         assert!(matches!(wire.greeting(), Greeting::Hello(_)));
         wire.greet(&Greeting::Welcome(scene.hello()));
-        // Pings come and are not answered, as by a host that has lost its power.
+        // Leave the pings unanswered, like a host that has lost power.
         let mut pings = 0;
         while let Some(body) = wire.frame() {
             match decode_message(scene.scope(), body).expect("a message") {
@@ -463,7 +463,7 @@ fn a_connection_for_a_snapshot_stands_beside_the_one_for_messages() {
         hears_holds: true,
     });
 
-    // A piece that does not come next is refused in words.
+    // An out-of-order chunk is refused with a reason.
     let mut wire = dial();
     say(&mut wire, &offer);
     assert_eq!(hear(&mut wire), Transfer::Resume { offset: 0 });
@@ -477,7 +477,7 @@ fn a_connection_for_a_snapshot_stands_beside_the_one_for_messages() {
     assert!(matches!(hear(&mut wire), Transfer::Failed { .. }));
     assert!(wire.is_closed());
 
-    // What is not the announced file is refused when it is whole, and begun anew.
+    // A file that does not match the offer is refused once complete, and the transfer restarts.
     let mut wire = dial();
     say(&mut wire, &offer);
     assert_eq!(hear(&mut wire), Transfer::Resume { offset: 0 });
@@ -485,7 +485,7 @@ fn a_connection_for_a_snapshot_stands_beside_the_one_for_messages() {
     assert_eq!(hear(&mut wire), Transfer::Received { offset: 1000 });
     assert!(matches!(hear(&mut wire), Transfer::Failed { .. }));
 
-    // Nonsense ends that connection, and no other.
+    // An invalid message closes only this connection.
     let mut wire = dial();
     say(&mut wire, &Transfer::Installed);
     assert!(matches!(hear(&mut wire), Transfer::Failed { .. }));

@@ -12,12 +12,12 @@ use server::peer::handshake::RefusalReason;
 use server::{Config, ServeError, Server};
 use tracing_subscriber::fmt::MakeWriter;
 
-/// What all nodes of this process have logged.
+/// The log output of all nodes in this process.
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Vec<u8>>>);
 
 impl Log {
-    /// Captures the log of this process. One test a process: this file has one.
+    /// Captures the process-wide log. This file can therefore hold only one test.
     fn capture() -> Log {
         let log = Log::default();
         tracing_subscriber::fmt()
@@ -85,7 +85,7 @@ struct Scene {
 }
 
 impl Scene {
-    /// The other two go on, and have said of the third what it was told.
+    /// Asserts that the other two nodes keep serving and have logged the refusal.
     fn assert_goes_on(&self, key: &str, error: &ServeError) {
         for index in 0..2 {
             let mut client = self.cluster.node(index).client();
@@ -114,7 +114,7 @@ fn a_node_without_its_newest_data_directory_is_not_let_in() {
         scene.log.lines_with("peer connected") >= 6
     });
 
-    // Its own directory: stopped, copied, and started twice since.
+    // Copy the stopped node's directory, then start the node twice more.
     scene.cluster.stop(2);
     copy_all(&scene.dir, &copy);
     for start in 2..=3 {
@@ -128,7 +128,7 @@ fn a_node_without_its_newest_data_directory_is_not_let_in() {
     }
     assert_eq!(scene.log.lines_with("refused"), 0);
 
-    // A new one, under the same id.
+    // Try an empty directory under the same id.
     let newest = root.path().join("newest");
     fs::rename(&scene.dir, &newest).expect("it is moved away");
     let config = scene.cluster.configs[2].clone();
@@ -139,7 +139,7 @@ fn a_node_without_its_newest_data_directory_is_not_let_in() {
     );
     scene.assert_goes_on("after the loss", &error);
 
-    // A restart does not help: the directory knows.
+    // The refusal is recorded in the directory, so a restart fails too.
     let again = Server::start(&config, options());
     let Err(ServeError::DataDir(error)) = again.map(drop) else {
         panic!("a refused directory is used again");
@@ -149,14 +149,14 @@ fn a_node_without_its_newest_data_directory_is_not_let_in() {
         "{error}"
     );
 
-    // The copy.
+    // Try the old copy.
     fs::remove_dir_all(&scene.dir).expect("it goes");
     fs::rename(&copy, &scene.dir).expect("the copy takes its place");
     let error = run_refused(&config);
     assert!(error.to_string().contains("copy"), "{error}");
     scene.assert_goes_on("after the copy", &error);
 
-    // The newest is let in, whatever was tried in between.
+    // The newest directory is still accepted.
     fs::remove_dir_all(&scene.dir).expect("it goes");
     fs::rename(&newest, &scene.dir).expect("the newest takes its place");
     scene.cluster.restart(2);

@@ -1,4 +1,4 @@
-//! What is left of one node is only read when a new cluster is made of it.
+//! Recovery into a new cluster does not modify the source directory.
 
 mod common;
 
@@ -32,7 +32,7 @@ fn image(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// Half a record behind the last one, as a crash leaves it.
+/// Appends half a record, as a crash would.
 fn tear_tail(dir: &Path) {
     let report = wal::verify(&StdVfs::new(), dir).expect("a log");
     let read = report.segments.iter().rev().find_map(|it| match it.state {
@@ -48,7 +48,7 @@ fn tear_tail(dir: &Path) {
     assert!(report.is_intact() && report.torn.is_some(), "{report}");
 }
 
-/// A newer snapshot that is none.
+/// Adds a newer, corrupt snapshot.
 fn add_damaged_snapshot(dir: &Path) {
     let found = fs::read_dir(dir).expect("a directory").next();
     let good = found.expect("a snapshot").expect("an entry").path();

@@ -1,5 +1,5 @@
-//! One byte of the log changes under a running node: it stops by itself, says where, and the others
-//! go on with what it had.
+//! A running node detects a changed byte in its log, reports its position and stops. The others
+//! keep serving the data.
 
 mod common;
 
@@ -15,7 +15,7 @@ const SETTINGS: [(&str, &str); 6] = [
     ("max-entry-size", "16KiB"),
     ("max-batch-size", "16KiB"),
     ("scrub-bytes-per-second", "64MiB"),
-    // The log is not to be cut meanwhile.
+    // Prevent log compaction during the test.
     ("snapshot-log-size-min", "1GiB"),
     ("snapshot-log-size-max", "1GiB"),
 ];

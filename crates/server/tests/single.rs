@@ -118,8 +118,8 @@ fn a_client_that_has_too_much_read_at_one_place_of_the_log_is_disconnected() {
     let node = Node::start(&config(dir.path(), &limits), options());
     let mut client = node.client();
     assert_eq!(client.call(&["SET", "big", &"x".repeat(200_000)]), ok());
-    // Until the node's end of the connection is closed, which shows as a failed write.
-    // What is read behind a write is read at its place in the log, so it cannot wait for the client.
+    // Send until a failed write shows that the node has closed the connection. Reads after a write
+    // execute at its log position, so their replies cannot be delayed.
     let mut request = Vec::new();
     resp::encode_request(&mut request, &["SET", "small", "x"]);
     for _ in 0..20 {

@@ -1,5 +1,4 @@
-//! Snapshots of nodes in one process, over real sockets and real files: the log is cut, a node starts
-//! from one, and a follower that was away too long is sent one.
+//! Log compaction, restarts from snapshots, and snapshot transfers, over real sockets and files.
 
 mod common;
 
@@ -21,9 +20,8 @@ const SMALL: [(&str, &str); 7] = [
     ("admin-bind", "127.0.0.1:0"),
 ];
 
-/// What `wal/` may hold under [`SMALL`] once a snapshot is written and what it replaces is removed: the log that
-/// makes the next one due, the tail that is kept, and the segments that are begun and prepared. What comes
-/// meanwhile is more on a busy machine: `tests/real/soak` measures it.
+/// The bound on `wal/` under [`SMALL`] after a compaction: the snapshot threshold, the retained
+/// tail, and partial or prepared segments. `tests/real/soak` measures the peak between compactions.
 const WAL_BYTES_MAX: u64 = 2 << 20;
 
 #[test]
@@ -64,7 +62,7 @@ fn a_snapshot_on_request_is_what_the_next_start_begins_with() {
     fill(&mut client, 0, 100);
     assert_eq!(client.call(&["SAVE"]), ok());
     assert_eq!(files(&dir.path().join("snapshots")).len(), 1);
-    // What it takes on disk is told, beside what the log takes.
+    // The disk usage of snapshots is reported next to that of the log.
     let held = bytes_in(&dir.path().join("snapshots"));
     assert!(held > 0);
     wait_until("the metrics tell it", || {
@@ -110,7 +108,7 @@ fn a_follower_that_was_away_while_the_others_cut_their_logs_is_sent_a_snapshot()
     let expected = digest(&mut client);
     assert_eq!(digest(&mut late), expected);
 
-    // What it installed is also what it starts from.
+    // The node restarts from the installed snapshot.
     cluster.stop(away);
     cluster.restart(away);
     let mut late = cluster.node(away).client();
@@ -125,7 +123,7 @@ fn a_damaged_snapshot_is_passed_over_where_the_log_reaches_back_and_refused_wher
     let node = Node::start(&config, options());
     let mut client = node.client();
     fill(&mut client, 0, 20);
-    // A few entries: the tail that is kept behind the snapshot is all of the log.
+    // With so few entries, the retained tail is the whole log.
     assert_eq!(client.call(&["SAVE"]), ok());
     let expected = digest(&mut client);
     drop(client);
@@ -141,11 +139,11 @@ fn a_damaged_snapshot_is_passed_over_where_the_log_reaches_back_and_refused_wher
             .any(|name| name.ends_with(".damaged"))
     );
 
-    // Now so much that the log is cut.
+    // Write enough to compact the log.
     for round in 0..5 {
         fill(&mut client, round, 1000);
     }
-    // One may be under way for the size of the log.
+    // An automatic snapshot may be in progress.
     client.call_until(&["SAVE"], |reply| *reply == ok());
     drop(client);
     node.stop().expect("it stops in order");
@@ -166,8 +164,8 @@ fn a_damaged_snapshot_is_passed_over_where_the_log_reaches_back_and_refused_wher
     assert_eq!(files(&snapshots), before, "a refused start changes nothing");
 }
 
-/// The proportions of the settings as they are by default, each divided by 128: the log between two snapshots
-/// is twice the tail and a segment, so that no log reaches back to the snapshot before the last.
+/// The default settings divided by 128. With these proportions the log never reaches back to the
+/// previous snapshot.
 const BY_DEFAULT: [(&str, &str); 6] = [
     ("wal-segment-size", "512KiB"),
     ("max-entry-size", "64KiB"),
@@ -186,7 +184,7 @@ fn a_snapshot_that_rots_while_the_node_runs_is_written_anew_and_the_next_start_h
     for round in 0..4 {
         fill(&mut client, round, 1000);
     }
-    // One may be under way for the size of the log.
+    // An automatic snapshot may be in progress.
     client.call_until(&["SAVE"], |reply| *reply == ok());
     let expected = digest(&mut client);
     let snapshots = dir.path().join("snapshots");
@@ -199,8 +197,8 @@ fn a_snapshot_that_rots_while_the_node_runs_is_written_anew_and_the_next_start_h
     assert_eq!(kept.len(), 1, "one file is kept: {kept:?}");
     let rotten = snapshots.join(&kept[0]);
     flip_a_byte(&rotten);
-    // The metrics are published now and then: counts of what was written may be older than the SAVE. That
-    // damage was found is told after the file was set aside, so what is there then is the new one.
+    // Metrics lag, so the count of written snapshots may predate the SAVE. Damage is reported after
+    // the file is set aside, so any file seen then is new.
     wait_until("the damage is found, and the state written anew", || {
         metric(&node, "snapshot_damage_found") == 1 && !sound().is_empty()
     });
@@ -219,7 +217,7 @@ fn a_snapshot_that_rots_while_the_node_runs_is_written_anew_and_the_next_start_h
 #[test]
 fn a_leader_that_finds_its_snapshot_damaged_writes_another_for_the_follower_that_needs_it() {
     let dir = tempfile::tempdir().expect("a directory");
-    // So that nobody but the sender looks.
+    // Disable scrubbing, so that the sender finds the damage.
     let settings = [SMALL.as_slice(), &[("scrub-bytes-per-second", "0")]].concat();
     let mut cluster = Cluster::start(dir.path(), &settings);
     let mut client = cluster.node(0).client();
@@ -261,7 +259,7 @@ fn value(round: usize, number: usize) -> String {
     format!("{round}:{number}:").repeat(1000 / 8)
 }
 
-/// What the node says that all keys of [`fill`] hold, and how many keys there are.
+/// Returns the contents of the keys from [`fill`] and the number of keys.
 fn digest(client: &mut Client<std::net::TcpStream>) -> (Value, Value) {
     let keys: Vec<String> = (0..1000).map(|number| format!("key:{number}")).collect();
     let mut request = vec!["MGET"];

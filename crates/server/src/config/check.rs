@@ -1,4 +1,4 @@
-//! What must hold between settings, checked before anything is touched.
+//! Checks that settings are consistent, before the node changes anything.
 
 use std::{fmt::Display, time::Duration};
 
@@ -8,10 +8,9 @@ use super::{Address, ByteSize, Config, ConfigError, Problem, TlsClientAuth, valu
 /// must be well below the election timeout).
 const HEARTBEATS_PER_ELECTION_MIN: u32 = 3;
 
-/// What a record of the log needs around its entry, generously.
+/// A generous bound on the bytes that a log record adds to its entry.
 const RECORD_OVERHEAD: u64 = 64 << 10;
 
-/// The upper end of `max-entry-size`.
 pub(super) const ENTRY_SIZE_MAX: ByteSize = ByteSize(512 << 20);
 
 /// Returns the ways in which a configuration contradicts itself.
@@ -67,7 +66,7 @@ fn check_ranges(config: &Config) -> Result<(), ConfigError> {
     let kib = |count: u64| ByteSize(count << 10);
     let mib = |count: u64| ByteSize(count << 20);
     for (key, value, minimum, maximum) in [
-        // The upper end leaves an entry and its envelope well below the limit of a peer's frame.
+        // The maximum keeps an entry and its envelope well below the peer frame limit.
         (
             "max-entry-size",
             config.max_entry_size,
@@ -269,7 +268,7 @@ pub(super) fn check_founder(config: &Config) -> Result<(), ConfigError> {
     .into())
 }
 
-/// Refuses a peer address that is not where the list of founders has this node.
+/// Refuses a peer address that differs from this node's address in the list of founders.
 fn check_cluster(config: &Config) -> Result<(), ConfigError> {
     let cluster_origin = config.origin("cluster").clone();
     let Some(listed) = config.cluster.get(config.node_id) else {
@@ -294,8 +293,8 @@ fn check_cluster(config: &Config) -> Result<(), ConfigError> {
     .into())
 }
 
-/// Whether a node bound to `bound` can be meant by `listed`: the ports are equal, and the hosts are,
-/// or cannot be compared because one is a name or stands for every address.
+/// Returns true if `listed` may refer to a node bound to `bound`. The ports must match. The hosts
+/// must match too, unless one is a name or a wildcard.
 fn leads_to(bound: &Address, listed: &Address) -> bool {
     let is_ip = |address: &Address| address.host.parse::<std::net::IpAddr>().is_ok();
     bound.port == listed.port && (bound.is_wildcard() || !is_ip(bound) || !is_ip(listed))

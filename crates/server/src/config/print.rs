@@ -1,4 +1,4 @@
-//! `--print-config`: what is in force, as a file that can be read back.
+//! `--print-config`: prints the effective settings as a configuration file.
 
 use super::{Config, Origin};
 
@@ -16,7 +16,7 @@ pub(super) fn to_toml(config: &Config) -> String {
             continue;
         }
         if setting.is_secret() && config.requirepass.is_some() {
-            // A password taken from a file came by the other setting, which is shown.
+            // For a password from a file, show the origin of `requirepass-file`.
             let shown = if config.requirepass_file.is_some() {
                 "requirepass-file"
             } else {

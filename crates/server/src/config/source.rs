@@ -1,4 +1,4 @@
-//! Where values come from: the TOML file, and the names of the other sources for messages.
+//! Reads the TOML file, and records the source of each value for error messages.
 
 use std::{
     fmt,
@@ -9,25 +9,19 @@ use toml::de::{DeTable, DeValue};
 
 use super::{Config, ConfigError, Problem, Setting};
 
-/// Where the value of a setting was said.
+/// The source of a setting's value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Origin {
-    /// Nowhere: it is the default.
     Default,
-    /// In the configuration file.
     File {
-        /// The file, as it was named.
         path: PathBuf,
-        /// The line, from 1.
+        /// Counted from 1.
         line: usize,
     },
-    /// In the environment.
     Environment {
-        /// The variable.
         variable: String,
     },
-    /// On the command line.
     Flag {
         /// The flag without its dashes.
         key: &'static str,
@@ -88,7 +82,7 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<Result<FileValue, ConfigError
     Ok(values.collect())
 }
 
-/// The text of a file without the mark that some editors put before it.
+/// Decodes a file as UTF-8 and strips a byte order mark.
 fn decode(bytes: Vec<u8>) -> Result<String, &'static str> {
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
         return Err("the file is in UTF-16: save it in UTF-8");
@@ -100,7 +94,7 @@ fn decode(bytes: Vec<u8>) -> Result<String, &'static str> {
     })
 }
 
-/// A TOML value in the words of a flag: lists with commas, tables as `key=value`.
+/// Converts a TOML value to flag syntax: comma-separated lists, and `key=value` for tables.
 fn as_text(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
@@ -131,7 +125,7 @@ fn line_of(text: &str, offset: usize) -> usize {
         + 1
 }
 
-/// The setting whose name is most like a mistyped one, if one is like it at all.
+/// Suggests the setting whose name is closest to a mistyped one, if any is close.
 fn nearest(key: &str) -> Option<&'static str> {
     let key = key.replace('_', "-").to_ascii_lowercase();
     Config::settings()

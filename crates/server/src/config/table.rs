@@ -1,4 +1,4 @@
-//! The table of settings: one line a setting, from which everything else about it is made.
+//! The table of settings, from which flags, variables, file keys and help are generated.
 
 use super::Config;
 
@@ -6,11 +6,11 @@ use super::Config;
 pub struct Setting {
     /// Name in a file, and of the flag without its dashes: `election-timeout`.
     pub key: &'static str,
-    /// What stands for the value in help: `DURATION`.
+    /// The value's placeholder in help, such as `DURATION`.
     pub value_name: &'static str,
     /// The value if no source gives one; empty if the setting is then not set.
     pub default: &'static str,
-    /// What it means and why one would change it.
+    /// The lines of the help text.
     pub doc: &'static [&'static str],
     /// Not shown in help and in `--print-config` unless it was changed.
     pub is_hidden: bool,
@@ -46,7 +46,7 @@ impl Setting {
         help
     }
 
-    /// Whether the value must never be printed.
+    /// Returns true if the value must never be printed.
     pub fn is_secret(&self) -> bool {
         self.key == "requirepass"
     }
@@ -68,7 +68,7 @@ macro_rules! settings {
                 $(#[doc = $doc])+
                 pub $field: $type,
             )+
-            /// Where values came from; a key that is missing has its default.
+            /// The source of each value. Settings at their default have no entry.
             origins: std::collections::BTreeMap<&'static str, $crate::config::source::Origin>,
         }
 

@@ -1,4 +1,4 @@
-//! Precedence, every refusal by its one line, and the way back from print to file.
+//! Tests precedence, each error message, and that a printed configuration reads back.
 
 use std::{io::Write, path::PathBuf};
 

@@ -1,6 +1,6 @@
-//! The types of settings: how each is read from text and printed as TOML.
+//! The types of settings, parsed from text and printed as TOML.
 //!
-//! A parser that fails says what it expected, in words that finish the line "`--flag value`: …".
+//! A parse error says what was expected. It completes the line "`--flag value`: …".
 
 use std::{
     collections::BTreeMap,
@@ -24,8 +24,8 @@ fn quoted(text: impl AsRef<str>) -> String {
     toml::Value::String(text.as_ref().to_owned()).to_string()
 }
 
-/// A host and a port. The host is a name or an IP address and is looked up only when it is used, so
-/// that a configuration can name machines that are not there yet.
+/// A host name or IP address, and a port. Names are resolved on use, so a configuration can name
+/// machines that do not exist yet.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
     /// Host name or IP address, an IPv6 address without its brackets.
@@ -35,7 +35,6 @@ pub struct Address {
 }
 
 impl Address {
-    /// An address of its parts.
     pub fn new(host: &str, port: u16) -> Self {
         Self {
             host: host.to_owned(),
@@ -43,12 +42,11 @@ impl Address {
         }
     }
 
-    /// The socket addresses behind it.
     pub fn resolve(&self) -> std::io::Result<Vec<SocketAddr>> {
         Ok((self.host.as_str(), self.port).to_socket_addrs()?.collect())
     }
 
-    /// Whether only this machine can reach it. A name other than `localhost` counts as reachable.
+    /// Returns true for a loopback IP address or `localhost`. Other names are not resolved.
     pub fn is_loopback(&self) -> bool {
         self.ip()
             .map_or(self.host.eq_ignore_ascii_case("localhost"), |ip| {
@@ -56,7 +54,7 @@ impl Address {
             })
     }
 
-    /// Whether it stands for all addresses of the machine, and so cannot be told to others.
+    /// Returns true for a wildcard such as `0.0.0.0`, which cannot be announced to others.
     pub fn is_wildcard(&self) -> bool {
         self.ip().is_some_and(|ip| ip.is_unspecified())
     }
@@ -141,7 +139,6 @@ impl Value for Vec<Address> {
 pub struct Members(BTreeMap<u64, Address>);
 
 impl Members {
-    /// The address of a member.
     pub fn get(&self, id: u64) -> Option<&Address> {
         self.0.get(&id)
     }
@@ -151,12 +148,10 @@ impl Members {
         self.0.iter()
     }
 
-    /// Number of members.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether no list was given.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -226,7 +221,6 @@ const SIZE_UNITS: [(&str, u64); 5] = [
 ];
 
 impl ByteSize {
-    /// The number of bytes as a length in memory.
     pub fn bytes(self) -> usize {
         usize::try_from(self.0).unwrap_or(usize::MAX)
     }
@@ -336,7 +330,7 @@ fn refuse_exponent(text: &str) -> Result<(), String> {
     }
 }
 
-/// The number that a text begins with, and the rest without the spaces between.
+/// Splits a text into its leading number and its unit.
 fn split_unit(text: &str) -> (&str, &str) {
     let text = text.trim();
     let end = text
@@ -345,7 +339,7 @@ fn split_unit(text: &str) -> (&str, &str) {
     (&text[..end], text[end..].trim_start())
 }
 
-/// A number such as `12` or `0.5` times a unit, without what is left of the last whole one.
+/// Multiplies a number such as `12` or `0.5` by `unit`, rounding down.
 fn times(number: &str, unit: u64) -> Option<u64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let whole = whole.parse::<u64>().ok()?.checked_mul(unit)?;
@@ -379,12 +373,11 @@ impl Value for FileMode {
 pub struct Secret(String);
 
 impl Secret {
-    /// Hides a text.
     pub fn new(text: &str) -> Self {
         Self(text.to_owned())
     }
 
-    /// The text, for the one place that compares it.
+    /// Returns the secret text. Never log it.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -406,7 +399,7 @@ impl Value for Secret {
     }
 }
 
-/// An empty text means "not set", in every source: so a flag can take back what a file says.
+/// An empty text means "not set" in every source, so a flag can unset a value from the file.
 impl<T: Value> Value for Option<T> {
     fn parse(text: &str) -> Result<Self, String> {
         if text.is_empty() {
@@ -448,7 +441,7 @@ impl Value for PathBuf {
     }
 }
 
-/// Ids are the only plain 64-bit numbers among the settings, and zero is no id.
+/// The only `u64` settings are ids, so zero is invalid.
 impl Value for u64 {
     fn parse(text: &str) -> Result<Self, String> {
         let id = text
@@ -491,7 +484,7 @@ impl Value for bool {
     }
 }
 
-/// Makes an enum whose values are words.
+/// Defines an enum that is parsed from keywords.
 macro_rules! words {
     ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $word:literal),+ $(,)? }) => {
         $(#[$meta])*
@@ -501,7 +494,6 @@ macro_rules! words {
         }
 
         impl $name {
-            /// The word that stands for it.
             pub fn word(self) -> &'static str {
                 match self { $(Self::$variant => $word),+ }
             }
@@ -523,13 +515,13 @@ macro_rules! words {
 }
 
 words! {
-    /// Whether clients must show a certificate.
+    /// The policy for client certificates.
     TlsClientAuth {
-        /// None is asked for.
+        /// No certificate is requested.
         No = "no",
-        /// One is checked if it is shown.
+        /// A certificate is verified if the client presents one.
         Optional = "optional",
-        /// Without a good one there is no connection.
+        /// A valid certificate is required.
         Required = "required",
     }
 }
@@ -537,37 +529,34 @@ words! {
 words! {
     /// Form of the node's own log.
     LogFormat {
-        /// Lines for people.
+        /// Human-readable lines.
         Text = "text",
-        /// One JSON object a line.
+        /// One JSON object per line.
         Json = "json",
     }
 }
 
 words! {
-    /// Least severity of lines in the node's own log.
+    /// The minimum severity of logged lines.
     LogLevel {
-        /// What needs a person.
+        /// Problems that need an operator.
         Error = "error",
-        /// What may need one.
+        /// Problems that may need an operator.
         Warn = "warn",
-        /// What changes: roles, members, connections of peers.
+        /// Changes of roles, members and peer connections.
         Info = "info",
-        /// What happens.
         Debug = "debug",
-        /// Everything.
         Trace = "trace",
     }
 }
 
 words! {
-    /// Which disk a node runs on; other than `Std` only in tests that show that a sync is real.
+    /// The file system that a node uses. Only durability tests choose anything but `Std`.
     TestVfs {
-        /// The file system.
         Std = "std",
-        /// A disk in memory over the directory that reaches it only by a sync.
+        /// Buffers writes in memory. Only a sync passes them to the real directory.
         Lossy = "lossy",
-        /// The same, with syncs that are left out.
+        /// Like `Lossy`, but skips syncs.
         LossyNosync = "lossy-nosync",
     }
 }

@@ -1,9 +1,8 @@
-//! What the disk thread does when there is nothing else to do, one bounded step at a time: it makes
-//! room for what comes, removes segments of the log that no group needs, and reads the log again to
-//! see whether it still is what was written.
+//! The disk thread's background work: preparing segments, deleting obsolete ones, and scrubbing the
+//! log.
 //!
-//! A thread that always has writes at hand never has time to spare. Removing and reading again must not
-//! wait for ever, so some of it is done between two turns when it has waited long enough.
+//! It runs in bounded steps while the thread is idle. On a busy thread, overdue deletion and
+//! scrubbing run between writes.
 
 use std::time::{Duration, Instant};
 
@@ -12,21 +11,20 @@ use wal::{Preparation, Wal, WalError};
 
 use crate::metrics::DiskMetrics;
 
-/// What one step of reading again takes: well below a millisecond of a disk's time.
+/// Bytes per scrub step, which take the disk well under a millisecond.
 const SCRUB_PIECE_BYTES: u64 = 128 << 10;
 
-/// A pass over the log begins no sooner than this after the one before began: a small log need not be
-/// read all the time.
+/// The shortest interval between the starts of two scrub passes, so that a small log is not read
+/// constantly.
 const SCRUB_PASS_PERIOD: Duration = Duration::from_secs(1);
 
-/// While there is no spare time at all, so many bytes of segments that are not needed any more are freed for
-/// each one that is written: they must go faster than new ones are filled.
+/// Bytes that a busy thread frees per byte written. Deletion must outpace writing.
 const FREED_PER_WRITTEN: i64 = 2;
 
-/// A thread without time to spare reads again when it is this late.
+/// A busy thread scrubs once a step is this overdue.
 const SCRUB_LATE: Duration = Duration::from_secs(1);
 
-/// What is to be done in spare time, and when.
+/// The schedule of background work.
 #[derive(Debug)]
 pub(super) struct SpareTime {
     /// Something was written since the log last said that nothing is left to prepare.
@@ -34,12 +32,12 @@ pub(super) struct SpareTime {
     /// A base was written, or a segment begun, since the log last said that nothing is left to
     /// remove.
     is_to_remove: bool,
-    /// Bytes that have to be freed now, be there time or not. Below zero: more were freed than had to be.
+    /// Bytes that must be freed even if the thread is busy. Negative if deletion is ahead.
     owed_bytes: i64,
     scrub: Option<Scrub>,
 }
 
-/// When to read the log again.
+/// The scrub's schedule.
 #[derive(Debug)]
 struct Scrub {
     bytes_per_second: u64,
@@ -47,7 +45,7 @@ struct Scrub {
     pass_began: Instant,
 }
 
-/// What came of a step.
+/// The result of a step.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Done,
@@ -56,7 +54,7 @@ pub(super) enum Step {
 }
 
 impl SpareTime {
-    /// Reads the log again at this rate; 0: never.
+    /// A scrub rate of 0 disables scrubbing.
     pub(super) fn new(scrub_bytes_per_second: u64, now: Instant) -> SpareTime {
         let scrub = (scrub_bytes_per_second > 0).then_some(Scrub {
             bytes_per_second: scrub_bytes_per_second,
@@ -71,7 +69,7 @@ impl SpareTime {
         }
     }
 
-    /// So many bytes were written.
+    /// Accounts for written bytes.
     pub(super) fn written(&mut self, bytes: u64) {
         self.is_to_prepare = true;
         if self.is_to_remove {
@@ -84,13 +82,13 @@ impl SpareTime {
         self.is_to_remove = true;
     }
 
-    /// The disk is full: what is removable goes now.
+    /// Makes deletion urgent, because the disk is full.
     pub(super) fn must_remove(&mut self) {
         self.is_to_remove = true;
         self.owed_bytes = self.owed_bytes.max(1);
     }
 
-    /// How long until there is something to do; `None`: for ever.
+    /// Returns the time until the next step is due, or `None` if there is no work.
     pub(super) fn wait(&self, now: Instant) -> Option<Duration> {
         if self.is_to_prepare || self.is_to_remove {
             return Some(Duration::ZERO);
@@ -99,7 +97,7 @@ impl SpareTime {
         Some(scrub.due.saturating_duration_since(now))
     }
 
-    /// Whether something has waited too long for time to spare.
+    /// Returns true if some work is overdue.
     pub(super) fn is_late(&self, now: Instant) -> bool {
         self.is_removal_late() || self.is_scrub_late(now)
     }
@@ -113,7 +111,7 @@ impl SpareTime {
         scrub.is_some_and(|scrub| now >= scrub.due + SCRUB_LATE)
     }
 
-    /// Does a step for which there is time.
+    /// Does one step while the thread is idle.
     pub(super) fn step(
         &mut self,
         wal: &mut Wal,
@@ -132,7 +130,7 @@ impl SpareTime {
         Ok(Step::Done)
     }
 
-    /// Does what must not wait for ever.
+    /// Does the overdue steps.
     pub(super) fn late_steps(
         &mut self,
         wal: &mut Wal,
@@ -178,7 +176,7 @@ impl SpareTime {
                 self.is_to_prepare = false;
                 Ok(Step::Done)
             }
-            // It is tried again behind that.
+            // Free space first, then try again.
             Preparation::NoSpace if self.is_to_remove => {
                 self.must_remove();
                 Ok(Step::Done)

@@ -50,7 +50,7 @@ fn write(id: u64, record: Record) -> Write {
     }
 }
 
-/// Waits until something that was done is what is looked for.
+/// Waits for a matching completion.
 fn wait_for(disk: &mut Disk, is_it: impl Fn(&Completion) -> bool) {
     let mut done = Vec::new();
     while !done.iter().any(&is_it) {
@@ -78,7 +78,7 @@ fn a_start_on_a_full_disk_says_so_before_anything_else() {
 fn votes_and_bases_are_written_on_a_full_disk_and_the_base_frees_it() {
     let vfs = MemVfs::new(1);
     vfs.set_capacity(Some(3 * SEGMENT_BYTES));
-    // As much as fits, of what was under way when the disk ran full.
+    // Append as many entries as fit, as if they had been in flight when the disk filled.
     let mut log = open(&vfs);
     let mut last = 0;
     while log.wal.append(&[entry(last + 1)]).is_ok() {

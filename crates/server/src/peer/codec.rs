@@ -1,9 +1,7 @@
-//! Between the messages that replicas mean and the frames that travel.
+//! Converts between replica messages and wire frames.
 //!
-//! Encoding cannot fail. Decoding believes nothing: whatever bytes come, the result is a message
-//! whose every field is in the range its type promises, or a [`DecodeError`]. What is plausible *as
-//! Raft* (terms, positions, whether entries follow each other) is not judged here but by `raft`,
-//! which has to judge it anyway.
+//! Encoding cannot fail. Decoding any input yields a message with valid field values or a
+//! [`DecodeError`]. Crate `raft` checks the protocol rules, such as terms and consecutive indexes.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -26,34 +24,31 @@ use super::frame::{begin_frame, finish_frame};
 use super::handshake::{Hello, MAGIC, Purpose, RefusalReason, Refused, TEXT_BYTES_MAX};
 use super::wire::{self, Body, GreetingBody};
 
-/// The most entries of one message. An entry without content has 2 bytes in a frame and some 130 as
-/// the structs it is read into, so that a frame of them would be gigabytes. An honest sender counts
-/// [`Entry::OVERHEAD_BYTES`] for each, and never sends more than 64 MiB of them at once.
+/// The maximum number of entries in a message. An empty entry takes 2 bytes on the wire but about
+/// 130 in memory, so an unchecked frame could expand to gigabytes. A correct sender counts
+/// [`Entry::OVERHEAD_BYTES`] per entry and sends at most 64 MiB of that overhead.
 pub const ENTRIES_MAX: usize = (64 << 20) / Entry::OVERHEAD_BYTES;
 
-/// Which cluster and group a connection's messages belong to.
+/// The cluster and group of a connection's messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Scope {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The group.
     pub group: GroupId,
 }
 
-/// What a frame after the handshake says.
+/// A decoded frame after the handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Incoming {
-    /// For the replica.
     Message(PeerMessage),
-    /// "Are you there?", from the dialler.
+    /// A liveness probe from the dialler.
     Ping(u64),
-    /// "I am", from the acceptor, with the number of the ping.
+    /// The acceptor's reply, with the ping's number.
     Pong(u64),
-    /// The dialler refuses who answered it; the connection ends.
+    /// The dialler refuses the acceptor and ends the connection.
     Refused(Refused),
 }
 
-/// What a frame of the handshake says.
+/// A decoded handshake frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Greeting {
     /// From the dialler.
@@ -62,36 +57,26 @@ pub enum Greeting {
     Welcome(Hello),
     /// From the acceptor.
     Refused(Refused),
-    /// From the acceptor, to a question.
+    /// The acceptor's answer to a question.
     Answer(Answer),
 }
 
-/// Why the body of a frame is not a message. Always the peer's fault.
+/// An invalid frame body. Always the peer's fault.
 #[derive(Debug, Error, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DecodeError {
     /// Not protobuf, or not of this schema.
     #[error("not a message of the peer protocol: {0}")]
     Protobuf(#[from] prost::DecodeError),
-    /// No body that this release knows.
+    /// This release does not know the message kind.
     #[error("a message of an unknown kind")]
     UnknownKind,
     /// A message of another cluster or group.
     #[error("a message for cluster {cluster:016x}, group {group}")]
-    Stray {
-        /// The cluster it names.
-        cluster: u64,
-        /// The group it names.
-        group: u64,
-    },
-    /// A required part is missing or has a value without meaning.
+    Stray { cluster: u64, group: u64 },
+    /// A required field is missing or invalid.
     #[error("{what} of {value} has no meaning")]
-    Value {
-        /// Which part.
-        what: &'static str,
-        /// What it says.
-        value: u64,
-    },
+    Value { what: &'static str, value: u64 },
     /// More entries than a peer may send at once.
     #[error("more than {ENTRIES_MAX} entries in a message")]
     ManyEntries,
@@ -105,22 +90,20 @@ pub fn encode_message(scope: Scope, message: &PeerMessage, out: &mut Vec<u8>) {
     encode_body(scope, message_body(message), out);
 }
 
-/// Appends a ping.
 pub fn encode_ping(scope: Scope, number: u64, out: &mut Vec<u8>) {
     encode_body(scope, Body::Ping(number), out);
 }
 
-/// Appends the answer to a ping.
 pub fn encode_pong(scope: Scope, number: u64, out: &mut Vec<u8>) {
     encode_body(scope, Body::Pong(number), out);
 }
 
-/// Appends the dialler's refusal of who answered it.
+/// Appends the dialler's refusal of the acceptor.
 pub fn encode_refusal(scope: Scope, refused: &Refused, out: &mut Vec<u8>) {
     encode_body(scope, Body::Refused(refused_to_wire(refused)), out);
 }
 
-/// Appends a frame of the handshake, [`MAGIC`] before it if it is the sender's first.
+/// Appends a handshake frame, preceded by [`MAGIC`] if it is the sender's first.
 pub fn encode_greeting(greeting: &Greeting, is_first: bool, out: &mut Vec<u8>) {
     let body = match greeting {
         Greeting::Hello(hello) => GreetingBody::Hello(hello_to_wire(hello)),
@@ -138,7 +121,7 @@ pub fn encode_greeting(greeting: &Greeting, is_first: bool, out: &mut Vec<u8>) {
 pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError> {
     check_entry_count(&body)?;
     let frame = wire::Frame::decode(body)?;
-    // Before the scope is compared: that it differs may be the reason of the refusal.
+    // Handle refusals first, because a different scope may be their cause.
     if let Some(Body::Refused(refused)) = frame.body {
         return Ok(Incoming::Refused(refused_from_wire(refused)));
     }
@@ -204,8 +187,8 @@ pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError
     Ok(Incoming::Message(message))
 }
 
-/// Counts the entries of a message without reading them: the one part of a frame that grows in memory
-/// when it is read.
+/// Checks the number of entries before decoding. They are the only part of a frame that expands in
+/// memory.
 fn check_entry_count(mut body: &[u8]) -> Result<(), DecodeError> {
     let mut count = 0;
     while let Some(field) = next_field(&mut body)? {
@@ -226,7 +209,7 @@ fn check_entry_count(mut body: &[u8]) -> Result<(), DecodeError> {
 /// A field of an encoded message.
 struct Field<'a> {
     tag: u32,
-    /// Of strings, bytes and messages; else empty.
+    /// The contents of a length-delimited field. Empty for other types.
     bytes: &'a [u8],
 }
 
@@ -714,8 +697,7 @@ fn answer_from_wire(answer: wire::Answer) -> Result<Answer, DecodeError> {
     })
 }
 
-/// A peer's text as it may appear in our log and in INFO: without control characters, which could
-/// forge lines there.
+/// Removes control characters from a peer's text, so it cannot forge lines in our log or in INFO.
 pub(super) fn printable(mut text: String) -> String {
     if text.contains(char::is_control) {
         text.retain(|character| !character.is_control());

@@ -1,4 +1,4 @@
-//! Framing on a peer connection: length, checksum, body.
+//! Framing on a peer connection.
 //!
 //! ```text
 //! u32 LE  body length        at most FRAME_BYTES_MAX, checked before anything is allocated
@@ -6,46 +6,36 @@
 //! [u8]    body               one protobuf message, see `wire`
 //! ```
 //!
-//! The checksum is there although TCP has one: sixteen bits of sum let damage from a bad network
-//! card or a middlebox through every so often, and what comes in here is written to a log that
-//! three machines then agree on. A frame that fails it ends the connection: nothing after it can be
-//! trusted to be at a frame boundary.
+//! TCP's 16-bit checksum occasionally misses damage from a network card or middlebox, and such
+//! damage would be replicated. Each frame therefore has its own checksum. A mismatch ends the
+//! connection, because the frame boundaries can no longer be trusted.
 //!
-//! A body is handed out as [`Bytes`] that share the receive buffer, so an entry's payload goes from
-//! the socket into the log's cache, the disk thread and the state machine without being copied.
+//! Bodies are [`Bytes`] that share the receive buffer. Payloads reach the log cache, the disk
+//! thread and the state machine without further copies.
 
 use bytes::{Bytes, BytesMut};
 use thiserror::Error;
 
-/// The largest body a frame may have. Entries are at most `max-entry-size` (up to 512 MiB), and
-/// an append carries about 1 MiB of them or one larger one, so honest frames stay below.
+/// The maximum size of a frame body. An append carries about 1 MiB of entries or one larger entry,
+/// and `max-entry-size` is at most 512 MiB.
 pub const FRAME_BYTES_MAX: usize = 576 * 1024 * 1024;
 
-/// Bytes before the body.
 pub const FRAME_HEADER_BYTES: usize = 8;
 
-/// How far ahead of the bytes that have arrived the receive buffer may grow. A header that
-/// announces 64 MiB therefore costs this much, not 64 MiB, until its bytes come.
+/// The most that the buffer grows ahead of received data, whatever length a header announces.
 const GROW_BYTES: usize = 64 * 1024;
 
-/// Why a byte stream is not a sequence of frames. Always the sender's fault, or the network's.
+/// An invalid frame. Always the fault of the sender or the network.
 #[derive(Debug, Error, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FrameError {
     /// The header announces more than [`FRAME_BYTES_MAX`] (or the smaller limit of a handshake).
     #[error("a frame of {bytes} bytes was announced, the limit is {limit}")]
-    TooLarge {
-        /// What the header says.
-        bytes: usize,
-        /// What is allowed at this point of the connection.
-        limit: usize,
-    },
-    /// The body is not what the sender summed.
+    TooLarge { bytes: usize, limit: usize },
     #[error(
         "checksum of a frame of {bytes} bytes: {found:#010x} announced, {computed:#010x} found"
     )]
     Checksum {
-        /// Length of the body.
         bytes: usize,
         /// The header's checksum.
         found: u32,
@@ -54,20 +44,18 @@ pub enum FrameError {
     },
 }
 
-/// Reserves a frame's header in `out` and returns where the frame starts; the body follows, and
-/// then [`finish_frame`] fills the header in. So a body is encoded in place, once.
+/// Reserves a frame header in `out` and returns its offset. Encode the body in place, then call
+/// [`finish_frame`].
 pub fn begin_frame(out: &mut Vec<u8>) -> usize {
     let start = out.len();
     out.extend_from_slice(&[0; FRAME_HEADER_BYTES]);
     start
 }
 
-/// Completes the frame that starts at `start`.
+/// Fills in the header of the frame at `start`.
 ///
 /// # Panics
-///
-/// If the body is larger than [`FRAME_BYTES_MAX`]: bodies are bounded by `max-entry-size` long
-/// before they come here.
+/// If the body exceeds [`FRAME_BYTES_MAX`]. The `max-entry-size` check prevents that.
 pub fn finish_frame(out: &mut [u8], start: usize) {
     let (header, body) = out[start..].split_at_mut(FRAME_HEADER_BYTES);
     assert!(
@@ -88,7 +76,6 @@ pub struct FrameReader {
 }
 
 impl FrameReader {
-    /// A reader that accepts bodies up to `body_bytes_max`.
     pub fn new(body_bytes_max: usize) -> FrameReader {
         FrameReader {
             buffer: BytesMut::new(),
@@ -97,7 +84,7 @@ impl FrameReader {
         }
     }
 
-    /// Raises or lowers the limit: a peer that has not shown who it is gets a small one.
+    /// Changes the size limit. It is small until the peer has identified itself.
     pub fn set_body_bytes_max(&mut self, body_bytes_max: usize) {
         self.body_bytes_max = body_bytes_max.min(FRAME_BYTES_MAX);
     }
@@ -151,7 +138,7 @@ impl FrameReader {
         Some(prefix)
     }
 
-    /// Whether [`take_prefix`](Self::take_prefix) has succeeded.
+    /// Returns true once [`take_prefix`](Self::take_prefix) has succeeded.
     pub fn is_prefix_taken(&self) -> bool {
         self.is_prefix_taken
     }

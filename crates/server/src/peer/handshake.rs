@@ -1,9 +1,8 @@
-//! The first frames of a peer connection, and where the rules of admission are.
+//! The handshake on a peer connection.
 //!
-//! The dialler sends [`MAGIC`] and one `Hello` frame; the acceptor answers with [`MAGIC`] and
-//! either a `Welcome` (who it is, in the same fields) or a `Refused`. The dialler judges the
-//! `Welcome` by the same rules and may answer with a `Refused` of its own. So both sides learn the
-//! reason and both log it; a refusal is never a connection that "just closes".
+//! The dialler sends [`MAGIC`] and a `Hello`. The acceptor answers with [`MAGIC`] and either a
+//! `Welcome` with the same fields or a `Refused`. The dialler checks the `Welcome` by the same
+//! rules and may refuse too. Both sides thus learn and log the reason for a refusal.
 //!
 //! The rules are in [`replica::admission`].
 
@@ -16,11 +15,11 @@ pub use replica::admission::{
 /// of the handshake itself, which is meant never to change; everything else is negotiated inside.
 pub const MAGIC: [u8; 8] = *b"QUORATE\x01";
 
-/// The oldest protocol that knows connections for snapshots. Their `Hello` asks for it at least, so
-/// that an older node refuses it instead of taking it for a connection for messages.
+/// The first protocol version with snapshot connections. Their `Hello` requires it, so that an
+/// older node refuses them instead of expecting messages.
 pub const PROTOCOL_VERSION_SNAPSHOT: u32 = 2;
 
-/// The largest handshake frame. Whoever has not said who it is gets no more memory than this.
+/// The largest handshake frame, which limits the memory for an unidentified peer.
 pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 
 /// The longest advertised client address and version text taken from a peer.

@@ -1,18 +1,16 @@
-//! Writing down that a member was met.
+//! Records the runs of peers on disk.
 
 use wal::{KnownPeers, PeerRun};
 
 use super::handshake::{Denial, Hello, RefusalReason, Refused};
 
-/// Remembers a run that is new, before its node is let in.
+/// Durably records a peer's new run before admitting it.
 ///
-/// This is the one place where the reactor waits for a disk. It happens once for each start of a
-/// peer, when that peer is no use to anybody yet, and the answer must not leave before the disk has
-/// the run: a node that lets a run in, loses power and forgets it would let in an older one next. A
-/// turn that is late by a few syncs costs less than a handshake that goes on while others overtake
-/// it.
+/// This blocks the reactor on the disk, once for each start of a peer. The record must be durable
+/// before the reply, or this node could admit an older run after a power loss. Blocking also keeps
+/// concurrent handshakes from overtaking each other.
 ///
-/// A disk that is full keeps a restarted peer out until there is space, and the peer is told so.
+/// On a full disk the peer is refused, with that reason.
 pub(super) fn remember(
     known: &mut KnownPeers,
     ours: &Hello,

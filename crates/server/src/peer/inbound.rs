@@ -1,5 +1,5 @@
-//! A connection that a peer dialled, and sends its messages on. This node answers it with the
-//! greeting and with pongs, never with messages: those leave on its own dialled connection.
+//! A connection that a peer has dialled. This node receives messages on it, and sends only its
+//! greeting and pongs.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use super::outbound::{invalid_data, next_greeting};
 use super::stream::{Detached, Fill, Stream};
 use super::transfer::TRANSFER_FRAME_BYTES_MAX;
 
-/// How long a dialler may take to say who it is.
+/// The timeout for the dialler's greeting.
 const GREETING_TIMEOUT_US: u64 = 5_000_000;
 
 /// A connection accepted at the peer port.
@@ -39,29 +39,28 @@ pub(super) struct Inbound {
 
 #[derive(Debug)]
 enum Phase {
-    /// It has not said who it is.
+    /// Waiting for the dialler's greeting.
     Greeting { until_us: u64 },
-    /// It speaks for a member.
+    /// The dialler was admitted.
     Up {
         node: NodeId,
         process: u64,
-        /// It speaks a later protocol too: what this release does not know of is no fault of its.
+        /// True if the peer also speaks a newer protocol. Unknown messages are then skipped.
         is_newer: bool,
     },
-    /// It brings a snapshot, and leaves the reactor: see [`Inbound::detach`].
+    /// The connection carries a snapshot and will leave the reactor: see [`Inbound::detach`].
     Snapshot,
-    /// It was refused, or its question answered; the connection ends when it has been told.
+    /// The connection closes once the refusal or answer has been sent.
     Ending,
 }
 
-/// What an inbound connection's turn led to.
+/// The result of one turn on an inbound connection.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// Nothing that others need to know.
     Quiet,
-    /// It asks to speak for a member. Answered by [`Inbound::judge`].
+    /// The dialler asks to be admitted. Call [`Inbound::judge`].
     Hello(Box<Hello>),
-    /// The dialler has judged our answer and wants nothing to do with us.
+    /// The dialler has refused this node.
     Refused(Refused),
 }
 
@@ -79,7 +78,7 @@ impl Inbound {
         }
     }
 
-    /// The member it speaks for.
+    /// Returns the admitted peer.
     pub(super) fn node(&self) -> Option<NodeId> {
         match self.phase {
             Phase::Up { node, .. } => Some(node),
@@ -95,7 +94,7 @@ impl Inbound {
         }
     }
 
-    /// Who speaks, for the rule against two processes with one id.
+    /// Returns the peer's process, to detect two processes with one node id.
     pub(super) fn live(&self) -> Option<LivePeer> {
         match self.phase {
             Phase::Up { process, .. } => Some(LivePeer { process }),
@@ -103,23 +102,23 @@ impl Inbound {
         }
     }
 
-    /// Takes note of an edge.
+    /// Records a poll event.
     pub(super) fn set_ready(&mut self, readable: bool, writable: bool, read_closed: bool) {
         self.stream.set_ready(readable, writable, read_closed);
     }
 
-    /// Whether there is something left to read that needs no further edge.
+    /// Returns true if input can be read without waiting for a poll event.
     pub(super) fn has_input(&self) -> bool {
         self.stream.is_readable()
     }
 
-    /// Whether there is something to send that an edge has made room for.
+    /// Returns true if output is queued and the socket is writable.
     pub(super) fn has_output(&self) -> bool {
         self.stream.is_writable()
             && (self.stream.queued_bytes() > 0 || self.stream.transport.wants_write())
     }
 
-    /// Whether the connection has outlived its time: never greeted, or silent for too long.
+    /// Returns true if the greeting or idle timeout has passed.
     pub(super) fn is_overdue(&self, context: &PeerContext, now_us: u64) -> bool {
         match self.phase {
             Phase::Greeting { until_us } => until_us <= now_us,
@@ -128,13 +127,12 @@ impl Inbound {
         }
     }
 
-    /// All bytes received.
     pub(super) fn bytes_received(&self) -> u64 {
         self.stream.received_bytes
     }
 
-    /// Reads the turn's share, hands messages to `deliver`, and writes what is due. An error ends
-    /// the connection; `UnexpectedEof` is the other side's closing.
+    /// Reads one turn's input, passes messages to `deliver` and writes pending output. An error
+    /// ends the connection. `UnexpectedEof` means that the peer closed it.
     pub(super) fn drive(
         &mut self,
         context: &PeerContext,
@@ -167,7 +165,7 @@ impl Inbound {
         Ok(outcome)
     }
 
-    /// Lets the dialler in or refuses it, and tells it.
+    /// Admits or refuses the dialler, and sends the verdict.
     pub(super) fn judge(
         &mut self,
         context: &PeerContext,
@@ -209,7 +207,7 @@ impl Inbound {
             }
         };
         codec::encode_greeting(&answer, true, self.stream.out());
-        // An error shows again at the next read, which is where connections end.
+        // The next read sees any error again and ends the connection.
         let _ = self.stream.flush();
         verdict
     }
@@ -218,16 +216,15 @@ impl Inbound {
     pub(super) fn answer(&mut self, answer: Answer) {
         self.phase = Phase::Ending;
         codec::encode_greeting(&Greeting::Answer(answer), true, self.stream.out());
-        // An error shows again at the next read, which is where connections end.
+        // The next read sees any error again and ends the connection.
         let _ = self.stream.flush();
     }
 
-    /// Takes the connection out of the reactor, after it was let in to bring a snapshot.
+    /// Removes an admitted snapshot connection from the reactor.
     pub(super) fn detach(self, registry: &Registry) -> io::Result<Detached> {
         self.stream.detach(registry)
     }
 
-    /// Ends the connection.
     pub(super) fn close(mut self, registry: &Registry) {
         self.stream.transport.close();
         let _ = self.stream.transport.deregister(registry);
@@ -257,8 +254,8 @@ impl Inbound {
                     ));
                 }
                 Ok(Incoming::Refused(refused)) => return Ok(Outcome::Refused(refused)),
-                // In a rolling upgrade. It is lost, as any message may be: to end the connection would
-                // lose all others with it, again and again.
+                // This happens in a rolling upgrade. Drop only this message: closing the connection
+                // would lose the others too.
                 Err(DecodeError::UnknownKind) if is_newer => {
                     debug!(
                         peer = node.0,

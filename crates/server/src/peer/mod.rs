@@ -1,23 +1,18 @@
-//! The other nodes: connections to them, and from them.
+//! Connections to and from the other nodes.
 //!
-//! # Two connections a pair, one each way
-//! Every node dials every other, sends its messages on the connection it dialled, and receives on
-//! those it accepted. The alternative, one connection a pair, needs a rule for who dials and
-//! another for when both do; and it makes a node whose own port is unreachable look half alive. Two
-//! need no rule: whoever has something to say owns the connection it says it on, with its own
-//! queue, its own backoff and its own probe, and nobody's queue can hold up anybody else's.
+//! # One connection in each direction
+//! Every node dials every other. It sends on the connections it dials and receives on those it
+//! accepts. This needs no rule for who dials or for simultaneous dials. Each sender has its own
+//! queue, backoff and probe, so one slow peer cannot delay another.
 //!
-//! # What ends a connection, and what the replica is told
-//! A killed process is known at once: its kernel closes both connections, which shows as end of
-//! stream or reset, and new attempts are refused. The replica is told [`Disconnect::Reset`], and
-//! may start an election without waiting for a timeout (design section 4). A silent path is found
-//! by pings of ours: no pong for the idle timeout, and the connection is dropped as
-//! [`Disconnect::Lost`].
+//! # Detecting failures
+//! When a process dies, its kernel closes its connections and refuses new ones. The replica gets
+//! [`Disconnect::Reset`] and may start an election without waiting for a timeout. Pings detect a
+//! silent network: with no pong within the idle timeout, the replica gets [`Disconnect::Lost`].
 //!
-//! # What may get lost
-//! Messages are dropped when a peer is not connected or its queue is full, and never wait
-//! elsewhere. Raft's own messages all tolerate loss. A forwarded batch that is dropped is sent
-//! again by its gateway, which learns of every disconnect.
+//! # Message loss
+//! Messages are dropped if the peer is disconnected or its queue is full. Raft tolerates this. The
+//! gateway learns of every disconnect and resends its forwarded batches.
 
 pub mod codec;
 pub mod frame;
@@ -62,13 +57,13 @@ use self::stream::{Stream, is_reset};
 pub(crate) use self::outbound::server_name;
 pub(crate) use self::stream::Detached;
 
-/// The same refusal is logged again only after this long; dialling goes on meanwhile.
+/// The minimum interval between log lines for the same refusal.
 const REFUSAL_LOG_INTERVAL_US: u64 = 30_000_000;
 
-/// The most connections at the peer port that have not said who they are.
+/// The maximum number of accepted connections that have not yet sent a greeting.
 const STRANGERS_MAX: usize = 32;
 
-/// Both sides of TLS between nodes. Each shows its certificate to the other.
+/// Mutual TLS between nodes.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerTls {
     /// For accepted connections.
@@ -77,29 +72,25 @@ pub(crate) struct PeerTls {
     pub(crate) client: Arc<rustls::ClientConfig>,
 }
 
-/// What the peers of a node are.
 #[derive(Debug)]
 pub(crate) struct PeerSettings {
-    /// The cluster and group whose messages travel.
     pub(crate) scope: Scope,
-    /// What this node says of itself; `target` is filled in per connection.
+    /// This node's greeting. `target` is set for each connection.
     pub(crate) hello: Hello,
-    /// Who is to be connected before the replica says who belongs to the cluster: peer addresses by
-    /// node, this node included.
+    /// The peer addresses to use until the replica reports the membership. Includes this node.
     pub(crate) members: BTreeMap<NodeId, String>,
-    /// Other addresses at which members may be, by the configuration.
+    /// Alternative addresses of members, from the configuration.
     pub(crate) hints: BTreeMap<NodeId, String>,
-    /// TLS, if the peers speak it.
     pub(crate) tls: Option<PeerTls>,
-    /// A connection on which nothing was heard for this long is given up.
+    /// A connection that is silent for this long is closed.
     pub(crate) idle_timeout_us: u64,
     /// Seeds the jitter of reconnects.
     pub(crate) seed: u64,
-    /// Who was met before.
+    /// The peers that this node has met before.
     pub(crate) known: KnownPeers,
 }
 
-/// What connections need to know of their node.
+/// State shared by all peer connections.
 #[derive(Debug)]
 struct PeerContext {
     scope: Scope,
@@ -122,38 +113,38 @@ impl PeerContext {
     }
 }
 
-/// Where and as whom to dial a peer that is to get a snapshot.
+/// The information needed to dial a peer for a snapshot transfer.
 #[derive(Debug, Clone)]
 pub(crate) struct SnapshotTarget {
     pub(crate) node: NodeId,
     /// Its peer address, `host:port`.
     pub(crate) address: String,
-    /// Who has to answer there: the run that its connection for messages has met. The thread that
-    /// dials can remember nobody, so whoever else answers is left to that connection to judge.
+    /// The run that must answer: the one admitted on the message connection. The transfer thread
+    /// cannot record new runs, so it accepts no other.
     pub(crate) run: PeerRun,
-    /// What to say.
+    /// This node's greeting.
     pub(crate) hello: Hello,
     pub(crate) members: MemberList,
     pub(crate) scope: Scope,
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
 }
 
-/// What the peers have to tell the replica.
+/// An event for the replica.
 #[derive(Debug)]
 pub(crate) enum PeerEvent {
-    /// Messages to this peer will leave from now on.
+    /// Messages can now be sent to this peer.
     Connected(NodeId, PeerInfo),
-    /// They will not, until it is connected again.
+    /// Messages to this peer are dropped until it reconnects.
     Disconnected(NodeId, Disconnect),
-    /// A message.
     Message(NodeId, PeerMessage),
     /// A connection on which this peer brings a snapshot.
     Snapshot(NodeId, Detached),
-    /// A member knows a newer run of this node than its data directory does: it must not go on.
+    /// A member remembers a newer run of this node than its data directory does. This node must
+    /// stop.
     Outdated(Refused),
-    /// A member says that this node was removed: it must not go on either.
+    /// A member reports that this node was removed. This node must stop.
     Removed(Refused),
-    /// A member says that the cluster's feature level is one that this program does not know.
+    /// A member reports a feature level that this release does not support.
     Unfit(Refused),
 }
 
@@ -171,7 +162,7 @@ pub(crate) struct PeerStatistics {
     pub(crate) round_trip_us: u64,
 }
 
-/// What the replica was last told of a peer.
+/// The last connection state reported to the replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reported {
     Nothing,
@@ -180,14 +171,14 @@ enum Reported {
 }
 
 impl Reported {
-    /// A message of the peer goes to the replica, which takes it for a sign of life.
+    /// Records a delivered message, which the replica treats as a sign of life.
     fn heard(&mut self) {
         if matches!(self, Reported::Disconnected(_)) {
             *self = Reported::Nothing;
         }
     }
 
-    /// Whether the end of a connection is news to the replica.
+    /// Returns true if the replica must be told of this disconnect.
     fn is_changed_by(self, disconnect: Disconnect) -> bool {
         match (self, disconnect) {
             (Reported::Connected, _) => true,
@@ -207,7 +198,7 @@ struct Peer {
     info: PeerInfo,
     /// The refusal that was last logged, and when.
     logged: Option<(Refused, u64)>,
-    /// Of connections that have ended.
+    /// Totals of earlier connections.
     received_bytes_before: u64,
     messages_received_before: u64,
 }
@@ -232,8 +223,8 @@ pub(crate) struct Peers {
     known: KnownPeers,
     /// See [`PeerSettings::hints`].
     hints: BTreeMap<NodeId, String>,
-    /// Those that are members, that may become members, and that were: a place is not used again,
-    /// because what is under way for it (events, names being resolved) says no more than its index.
+    /// Current, possible and former members. Slots are never reused, because pending events and
+    /// name lookups identify a peer only by index.
     peers: Vec<Peer>,
     inbound: Vec<Option<Inbound>>,
     resolver: Resolver,
@@ -282,13 +273,13 @@ impl Peers {
         }
     }
 
-    /// New connections show another certificate from now on.
+    /// Sets the certificates for new connections.
     pub(crate) fn set_tls(&mut self, tls: Option<PeerTls>) {
         self.context.tls = tls;
     }
 
-    /// The members have changed: connections are opened to new ones, and ended with those that are
-    /// none any more. A node that may be a member which this one has not heard of yet is kept.
+    /// Connects to new members and disconnects from removed ones. Keeps peers that may be members
+    /// which this node has not yet heard of.
     pub(crate) fn set_membership(&mut self, membership: &Membership) {
         self.context.members = MemberList {
             members: membership.members.keys().copied().collect(),
@@ -328,7 +319,7 @@ impl Peers {
         self.peers.push(peer);
     }
 
-    /// Ends both connections with a node that is no member any more, or is one elsewhere.
+    /// Closes both connections with a peer that was removed or has moved.
     fn end_peer(&mut self, index: usize) {
         let peer = &mut self.peers[index];
         let node = peer.outbound.node;
@@ -347,12 +338,11 @@ impl Peers {
         }
     }
 
-    /// Where the peer of this id stands, unless it is one no more.
+    /// Returns the index of an active peer.
     fn place(&self, node: NodeId) -> Option<usize> {
         place(&self.peers, node)
     }
 
-    /// Takes in a connection from the peer port.
     pub(crate) fn accept(&mut self, socket: TcpStream, address: SocketAddr, now_us: u64) {
         let is_admitted = descriptors::admits_peer(&socket);
         self.limit_strangers(if is_admitted { STRANGERS_MAX } else { 0 });
@@ -378,7 +368,7 @@ impl Peers {
         }
     }
 
-    /// Takes note of an edge on one of the connections, and reads what there is.
+    /// Records a poll event on a connection.
     pub(crate) fn set_ready(&mut self, source: Source, event: &mio::event::Event) {
         let closed = event.is_read_closed() || event.is_error();
         let (readable, writable) = (event.is_readable(), event.is_writable());
@@ -397,7 +387,7 @@ impl Peers {
         }
     }
 
-    /// One turn of reading: at most one scratch buffer a connection. Returns what there is to tell.
+    /// Reads at most one scratch buffer from each connection and returns the resulting events.
     pub(crate) fn receive(
         &mut self,
         now_us: u64,
@@ -414,8 +404,8 @@ impl Peers {
             let outcome = outbound.drive(&self.context, &mut self.known, now_us, scratch);
             self.outbound_outcome(index, now_us, outcome);
         }
-        // Known peers first: one whose process has just been replaced is seen to have closed its
-        // old connection before its new one is judged.
+        // Read admitted peers first. A restarted peer's old connection is then seen as closed
+        // before its new one is judged.
         let greeted = |inbound: &Inbound| inbound.node().is_some();
         for is_greeted in [true, false] {
             for index in 0..self.inbound.len() {
@@ -430,7 +420,7 @@ impl Peers {
         self.events.drain(..)
     }
 
-    /// Dials, pings, and gives up what has been silent for too long.
+    /// Dials, pings and closes timed-out connections.
     pub(crate) fn tick(&mut self, now_us: u64) {
         for index in 0..self.peers.len() {
             let outcome = self.peers[index].outbound.tick(&self.context, now_us);
@@ -458,28 +448,26 @@ impl Peers {
                 self.unflushed.push(index);
             }
         } else if peer.outbound.is_up() && matches!(message, PeerMessage::Forward(_)) {
-            // Its gateway has to learn that a batch did not leave. A peer that lets this much pile
-            // up gains from a new connection anyway.
+            // Disconnect, so the gateway learns that its batch was dropped.
             peer.outbound.drop_connection(&self.context, now_us);
             self.down(index, Disconnect::Lost, "its queue is full");
         }
     }
 
-    /// Sends what this turn has queued: one system call a peer.
+    /// Sends this turn's messages, with one system call per peer.
     pub(crate) fn flush(&mut self, now_us: u64) {
         while let Some(index) = self.unflushed.pop() {
             self.flush_one(index, now_us);
         }
     }
 
-    /// Whether a turn is wanted without waiting for an event.
+    /// Returns true if another turn is needed without waiting for a poll event.
     pub(crate) fn has_work(&self) -> bool {
         !self.events.is_empty()
             || self.peers.iter().any(|peer| peer.outbound.has_input())
             || self.inbound.iter().flatten().any(Inbound::has_input)
     }
 
-    /// Ends all connections.
     pub(crate) fn close(&mut self, now_us: u64) {
         for peer in &mut self.peers {
             peer.outbound.drop_connection(&self.context, now_us);
@@ -489,7 +477,7 @@ impl Peers {
         }
     }
 
-    /// What a thread needs to bring a snapshot to a peer; `None` while the peer is not connected.
+    /// Returns the target for a snapshot transfer, or `None` if the peer is not connected.
     pub(crate) fn snapshot_target(&self, node: NodeId) -> Option<SnapshotTarget> {
         let peer = &self.peers[self.place(node)?];
         if !peer.outbound.is_up() {
@@ -511,7 +499,6 @@ impl Peers {
         })
     }
 
-    /// Figures per peer.
     pub(crate) fn statistics(&self) -> Vec<PeerStatistics> {
         let peers = self.peers.iter().filter(|peer| !peer.outbound.is_ended());
         let peers = peers.map(|peer| {
@@ -602,8 +589,8 @@ impl Peers {
         self.down(index, Disconnect::Lost, "refused");
     }
 
-    /// A member has refused this node. One that says that the data is lost must be believed, even if
-    /// the others know nothing of it: with one of those, this node could be a majority that forgot.
+    /// Handles a member's refusal of this node. One report of lost data is enough to stop it.
+    /// Otherwise it could form a majority with a member that also lacks the data.
     fn heed(&mut self, refused: Refused) {
         match refused.reason {
             RefusalReason::DataLost | RefusalReason::SecondCluster => {
@@ -624,7 +611,8 @@ impl Peers {
         let mut deliver = |node, message| events.push(PeerEvent::Message(node, message));
         let outcome = inbound.drive(&self.context, now_us, scratch, &mut deliver);
         if events.len() > heard_before {
-            // Also what a dead process left in the socket: the end of this connection is news again.
+            // The messages may come from a process that has since died, so report its disconnect
+            // again.
             let place = inbound.node().and_then(|node| place(&self.peers, node));
             if let Some(place) = place {
                 self.peers[place].reported.heard();
@@ -658,7 +646,7 @@ impl Peers {
         }
     }
 
-    /// Someone at the peer port has said who it is.
+    /// Handles the greeting of an inbound connection.
     fn greet(&mut self, index: usize, now_us: u64, hello: &Hello) {
         let earlier = self
             .inbound
@@ -688,12 +676,12 @@ impl Peers {
             self.hand_over(index, hello.node);
             return;
         }
-        // The same process has dialled anew: what it left behind is closed without a word.
+        // The same process has reconnected. Close its old connection silently.
         if let Some(earlier) = earlier {
             self.forget_inbound(earlier);
         }
         if peer.is_none() {
-            // It is let in, so it may be a member that this node has not heard of: the leader, even.
+            // An admitted node may be a member, even the leader, that this node has not heard of.
             self.add_peer(hello.node, &hello.peer_addr);
         }
         if let Some(index) = self.place(hello.node) {
@@ -702,14 +690,14 @@ impl Peers {
             if peer.outbound.is_up() {
                 self.up(index);
             } else {
-                // It lives, so there is no reason to wait for the next attempt.
+                // The peer is alive, so skip the backoff.
                 peer.outbound.moved_to(&hello.peer_addr);
                 peer.outbound.dial_soon();
             }
         }
     }
 
-    /// A snapshot is received by a thread of its own, so that its bytes cost the reactor nothing.
+    /// Passes a snapshot connection on to the receiving thread, to keep its load off the reactor.
     fn hand_over(&mut self, index: usize, node: NodeId) {
         let Some(inbound) = self.inbound[index].take() else {
             return;
@@ -759,9 +747,7 @@ impl Peers {
             .push(PeerEvent::Connected(node, peer.info.clone()));
     }
 
-    /// Tells the replica, but only what it does not know: a process that is gone is refused again
-    /// at every attempt, and an attempt that times out says nothing new about a peer that was not
-    /// there.
+    /// Reports a disconnect to the replica, unless it only repeats an earlier report.
     fn down(&mut self, index: usize, disconnect: Disconnect, reason: &str) {
         let peer = &mut self.peers[index];
         if !peer.reported.is_changed_by(disconnect) {
@@ -778,7 +764,7 @@ impl Peers {
     }
 }
 
-/// Where the peer of this id stands, unless it is one no more: one that has moved has an ended place too.
+/// Returns the index of an active peer. A peer that has moved also has an ended slot.
 fn place(peers: &[Peer], node: NodeId) -> Option<usize> {
     peers
         .iter()
@@ -817,7 +803,7 @@ fn peer_info(hello: &Hello) -> PeerInfo {
     }
 }
 
-/// Says a refusal once, and again after a while if it goes on.
+/// Logs a refusal, limiting the rate of repeats.
 fn log_refusal(logged: &mut Option<(Refused, u64)>, now_us: u64, refused: &Refused, address: &str) {
     let is_old = logged.as_ref().is_some_and(|(last, at_us)| {
         last == refused && now_us.saturating_sub(*at_us) < REFUSAL_LOG_INTERVAL_US
@@ -835,7 +821,7 @@ fn log_refusal(logged: &mut Option<(Refused, u64)>, now_us: u64, refused: &Refus
     }
 }
 
-/// A number in [0, 1) from a seed: SplitMix64's finalizer. Only jitter is drawn from it.
+/// Maps a seed to [0, 1) with SplitMix64's finalizer. Used only for jitter.
 fn random_unit(seed: u64) -> f64 {
     let mut mixed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

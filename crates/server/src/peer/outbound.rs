@@ -1,9 +1,8 @@
-//! The connection that this node dials to one peer, and sends everything for that peer on.
+//! The connection that this node dials to a peer and sends its messages on.
 //!
-//! A small state machine: wait, resolve, connect, greet, up; any failure leads back to waiting,
-//! with a delay that doubles from 10 ms to 250 ms and is drawn at random around that, so that the
-//! nodes of a cluster that restarts together do not dial in step. The first delays are short
-//! because a peer that was killed and started again should be met within milliseconds.
+//! The phases are waiting, resolving, connecting, greeting and up. Any failure returns to waiting.
+//! The delay starts at 10 ms, so a restarted peer is found quickly, and doubles up to 250 ms.
+//! Jitter keeps nodes that restart together from dialling in step.
 
 use std::io;
 use std::net::SocketAddr;
@@ -28,42 +27,38 @@ use super::history::remember;
 use super::stream::{Fill, Stream, is_reset};
 use super::{PeerContext, random_unit};
 
-/// The most addresses of one peer.
 const ADDRESSES_MAX: usize = 4;
 
 const BACKOFF_FIRST_US: u64 = 10_000;
 const BACKOFF_MAX_US: u64 = 250_000;
 
-/// The least delay after a refusal.
+/// The minimum delay after a refusal.
 const BACKOFF_REFUSED_US: u64 = 125_000;
 
-/// How long a TCP connection may take to come up.
 const CONNECT_TIMEOUT_US: u64 = 500_000;
 
-/// How long the greeting may take.
 const GREETING_TIMEOUT_US: u64 = 1_000_000;
 
-// A node that lost its data must hear of the members while it listens.
+// Members must reach a node that lost its data before its listening period ends.
 const _: () = assert!(BACKOFF_MAX_US * 3 / 2 + CONNECT_TIMEOUT_US < LISTEN_US);
 
-/// How far the queue of one peer may grow. Messages beyond it are dropped: all of Raft's may be
-/// lost (the leader's probes and heartbeats find out what is missing), and Raft's own window keeps
-/// honest traffic far below. It bounds the memory that a stalled peer can cost the others.
+/// Bounds the memory that a stalled peer can use. Further messages are dropped, which Raft
+/// tolerates. Raft's flow control keeps normal traffic far below this limit.
 pub(super) const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The dialled connection of one peer.
 #[derive(Debug)]
 pub(super) struct Outbound {
     pub(super) node: NodeId,
-    /// Addresses at which the peer may be, tried in turn. The first is that of the list of members. Others are
-    /// told by the peer itself, or by this node's configuration.
+    /// Addresses to try in turn. The first comes from the member list. The others come from the
+    /// peer or from this node's configuration.
     addresses: Vec<String>,
-    /// The place of the address that is dialled, or connected.
+    /// The index of the address in use.
     current: usize,
     index: usize,
     phase: Phase,
     stream: Option<Stream>,
-    /// What the address resolved to; a failed attempt moves on to the next.
+    /// The socket addresses of the current address. A failed attempt moves to the next.
     resolved: Vec<SocketAddr>,
     next_resolved: usize,
     backoff_us: u64,
@@ -84,24 +79,25 @@ pub(super) struct OutboundStatistics {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Phase {
-    /// Nothing is under way until this time.
-    Waiting { dial_at_us: u64 },
-    /// The resolver is at work.
+    Waiting {
+        dial_at_us: u64,
+    },
     Resolving,
-    /// TCP is.
-    Connecting { until_us: u64 },
-    /// The greeting is.
-    Greeting { until_us: u64 },
+    Connecting {
+        until_us: u64,
+    },
+    Greeting {
+        until_us: u64,
+    },
     /// Messages may be sent.
     Up,
-    /// The peer is no member any more: nothing is dialled again.
+    /// The peer was removed and is never dialled again.
     Ended,
 }
 
-/// What an outbound connection has to tell.
+/// An event of an outbound connection.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// Nothing.
     Quiet,
     /// The name of the peer has to be resolved.
     Resolve,
@@ -111,7 +107,7 @@ pub(super) enum Outcome {
     Refused(Refused),
     /// The peer refuses this node.
     RefusedByPeer(Refused),
-    /// The peer remembers what this node has lost.
+    /// The peer remembers a run that this node has forgotten.
     Outdated(Refused),
     /// The connection, or the attempt at one, failed.
     Down(Disconnect, String),
@@ -136,12 +132,10 @@ impl Outbound {
         }
     }
 
-    /// Whether messages can be sent.
     pub(super) fn is_up(&self) -> bool {
         self.phase == Phase::Up
     }
 
-    /// Bytes that wait for the peer.
     pub(super) fn queued_bytes(&self) -> usize {
         self.stream.as_ref().map_or(0, Stream::queued_bytes)
     }
@@ -152,13 +146,12 @@ impl Outbound {
         self.statistics.bytes_sent_before + current
     }
 
-    /// Where the connection leads.
     pub(super) fn address(&self) -> &str {
         &self.addresses[self.current]
     }
 
-    /// Takes the address of the list of members. Returns false if it is a new one: then the connection has to
-    /// be made anew.
+    /// Sets the address from the member list. Returns false if it is new, which requires a new
+    /// connection.
     pub(super) fn confirm_address(&mut self, address: &str) -> bool {
         let known = self.addresses.iter().position(|known| known == address);
         if let Some(at) = known {
@@ -177,7 +170,7 @@ impl Outbound {
             return;
         }
         if self.addresses.len() == ADDRESSES_MAX {
-            // The oldest, unless it is in use or that of the list of members.
+            // Drop the oldest address that is neither in use nor from the member list.
             let oldest = if self.current == 1 { 2 } else { 1 };
             self.addresses.remove(oldest);
             self.current -= usize::from(self.current > oldest);
@@ -185,7 +178,7 @@ impl Outbound {
         self.addresses.push(address.to_owned());
     }
 
-    /// The peer says that it is at this address now. If it is not connected, that address is dialled next.
+    /// Records an address that the peer has announced. If the peer is disconnected, dials it next.
     pub(super) fn moved_to(&mut self, address: &str) {
         self.add_address(address);
         let place = self.addresses.iter().position(|known| known == address);
@@ -198,14 +191,14 @@ impl Outbound {
         }
     }
 
-    /// Takes note of an edge.
+    /// Records a poll event.
     pub(super) fn set_ready(&mut self, readable: bool, writable: bool, read_closed: bool) {
         if let Some(stream) = &mut self.stream {
             stream.set_ready(readable, writable, read_closed);
         }
     }
 
-    /// Does what time asks for: dial, give up, ping.
+    /// Dials, times out or pings when due.
     pub(super) fn tick(&mut self, context: &PeerContext, now_us: u64) -> Outcome {
         match self.phase {
             Phase::Waiting { dial_at_us } if dial_at_us <= now_us => self.dial(context, now_us),
@@ -228,7 +221,7 @@ impl Outbound {
         }
     }
 
-    /// The resolver's answer.
+    /// Handles the resolver's answer.
     pub(super) fn resolved(
         &mut self,
         context: &PeerContext,
@@ -255,8 +248,7 @@ impl Outbound {
         }
     }
 
-    /// Queues a message. Returns false if it cannot be, because the peer is not there or far
-    /// behind.
+    /// Queues a message. Returns false if the peer is disconnected or its queue is full.
     pub(super) fn send(&mut self, context: &PeerContext, message: &PeerMessage) -> bool {
         let stream = self.stream.as_mut().filter(|_| self.phase == Phase::Up);
         let Some(stream) = stream.filter(|stream| stream.queued_bytes() <= QUEUE_BYTES_MAX) else {
@@ -268,7 +260,7 @@ impl Outbound {
         true
     }
 
-    /// Reads and writes what can be; called after edges and, to write, at the end of a turn.
+    /// Reads and writes as much as the socket allows.
     pub(super) fn drive(
         &mut self,
         context: &PeerContext,
@@ -290,7 +282,6 @@ impl Outbound {
         }
     }
 
-    /// Writes what is queued.
     pub(super) fn flush(&mut self, context: &PeerContext, now_us: u64) -> Outcome {
         let Some(stream) = &mut self.stream else {
             return Outcome::Quiet;
@@ -301,13 +292,13 @@ impl Outbound {
         }
     }
 
-    /// Whether there is something left to read that needs no further edge.
+    /// Returns true if input can be read without waiting for a poll event.
     pub(super) fn has_input(&self) -> bool {
         let is_connected = matches!(self.phase, Phase::Greeting { .. } | Phase::Up);
         is_connected && self.stream.as_ref().is_some_and(Stream::is_readable)
     }
 
-    /// The peer has shown that it is there: the next tick dials.
+    /// Resets the backoff, so the next tick dials.
     pub(super) fn dial_soon(&mut self) {
         self.backoff_us = BACKOFF_FIRST_US;
         if let Phase::Waiting { dial_at_us } = &mut self.phase {
@@ -315,7 +306,7 @@ impl Outbound {
         }
     }
 
-    /// Ends the connection from this side and dials anew after the usual delay.
+    /// Closes the connection and redials after the usual delay.
     pub(super) fn drop_connection(&mut self, context: &PeerContext, now_us: u64) {
         self.close(context.registry());
         self.next_address();
@@ -327,18 +318,17 @@ impl Outbound {
         };
     }
 
-    /// Ends the connection for good.
+    /// Closes the connection permanently.
     pub(super) fn end(&mut self, context: &PeerContext) {
         self.close(context.registry());
         self.phase = Phase::Ended;
     }
 
-    /// Whether it was ended for good.
     pub(super) fn is_ended(&self) -> bool {
         self.phase == Phase::Ended
     }
 
-    /// Goes on to the next address of the peer when all that one stands for has failed.
+    /// Moves to the peer's next address once all socket addresses of the current one have failed.
     fn next_address(&mut self) {
         if self.next_resolved >= self.resolved.len() && self.addresses.len() > 1 {
             self.current = (self.current + 1) % self.addresses.len();
@@ -386,7 +376,7 @@ impl Outbound {
         Ok(Stream::new(transport))
     }
 
-    /// Whether TCP has come up; then our greeting is queued.
+    /// Checks if the TCP connection is established, and if so queues our greeting.
     fn finish_connect(
         &mut self,
         context: &PeerContext,
@@ -459,7 +449,7 @@ impl Outbound {
                     .and_then(|run| remember(known, ours, run));
                 if let Err(denial) = verdict {
                     codec::encode_refusal(context.scope, &denial.answer(ours), stream.out());
-                    // What the socket does not take at once the peer will not be told.
+                    // Best effort: the refusal is lost if the socket is full.
                     let _ = stream.flush();
                     self.pause(context, now_us);
                     return Ok(Some(match denial {
@@ -485,8 +475,7 @@ impl Outbound {
 
     /// Ends the connection after a refusal.
     fn pause(&mut self, context: &PeerContext, now_us: u64) {
-        // Nothing that is refused mends itself within milliseconds, but for a restarted process
-        // whose old connection has not been noticed to be dead.
+        // The cause of a refusal rarely goes away within milliseconds, so back off longer.
         self.backoff_us = BACKOFF_REFUSED_US.max(self.backoff_us);
         self.drop_connection(context, now_us);
     }
@@ -560,8 +549,7 @@ pub(crate) fn server_name(address: &str) -> io::Result<ServerName<'static>> {
     ServerName::try_from(host.to_owned()).map_err(io::Error::other)
 }
 
-/// The next frame of a handshake. The magic, which comes before the other side's first frame, is
-/// taken off the stream with it; a connection has exactly one greeting each way.
+/// Reads the peer's greeting and the magic before it. Each side sends exactly one greeting.
 pub(super) fn next_greeting(stream: &mut Stream) -> io::Result<Option<bytes::Bytes>> {
     if !stream.reader.is_prefix_taken() {
         let Some(magic) = stream.reader.take_prefix::<{ MAGIC.len() }>() else {

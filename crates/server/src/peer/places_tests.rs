@@ -1,4 +1,4 @@
-//! A peer that has moved has two places, of which one is ended: nothing is looked up there any more.
+//! Tests that lookups ignore the old slot of a peer that has changed its address.
 
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream as StdStream};
@@ -19,7 +19,6 @@ const SCOPE: Scope = Scope {
     group: GroupId(1),
 };
 
-/// What a node says to another.
 fn hello(node: u64, target: u64) -> Hello {
     Hello {
         protocol_version: PROTOCOL_VERSION,

@@ -1,6 +1,5 @@
-//! Names to addresses, off the reactor: the system's resolver blocks, for seconds if it must.
-//!
-//! Addresses given as numbers never come here.
+//! Resolves host names on a background thread, because the system's resolver can block for seconds.
+//! Numeric addresses bypass it.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
@@ -10,10 +9,10 @@ use std::thread;
 
 use mio::Waker;
 
-/// An answer: the index that was asked with, and what the name stands for.
+/// A request's index and the resolved addresses.
 pub(super) type Answer = (usize, io::Result<Vec<SocketAddr>>);
 
-/// Asks in the background. The thread starts with the first question and ends with this value.
+/// A resolver thread, which starts at the first request and ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Resolver {
     waker: Arc<Waker>,
@@ -33,8 +32,8 @@ impl Resolver {
         }
     }
 
-    /// Asks for `host:port`; the answer comes with `index`. At most one question an index is open,
-    /// so the queue is as short as the list of members.
+    /// Starts resolving `host:port`. Each `index` has at most one pending request, which bounds the
+    /// queue.
     pub(super) fn ask(&mut self, index: usize, address: &str) -> io::Result<()> {
         if self.questions.is_none() {
             self.questions = Some(self.spawn()?);

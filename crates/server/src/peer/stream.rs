@@ -1,4 +1,4 @@
-//! One peer connection's bytes: what was read and not yet cut into frames, what waits to be sent.
+//! The read and write buffers of a peer connection.
 
 use std::io;
 
@@ -12,10 +12,10 @@ use super::handshake::HANDSHAKE_BYTES_MAX;
 /// A send buffer that grew beyond this in a burst is given back once it is empty.
 const IDLE_CAPACITY_MAX: usize = 1024 * 1024;
 
-/// Sent bytes are cut off the front of a buffer that never runs empty once they are this many.
+/// The sent prefix of a buffer is dropped once it reaches this size.
 const COMPACT_BYTES: usize = 256 * 1024;
 
-/// A connection with its buffers and the edges it has seen.
+/// A connection with its buffers and readiness flags.
 #[derive(Debug)]
 pub(super) struct Stream {
     pub(super) transport: Transport,
@@ -35,13 +35,13 @@ pub(super) struct Stream {
 #[derive(Debug)]
 pub(crate) struct Detached {
     pub(crate) transport: Transport,
-    /// What was read and not yet cut into frames.
+    /// Received bytes that are not parsed yet.
     pub(crate) reader: FrameReader,
-    /// What is still to be sent, before anything else.
+    /// Bytes that must be sent first.
     pub(crate) unsent: Vec<u8>,
 }
 
-/// What a turn's reading ended with.
+/// The result of one read.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Fill {
     /// Nothing (more) to read until the next edge.
@@ -77,19 +77,17 @@ impl Stream {
         })
     }
 
-    /// Takes note of an edge.
+    /// Records a readiness event.
     pub(super) fn set_ready(&mut self, readable: bool, writable: bool, read_closed: bool) {
         self.is_readable |= readable || read_closed;
         self.is_writable |= writable;
         self.is_read_closed |= read_closed;
     }
 
-    /// Whether a read may bring something.
     pub(super) fn is_readable(&self) -> bool {
         self.is_readable
     }
 
-    /// Whether an edge has said that the socket takes bytes.
     pub(super) fn is_writable(&self) -> bool {
         self.is_writable
     }
@@ -167,7 +165,7 @@ impl Stream {
     }
 }
 
-/// Whether an error says that the process at the other end is gone, rather than the path to it.
+/// Returns true if the error suggests that the peer's process died, rather than the network.
 pub(super) fn is_reset(error: &io::Error) -> bool {
     use io::ErrorKind as Kind;
     matches!(

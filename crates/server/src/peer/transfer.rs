@@ -1,4 +1,4 @@
-//! What is said on a connection that carries a snapshot, after the handshake.
+//! The protocol of a snapshot connection, after the handshake.
 //!
 //! ```text
 //! dialler                                 acceptor
@@ -15,23 +15,22 @@
 //!                                  <----  Installed
 //! ```
 //!
-//! Either side may say `Failed` at any point and end the connection; the text is for the other side's log.
+//! Either side may send `Failed` at any time and close the connection. Its text is for the other
+//! side's log.
 //!
-//! Chunks are answered one by one, and at most [`CHUNKS_UNANSWERED_MAX`] are under way: so memory is
-//! bounded at both ends, a transfer that does not move is noticed, and a word from the acceptor is
-//! never further away than a few chunks. What was received is kept when the connection breaks: the next
-//! offer of the same file (last entry, length and checksum) is answered with where to go on.
+//! At most [`CHUNKS_UNANSWERED_MAX`] chunks are unacknowledged. This bounds memory, reveals a
+//! stalled transfer, and lets the acceptor's messages through promptly. After a broken connection,
+//! the next offer of the same file resumes the transfer.
 //!
-//! A leader that takes snapshots faster than a link carries them would offer a newer file each time, and
-//! every part of an older one would be for nothing. So an acceptor that has such a part says so once,
-//! and the dialler goes on with that file if it still has it and its log goes on behind it.
+//! A leader may take snapshots faster than the link carries them, so always sending the newest
+//! might never finish. An acceptor with a partial older file therefore sends `Holds`, once. The
+//! dialler switches to that file if it still has it and the log after it.
 //!
-//! Before it can answer an offer, the acceptor may have to read a large part of a file that it has
-//! already. It says that it is at work, or what it holds, only to a dialler whose offer says that it
-//! understands that: one of an earlier release would take the word for a mistake.
+//! The acceptor sends `Holds` or an early `Working` only if the offer announces support, because
+//! earlier releases treat them as errors.
 //!
-//! The frames are those of [`super::frame`], so each chunk has its checksum; the file as a whole has
-//! another, which is compared before it gets its name.
+//! Each chunk has the checksum of its [`super::frame`]. The whole file is verified again before it
+//! gets its final name.
 
 use bytes::Bytes;
 use prost::{Message, Oneof};
@@ -39,7 +38,7 @@ use raft::{EntryId, LogIndex, Term};
 
 use super::codec::{DecodeError, Scope, encode_frame, printable};
 
-/// Bytes of a chunk, but for the last one.
+/// The size of every chunk except the last.
 pub const CHUNK_BYTES: usize = 512 * 1024;
 
 /// The largest chunk that is taken.
@@ -57,16 +56,15 @@ const TEXT_CHARS_MAX: usize = 512;
 /// A snapshot that is offered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Offer {
-    /// The last entry that it stands for.
+    /// The snapshot's last entry.
     pub last: EntryId,
     /// The length of the file.
     pub bytes: u64,
     /// The checksum of the file.
     pub checksum: u32,
-    /// Whether the dialler understands [`Transfer::Working`] before the answer. Absent means that it
-    /// does not.
+    /// The dialler accepts [`Transfer::Working`] before the answer to its offer.
     pub hears_working: bool,
-    /// Whether it understands [`Transfer::Holds`], too.
+    /// The dialler also accepts [`Transfer::Holds`].
     pub hears_holds: bool,
 }
 
@@ -75,10 +73,9 @@ pub struct Offer {
 pub enum Transfer {
     /// From the dialler, first.
     Offer(Offer),
-    /// From the acceptor, once, instead of an answer to the offer: it has received a part of another
-    /// file. It waits for another offer, of either file.
+    /// The acceptor has part of another file, and waits for a second offer of either file.
     Holds {
-        /// The last entry that the file stands for.
+        /// That file's last entry.
         last: EntryId,
         /// The length of the file.
         bytes: u64,
@@ -86,41 +83,24 @@ pub enum Transfer {
         checksum: u32,
     },
     /// From the acceptor: the bytes from `offset` on are wanted.
-    Resume {
-        /// What it has already.
-        offset: u64,
-    },
+    Resume { offset: u64 },
     /// From the acceptor: it needs no such snapshot (any more).
-    Unwanted {
-        /// Why.
-        text: String,
-    },
+    Unwanted { text: String },
     /// From the dialler: a piece of the file.
-    Chunk {
-        /// Where it belongs.
-        offset: u64,
-        /// The piece.
-        bytes: Bytes,
-    },
+    Chunk { offset: u64, bytes: Bytes },
     /// From the acceptor: everything before `offset` has arrived.
-    Received {
-        /// Where the next chunk goes.
-        offset: u64,
-    },
-    /// From the acceptor: what it has of the file, or all of it, is being read, and perhaps loaded.
+    Received { offset: u64 },
+    /// From the acceptor: progress in verifying or loading the file.
     Working {
         /// Bytes done.
         done: u64,
-        /// Bytes to do.
+        /// Bytes in total.
         total: u64,
     },
     /// From the acceptor: the snapshot is its state now.
     Installed,
     /// From either: it gives up.
-    Failed {
-        /// Why.
-        text: String,
-    },
+    Failed { text: String },
 }
 
 /// Appends the frame of a message.
@@ -166,10 +146,7 @@ pub fn encode_transfer(scope: Scope, transfer: &Transfer, out: &mut Vec<u8>) {
     encode_frame(&frame, out);
 }
 
-/// Reads the body of a frame.
-///
-/// # Errors
-/// If the bytes are no such message, or one of another cluster or group.
+/// Decodes a frame's body. Fails if it is malformed or belongs to another cluster or group.
 pub fn decode_transfer(scope: Scope, body: Bytes) -> Result<Transfer, DecodeError> {
     let frame = TransferFrame::decode(body)?;
     if frame.cluster != scope.cluster.0 || frame.group != scope.group.0 {
@@ -217,7 +194,7 @@ pub fn decode_transfer(scope: Scope, body: Bytes) -> Result<Transfer, DecodeErro
     })
 }
 
-/// A text of the other side as it may appear in our log: one line, not endless.
+/// Limits a peer's text to one short, printable line for the log.
 fn bounded(text: String) -> String {
     let mut text = printable(text);
     if let Some((end, _)) = text.char_indices().nth(TEXT_CHARS_MAX) {

@@ -1,9 +1,8 @@
-//! The protobuf messages of the peer protocol, as prost derives them from these structs.
+//! The protobuf schema of the peer protocol. Module `codec` interprets it.
 //!
-//! This file is the schema: field numbers and types are what older and newer releases agree on.
-//! Numbers are never reused and types never change; a new field gets a new number and a meaning for
-//! its absence, and only what cannot be said that way raises the protocol version of the handshake.
-//! Nothing here is interpreted: that is `codec`'s.
+//! Different releases must agree on this file. Never reuse a field number or change a type. Give a
+//! new field a new number and define what its absence means. Raise the protocol version only if
+//! that is not enough.
 
 use bytes::Bytes;
 use prost::{Message, Oneof};
@@ -21,7 +20,6 @@ pub(crate) struct Greeting {
     pub(crate) body: Option<GreetingBody>,
 }
 
-/// What a handshake frame says.
 #[derive(Clone, PartialEq, Oneof)]
 pub(crate) enum GreetingBody {
     /// The dialler's first frame.
@@ -64,13 +62,13 @@ pub(crate) struct Hello {
     /// Zero stands for unknown.
     #[prost(fixed64, tag = "11")]
     pub(crate) directory: u64,
-    /// What the connection is for; zero, or absent, for messages.
+    /// Zero or absent for a message connection.
     #[prost(uint32, tag = "12")]
     pub(crate) purpose: u32,
-    /// Absent: it does not say.
+    /// Empty if unknown.
     #[prost(string, tag = "13")]
     pub(crate) peer_addr: String,
-    /// From protocol 3 on: the feature levels it knows. Absent: those of the first release.
+    /// The supported feature levels, since protocol 3. Absent means those of the first release.
     #[prost(uint32, tag = "14")]
     pub(crate) feature_level_min: u32,
     #[prost(uint32, tag = "15")]
@@ -139,8 +137,8 @@ pub(crate) struct Refused {
     pub(crate) text: String,
 }
 
-/// A frame after the handshake. Cluster and group are in every one of them: one connection will
-/// carry many groups, and a message that strays is refused, not believed.
+/// A frame after the handshake. Each names its cluster and group, so stray messages are detected
+/// and groups can share a connection.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Frame {
     #[prost(fixed64, tag = "1")]
@@ -168,7 +166,6 @@ pub(crate) struct ReportingPing {
     pub(crate) ping: u64,
 }
 
-/// What a frame says.
 #[derive(Clone, PartialEq, Oneof)]
 pub(crate) enum Body {
     #[prost(message, tag = "16")]
@@ -217,17 +214,16 @@ pub(crate) enum Body {
     AskSubscribers(AskSubscribers),
     #[prost(message, tag = "45")]
     Subscribers(Subscribers),
-    /// The dialler asks whether the acceptor still lives; the number comes back in the pong.
+    /// The dialler's liveness probe. The pong returns the number.
     #[prost(fixed64, tag = "48")]
     Ping(u64),
     #[prost(fixed64, tag = "49")]
     Pong(u64),
-    /// The dialler refuses who answered it.
+    /// The dialler refuses the acceptor.
     #[prost(message, tag = "50")]
     Refused(Refused),
 }
 
-/// (term, index).
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct EntryId {
     #[prost(uint64, tag = "1")]
@@ -236,7 +232,7 @@ pub(crate) struct EntryId {
     pub(crate) index: u64,
 }
 
-/// Also the pre-vote, which has no `transfer`.
+/// Also used for pre-votes, which leave `transfer` unset.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct RequestVote {
     #[prost(uint64, tag = "1")]
@@ -247,7 +243,7 @@ pub(crate) struct RequestVote {
     pub(crate) transfer: bool,
 }
 
-/// The answer to both votes.
+/// The response to a vote or pre-vote.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct VoteResponse {
     #[prost(uint64, tag = "1")]
@@ -316,7 +312,7 @@ pub(crate) struct Rejected {
     pub(crate) hint: EntryId,
 }
 
-/// Also its response, which has no `commit`.
+/// Also used for the response, which leaves `commit` unset.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct Heartbeat {
     #[prost(uint64, tag = "1")]
@@ -329,7 +325,7 @@ pub(crate) struct Heartbeat {
     pub(crate) session: u64,
 }
 
-/// Also its response, which has an `index`.
+/// Also used for the response, which sets `index`.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct ReadIndex {
     #[prost(uint64, tag = "1")]
@@ -409,7 +405,7 @@ pub(crate) struct AskCopies {
 pub(crate) struct Copies {
     #[prost(uint64, repeated, tag = "1")]
     pub(crate) nodes: Vec<u64>,
-    /// As many: the last entry on the disk of each.
+    /// The last durable index of each of `nodes`.
     #[prost(uint64, repeated, tag = "2")]
     pub(crate) held: Vec<u64>,
 }

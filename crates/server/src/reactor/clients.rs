@@ -1,9 +1,8 @@
-//! Client connections: sockets in, sockets out. What the bytes mean is the replica's business.
+//! Moves bytes between client sockets and the replica.
 //!
-//! A connection is read at most once a turn, into one buffer that all share, and written at most
-//! once a turn, from the output that the replica keeps for it. Nothing is allocated per command,
-//! and the connections that have more to read wait in line, so that one busy pipeline cannot starve
-//! the others.
+//! Each connection is read and written at most once per turn. Reads share one buffer, so commands
+//! cause no allocation here. Connections with more input wait in a queue, so one busy pipeline
+//! cannot starve the others.
 
 use std::collections::VecDeque;
 use std::io;
@@ -22,12 +21,11 @@ use crate::tls::TlsFailures;
 use crate::tokens::Source;
 use crate::transport::Transport;
 
-/// What Redis says to a client beyond `maxclients`.
+/// Redis's reply to a client beyond `maxclients`.
 const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
 
-/// How long a client that has ended its half of the connection may take to read the replies it is
-/// still owed (`printf 'SET k v\r\n' | nc -N`), and how long one that is to be closed may take to
-/// read its last.
+/// The time for a half-closed client to read its remaining replies, as with
+/// `printf 'SET k v\r\n' | nc -N`.
 const LINGER_US: u64 = 60_000_000;
 const CLOSE_TIMEOUT_US: u64 = 2_000_000;
 
@@ -37,7 +35,7 @@ pub(crate) struct Clients {
     connections: Vec<Option<Connection>>,
     /// Slots whose sockets may have something to read.
     readable: VecDeque<usize>,
-    /// Slots that time may end: lingering, closing, or beyond the soft limit.
+    /// Slots with a deadline: lingering, closing, or above the soft limit.
     watched: Vec<usize>,
     limits: OutputLimits,
     tls: Option<Arc<rustls::ServerConfig>>,
@@ -52,19 +50,18 @@ struct Connection {
     transport: Transport,
     is_readable: bool,
     is_writable: bool,
-    /// The client has ended its half, or the socket is broken.
+    /// The client has closed its sending side, or the socket is broken.
     is_read_closed: bool,
-    /// Stands in `readable`.
+    /// True if listed in `readable`.
     is_queued: bool,
-    /// Stands in `watched`.
+    /// True if listed in `watched`.
     is_watched: bool,
-    /// Ends when its output is written, at the latest at this time.
+    /// If set, the connection closes once its output is written, or at this time.
     close_by_us: Option<u64>,
-    /// Since when its output has been beyond the soft limit.
+    /// The time at which the output exceeded the soft limit.
     soft_since_us: Option<u64>,
 }
 
-/// Whether a connection goes on.
 #[derive(Debug, PartialEq, Eq)]
 enum Fate {
     Stays,
@@ -85,12 +82,12 @@ impl Clients {
         }
     }
 
-    /// New connections show another certificate from now on.
+    /// Sets the certificate for new connections.
     pub(crate) fn set_tls(&mut self, tls: Option<Arc<rustls::ServerConfig>>) {
         self.tls = tls;
     }
 
-    /// Takes in a connection, if the replica does.
+    /// Registers a new connection if the replica accepts it.
     pub(crate) fn accept(
         &mut self,
         registry: &Registry,
@@ -104,7 +101,7 @@ impl Clients {
         }
     }
 
-    /// Takes note of an edge.
+    /// Records a poll event.
     pub(crate) fn set_ready(
         &mut self,
         registry: &Registry,
@@ -116,8 +113,7 @@ impl Clients {
         let Some(Some(connection)) = self.connections.get_mut(slot) else {
             return;
         };
-        // Both directions are gone: nobody is there to read a reply. Seen here because a client
-        // that is not being read, for backpressure, would not be noticed otherwise.
+        // Detect a fully closed connection here, because a client under backpressure is not read.
         if event.is_error() || (event.is_read_closed() && event.is_write_closed()) {
             self.end(registry, replica, slot);
             return;
@@ -135,7 +131,7 @@ impl Clients {
         }
     }
 
-    /// Reads every connection in line once.
+    /// Reads each queued connection once.
     pub(crate) fn read_all(
         &mut self,
         registry: &Registry,
@@ -153,12 +149,12 @@ impl Clients {
         }
     }
 
-    /// Whether a turn is wanted without waiting for an event.
+    /// Returns true if another turn is needed without waiting for a poll event.
     pub(crate) fn has_work(&self) -> bool {
         !self.readable.is_empty()
     }
 
-    /// The replica takes input from this client again.
+    /// Resumes reading from a client after backpressure.
     pub(crate) fn resume(&mut self, id: ClientId) {
         if let Some(connection) = self.find(id)
             && connection.is_readable
@@ -169,7 +165,7 @@ impl Clients {
         }
     }
 
-    /// Writes what the replica has for this client, as far as the socket takes it.
+    /// Writes as much of the client's output as the socket accepts.
     pub(crate) fn write(
         &mut self,
         registry: &Registry,
@@ -188,8 +184,8 @@ impl Clients {
         let fate = match result {
             Err(_) => Fate::Ends,
             Ok(()) if is_done && connection.close_by_us.is_some() => {
-                // A half-closed client may be owed more replies. One that the replica closes is owed
-                // nothing.
+                // A half-closed client may still get more replies. A client closed by the replica
+                // gets none.
                 match connection.is_read_closed && !replica.client_is_idle(id) {
                     true => Fate::Stays,
                     false => Fate::Ends,
@@ -231,7 +227,7 @@ impl Clients {
         self.write(registry, replica, now, id);
     }
 
-    /// Ends what time has run out for. Called every tick; looks only at connections under watch.
+    /// Closes watched connections whose deadline has passed.
     pub(crate) fn tick(&mut self, registry: &Registry, replica: &mut Replica, now: Now) {
         let mut watched = std::mem::take(&mut self.watched);
         watched.retain(|&slot| {
@@ -252,7 +248,7 @@ impl Clients {
         self.watched.append(&mut watched);
     }
 
-    /// Ends all connections, giving each the chance to take what is written for it.
+    /// Closes all connections after one last attempt to write their output.
     pub(crate) fn close_all(&mut self, registry: &Registry, replica: &mut Replica, now: Now) {
         for slot in 0..self.connections.len() {
             let Some(connection) = &self.connections[slot] else {
@@ -289,7 +285,7 @@ impl Clients {
             descriptors::admits_client(&socket).then(|| replica.client_connected(now, info));
         let Some(id) = admitted.flatten() else {
             if tls.is_none() {
-                // What the socket does not take at once is not worth keeping it for.
+                // Best effort: do not keep the socket open for this message.
                 let _ = socket.write(TOO_MANY_CLIENTS);
             }
             return Ok(());
@@ -307,7 +303,7 @@ impl Clients {
             id,
             transport,
             is_readable: false,
-            // A socket that has just been accepted takes what a greeting needs; saves an edge.
+            // A new socket has buffer space, so there is no need to wait for a poll event.
             is_writable: true,
             is_read_closed: false,
             is_queued: false,
@@ -384,8 +380,8 @@ impl Clients {
 }
 
 impl Connection {
-    /// Writes until the output is gone or the socket is full. On a bare socket that is one system
-    /// call: a short write means that it is full.
+    /// Writes until the output is empty or the socket is full. Without TLS that takes one system
+    /// call, because a short write means a full socket.
     fn write(&mut self, replica: &mut Replica, sent: &mut u64) -> io::Result<()> {
         while self.is_writable {
             let output = replica.client_output(self.id);

@@ -1,12 +1,15 @@
-//! The reactor: one thread that owns every socket and the replica, and turns one into the other.
+//! The reactor: one thread that owns the replica and all sockets.
 //!
-//! One turn: sleep until something is ready; read what is; tell the replica of finished disk work
-//! and of time; let it produce ([`Replica::drain`]); carry that out. The order of the last step is
-//! the order of what takes longest elsewhere: the disk first, then the peers, then the clients.
+//! Each turn has these steps:
 //!
-//! There is no lock on a command's way, because nobody else touches the replica, and few system
-//! calls: however many commands a turn brings, it makes one poll, one read and one write a
-//! connection that has something, one write a peer, and at most one wake-up of the disk thread.
+//! 1. Wait for events and read from ready sockets.
+//! 2. Pass disk completions and ticks to the replica.
+//! 3. Collect its output with [`Replica::drain`].
+//! 4. Dispatch the output, slowest destination first: disk, peers, clients.
+//!
+//! Commands need no locks, because no other thread touches the replica. However many commands a
+//! turn has, it makes one poll, one read and one write per active connection, and at most one
+//! wake-up of the disk thread.
 
 mod clients;
 mod snapshots;
@@ -45,11 +48,11 @@ use crate::user_files::UserFiles;
 /// Events taken from the system at a time.
 pub(crate) const EVENTS_MAX: usize = 1024;
 
-/// The buffer that all sockets are read into: a connection's share of a turn.
+/// The size of the shared read buffer, and thus the most that one connection reads per turn.
 const SCRATCH_BYTES: usize = 256 * 1024;
 
-/// Ticks that a late turn makes up for. A process that was stopped for a second must not believe
-/// that it heard nothing for a second: what was sent to it waits in its sockets, and is read first.
+/// The maximum number of missed ticks that a late turn delivers. A process that was paused must
+/// read its waiting messages before it concludes that its peers are silent.
 const TICKS_PER_TURN_MAX: u64 = 2;
 
 const PUBLISH_INTERVAL_US: u64 = 250_000;
@@ -87,7 +90,7 @@ impl Stopper {
     }
 }
 
-/// Everything the reactor is made of.
+/// The reactor's components.
 #[derive(Debug)]
 pub(crate) struct Parts {
     /// Clients wait until this time of the clock, while the node listens for other members.
@@ -113,7 +116,6 @@ pub(crate) struct Parts {
     pub(crate) shutdown_timeout: Duration,
 }
 
-/// The loop and its state.
 #[derive(Debug)]
 pub(crate) struct Reactor {
     parts: Parts,
@@ -127,22 +129,20 @@ pub(crate) struct Reactor {
     memory_warning: MemoryWarning,
     host: HostStats,
     turns: u64,
-    /// Set once the node is to stop: when it stops waiting for what is in flight.
+    /// The shutdown deadline for requests in flight, once a stop has begun.
     stop_by_us: Option<u64>,
-    /// What was last published of readiness.
+    /// The last published readiness.
     is_ready: bool,
-    /// Since when the replica has not been ready.
     unready_since_us: Option<u64>,
 }
 
-/// Whether the loop goes on.
 #[derive(Debug, PartialEq, Eq)]
 enum Turn {
     Again,
     Stop,
 }
 
-/// The reason why a listener accepts nothing, and what helps.
+/// Explains a failed accept and suggests a remedy.
 fn why_refused(error: &io::Error) -> String {
     match error.raw_os_error() == Some(Errno::MFILE.raw_os_error()) {
         true => format!("{error}; raise the limit of open files (LimitNOFILE, ulimit -n)"),
@@ -173,7 +173,7 @@ impl Reactor {
         }
     }
 
-    /// Turns until the node is asked to stop or cannot go on.
+    /// Runs turns until the node stops or fails.
     pub(crate) fn run(mut self) -> Result<(), ServeError> {
         let mut events = Events::with_capacity(EVENTS_MAX);
         loop {
@@ -311,7 +311,7 @@ impl Reactor {
                     let applied = LogIndex(replica.metrics().applied_index);
                     parts.snapshots.receive(node, connection, applied);
                 }
-                // Nothing that this turn would still do may leave this node.
+                // Return at once: no output of this turn may leave the node.
                 PeerEvent::Outdated(refused) => return Err(ServeError::Outdated(refused)),
                 PeerEvent::Removed(refused) => return Err(ServeError::Removed(refused.text)),
                 PeerEvent::Unfit(refused) => return Err(ServeError::FeatureLevel(refused.text)),
@@ -375,7 +375,7 @@ impl Reactor {
             .tick(parts.poll.registry(), &mut parts.replica, now);
     }
 
-    /// Ends the turn: everything the replica wants done is done or handed on.
+    /// Ends the turn by dispatching the replica's output.
     fn carry_out(&mut self, now: Now) -> Result<(), ServeError> {
         let Parts {
             poll,
@@ -436,7 +436,8 @@ impl Reactor {
         Ok(())
     }
 
-    /// Refreshes what the admin port and INFO show; at once when the node becomes ready.
+    /// Publishes state for the admin port and INFO, periodically and as soon as the node becomes
+    /// ready.
     fn publish(&mut self, now: Now) {
         let is_news = !self.is_ready && self.parts.replica.is_ready();
         if now.mono_us < self.next_publish_us && !is_news {
@@ -484,8 +485,8 @@ impl Reactor {
         parts.published.publish(snapshot);
     }
 
-    /// A node that follows is a few entries behind at almost any moment, which is not worth a word:
-    /// reads wait for them. One that stays behind, or knows no leader, is not ready.
+    /// Decides readiness. A follower is usually a few entries behind, which reads tolerate. A node
+    /// is unready only if it stays behind or knows no leader.
     fn judge_readiness(&mut self, now: Now, metrics: &mut replica::Metrics) {
         let since_us = *self.unready_since_us.get_or_insert(now.mono_us);
         if metrics.ready {
@@ -524,7 +525,8 @@ impl Reactor {
         Turn::Again
     }
 
-    /// Closes the doors and hands leadership over. Connections stay, for what is in flight.
+    /// Stops accepting clients and transfers leadership. Open connections stay, to finish their
+    /// requests.
     fn begin_stop(&mut self, now: Now, patience: Duration) {
         if self.stop_by_us.is_some() {
             return;
@@ -539,7 +541,7 @@ impl Reactor {
 
     fn finish(mut self) -> Result<(), ServeError> {
         let now = self.parts.clock.now();
-        // What the last turn's shutdown produced, such as the word to the next leader.
+        // Send the output of the shutdown, such as the message to the next leader.
         self.carry_out(now)?;
         let parts = &mut self.parts;
         parts

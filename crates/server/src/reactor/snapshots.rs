@@ -1,5 +1,4 @@
-//! Snapshots in the reactor's turn: what the replica wants goes to their threads, what these have done
-//! goes to the replica.
+//! Passes snapshot requests from the replica to the snapshot threads, and completions back.
 
 use raft::{EntryId, LogIndex, NodeId, SendSnapshot};
 use replica::Now;
@@ -13,12 +12,12 @@ const RECLAIM_INTERVAL_US: u64 = 1_000_000;
 /// The same while the state does not change: somebody may have freed a little space.
 const RECLAIM_IDLE_INTERVAL_US: u64 = 10_000_000;
 
-/// What is between the replica and the threads.
+/// The reactor's snapshot state.
 #[derive(Debug, Default)]
 pub(super) struct Desk {
-    /// Kept so that a turn does not allocate it anew.
+    /// A reused buffer.
     completions: Vec<Completion>,
-    /// Followers that need a newer snapshot than there is: one is being taken.
+    /// Followers that wait for the snapshot being written.
     waiting: Vec<SendSnapshot>,
     is_disk_low: bool,
     /// The applied index at the last snapshot that a full disk asked for.
@@ -27,7 +26,7 @@ pub(super) struct Desk {
 }
 
 impl Reactor {
-    /// Tells the replica what the threads have done.
+    /// Passes the threads' completions to the replica.
     pub(super) fn complete_snapshots(&mut self, now: Now) {
         let mut completions = std::mem::take(&mut self.desk.completions);
         self.parts.snapshots.completions(&mut completions);
@@ -76,13 +75,13 @@ impl Reactor {
                 let last = loaded.meta.last;
                 let retired = replica.install(now, *loaded);
                 self.parts.snapshots.installed(retired, last);
-                // It waits for this with a bounded patience, and may be gone.
+                // The receiver may have timed out.
                 let _ = answer.send(());
             }
         }
     }
 
-    /// Hands over what the replica wants done.
+    /// Passes the replica's requests to the threads.
     pub(super) fn carry_out_snapshots(&mut self, now: Now) {
         if let Some(snapshot) = self.output.snapshot.take() {
             let state_bytes = self.parts.replica.metrics().data_bytes;
@@ -97,7 +96,7 @@ impl Reactor {
         }
     }
 
-    /// The disk runs short of space, or does no longer: a snapshot is what lets the log be cut.
+    /// Handles a change in disk space. On a low disk, a snapshot allows the log to be compacted.
     pub(super) fn disk_space(&mut self, now: Now, is_low: bool) {
         self.parts.replica.disk_space(now, is_low);
         self.desk.is_disk_low = is_low;
@@ -124,7 +123,7 @@ impl Reactor {
         }
     }
 
-    /// Looks whether the log grows faster than snapshots let it be cut.
+    /// Checks if the log grows faster than snapshots compact it.
     pub(super) fn judge_urgency(&mut self) {
         let Parts {
             snapshots, disk, ..

@@ -1,4 +1,4 @@
-//! What the data directory has to give at the start: the disk, the newest good snapshot, the log behind it.
+//! Recovers the newest valid snapshot and the log from the data directory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,19 +19,19 @@ use crate::error::ServeError;
 use crate::peer::codec::Scope;
 use crate::snapshots;
 
-/// Work that takes longer at the start says that it goes on, this often.
+/// The interval between progress lines during a slow start.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the node starts from.
+/// The recovered state of a node.
 pub(super) struct Storage {
     pub(super) snapshots: snapshots::Start,
     pub(super) log: Log,
     pub(super) recovered: raft::Recovered,
     /// Where entries are in the log: see [`wal::GroupLog::places`].
     pub(super) places: Vec<(u64, u64)>,
-    /// Peer addresses that stand in the log.
+    /// The peer addresses recorded in the log.
     pub(super) addresses: BTreeMap<NodeId, String>,
-    /// The highest feature level that stands in the log.
+    /// The highest feature level recorded in the log.
     pub(super) feature_level: u32,
     /// The first members of the cluster, as log or snapshot name them.
     pub(super) founders: Option<Vec<(NodeId, String)>>,
@@ -39,7 +39,6 @@ pub(super) struct Storage {
     pub(super) is_new: bool,
 }
 
-/// The disk that the configuration names.
 pub(super) fn choose_vfs(choice: TestVfs) -> Arc<dyn Vfs> {
     let real: Arc<dyn Vfs> = Arc::new(StdVfs::new());
     match choice {
@@ -49,7 +48,7 @@ pub(super) fn choose_vfs(choice: TestVfs) -> Arc<dyn Vfs> {
     }
 }
 
-/// Loads the newest good snapshot, then recovers the log, and refuses what does not fit together.
+/// Loads the newest valid snapshot and recovers the log. Fails if they are inconsistent.
 pub(super) fn open_storage(
     config: &Config,
     cluster: ClusterId,
@@ -132,7 +131,7 @@ fn log_recovery(recovery: &Recovery) {
     );
 }
 
-/// Does what may take long, and says every second that it still goes on.
+/// Runs `work` and logs a progress line every second.
 fn with_progress<T>(what: &'static str, work: impl FnOnce() -> T) -> T {
     let started = Instant::now();
     thread::scope(|scope| {

@@ -1,8 +1,7 @@
-//! Reading pieces of snapshot files for clients: QUORATE BACKUP.
+//! Reads snapshot files for QUORATE BACKUP.
 //!
-//! A client that has chosen a file keeps it open here, so that it can go on reading when newer
-//! snapshots have taken the file's name away. A file that nobody has read from for a while is given
-//! up, since one without a name takes its space until then.
+//! Each client's file stays open, so it remains readable after a newer snapshot replaces it. Idle
+//! files are closed, because a deleted file occupies space while it is open.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,13 +13,13 @@ use snapshot::{Directory, SnapshotError, Source, identify};
 
 use super::{Completion, Outbox};
 
-/// How long a client may leave its file alone.
+/// A file is closed after this long without a read.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// Files that are open at once; the one left alone for longest gives way.
+/// The most open files. The least recently used one is closed first.
 const OPEN_MAX: usize = 8;
 
-/// What the thread works with.
+/// The state of the backup thread.
 pub(super) struct Reading {
     directory: Directory,
     outbox: Arc<Outbox>,
@@ -36,7 +35,7 @@ impl Reading {
         }
     }
 
-    /// Answers requests until nobody can ask any more.
+    /// Answers requests until the channel closes.
     pub(super) fn serve(&mut self, requests: &Receiver<BackupRequest>) {
         loop {
             match requests.recv_timeout(IDLE_MAX) {

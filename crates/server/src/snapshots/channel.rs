@@ -1,8 +1,7 @@
-//! A peer connection for one snapshot, driven by a thread that blocks.
+//! A blocking peer connection for one snapshot transfer.
 //!
-//! Blocking is what makes the transfer simple, and short socket timeouts are what makes blocking safe:
-//! every [`POLL`] a thread that waits looks whether it is to stop, and whether the other side has been
-//! silent for too long.
+//! Socket calls time out every [`POLL`], so that the thread can notice a stop request or a silent
+//! peer.
 
 use std::io;
 use std::net::{TcpStream as StdStream, ToSocketAddrs as _};
@@ -22,17 +21,15 @@ use crate::peer::transfer::{TRANSFER_FRAME_BYTES_MAX, Transfer, decode_transfer,
 use crate::peer::{Detached, SnapshotTarget, server_name};
 use crate::transport::Transport;
 
-/// How long a system call may wait before the thread looks around.
+/// The timeout of one socket call.
 const POLL: Duration = Duration::from_millis(100);
 
-/// How long a connection may take to come up.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection on which nothing moves for this long is given up.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 
-/// While the other side reads a file it may be silent for as long as a slow disk takes to read it,
-/// and this.
+/// The extra silence allowed while the peer reads a file, beyond the time that a slow disk needs.
 const READING_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The bytes that a slow disk reads in a second.
@@ -41,8 +38,7 @@ const SLOW_DISK_BYTES_PER_SECOND: u64 = 20 << 20;
 /// Bytes read at once.
 const SCRATCH_BYTES: usize = 256 * 1024;
 
-/// Tells a thread to stop what it does: because the node stops, or because something else took its
-/// place. Clones share it.
+/// A shared cancellation flag, for one task or for the whole node.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Stop {
     node: Arc<AtomicBool>,
@@ -50,7 +46,7 @@ pub(super) struct Stop {
 }
 
 impl Stop {
-    /// One that is raised by itself, or with all others of the node.
+    /// Returns a flag for a new task, which also observes the node's flag.
     pub(super) fn child(&self) -> Stop {
         Stop {
             node: Arc::clone(&self.node),
@@ -58,12 +54,12 @@ impl Stop {
         }
     }
 
-    /// Everything stops.
+    /// Cancels all tasks of the node.
     pub(super) fn raise_all(&self) {
         self.node.store(true, Ordering::Relaxed);
     }
 
-    /// This one stops.
+    /// Cancels this task.
     pub(super) fn raise(&self) {
         self.own.store(true, Ordering::Relaxed);
     }
@@ -73,46 +69,46 @@ impl Stop {
     }
 }
 
-/// Why a transfer ended without its snapshot having arrived.
+/// The reason why a transfer failed.
 #[derive(Debug, Error)]
 pub(super) enum TransferError {
-    /// The connection, or the way to it.
+    /// The connection failed.
     #[error("{0}")]
     Connection(#[from] io::Error),
-    /// The other side is there, but nothing moves.
+    /// The connection is open but makes no progress.
     #[error("nothing was heard for {} s", .0.as_secs())]
     Silent(Duration),
     /// This side was told to stop.
     #[error("stopped")]
     Stopped,
-    /// The other side does not speak the protocol.
+    /// The peer sent an invalid frame.
     #[error("{0}")]
     Frame(#[from] FrameError),
-    /// Nor does it here.
+    /// The peer sent an invalid message.
     #[error("{0}")]
     Decode(#[from] DecodeError),
-    /// It says something at the wrong time.
+    /// The peer sent a message out of order.
     #[error("{0} came out of turn")]
     OutOfTurn(&'static str),
     /// One side refuses the other.
     #[error("{0}")]
     Refused(Refused),
-    /// Another run of the node answered than the one that is connected for messages.
+    /// The peer has restarted since its message connection was made.
     #[error("node {} was started anew meanwhile", .0.0)]
     OtherRun(NodeId),
     /// The other side gave up, and says why.
     #[error("the other node says: {0}")]
     GivenUp(String),
-    /// The snapshot's file, here.
+    /// The local file could not be read or written.
     #[error("{0}")]
     File(String),
-    /// All of the snapshot has arrived, and there is no state in it for this node.
+    /// The complete file could not be loaded.
     #[error("it arrived whole and cannot be loaded, so it was removed again: {0}")]
     Useless(String),
 }
 
 impl TransferError {
-    /// Whether a new connection may do better at once.
+    /// Returns true if reconnecting may help.
     pub(super) fn is_of_connection(&self) -> bool {
         matches!(
             self,
@@ -205,14 +201,14 @@ impl Channel {
         Ok(decode_transfer(self.scope, body)?)
     }
 
-    /// The other side may be silent for longer from now on: it has work to do that takes time.
+    /// Sets the longest silence that the peer is allowed.
     pub(super) fn set_patience(&mut self, patience: Duration) {
         self.patience = patience;
     }
 
     /// Gives up, and says why if that is possible.
     pub(super) fn fail(mut self, text: String) {
-        // Nothing can be done about a word that does not arrive.
+        // The connection is closing anyway, so ignore errors.
         let _ = self.send(&Transfer::Failed { text });
         self.close();
     }
@@ -262,7 +258,7 @@ impl Channel {
         }
     }
 
-    /// Reads once, waiting as long as it may take.
+    /// Reads once, blocking until data arrives, the peer times out or the task is cancelled.
     fn fill(&mut self) -> Result<(), TransferError> {
         let since = Instant::now();
         loop {
@@ -284,7 +280,7 @@ impl Channel {
         }
     }
 
-    /// Writes everything that is to be sent, waiting as long as it may take.
+    /// Writes all queued bytes, blocking if necessary.
     fn flush(&mut self) -> Result<(), TransferError> {
         let mut sent = 0;
         let mut since = Instant::now();
@@ -317,7 +313,7 @@ impl Channel {
     }
 }
 
-/// How long the other side may be silent while it reads a file of this length.
+/// Returns the silence allowed while the peer reads a file of this size.
 pub(super) fn reading_patience(bytes: u64) -> Duration {
     READING_PATIENCE + Duration::from_secs(bytes / SLOW_DISK_BYTES_PER_SECOND)
 }

@@ -1,5 +1,5 @@
-//! One delivery: a thread that brings a peer a snapshot, and says what came of it. Which file the peer is sent
-//! is decided by [`TransferSource`].
+//! The thread that sends a snapshot to one peer and reports the outcome. [`TransferSource`] chooses
+//! the file.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -13,13 +13,13 @@ use super::send::Sending;
 use super::{Completion, sent};
 use crate::peer::SnapshotTarget;
 
-/// What a thread that sends works with.
+/// The state of a sending thread.
 pub(super) struct Delivery {
     pub(super) directory: Directory,
     pub(super) target: SnapshotTarget,
-    /// An older file is of no use: this node's log begins behind this entry.
+    /// The base of this node's log, which the snapshot must reach.
     pub(super) least: LogIndex,
-    /// Told of an older file that is sent instead of the newest: the log behind it is to be kept.
+    /// Called when an older file is sent instead of the newest, so that the log after it is kept.
     pub(super) on_older: Box<dyn Fn(EntryId) + Send>,
     pub(super) bytes_per_second: u64,
     pub(super) stop: Stop,
@@ -29,8 +29,7 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
-    /// Brings the newest file to the peer, or goes on with one that it has a part of; returns what came
-    /// of it.
+    /// Sends the newest file, or resumes a partial one, and returns the outcome.
     pub(super) fn run(&self) -> Completion {
         let to = self.target.node;
         let mut source = match self.choose() {

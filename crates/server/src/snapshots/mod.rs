@@ -1,22 +1,19 @@
-//! Snapshots on disk and between nodes: everything about them that takes time, off the reactor's thread.
+//! The threads that write, send and receive snapshots.
 //!
-//! What a snapshot holds and when one is due is `replica`'s, what a file looks like is `snapshot`'s. Here
-//! are the threads between:
+//! Crate `replica` decides what a snapshot holds and when it is due. Crate `snapshot` defines the
+//! file format. This module keeps the slow work off the reactor:
 //!
-//! - one **writes** what the replica has cut off, paced, keeps the directory in order ([`write`]), and reads
-//!   what is kept again in its spare time, to find damage ([`scrub`]);
-//! - one **receives**, checks and loads what a leader sends ([`receive`]), there only while there is
-//!   something to receive;
-//! - one for each peer that is being sent a snapshot **sends** it ([`send`]);
-//! - one reads pieces of files for clients that make a **backup** ([`backup`]), from the first of them on.
+//! - The **writer** ([`write`]) writes snapshots at a limited rate and removes old ones. When idle
+//!   it checks files for damage ([`scrub`]).
+//! - The **receiver** ([`receive`]) stores, verifies and loads a leader's snapshot.
+//! - One **sender** ([`send`]) runs for each peer that needs a snapshot.
+//! - The **backup reader** ([`backup`]) reads chunks for clients.
 //!
-//! Each transfer has a connection of its own to the peer port ([`channel`]), so that its bytes wait
-//! before nobody's entries and heartbeats. The reactor accepts it and judges its greeting, as of
-//! every connection, and then hands the socket over: from there on it is blocking I/O in a thread,
-//! because a reactor that writes files would wait for a disk, and one that does not would have to
-//! hold chunks in memory until a thread has written them.
+//! Each transfer has its own connection ([`channel`]), so it never delays entries or heartbeats.
+//! The reactor checks the greeting, then hands the socket to a thread that uses blocking I/O. The
+//! reactor thus neither waits for the disk nor buffers chunks.
 //!
-//! What is finished is told as the disk thread tells it: put into a list, and the reactor woken.
+//! A thread reports by queueing a completion and waking the reactor.
 
 mod backup;
 mod channel;
@@ -55,34 +52,33 @@ use crate::peer::{Detached, SnapshotTarget};
 pub use self::start::SnapshotStartError;
 pub(crate) use self::start::{Start, open};
 
-/// The log may be so many times as large as makes a snapshot due before nothing is more important than
-/// to write one.
+/// A snapshot becomes urgent when the log reaches this multiple of the size that triggers one.
 const URGENT_PARTS: u64 = 2;
 
-/// While a file grows, what all of them take on disk is measured so often.
+/// The interval for measuring disk usage while a file grows.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How snapshots are handled on this node.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SnapshotSettings {
     pub(crate) scope: Scope,
-    /// The rate of writing.
+    /// The rate limit for writing.
     pub(crate) bytes_per_second: u64,
-    /// The log that makes a snapshot due: this share of the last one's size, in percent, ...
+    /// The log size that triggers a snapshot, as a percentage of the last snapshot's size.
     pub(crate) log_percent: u64,
-    /// ... at least this, ...
+    /// The lower bound on that log size.
     pub(crate) log_bytes_min: u64,
-    /// ... and at most this.
+    /// The upper bound on that log size.
     pub(crate) log_bytes_max: u64,
-    /// What the log takes on disk beside: its tail, and segments that are begun or prepared.
+    /// Additional disk space that the log uses: its retained tail, and partial or prepared
+    /// segments.
     pub(crate) log_bytes_spare: u64,
-    /// The rate of sending, to each peer.
+    /// The rate limit for sending, per peer.
     pub(crate) send_bytes_per_second: u64,
-    /// The rate of reading again what is on disk; 0: never.
+    /// The rate limit for scrubbing. Zero disables it.
     pub(crate) scrub_bytes_per_second: u64,
 }
 
-/// What a thread has done.
+/// A report from a snapshot thread.
 #[derive(Debug)]
 pub(crate) enum Completion {
     /// A snapshot is durable under its final name.
@@ -91,9 +87,9 @@ pub(crate) enum Completion {
         found: Box<Found>,
         took: Duration,
     },
-    /// It is not, and nothing is left of it.
+    /// Writing failed, and the partial file was removed.
     WriteFailed { reason: String },
-    /// A transfer goes on with another file than the newest.
+    /// A transfer resumes with an older file.
     Sending { to: NodeId, last: EntryId },
     /// A transfer has ended.
     Sent {
@@ -101,13 +97,13 @@ pub(crate) enum Completion {
         last: EntryId,
         is_installed: bool,
     },
-    /// This node's own file is damaged, and was set aside, or cannot be read: another has to be written
-    /// before a transfer can begin.
+    /// A sender found the file unreadable, or damaged and set it aside. The transfer needs a new
+    /// snapshot.
     Damaged { to: NodeId },
-    /// This node's own file was found damaged, and set aside, or cannot be read any more: another has to
-    /// be written, while there is memory to write it from.
+    /// The file is unreadable, or was damaged and set aside. A new one must be written while the
+    /// state is still in memory.
     Lost { is_damage: bool },
-    /// A client is to be answered.
+    /// The reply to a client's backup request.
     Backup {
         client: ClientId,
         answer: Result<BackupAnswer, String>,
@@ -115,7 +111,7 @@ pub(crate) enum Completion {
     /// A snapshot has been received, is durable under its final name, and loaded.
     Received {
         loaded: Box<LoadedSnapshot>,
-        /// To be told when the state is the node's.
+        /// Signalled when the node has installed the state.
         answer: SyncSender<()>,
     },
 }
@@ -140,12 +136,12 @@ pub(crate) struct SnapshotStatistics {
     pub(crate) damage_found: u64,
 }
 
-/// The threads' end of the way to the reactor.
+/// Carries completions from the threads to the reactor.
 #[derive(Debug)]
 struct Outbox {
     completions: Mutex<Vec<Completion>>,
     waker: Arc<Waker>,
-    /// What the directory takes on disk, as far as its threads have measured it.
+    /// The last measured size of the snapshot directory.
     disk_bytes: AtomicU64,
 }
 
@@ -158,8 +154,7 @@ impl Outbox {
         }
     }
 
-    /// Measures what all files of the directory take. One that is renamed at this moment cannot be: then the
-    /// last figure stays, until the next time.
+    /// Measures the directory. Keeps the previous value if that fails, as it may during a rename.
     fn measure(&self, directory: &Directory) {
         if let Ok(bytes) = directory.disk_bytes() {
             self.disk_bytes.store(bytes, Ordering::Relaxed);
@@ -174,7 +169,7 @@ impl Outbox {
     }
 }
 
-/// The reactor's end.
+/// The reactor's handle to the snapshot threads.
 pub(crate) struct Snapshots {
     settings: SnapshotSettings,
     directory: Directory,
@@ -190,12 +185,12 @@ pub(crate) struct Snapshots {
     /// Dropped to end the thread that reads for clients.
     backups: Option<Sender<BackupRequest>>,
     backup_reader: Option<JoinHandle<()>>,
-    /// The connection that is being received on, or waits to be.
+    /// Cancels the current or queued incoming transfer.
     receiving: Stop,
-    /// Transfers to peers whose end was not told yet. A transfer leaves with its [`Completion`], not
-    /// with its thread: between the two, the replica already knows of the end, and may want the next.
+    /// Active outgoing transfers. Each is removed with its [`Completion`], because the replica may
+    /// request the next one before the thread exits.
     sending: BTreeMap<NodeId, JoinHandle<()>>,
-    /// Threads of transfers whose end was told: all that they still do is end.
+    /// Sender threads that have reported completion and are exiting.
     ending: Vec<JoinHandle<()>>,
     checked: CheckedFiles,
     newest: Option<EntryId>,
@@ -282,8 +277,8 @@ impl Snapshots {
         self.ask(Job::Write(Box::new(snapshot)));
     }
 
-    /// Another node's snapshot, which ends with this entry, is this node's state now: what it replaced is
-    /// freed elsewhere, and older files are removed.
+    /// Frees the replaced state and removes older files in the background, after a received
+    /// snapshot was installed.
     pub(crate) fn installed(&mut self, retired: Retired, last: EntryId) {
         self.ask(Job::Replaced(Box::new(retired), last));
     }
@@ -297,8 +292,7 @@ impl Snapshots {
         }
     }
 
-    /// While the disk runs short of space, or the log outgrows its bound, snapshots are written as
-    /// fast as they can be.
+    /// Lifts the write rate limit while disk space is low or the log exceeds its bound.
     pub(crate) fn judge_urgency(&mut self, is_disk_low: bool, log_disk_bytes: u64) {
         let share = self
             .statistics
@@ -316,9 +310,8 @@ impl Snapshots {
         self.newest
     }
 
-    /// Begins to send the newest file to a peer, or another one that reaches `least` and of which the peer
-    /// has a part. A transfer to it that is under way goes on instead,
-    /// and this returns false: its end is told in any case.
+    /// Starts sending the newest file, or resumes a partly sent one that reaches `least`. Returns
+    /// false if a transfer to this peer is already running. A completion follows in either case.
     pub(crate) fn send(&mut self, target: SnapshotTarget, least: LogIndex) -> bool {
         let to = target.node;
         self.ending.retain(|thread| !thread.is_finished());
@@ -356,7 +349,7 @@ impl Snapshots {
         true
     }
 
-    /// Takes over a connection on which a peer brings a snapshot. `applied` is how far this node is.
+    /// Starts receiving a snapshot on `connection`. `applied` is this node's applied index.
     pub(crate) fn receive(&mut self, from: NodeId, connection: Detached, applied: LogIndex) {
         self.receiving.raise();
         self.receiving = self.stop.child();
@@ -381,7 +374,7 @@ impl Snapshots {
         }
     }
 
-    /// Hands on what a client wants of a file.
+    /// Passes a client's request to the backup reader.
     pub(crate) fn backup(&mut self, request: BackupRequest) {
         let requests = match &self.backups {
             Some(requests) => requests,
@@ -401,7 +394,7 @@ impl Snapshots {
         }
     }
 
-    /// Moves what has been done since the last call into `completions`.
+    /// Moves new completions into `completions`.
     pub(crate) fn completions(&mut self, completions: &mut Vec<Completion>) {
         let first = completions.len();
         completions.append(&mut lock(&self.outbox.completions));
@@ -410,7 +403,6 @@ impl Snapshots {
         }
     }
 
-    /// Figures.
     pub(crate) fn statistics(&self) -> SnapshotStatistics {
         SnapshotStatistics {
             sent_bytes: self.sent_bytes.load(Ordering::Relaxed),
@@ -422,7 +414,7 @@ impl Snapshots {
         }
     }
 
-    /// Stops all threads: what is half written or half sent is given up, what is half received stays.
+    /// Stops all threads. Abandons unfinished writes and sends, but keeps a partly received file.
     pub(crate) fn close(mut self) {
         self.close_and_join();
     }
@@ -432,7 +424,7 @@ impl Snapshots {
         self.jobs = None;
         self.arrivals = None;
         self.backups = None;
-        // Whoever waits for an answer gets none.
+        // Dropping the completions releases any thread that waits for an answer.
         lock(&self.outbox.completions).clear();
         let senders = std::mem::take(&mut self.sending).into_values();
         let senders = senders.chain(std::mem::take(&mut self.ending));
@@ -511,7 +503,7 @@ impl Snapshots {
             }
             Completion::Damaged { to } => {
                 statistics.send_failures += 1;
-                // Without a newest file there was nothing to be damaged, or it was counted before.
+                // Count each damaged file only once.
                 statistics.damage_found += u64::from(self.newest.take().is_some());
                 self.ending.extend(self.sending.remove(to));
             }
@@ -557,7 +549,7 @@ fn position(term: u64, index: u64) -> EntryId {
     }
 }
 
-/// A lock whose holder panicked ends the process in production; in tests, what it guards is whole.
+/// Ignores poisoning. A panic ends a production process, and in tests the data stays consistent.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,33 +1,32 @@
-//! Keeps a rate: whoever moves many bytes in the background asks here how long to rest.
+//! Rate limiting for background I/O.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Work goes on without a rest until it is this far ahead, so that rests are few and long enough to
-/// be worth a system call, and bursts short enough that nobody who waits for the same disk notices.
+/// The shortest rest. It is long enough to justify a system call, and short enough to keep bursts
+/// small.
 const AHEAD_MIN: Duration = Duration::from_millis(5);
 
-/// Time in which less was moved than allowed is made up for up to this.
+/// The most unused time that later work may catch up on.
 const CREDIT_MAX: Duration = Duration::from_millis(20);
 
-/// The part of a disk's time that is taken while somebody else waits for it: one in so many. Whatever the
-/// disk can do, most of what the other has to wait for is then its own.
+/// Background work uses a busy disk for one part in this many, whatever the disk's speed.
 const SHARE: u32 = 10;
 
-/// Who has done something is taken to go on with it for this long.
+/// A neighbour counts as active for this long after its last operation.
 const ACTIVE: Duration = Duration::from_millis(100);
 
 /// A rate of bytes per second, and how far ahead of it the work is.
 #[derive(Debug)]
 pub(super) struct Pace {
     bytes_per_second: u64,
-    /// When as much would have been moved at the rate as has been.
+    /// The time by which the rate allows the bytes moved so far.
     due: Instant,
 }
 
 impl Pace {
-    /// Nothing has been moved before `now`. A rate of 0 is no rate: there are no rests.
+    /// Starts pacing at `now`. A rate of 0 means no limit.
     pub(super) fn new(bytes_per_second: u64, now: Instant) -> Pace {
         Pace {
             bytes_per_second,
@@ -40,8 +39,8 @@ impl Pace {
         self.moved_beside(bytes, Duration::ZERO, now)
     }
 
-    /// The same for bytes that took a disk so long for which somebody else waits, too. Small pieces, each
-    /// followed by its rest, hold the other up for a piece at most.
+    /// Like `moved`, but also limits the share of a busy disk. `took` is the disk time that these
+    /// bytes used.
     pub(super) fn moved_beside(&mut self, bytes: u64, took: Duration, now: Instant) -> Duration {
         if self.bytes_per_second == 0 {
             return Duration::ZERO;
@@ -59,7 +58,7 @@ impl Pace {
     }
 }
 
-/// Somebody who uses the same disk, known by a count of what it does there.
+/// Another user of the same disk, observed through its operation counter.
 #[derive(Debug)]
 pub(super) struct Neighbour {
     count: Arc<AtomicU64>,
@@ -77,7 +76,7 @@ impl Neighbour {
         }
     }
 
-    /// Whether it has done something lately, as far as was looked.
+    /// Returns true if the counter was recently seen to change.
     pub(super) fn is_active(&mut self, now: Instant) -> bool {
         let count = self.count.load(Ordering::Relaxed);
         if count != self.seen {

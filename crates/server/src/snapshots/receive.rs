@@ -1,13 +1,11 @@
-//! Takes a snapshot's file from a peer, checks it, and loads it: one thread, one transfer at a time.
+//! The thread that receives, verifies and loads snapshots, one at a time.
 //!
-//! The newest connection wins. A peer that dials anew has lost the one before, and a new leader has a
-//! newer snapshot than the old one; either way what was being received on the older connection is of
-//! no more use than the file on disk, which stays, and is gone on with if it is the same.
+//! A new connection replaces the current one, because either the peer has reconnected or there is a
+//! new leader. The partial file stays, so that its transfer can resume.
 //!
-//! `snapshot` decides how an offer is answered, and how a file becomes a snapshot of this node.
-//! Nothing of this touches the state of the node: only when the whole file is checked, loaded and durable
-//! under its final name does the reactor get it, and puts it in the old state's place in one
-//! step. A crash before leaves the old state, one after it the new.
+//! The reactor gets the new state only once the file is verified, loaded and durable under its
+//! final name. It then switches in one step, so a crash leaves either the old or the new state. The
+//! `snapshot` crate has the rules for offers and files.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,35 +23,34 @@ use crate::peer::Detached;
 use crate::peer::codec::Scope;
 use crate::peer::transfer::{Offer, Transfer};
 
-/// How often the thread looks whether it is to stop, while it waits for the reactor.
+/// The interval for checking cancellation while waiting for the reactor.
 const ANSWER_POLL: Duration = Duration::from_millis(100);
 
-/// How often the sender hears that the file is still being loaded.
+/// The interval between progress messages to the sender.
 pub(super) const WORKING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A connection on which a peer brings a snapshot.
 pub(super) struct Arrival {
     pub(super) from: NodeId,
     pub(super) connection: Detached,
-    /// What this node had applied when the connection came: an older snapshot is not wanted.
+    /// The applied index when the connection arrived. Only a later snapshot is wanted.
     pub(super) applied: LogIndex,
     /// Raised when a newer connection takes its place.
     pub(super) stop: Stop,
 }
 
-/// What the thread works with.
+/// The state of the receiving thread.
 pub(super) struct Receiving {
     pub(super) directory: Directory,
     pub(super) scope: Scope,
     pub(super) outbox: Arc<Outbox>,
     /// All bytes of snapshots that this node has received.
     pub(super) received_bytes: Arc<AtomicU64>,
-    /// How often the sender hears that this node is at work: [`WORKING_INTERVAL`] but in tests.
+    /// [`WORKING_INTERVAL`], except in tests.
     pub(super) working_interval: Duration,
 }
 
-/// Work on a file that takes time: tells the sender, which would take a long silence for the end, how
-/// far it is, and looks whether to stop.
+/// Reports progress on a file, so that the sender does not time out, and checks for cancellation.
 struct Telling<'a> {
     channel: &'a mut Channel,
     stop: &'a Stop,
@@ -63,7 +60,7 @@ struct Telling<'a> {
 }
 
 impl Telling<'_> {
-    /// Whether to go on.
+    /// Reports progress if it is due. Returns false to cancel.
     fn hear(&mut self, done: u64, total: u64) -> bool {
         if self.told.elapsed() >= self.interval {
             self.told = Instant::now();
@@ -73,7 +70,7 @@ impl Telling<'_> {
         self.failure.is_none() && !self.stop.is_raised()
     }
 
-    /// Why the work was given up from here; `None` if it was not.
+    /// Returns the reason if the work was cancelled.
     fn given_up(self) -> Option<TransferError> {
         let stopped = || self.stop.is_raised().then_some(TransferError::Stopped);
         self.failure.or_else(stopped)
@@ -217,7 +214,7 @@ impl Receiving {
         receiver.complete().map_err(receive_error)
     }
 
-    /// Opens the file, reading what there is of it already.
+    /// Opens the file and verifies any part already received.
     pub(super) fn begin(
         &self,
         channel: &mut Channel,
@@ -266,7 +263,7 @@ impl Receiving {
         }
     }
 
-    /// Gives the state to the reactor, and waits until it is the node's.
+    /// Passes the state to the reactor and waits for its installation.
     fn hand_over(
         &self,
         channel: &mut Channel,

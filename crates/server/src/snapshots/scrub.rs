@@ -1,9 +1,8 @@
-//! Reads the snapshot on disk again, a block at a time, while the thread that writes snapshots has nothing
-//! else to do: damage is found as long as the state is in memory, to be written anew, and not by the
-//! start that needs the file.
+//! Rechecks the snapshot on disk while the snapshot thread is idle. This finds damage while the
+//! state can still be rewritten from memory.
 //!
-//! A file that is damaged is set aside. One that the system does not read may be good, and keeps its name;
-//! when it cannot be read twice in a row, the state is written anew all the same, which replaces it.
+//! A damaged file is set aside. An unreadable file may be intact and keeps its name, but two
+//! failures in a row also trigger a new snapshot.
 
 use std::io;
 use std::path::PathBuf;
@@ -14,14 +13,14 @@ use tracing::{error, warn};
 
 use super::pace::Pace;
 
-/// A pass begins no sooner than this after the one before began: a small file need not be read all
-/// the time.
+/// The shortest interval between the starts of two passes, so that a small file is not read
+/// constantly.
 const PASS_PERIOD: Duration = Duration::from_secs(1);
 
-/// A node that has lost its snapshot, and has none written after so long, asks for one again.
+/// The interval at which a node that has lost its snapshot requests a new one.
 const LOST_PERIOD: Duration = Duration::from_secs(60);
 
-/// What to read next, and when.
+/// The scrub's position and schedule.
 pub(super) struct Scrub {
     directory: Directory,
     bytes_per_second: u64,
@@ -30,16 +29,16 @@ pub(super) struct Scrub {
     reader: Option<(PathBuf, Reader)>,
     /// Files of this pass that come after it.
     left: Vec<PathBuf>,
-    /// When to read on.
+    /// The time of the next step.
     due: Instant,
     pass_began: Instant,
-    /// What could not be read in the pass before.
+    /// The file that the previous pass could not read.
     unread: Option<PathBuf>,
-    /// When it was told that the snapshot is lost, if none is there since.
+    /// The time of the last report that the snapshot is lost, until there is a new one.
     lost: Option<Instant>,
 }
 
-/// What came of a step.
+/// The result of a step.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Step {
     /// Bytes that were read and are good.
@@ -51,7 +50,7 @@ pub(super) struct Step {
 }
 
 impl Scrub {
-    /// Reads at this rate; 0: never.
+    /// A rate of 0 disables scrubbing.
     pub(super) fn new(directory: Directory, bytes_per_second: u64, now: Instant) -> Scrub {
         Scrub {
             directory,
@@ -66,19 +65,20 @@ impl Scrub {
         }
     }
 
-    /// How long until there is something to read; `None`: for ever.
+    /// Returns the time until the next step, or `None` if scrubbing is off.
     pub(super) fn wait(&self, now: Instant) -> Option<Duration> {
         let is_on = self.bytes_per_second > 0;
         is_on.then(|| self.due.saturating_duration_since(now))
     }
 
-    /// To be called before files come and go: the space of one that is removed is not free before it is closed.
+    /// Closes the current file. Call this before deleting snapshots, because an open file keeps its
+    /// space.
     pub(super) fn forget(&mut self) {
         self.reader = None;
         self.left.clear();
     }
 
-    /// Reads the next block. What is wrong is said in the node's log.
+    /// Verifies the next block, and logs any problem.
     pub(super) fn step(&mut self, now: Instant) -> Step {
         let read = match self.reader.take() {
             Some((path, reader)) => self.read_on(path, reader, now),
@@ -142,7 +142,7 @@ impl Scrub {
             return Ok(Step::default());
         }
         self.due = now + PASS_PERIOD;
-        // It was asked for before, and could not be written: on a full disk, for example.
+        // The last attempt to write one may have failed, for example on a full disk.
         let is_lost = self.lost.is_some_and(|lost| now >= lost + LOST_PERIOD);
         if is_lost {
             self.lost = Some(now);

@@ -1,8 +1,8 @@
-//! Brings a snapshot's file to a peer: one thread a transfer, at most one a peer.
+//! Sends a snapshot file to a peer. Each transfer has its own thread, and each peer at most one
+//! transfer.
 //!
-//! The bytes go from the file to the socket as they are, a chunk at a time and at the rate that is
-//! set, so a transfer costs the same little memory whatever the size of the state, and no time of the
-//! reactor. Which file that is, and whether another one is gone on with, is decided by [`TransferSource`].
+//! The file is streamed in chunks at a limited rate, using constant memory and no reactor time.
+//! [`TransferSource`] chooses the file.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -19,14 +19,14 @@ use super::position;
 use crate::peer::SnapshotTarget;
 use crate::peer::transfer::{CHUNK_BYTES, CHUNKS_UNANSWERED_MAX, Offer, Transfer};
 
-/// Connections that may break, one after the other and without any progress, before the transfer is
-/// given up. The leader asks for it again after a while.
+/// The number of connections in a row that may fail without progress. The leader retries the
+/// transfer later.
 const ATTEMPTS: u32 = 3;
 
 /// The pause before a broken connection is dialled anew.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
-/// The longest rest without looking whether to stop.
+/// The longest sleep between checks for cancellation.
 const REST_MAX: Duration = Duration::from_millis(50);
 
 /// One transfer.
@@ -34,7 +34,7 @@ pub(super) struct Sending<'a> {
     pub(super) target: &'a SnapshotTarget,
     /// The file to send, and others that can take its place.
     pub(super) source: &'a mut TransferSource,
-    /// Told of an older file that is sent instead of the newest.
+    /// Called when an older file is sent instead of the newest.
     pub(super) on_older: &'a dyn Fn(EntryId),
     pub(super) bytes_per_second: u64,
     pub(super) stop: &'a Stop,
@@ -43,7 +43,8 @@ pub(super) struct Sending<'a> {
 }
 
 impl Sending<'_> {
-    /// Returns when the peer has installed a snapshot, or has no need of it, and up to which entry.
+    /// Sends until the peer has installed a snapshot or declined it. Returns that snapshot's last
+    /// entry.
     pub(super) fn run(&mut self) -> Result<EntryId, TransferError> {
         let (mut attempts, mut furthest) = (ATTEMPTS, 0);
         loop {
@@ -72,7 +73,7 @@ impl Sending<'_> {
         Ok(last)
     }
 
-    /// What is said on a connection.
+    /// Runs the transfer protocol on one connection.
     pub(super) fn bring(
         &mut self,
         channel: &mut Channel,
@@ -83,7 +84,7 @@ impl Sending<'_> {
         let mut may_hold = true;
         let offset = loop {
             match channel.receive()? {
-                // It reads what it has of the file, which may be most of it.
+                // The peer is verifying its partial file.
                 Transfer::Working { .. } => {}
                 Transfer::Holds {
                     last,
@@ -125,7 +126,7 @@ impl Sending<'_> {
         }
     }
 
-    /// The peer has a part of this file, which may be older than the one that was offered.
+    /// Switches to the peer's partial file, if possible.
     fn go_on_with(&mut self, last: EntryId, bytes: u64, checksum: u32) {
         let part = FileId {
             index: last.index.0,
@@ -182,7 +183,7 @@ impl Sending<'_> {
         Ok(())
     }
 
-    /// Rests as the pace wants, and no longer than until it is to stop.
+    /// Sleeps for `rest`, unless the transfer is cancelled.
     fn rest(&self, mut rest: Duration) -> Result<(), TransferError> {
         while rest > Duration::ZERO {
             if self.stop.is_raised() {

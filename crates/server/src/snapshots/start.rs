@@ -1,5 +1,5 @@
-//! The start of a node: the snapshot that it starts from, loaded; and whether the log goes on where that
-//! ends. What is decided, and why, is [`snapshot::Choice`]'s; this says it.
+//! Loads the snapshot at startup and checks that the log continues from it. [`snapshot::Choice`]
+//! makes the decisions, and this module reports them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,23 +15,23 @@ use wal::GroupLog;
 
 use crate::peer::codec::Scope;
 
-/// Loading that takes longer says how far it is, this often.
+/// The interval between progress lines while loading.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the snapshots of a node have to give at its start.
+/// The snapshot state found at startup.
 pub(crate) struct Start {
     pub(crate) directory: Directory,
     pub(crate) choice: Choice<LoadedSnapshot>,
 }
 
-/// Why the node cannot start with these snapshots. Nothing was changed.
+/// A snapshot problem that prevents the start. Nothing was changed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum SnapshotStartError {
-    /// The directory cannot be used, or a file in it is not this node's or too new.
+    /// The directory is unusable, or holds a foreign or too new file.
     #[error("{0}")]
     File(#[from] SnapshotError),
-    /// The system does not read a file.
+    /// Reading a file failed.
     #[error(
         "cannot read a snapshot: {0}; nothing was changed, try again; if the disk does not give the file \
          back any more, replace this node by `quorate serve --join HOST:PORT --replace ID` with another \
@@ -45,32 +45,27 @@ pub enum SnapshotStartError {
          `quorate serve --join HOST:PORT --replace ID` with a new --data-dir", dir.display()
     )]
     Gap {
-        /// The directory of the snapshots.
         dir: PathBuf,
-        /// Where the log begins.
+        /// The index just before the log's first entry.
         base: u64,
-        /// What there is instead.
+        /// A description of the available snapshots.
         held: String,
     },
-    /// Snapshot and log are not of one history.
+    /// The snapshot and the log disagree on the term at `index`.
     #[error(
         "{}: the snapshot ends with entry {index} of term {snapshot_term}, and the log begins behind \
          entry {index} of term {log_term}: one of them is not this node's; restore both from the \
          same copy", dir.display()
     )]
     OtherHistory {
-        /// The directory of the snapshots.
         dir: PathBuf,
-        /// Where they should meet.
         index: u64,
-        /// Of the snapshot's last entry.
         snapshot_term: u64,
-        /// Of the same entry as the log knows it.
         log_term: u64,
     },
 }
 
-/// Loads the snapshot to start from out of a directory, which is created if there is none.
+/// Loads the starting snapshot. Creates the directory if it is missing.
 pub(crate) fn open(
     vfs: Arc<dyn Vfs>,
     path: &Path,
@@ -94,7 +89,7 @@ impl Start {
         last.map(|last| super::position(last.term, last.index))
     }
 
-    /// Refuses a snapshot and a log that do not meet; sets damaged files aside if they do.
+    /// Fails if the log does not continue from the snapshot. Otherwise sets damaged files aside.
     pub(crate) fn settle(&self, log: Option<&GroupLog>) -> Result<(), SnapshotStartError> {
         let (term, index) = log.map_or((0, 0), |log| log.base);
         let base = Position { term, index };

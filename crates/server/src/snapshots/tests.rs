@@ -134,12 +134,12 @@ fn a_transfer_that_is_wanted_as_soon_as_the_last_one_is_told_to_have_ended_begin
 fn a_transfer_that_is_under_way_is_not_begun_twice() {
     let (mut snapshots, _poll) = snapshots();
     assert!(snapshots.send(target(NodeId(2)), LogIndex(0)));
-    // Whatever its thread has done by now: its end was not told, and is still to come.
+    // The first transfer counts as running until its completion is collected.
     assert!(!snapshots.send(target(NodeId(2)), LogIndex(0)));
     assert!(snapshots.send(target(NodeId(3)), LogIndex(0)));
 }
 
-/// What a node of which a snapshot is received has.
+/// A receiving node.
 struct Place {
     receiving: Receiving,
     _poll: Poll,
@@ -175,9 +175,9 @@ fn connection() -> (Channel, Detached) {
     (channel.expect("a channel"), detached(accepted))
 }
 
-/// A file of several blocks, whole, and not one that can be loaded.
+/// Writes a file of several blocks that has valid checksums but does not load.
 fn write_file(directory: &Directory) -> Found {
-    // A version, and then it ends.
+    // A head that ends after its version.
     write_file_of(directory, &[1])
 }
 
@@ -201,8 +201,7 @@ fn write_file_at(directory: &Directory, head: &'static [u8], index: u64) -> Foun
     writer.finish().expect("durable")
 }
 
-/// Brings the newest file to a place, as a sender does, or one that the place has a part of. Returns the last
-/// entry of the one that was sent.
+/// Runs a transfer to `place`, and returns the last entry of the file sent.
 fn bring(place: &Place, sender: &Directory) -> Result<EntryId, TransferError> {
     let (mut channel, detached) = connection();
     let arrival = Arrival {
@@ -227,7 +226,7 @@ fn bring(place: &Place, sender: &Directory) -> Result<EntryId, TransferError> {
     })
 }
 
-/// Puts all of a file but its last byte where a receiver goes on.
+/// Gives the receiver all of a file except its last byte.
 fn leave_partial(place: &Place, file: &Found, sender: &Directory) {
     let source = Source::open(sender.vfs().as_ref(), file).expect("open");
     let begun = Receiver::begin(&place.receiving.directory, source.id());
@@ -258,14 +257,14 @@ fn a_file_that_cannot_be_read_is_written_anew_instead_of_tried_for_ever() {
     disk.inject(OperationKind::Read, 1, Fault::Io);
     let ended = delivery(&sender).run();
     assert!(matches!(ended, Completion::Damaged { .. }), "{ended:?}");
-    // It may be good: it was not judged.
+    // The file stays, because it may be intact.
     assert_eq!(sender.list().expect("listed").len(), 1);
     // A peer that cannot be reached says nothing of the file.
     let ended = delivery(&sender).run();
     assert!(matches!(ended, Completion::Sent { .. }), "{ended:?}");
 }
 
-/// What a place says to the offer of a file, and to the same offer once more.
+/// Offers a file to `place` and returns its answer.
 fn answer_to(place: &Place, file: &Found, applied: u64, hears_holds: bool) -> Transfer {
     let (mut channel, detached) = connection();
     let arrival = Arrival {
@@ -310,7 +309,7 @@ fn a_transfer_goes_on_with_the_file_that_was_begun_when_there_is_a_newer_one() {
             .1
     };
     assert!(begun(&older) > 4000, "nothing was lost by saying so");
-    // It arrives whole, in whatever order: that file's content is no state.
+    // The file arrives completely, but holds no valid state.
     let before = place.receiving.received_bytes.load(Ordering::Relaxed);
     bring(&place, &sender).expect_err("it cannot be loaded");
     let received = place.receiving.received_bytes.load(Ordering::Relaxed) - before;
@@ -325,7 +324,7 @@ fn a_part_of_a_file_that_is_of_no_use_is_not_gone_on_with() {
     let sender = directory();
     let older = write_file(&sender);
     let newer = write_file_at(&sender, &[1], 90);
-    // One of an earlier release does not know the word, and what is applied is not needed.
+    // An older sender does not support `Holds`, and an applied snapshot is not needed.
     for (applied, hears_holds) in [(0, false), (70, true)] {
         let place = place(Duration::ZERO);
         leave_partial(&place, &older, &sender);
@@ -380,7 +379,7 @@ fn a_receiver_that_reads_what_it_has_says_so_before_it_answers() {
                 }
             };
             assert!(offset > 4000, "{offset}");
-            // One that does not know the word is left to its patience.
+            // A sender that does not support `Working` gets none.
             assert_eq!(working > 0, hears_working);
             channel.close();
         });
@@ -393,7 +392,7 @@ fn a_sender_waits_for_a_receiver_that_says_that_it_is_at_work() {
     let file = write_file(&sender);
     leave_partial(&place, &file, &sender);
     let error = bring(&place, &sender).expect_err("it cannot be loaded");
-    // Not because it came out of turn: all of it has arrived.
+    // The transfer completed, so `Working` was not treated as an error.
     assert!(matches!(error, TransferError::GivenUp(_)), "{error}");
 }
 
@@ -422,7 +421,7 @@ fn a_snapshot_that_cannot_be_loaded_leaves_nothing_however_often_it_is_sent() {
         assert!(error.to_string().contains("cannot be loaded"), "{error}");
         let received = &place.receiving.directory;
         assert_eq!(received.disk_bytes().expect("listed"), 0);
-        // What a start finds is what was there before.
+        // A restart finds the state from before the transfer.
         let vfs = Arc::clone(received.vfs());
         let start = super::open(vfs, received.path(), SCOPE).expect("a start");
         assert!(start.choice.state.is_none());
@@ -432,7 +431,7 @@ fn a_snapshot_that_cannot_be_loaded_leaves_nothing_however_often_it_is_sent() {
 
 #[test]
 fn a_start_passes_over_a_snapshot_that_holds_no_state() {
-    // Such as an earlier release left when it died between the end of a reception and its loading.
+    // An earlier release left such a file if it crashed between receiving and loading.
     let directory = directory();
     write_file(&directory);
     let vfs = Arc::clone(directory.vfs());
@@ -502,8 +501,7 @@ fn a_start_does_not_pass_over_a_snapshot_that_cannot_be_read_now() {
     assert_eq!(directory.list().expect("listed").len(), 1);
 }
 
-/// Steps of reading again at a time that is always due, until one finds something; none within `count`
-/// is `None`.
+/// Runs up to `count` scrub steps, and returns the first that finds a problem.
 fn found_within(scrub: &mut Scrub, now: &mut Instant, count: usize) -> Option<Step> {
     (0..count).find_map(|_| {
         *now += Duration::from_secs(2);
@@ -522,7 +520,7 @@ fn a_snapshot_that_rots_while_the_node_runs_is_set_aside_and_one_that_cannot_be_
     let mut scrub = Scrub::new(directory.clone(), 1 << 20, now);
     assert_eq!(found_within(&mut scrub, &mut now, 100), None, "it is good");
 
-    // Once is no reason for anything, twice is one to write it anew; the file stays.
+    // One read error is ignored. Two trigger a new snapshot, but the file stays.
     disk.inject(OperationKind::Read, 1, Fault::Io);
     assert_eq!(found_within(&mut scrub, &mut now, 100), None);
     disk.inject(OperationKind::Read, 1, Fault::Io);

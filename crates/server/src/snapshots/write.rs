@@ -1,10 +1,8 @@
-//! Writes snapshots, frees what was replaced, and reads what it has written again: a thread of its own, at
-//! a low priority.
+//! A low-priority thread that writes snapshots, frees replaced state and scrubs files.
 //!
-//! The state that it writes is frozen: the reactor goes on changing its own, and puts aside what it changes
-//! and this thread has not written yet. So the reactor waits for nothing here.
-//! What it does share with this thread is the disk and the processor; both are bounded by the pace, and while
-//! the log is written to, the disk is left to it for nine tenths of the time.
+//! It writes a frozen copy-on-write view, so the reactor never waits for it. A rate limit bounds
+//! its use of disk and CPU. While the log is being written, it leaves the disk idle nine tenths of
+//! the time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,38 +21,36 @@ use super::scrub::Scrub;
 use super::{Completion, MEASURE_INTERVAL, Outbox};
 use crate::peer::codec::Scope;
 
-/// How nice the thread is (nice(1)): what the reactor and the disk thread leave of the processor is its.
+/// The thread's nice(1) value, which gives the reactor and the disk thread priority.
 const NICENESS: i32 = 10;
 
-/// The longest rest without looking whether to stop.
+/// The longest sleep between checks of the stop flag.
 const REST_MAX: Duration = Duration::from_millis(50);
 
-/// A snapshot that takes longer says every so often how far it is.
+/// The interval between progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What the thread is asked for.
 pub(super) enum Job {
-    /// Write it.
     Write(Box<Snapshot>),
     /// Write later snapshots at this many bytes per second.
     SetRate(u64),
-    /// A received snapshot, which ends with this entry, has replaced this state: drop it, which takes time,
-    /// since it has as many pieces as there are keys; and remove files that are older.
+    /// Frees the state that a received snapshot replaced, which is slow, and removes files older
+    /// than this entry.
     Replaced(Box<Retired>, EntryId),
 }
 
-/// What the thread works with.
+/// The state of the writer thread.
 pub(super) struct Writing {
     pub(super) directory: Directory,
     pub(super) scope: Scope,
     pub(super) bytes_per_second: u64,
     pub(super) outbox: Arc<Outbox>,
     pub(super) stop: Stop,
-    /// The disk runs short of space: the sooner the log can be cut, the better.
+    /// Lifts the rate limit, because the log must be compacted soon.
     pub(super) is_urgent: Arc<AtomicBool>,
     /// Counts the syncs of the log, which is on the same disk.
     pub(super) log_syncs: Arc<AtomicU64>,
-    /// Bytes of snapshots that were read again and are good.
+    /// Bytes that scrubbing has verified.
     pub(super) scrubbed_bytes: Arc<AtomicU64>,
 }
 
@@ -67,7 +63,7 @@ impl Writing {
         }
     }
 
-    /// Does what is asked for, until nobody is there to ask; meanwhile, reads the files again.
+    /// Runs jobs until the channel closes. Scrubs files while idle.
     pub(super) fn serve(&mut self, todo: &Receiver<Job>, mut scrub: Scrub) {
         loop {
             let job = match scrub.wait(Instant::now()) {
@@ -106,7 +102,7 @@ impl Writing {
         }
     }
 
-    /// Removes what a file replaces that is this node's now.
+    /// Removes the files that a newer snapshot has made obsolete.
     fn remove_replaced(&self, by: EntryId) {
         let by = Position {
             term: by.term.0,
@@ -198,7 +194,7 @@ impl Writing {
         Ok(writer.finish()?)
     }
 
-    /// Rests, but not while the log has to be cut soon.
+    /// Sleeps for the rate limit, unless the snapshot is urgent.
     fn rest(&self, mut rest: Duration) -> Result<(), Failure> {
         while rest > Duration::ZERO && !self.is_urgent.load(Ordering::Relaxed) {
             let step = rest.min(REST_MAX);

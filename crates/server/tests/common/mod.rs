@@ -17,7 +17,7 @@ use resp::{ReplyBuffer, Value, encode_request};
 use server::{Config, OnFailure, Options, ServeError, Server, Stopper};
 use vfs::Vfs;
 
-/// Everything that is waited for comes within this, or the test fails.
+/// The timeout for every wait in these tests.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A configuration from settings given as flags; ports are left to the system.
@@ -62,7 +62,7 @@ pub struct Node {
 
 impl Node {
     pub fn start(config: &Config, options: Options) -> Node {
-        // The nodes' own log, for whoever runs a test with RUST_LOG set.
+        // Show the nodes' logs if RUST_LOG is set.
         let _already_set = tracing_subscriber::fmt()
             .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
             .with_test_writer()
@@ -122,7 +122,7 @@ impl Cluster {
             .collect();
         let member = |(index, listener): (usize, &TcpListener)| {
             let port = listener.local_addr().expect("bound").port();
-            // A name where certificates name it, a number elsewhere.
+            // Use a host name with TLS, to match the certificates, and an IP address otherwise.
             format!("{}=localhost:{port}", index + 1).replace("localhost", host(settings))
         };
         let cluster: Vec<String> = listeners.iter().enumerate().map(member).collect();
