@@ -1,8 +1,7 @@
-//! Asking the cluster to change something, wherever its leader is.
+//! Sends administrative commands to the leader.
 //!
-//! Changes of members are made at the leader; any other node names it. What was refused had no effect and
-//! may be asked again; what was sent and not answered may have had one, and the person who asked has to
-//! know.
+//! Other nodes redirect to it. A refused request had no effect and can be retried. An unanswered
+//! one may have taken effect, so the user is told.
 
 use std::{
     thread,
@@ -18,29 +17,28 @@ use crate::{
     login::Login,
 };
 
-/// How long a connection may take to come up.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a change may take: more than a node's own `request-timeout`.
+/// The timeout for a change. It exceeds a node's default `request-timeout`.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a leader is looked for, and another change waited for.
+/// The time limit for finding a leader and for waiting on another change.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How long to wait before asking again.
+/// The delay between attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The cluster, as one who administers it.
+/// A client for administrative commands.
 pub(crate) struct Admin {
-    /// Where nodes were, the most promising first.
+    /// Known client addresses, with the likely leader first.
     addresses: Vec<Address>,
     login: Login,
 }
 
-/// How a request ended that was not carried out.
+/// The reason why a request was refused. It had no effect.
 enum Refusal {
-    /// It had no effect; ask there.
+    /// Retry at the leader, whose address may be known.
     Elsewhere(Option<Address>),
-    /// It had no effect; ask again in a moment.
+    /// Retry after a moment.
     NotNow(String),
-    /// It is wrong.
+    /// Do not retry.
     Never(String),
 }
 
@@ -53,7 +51,7 @@ pub(crate) struct Member {
     pub(crate) is_voter: bool,
     pub(crate) is_alive: bool,
     pub(crate) matched: u64,
-    /// What is to become of it; empty: nothing.
+    /// The member's pending change, or empty.
     pub(crate) intent: String,
 }
 
@@ -63,7 +61,7 @@ pub(crate) struct Members {
     pub(crate) node: u64,
     pub(crate) leader: u64,
     pub(crate) commit: u64,
-    /// Whether a change is under way.
+    /// True while a membership change is in progress.
     pub(crate) is_changing: bool,
     pub(crate) members: Vec<Member>,
 }
@@ -82,12 +80,11 @@ impl Members {
         })
     }
 
-    /// A member.
     pub(crate) fn find(&self, id: u64) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// The ids of those that vote, for people.
+    /// Formats the voters' ids.
     pub(crate) fn voters(&self) -> String {
         let voters = self.members.iter().filter(|member| member.is_voter);
         let ids: Vec<String> = voters.map(|member| member.id.to_string()).collect();
@@ -126,8 +123,8 @@ impl Admin {
         Admin { addresses, login }
     }
 
-    /// Asks the leader, and waits for the change. Asks again as long as nothing was done and it makes
-    /// sense; a request that `is_repeatable` also if the connection was lost in the middle.
+    /// Sends a request to the leader and returns its reply. Retries temporary refusals, and lost
+    /// connections if `is_repeatable`.
     pub(crate) fn ask(&mut self, args: &[&str], is_repeatable: bool) -> Result<Value, Failure> {
         let started = Instant::now();
         let mut at = 0;
@@ -174,7 +171,7 @@ impl Admin {
         }
     }
 
-    /// What the leader knows of the members.
+    /// Returns the leader's view of the members.
     pub(crate) fn members(&mut self) -> Result<Members, Failure> {
         let started = Instant::now();
         loop {
@@ -225,7 +222,7 @@ impl Admin {
         self.addresses.insert(0, address);
     }
 
-    /// Takes note of where members are, the leader first.
+    /// Remembers the members' addresses, with the leader first.
     fn learn(&mut self, members: &Members) {
         for member in &members.members {
             let Some(address) = &member.client_addr else {
@@ -240,7 +237,7 @@ impl Admin {
     }
 }
 
-/// Where in the conversation it broke.
+/// A connection failure before or after a request was sent.
 enum CallError {
     /// Nothing was sent.
     BeforeSent(ClientError),
@@ -248,7 +245,7 @@ enum CallError {
     AfterSent(ClientError),
 }
 
-/// What an error reply means for one who could ask again.
+/// Classifies an error reply by whether a retry can help.
 fn refusal(value: &Value) -> Option<Refusal> {
     let text = String::from_utf8_lossy(value.as_error()?).into_owned();
     if let Some(rest) = text.strip_prefix("NOTLEADER ") {

@@ -1,8 +1,7 @@
-//! `quorate backup`: the state of a running cluster in a file, and whether such a file is good.
+//! `quorate backup`: saves the state of a running cluster to a file, or verifies such a file.
 //!
-//! Any node can be asked. It writes a snapshot (or has one of this very moment), and hands it out in
-//! pieces through its client port. The file is as the node wrote it, checksums and all, so that it can
-//! be checked anywhere and at any time.
+//! Any node can serve a backup. It writes a snapshot unless it has a current one, and sends it in
+//! chunks over its client port. The file keeps its checksums, so it can be verified anywhere later.
 
 use std::{
     io::Write,
@@ -25,17 +24,17 @@ use crate::{
     progress::{Progress, bytes_text, grouped, per_second},
 };
 
-/// How long a node is looked for, and how long it may take to answer a request that asks little.
+/// The timeout for finding a node and for short requests.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long to wait when the node is busy with another snapshot.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
-/// How often it is said that a snapshot is still being written.
+/// The interval between progress updates while the node writes the snapshot.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What stands behind the name of a file that is not complete.
+/// The suffix of an incomplete file.
 const PARTIAL_SUFFIX: &str = ".partial";
 
-/// What `quorate backup` is told.
+/// Arguments of `quorate backup`.
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -54,7 +53,7 @@ pub(crate) struct BackupArguments {
     cluster: ClusterArguments,
 }
 
-/// What else there is to do with a backup.
+/// Subcommands of `quorate backup`.
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
     /// Check every byte of a backup.
@@ -66,7 +65,7 @@ enum BackupCommand {
     },
 }
 
-/// A snapshot that a node hands out.
+/// A snapshot that a node offers for download.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Offer {
     index: u64,
@@ -101,7 +100,7 @@ pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What a good file holds, in one line.
+/// Summarises a valid backup in one line.
 fn describe(file: &Path, report: &Report) -> Result<String, Failure> {
     let summary = replica::summary(&report.meta.head);
     let summary = summary.map_err(|error| about(file, error))?;
@@ -122,7 +121,7 @@ fn age_seconds(time_ms: u64) -> u64 {
     now_ms.saturating_sub(time_ms) / 1_000
 }
 
-/// Refuses to write over anything.
+/// Refuses to overwrite an existing file.
 fn check_name(file: &Path) -> Result<(), Failure> {
     if file.exists() {
         return Err(about_usage(
@@ -137,9 +136,9 @@ fn check_name(file: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Has the node write a snapshot that is not older than this moment.
+/// Obtains a snapshot that includes every write acknowledged so far.
 fn obtain(connection: &mut Connection) -> Result<Offer, Failure> {
-    // A read is answered when the node has applied all that was acknowledged before.
+    // A read returns only after the node has applied all acknowledged writes.
     let read = connection.call(&["EXISTS", "x"], PATIENCE);
     accepted(connection, "EXISTS", read)?;
     let info = connection.call(&["INFO", "raft"], PATIENCE);
@@ -156,7 +155,7 @@ fn obtain(connection: &mut Connection) -> Result<Offer, Failure> {
         if is_saved && let Some(offer) = begin(connection)?.filter(|offer| offer.index >= applied) {
             return Ok(offer);
         }
-        // Another snapshot is on its way; it may have been begun before this moment.
+        // Another snapshot is in progress, and it may have started too early for this backup.
         std::thread::sleep(BUSY_PAUSE);
     }
 }
@@ -208,13 +207,13 @@ fn begin(connection: &mut Connection) -> Result<Option<Offer>, Failure> {
     })
 }
 
-/// Fetches a file, checks it, and gives it its name.
+/// Downloads the snapshot, verifies it and renames it to `file`.
 fn fetch(connection: &mut Connection, offer: Offer, file: &Path) -> Result<Report, Failure> {
     let mut name = file.as_os_str().to_os_string();
     name.push(PARTIAL_SUFFIX);
     let partial = Partial(PathBuf::from(name));
     let vfs = StdVfs::new();
-    // What a backup that was interrupted has left.
+    // Remove the leftover of an interrupted backup.
     if partial.0.exists() {
         vfs.remove(&partial.0).map_err(failed(&partial.0))?;
     }
@@ -273,7 +272,7 @@ fn fetch_pieces(
     Ok(())
 }
 
-/// The reply, if it is no error.
+/// Converts an error reply into a failure.
 fn accepted(
     connection: &Connection,
     what: &str,
@@ -295,12 +294,12 @@ fn accepted(
     }
 }
 
-/// A file that is removed unless it has got another name.
+/// A temporary file that is removed on drop.
 struct Partial(PathBuf);
 
 impl Drop for Partial {
     fn drop(&mut self) {
-        // It is not there if all went well.
+        // After a successful backup the file has already been renamed.
         let _ = std::fs::remove_file(&self.0);
     }
 }
@@ -311,12 +310,12 @@ pub(crate) fn failed(path: &Path) -> impl FnOnce(std::io::Error) -> Failure + us
     move |error| about(&path, format!("cannot be written: {error}"))
 }
 
-/// Something went wrong with a file.
+/// Builds a runtime failure that names the file.
 pub(crate) fn about(path: &Path, problem: impl std::fmt::Display) -> Failure {
     Failure::running(format!("{}: {problem}", path.display()))
 }
 
-/// A file that was named cannot be used.
+/// Builds a usage failure that names the file.
 pub(crate) fn about_usage(path: &Path, problem: impl std::fmt::Display) -> Failure {
     Failure::usage(format!("{}: {problem}", path.display()))
 }

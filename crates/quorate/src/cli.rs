@@ -32,7 +32,7 @@ use self::{
 };
 use crate::failure::Failure;
 
-/// Lines of a pipe that are sent before their replies are waited for.
+/// The maximum number of piped commands to send before reading replies.
 const PIPELINE_COMMANDS_MAX: usize = 512;
 
 /// Runs a tool, or the commands that are typed, piped or given.
@@ -96,8 +96,8 @@ fn repeat(session: &mut Session, line: &Line, count: i64, pause: Duration) -> Re
     Ok(())
 }
 
-/// Reads lines from standard input until it ends. Commands go out together as long as more input is
-/// at hand, and their replies come in the same order.
+/// Executes lines from standard input until it ends. Pipelines commands while more input is
+/// buffered.
 fn run_pipe(session: &mut Session) -> Result<(), Failure> {
     let mut input = BufReader::with_capacity(PIPELINE_BYTES_MAX, std::io::stdin().lock());
     let mut commands = Vec::new();
@@ -135,7 +135,7 @@ fn run_pipe(session: &mut Session) -> Result<(), Failure> {
                 execute(session, other)?;
             }
         }
-        // Whoever writes line by line and waits for the answers must get them.
+        // The writer may wait for replies before it sends more lines.
         if input.buffer().is_empty() {
             session.execute_all(std::mem::take(&mut commands))?;
             bytes_pending = 0;

@@ -1,8 +1,7 @@
-//! A connection to one node: blocking, with a deadline for everything.
+//! A blocking connection to one node, with timeouts.
 //!
-//! The tools need a client that can say *where in a conversation* it broke: a request that certainly
-//! never left may be sent elsewhere, one that may have arrived may not. So there is no hidden retry
-//! here, and no pool.
+//! A request may be resent only if it certainly never arrived. Callers must know that, so there are
+//! no hidden retries and no pool.
 
 use std::{
     io::{self, Read, Write},
@@ -17,82 +16,55 @@ use server::config::Address;
 
 use crate::{login::Login, transport::Transport};
 
-/// How long a wait for a reply lasts before it looks whether it was interrupted.
+/// The interval at which a wait checks for Ctrl-C.
 const INTERRUPT_POLL: Duration = Duration::from_millis(100);
 
-/// What a node that speaks TLS says to one that does not: the first byte of an alert (RFC 8446,
-/// section 5.1). No reply begins with it.
+/// The first byte of a TLS alert (RFC 8446, section 5.1), which a TLS port sends to a plaintext
+/// client. No RESP reply begins with it.
 const TLS_ALERT: u8 = 0x15;
 
-/// Why a conversation with a node ended.
+/// A failure to communicate with a node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ClientError {
     /// No connection could be made: nothing was sent.
     #[error("cannot reach {address}: {reason}")]
-    Unreachable {
-        /// The node's address.
-        address: Address,
-        /// What the system said.
-        reason: String,
-    },
+    Unreachable { address: Address, reason: String },
     /// The node did not accept the password, the protocol or the database.
     #[error("{address} refused {what}: {reason}")]
     Refused {
-        /// The node's address.
         address: Address,
         /// The command it refused.
         what: &'static str,
-        /// Its error.
         reason: String,
     },
-    /// The node wants to know who asks.
+    /// The node requires a password.
     #[error("{address} wants a password: give it with -a or REDISCLI_AUTH")]
-    NeedsPassword {
-        /// The node's address.
-        address: Address,
-    },
+    NeedsPassword { address: Address },
     /// The node speaks TLS, and this side does not.
     #[error("{address} speaks TLS: add --tls --cacert FILE")]
-    NeedsTls {
-        /// The node's address.
-        address: Address,
-    },
+    NeedsTls { address: Address },
     /// This side speaks TLS, and what came back is not TLS.
     #[error("{address} does not seem to speak TLS ({reason}): try without --tls and --cacert")]
-    NotTls {
-        /// The node's address.
-        address: Address,
-        /// What came back.
-        reason: String,
-    },
+    NotTls { address: Address, reason: String },
     /// The connection broke, or what came over it was not a reply.
     #[error("connection to {address} lost: {reason}")]
-    Lost {
-        /// The node's address.
-        address: Address,
-        /// What the system said.
-        reason: String,
-    },
+    Lost { address: Address, reason: String },
     /// No reply came in time.
     #[error("no answer from {address} within {} s", within.as_secs_f64())]
-    TimedOut {
-        /// The node's address.
-        address: Address,
-        /// The time that was given.
-        within: Duration,
-    },
+    TimedOut { address: Address, within: Duration },
     /// Somebody pressed Ctrl-C.
     #[error("interrupted")]
     Interrupted,
 }
 
 impl ClientError {
-    /// Whether who asks, or how, is at fault: it is so at every node, and will be in a second.
+    /// Returns true if the credentials or TLS options are wrong, so that no retry or other node
+    /// will help.
     pub(crate) fn is_of_the_login(&self) -> bool {
         match self {
             Self::Refused { reason, .. } => !reason.starts_with("LOADING"),
             Self::NeedsPassword { .. } | Self::NeedsTls { .. } => true,
-            // One that dies in the middle of it looks the same.
+            // A node that dies during the handshake also causes `NotTls`.
             Self::NotTls { .. }
             | Self::Unreachable { .. }
             | Self::Lost { .. }
@@ -107,9 +79,9 @@ pub(crate) struct Connection {
     address: Address,
     stream: Transport,
     replies: ReplyBuffer,
-    /// Whether a byte has come from the node.
+    /// True once the node has sent anything.
     has_heard: bool,
-    /// How long the node may let a request wait before it takes it.
+    /// The timeout for writing a request.
     send_timeout: Duration,
 }
 
@@ -223,8 +195,8 @@ impl Connection {
         }
     }
 
-    /// Whether the node has closed the connection while nobody looked. A request must not be given
-    /// to such a connection: it would be lost without need.
+    /// Returns true if the node has closed this idle connection. Checking first avoids losing a
+    /// request.
     pub(crate) fn is_closed(&self) -> bool {
         let mut byte = [0];
         if self.stream.socket().set_nonblocking(true).is_err() {
@@ -284,8 +256,7 @@ impl Connection {
         !self.has_heard && !self.stream.is_tls() && first == TLS_ALERT
     }
 
-    /// The connection broke. Where TLS is still being agreed on, the likely cause is that only one
-    /// side speaks it.
+    /// Converts an I/O error. During the TLS handshake, the likely cause is a node without TLS.
     fn broken(&self, error: &io::Error) -> ClientError {
         if is_retryable(error) {
             return ClientError::TimedOut {
@@ -348,7 +319,7 @@ fn is_retryable(error: &io::Error) -> bool {
     )
 }
 
-/// The system's words without its error number.
+/// Formats an error without its error number.
 fn plain_reason(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error")

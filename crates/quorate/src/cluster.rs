@@ -1,8 +1,7 @@
-//! A cluster as a client sees it: some addresses, one of which answers.
+//! A client connection that fails over between nodes.
 //!
-//! Any node serves any command, so following the cluster means no more than finding a node that
-//! lives: first the one that was used last, then the addresses that were given, then those that a
-//! node told (CLUSTER NODES), and again, until the patience is over.
+//! Any node serves any command, so the client only needs a live one. It starts with the node used
+//! last, then cycles through the given addresses and those learned from CLUSTER NODES.
 
 use std::{
     sync::mpsc::{Receiver, channel},
@@ -23,7 +22,7 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1800);
 const HEAD_START: Duration = Duration::from_millis(200);
 /// The time for which a node that has answered may leave requests unread, as it does during an election.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long to wait before all addresses are tried again.
+/// The delay before all addresses are tried again.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
 /// The nodes of a cluster and the connection to one of them.
@@ -32,7 +31,6 @@ pub(crate) struct Cluster {
     addresses: Vec<Address>,
     /// Position in `addresses` of the node used last.
     last: usize,
-    /// Who we are to every node.
     login: Login,
     connection: Option<Connection>,
     connect_timeout: Duration,
@@ -62,8 +60,8 @@ impl Cluster {
         self.connect_timeout = timeout;
     }
 
-    /// The connection, made if there is none. Tries all addresses until `patience` is over, once at
-    /// least. Nothing that the caller has to say was sent when this fails.
+    /// Returns the connection, opening one if needed. Tries all addresses at least once, and until
+    /// `patience` has passed. No request of the caller is sent.
     pub(crate) fn connect(&mut self, patience: Duration) -> Result<&mut Connection, ClientError> {
         if self.connection.as_ref().is_some_and(Connection::is_closed) {
             self.connection = None;
@@ -80,7 +78,7 @@ impl Cluster {
         self.connection.as_mut()
     }
 
-    /// Gives the connection up. The next one is tried elsewhere first.
+    /// Drops the connection. The next attempt starts with another node.
     pub(crate) fn abandon(&mut self) {
         self.connection = None;
         self.last = (self.last + 1) % self.addresses.len();
@@ -101,17 +99,14 @@ impl Cluster {
         &self.addresses
     }
 
-    /// Whether there is a connection, as far as is known.
     pub(crate) fn is_connected(&self) -> bool {
         self.connection.is_some()
     }
 
-    /// Who we are, for changes that commands make to it.
     pub(crate) fn login_mut(&mut self) -> &mut Login {
         &mut self.login
     }
 
-    /// Who we are.
     pub(crate) fn login(&self) -> &Login {
         &self.login
     }
@@ -129,7 +124,7 @@ impl Cluster {
                     self.add_addresses(named);
                     return Ok(connection);
                 }
-                // A wrong password is wrong at every node, and will be in a second.
+                // A wrong password fails on every node, so do not retry.
                 Err(error) if error.is_of_the_login() => return Err(error),
                 Err(error) if started.elapsed() + ROUND_PAUSE >= patience => return Err(error),
                 Err(_) => std::thread::sleep(ROUND_PAUSE),
@@ -197,9 +192,8 @@ impl Cluster {
     }
 }
 
-/// The addresses in a reply of CLUSTER NODES, whose lines are `id host:port@peer-port[,name] flags …`:
-/// those of nodes that are down too, which CLUSTER SLOTS leaves out. What is not of that form is
-/// passed over.
+/// Parses the addresses in a CLUSTER NODES reply, skipping malformed lines. Unlike CLUSTER SLOTS,
+/// it includes nodes that are down.
 pub(crate) fn addresses_of(nodes: &Value) -> Vec<Address> {
     let text = String::from_utf8_lossy(nodes.as_bytes().unwrap_or_default());
     let mut addresses = Vec::new();

@@ -1,10 +1,8 @@
-//! `quorate dev`: a whole cluster on this machine, of real processes.
+//! `quorate dev`: runs a local cluster of real processes.
 //!
-//! Every node is this binary again, as `quorate serve` with flags that a person could have typed: what
-//! one learns here is what runs elsewhere, and `kill -9` kills what it would kill there. The parent
-//! starts, watches, and stops; it is no part of the cluster. Nothing is started before the whole plan
-//! is known to be good, and no child outlives its parent: each watches a pipe that the kernel closes
-//! when the parent dies, however it dies.
+//! Each node is an ordinary `quorate serve`, so it behaves as in production, even under `kill -9`.
+//! The parent only starts, watches and stops the nodes, and validates the whole plan first. No
+//! child outlives it: each watches a pipe that the kernel closes when the parent dies.
 
 mod node;
 mod plan;
@@ -30,18 +28,18 @@ use signal_hook::{
 use self::{node::Node, plan::Plan, watch::Watch};
 use crate::{failure::Failure, login::Login, status};
 
-/// Where in its directory a node keeps its data; beside it is its log of messages.
+/// The data directory within a node's directory, next to its log file.
 pub(crate) const DEV_DATA_DIRECTORY: &str = "data";
-/// How long the nodes may take to have a leader.
+/// The timeout for electing the first leader.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a node may take beyond its own deadline to stop.
+/// Extra time for a node to stop, beyond its own shutdown timeout.
 const STOP_GRACE: Duration = Duration::from_secs(5);
-/// How often children, logs and signals are looked at.
+/// The polling interval for children, logs and signals.
 const POLL: Duration = Duration::from_millis(50);
-/// How long a node may take to say who leads.
+/// The timeout for asking a node about the leader.
 const ASK_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// What `quorate dev` is told.
+/// Arguments of `quorate dev`.
 #[derive(Debug, Args)]
 pub(crate) struct DevArguments {
     /// Number of nodes.
@@ -117,16 +115,14 @@ fn run_plan(plan: &Plan, restarts: bool, stop: &AtomicBool) -> Result<ExitCode, 
     Ok(code)
 }
 
-/// How the start ended.
 enum Start {
     /// All nodes follow one leader.
     Leader(u64),
-    /// Somebody pressed Ctrl-C.
+    /// The user pressed Ctrl-C.
     Stopped,
 }
 
-/// Waits until all nodes name the same leader. A node that dies meanwhile ends the attempt, with its
-/// own words: it will not do better by waiting.
+/// Waits until all nodes report the same leader. If a node dies, fails at once with its message.
 fn wait_for_leader(nodes: &mut [Node], login: &Login, stop: &AtomicBool) -> Result<Start, Failure> {
     let started = Instant::now();
     let mut is_announced = false;
@@ -170,7 +166,7 @@ fn wait_for_leader(nodes: &mut [Node], login: &Login, stop: &AtomicBool) -> Resu
     )))
 }
 
-/// What a node said last: its one line if it has refused to start.
+/// Extracts a node's startup error from its last output lines.
 fn complaint(last_words: &[String]) -> String {
     let refusal = last_words
         .iter()
@@ -180,7 +176,7 @@ fn complaint(last_words: &[String]) -> String {
     line.unwrap_or("it has said nothing").to_owned()
 }
 
-/// Asks all nodes to stop, waits, and kills those that do not, or all of them at a second Ctrl-C.
+/// Asks all nodes to stop. Kills the remaining ones after the timeout or a second Ctrl-C.
 fn stop_all(mut nodes: Vec<Node>, plan: &Plan, stop: &AtomicBool) -> Result<(), Failure> {
     eprintln!("stopping");
     for node in &mut nodes {

@@ -1,29 +1,26 @@
-//! How a subcommand fails: one line and an exit code.
+//! The failure of a subcommand: a one-line message and an exit code.
 
 use std::{fmt::Display, io, process::ExitCode};
 
-/// Why a subcommand did not do what was asked.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The request was at fault; nothing was touched. Exit code 2.
+    /// The request was invalid and changed nothing. Exit code 2.
     Usage(String),
-    /// It went wrong while it was carried out. Exit code 1.
+    /// The operation failed while running. Exit code 1.
     Running(String),
-    /// There is no use in trying again: the node was removed from its cluster. Exit code 3.
+    /// The node was removed from its cluster and should not be restarted. Exit code 3.
     Removed(String),
     /// The same start may succeed later. The exit code is the setting `retry-exit-code`.
     TooEarly(String, u8),
-    /// Nobody reads what is written any more (`quorate wal dump | head`). Not worth a word.
+    /// Standard output was closed, as in `quorate wal dump | head`. Prints nothing.
     OutputClosed,
 }
 
 impl Failure {
-    /// A fault of the request.
     pub(crate) fn usage(line: impl Display) -> Self {
         Self::Usage(line.to_string())
     }
 
-    /// A failure while running.
     pub(crate) fn running(line: impl Display) -> Self {
         Self::Running(line.to_string())
     }
@@ -39,7 +36,7 @@ impl Failure {
         }
     }
 
-    /// Says it, and tells the exit code.
+    /// Prints the message and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         match self {
             Self::Usage(line) => {
@@ -63,7 +60,7 @@ impl Failure {
     }
 }
 
-/// For standard output only: every other use of files and sockets has words of its own.
+/// For standard output only. Other I/O errors need a message that names the file or socket.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         match error.kind() {

@@ -1,7 +1,7 @@
-//! `quorate import`: the keys of a Redis, from its RDB file or from itself while it runs.
+//! `quorate import`: copies keys from an RDB file or a running Redis.
 //!
-//! A file is read twice: first to its end, which shows whether it is whole and right, and what is in
-//! it; then again to import it. So a damaged file changes nothing.
+//! A file is read twice: first to verify it, then to import it. A damaged file therefore changes
+//! nothing.
 
 mod file;
 mod live;
@@ -38,10 +38,10 @@ use crate::{
     progress::{Progress, grouped, per_second},
 };
 
-/// Items between two looks at the clock.
+/// The number of items between checks for a progress update.
 const ITEMS_BETWEEN_LOOKS: u64 = 256;
 
-/// What `quorate import` is told.
+/// Arguments of `quorate import`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Keys of all types are imported, with their expiry and into their database. Values of modules and \
@@ -84,7 +84,6 @@ pub(crate) struct ImportArguments {
     patience: u64,
 }
 
-/// Imports.
 pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
     let existing = match (arguments.replace, arguments.keep) {
         (true, _) => Existing::Replace,
@@ -110,7 +109,7 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
     })
 }
 
-/// What the first reading of a file shows.
+/// The result of the first pass over a file.
 #[derive(Debug, Default)]
 struct Survey {
     items: u64,
@@ -156,7 +155,7 @@ fn from_file(path: &Path, target: &mut Target) -> Result<Instant, Failure> {
     Ok(started)
 }
 
-/// Why a key was not imported, nor any after it.
+/// A failure that ends the import.
 enum Stopped {
     Read(RdbError),
     Sent(Failure),
@@ -215,7 +214,7 @@ fn survey(file: &File, length: u64) -> Result<Survey, RdbError> {
         survey.items += 1;
         if let Item::Key(key) = item {
             survey.databases.insert(key.database);
-            // Passes the value over, looking at all of it.
+            // Verify the value and discard it.
             let _ = reader.value::<RdbError>(&key, &mut |_| Ok(()))?;
         }
         if survey.items.is_multiple_of(ITEMS_BETWEEN_LOOKS) {
@@ -264,7 +263,7 @@ fn from_redis(url: &RedisUrl, patience: Duration, target: &mut Target) -> Result
     Ok(started)
 }
 
-/// How far it is: `importing: 412,000 of 1,000,000 keys (41%), 98,000 a second, 6 s left`.
+/// Formats the progress: `importing: 412,000 of 1,000,000 keys (41%), 98,000 a second, 6 s left`.
 fn line(target: &Target, all: u64, started: Instant) -> String {
     let (done, time) = (target.tally.all(), started.elapsed());
     let rate = per_second(done, time);

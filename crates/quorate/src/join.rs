@@ -1,8 +1,7 @@
-//! `quorate serve --join`: becoming a member of a cluster that is there.
+//! `quorate serve --join`: joins an existing cluster.
 //!
-//! The node draws a number, remembers it in its data directory, and asks the cluster for an id under it.
-//! What it is told goes into the directory too, before the node starts. So a join that was interrupted
-//! anywhere is repeated by the same command, and gets the same id.
+//! The node stores a random token in its data directory, then uses it to request an id. It stores
+//! the answer before it starts. Repeating an interrupted join therefore gives the same id.
 
 use clap::Args;
 use resp::Value;
@@ -42,16 +41,16 @@ pub(crate) struct JoinArguments {
     /// A node that has data ignores it.
     #[arg(long, conflicts_with = "replace", help_heading = "Joining a cluster")]
     new_cluster: bool,
-    /// Who this node is to the cluster while it asks.
+    /// Credentials for the join request.
     #[command(flatten, next_help_heading = "Joining a cluster")]
     login: LoginArguments,
 }
 
 /// The next step after a node without data was prepared.
 pub(crate) enum Prepared {
-    /// Start it.
+    /// Start the node.
     Serve,
-    /// It was asked to stop while it waited for other nodes.
+    /// The node was told to stop while it waited for other nodes.
     Stop,
 }
 
@@ -61,8 +60,8 @@ impl JoinArguments {
         self.join.is_some()
     }
 
-    /// Finds out what a node without data is to do: found a cluster, start as a member of one, or join. Its data
-    /// directory says so afterwards.
+    /// Decides whether a node without data founds a cluster, starts as a member or joins. Records
+    /// the decision in the data directory.
     pub(crate) fn prepare(&self, config: &Config) -> Result<Prepared, Failure> {
         if server::has_data(config).map_err(Failure::usage)? {
             return Ok(Prepared::Serve);
@@ -84,7 +83,7 @@ impl JoinArguments {
         Ok(Prepared::Serve)
     }
 
-    /// Asks the nodes that the configuration names. Returns true beside it if the node is to join.
+    /// Queries the configured nodes. The second result is true if this node must join.
     fn ask_others(&self, config: &Config) -> Result<(Prepared, bool), Failure> {
         let wishes = server::Wishes {
             may_join: self.join.is_some(),
@@ -98,7 +97,7 @@ impl JoinArguments {
         }
     }
 
-    /// The peer address that a node with data was told to listen on, for a configuration that does not say one.
+    /// Returns the stored peer address, for a configuration that has none.
     pub(crate) fn peer_bind(&self, config: &Config) -> Result<Option<String>, Failure> {
         let charter = server::read_charter(&config.data_dir).map_err(Failure::usage)?;
         let is_silent = config.peer_bind.is_none() && config.cluster.is_empty();
@@ -146,7 +145,7 @@ impl JoinArguments {
         Ok(())
     }
 
-    /// Clients' passwords are usually the same on all nodes.
+    /// Falls back to this node's client password, which is usually the same on all nodes.
     fn login(&self, config: &Config) -> Result<Login, Failure> {
         let mut login = self.login.login()?;
         if login.password.is_none() {
@@ -157,8 +156,7 @@ impl JoinArguments {
     }
 }
 
-/// The charter with what the cluster has answered: id, cluster id, its name, and the other members with
-/// their addresses.
+/// Completes the charter from the cluster's reply: node id, cluster id, cluster name and members.
 fn answered(reply: &Value, charter: Charter, peer_addr: &str) -> Option<Charter> {
     let [id, cluster, name, members] = reply.as_slice()? else {
         return None;

@@ -1,4 +1,4 @@
-//! Who one is to a node: flags that the tools which connect to a cluster have in common.
+//! Connection options that the command-line tools share.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -7,7 +7,7 @@ use rustls::ClientConfig;
 
 use crate::{failure::Failure, transport};
 
-/// Who one is to a node, and in which state a connection was: what a new connection must repeat.
+/// The credentials and session state that each new connection must set up.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Login {
     /// TLS, if the node speaks it.
@@ -18,9 +18,7 @@ pub(crate) struct Login {
     pub(crate) user: Option<Vec<u8>>,
     /// Password, if one is needed.
     pub(crate) password: Option<Vec<u8>>,
-    /// Whether to speak RESP3.
     pub(crate) is_resp3: bool,
-    /// Numbered database.
     pub(crate) database: u32,
 }
 

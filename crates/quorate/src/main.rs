@@ -1,17 +1,13 @@
-//! `quorate`: one binary that is the server, a cluster for trying things out, and the tools around them.
+//! The `quorate` binary: the server, a development cluster and the administration tools.
 //!
-//! What the subcommands do is in the crates below (`server`, `wal`, `kv`, `resp`); what is here is how
-//! they are called and what people see. Three rules hold for all of them:
+//! This crate handles arguments and output. The logic is in `server` and the crates below it. All
+//! subcommands follow three rules:
 //!
-//! - A refusal is one line on standard error that says what is wrong, where, and what to do. Exit
-//!   code 2 says that the request was at fault (a flag, a file, a port in use) and nothing was
-//!   touched; 1 says that something went wrong while it was carried out, or that an answer is "no".
-//! - Standard output is for what was asked for, so that it can be piped; progress and complaints go to
-//!   standard error.
-//! - A terminal gets colours, a prompt and quoting; a pipe gets plain bytes.
-//!
-//! The binary holds no rule of consensus and none of a command. The prompt's knowledge of commands is
-//! the command table of `kv`; the settings of `serve` are the table of `server::config`.
+//! - An error is one line on standard error that says what is wrong, where, and what to do. Exit
+//!   code 2 means an invalid request that changed nothing. Exit code 1 means a failure while
+//!   running, or a negative answer.
+//! - Results go to standard output, so they can be piped. Progress goes to standard error.
+//! - A terminal gets colours, a prompt and quoting. A pipe gets plain bytes.
 
 mod admin;
 mod backup;
@@ -102,9 +98,8 @@ const _: () = assert!(
      without --workspace, or with -p quorate"
 );
 
-/// Keys and values are spread over all of the memory. In pages of 4 KiB, finding out where one is takes as long
-/// as reading from it, so this allocator asks for huge ones. What makes them a plague for Redis, a fork after
-/// which each changed byte copies two mebibytes, is not done here.
+/// mimalloc requests huge pages, which avoid TLB misses on keys scattered across memory. Redis
+/// suffers from huge pages because it forks. Quorate does not fork.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -140,9 +135,9 @@ fn main() -> ExitCode {
     }
 }
 
-/// A panic is a bug, and the first one ends the process, in whatever thread it is: what stands in
-/// memory can no longer be trusted, and nothing that is not durable was acknowledged to anybody. A panic of the script
-/// engine is the reply of its script.
+/// Makes a panic in any thread end the process, because its memory can no longer be trusted. No
+/// acknowledged write is lost. A panic in the script engine becomes the script's error reply
+/// instead.
 fn end_at_first_panic() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -153,7 +148,7 @@ fn end_at_first_panic() {
     }));
 }
 
-/// Help and version as clap prints them; a wrong command line in one line, as every refusal.
+/// Prints help or version as clap does, and reduces a usage error to one line.
 fn refuse(error: &clap::Error) -> ExitCode {
     let is_asked_for = matches!(
         error.kind(),

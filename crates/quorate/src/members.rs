@@ -1,5 +1,5 @@
-//! `quorate add-node`, `remove-node`, `promote`, `demote`, `transfer`, `replace-node`: changing who
-//! belongs to a cluster.
+//! Membership subcommands: `add-node`, `remove-node`, `promote`, `demote`, `transfer` and
+//! `replace-node`.
 
 use std::{
     io::Write,
@@ -18,9 +18,9 @@ use crate::{
     local::ClusterArguments,
 };
 
-/// How often progress is looked at.
+/// The interval for polling progress.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// How often progress is told.
+/// The interval for printing progress.
 const TELL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl ClusterArguments {
@@ -36,7 +36,7 @@ impl ClusterArguments {
     }
 }
 
-/// What `quorate add-node` is told.
+/// Arguments of `quorate add-node`.
 #[derive(Debug, Args)]
 pub(crate) struct AddArguments {
     /// Where the other nodes will reach the new one.
@@ -55,7 +55,7 @@ pub(crate) struct AddArguments {
     cluster: ClusterArguments,
 }
 
-/// What `quorate replace-node` is told.
+/// Arguments of `quorate replace-node`.
 #[derive(Debug, Args)]
 pub(crate) struct ReplaceArguments {
     /// The node that does not come back.
@@ -70,7 +70,7 @@ pub(crate) struct ReplaceArguments {
     cluster: ClusterArguments,
 }
 
-/// What `quorate remove-node` and `quorate demote` are told.
+/// Arguments of `quorate remove-node` and `quorate demote`.
 #[derive(Debug, Args)]
 pub(crate) struct TakeArguments {
     /// The node.
@@ -83,7 +83,7 @@ pub(crate) struct TakeArguments {
     cluster: ClusterArguments,
 }
 
-/// What `quorate promote` and `quorate transfer` are told.
+/// Arguments of `quorate promote` and `quorate transfer`.
 #[derive(Debug, Args)]
 pub(crate) struct NodeArguments {
     /// The node.
@@ -92,7 +92,6 @@ pub(crate) struct NodeArguments {
     cluster: ClusterArguments,
 }
 
-/// Adds a node.
 pub(crate) fn add(arguments: &AddArguments) -> Result<ExitCode, Failure> {
     let mut admin = arguments.cluster.admin()?;
     let address = arguments.peer_address.to_string();
@@ -108,7 +107,6 @@ pub(crate) fn add(arguments: &AddArguments) -> Result<ExitCode, Failure> {
     expect(&mut admin, id, &address, arguments.no_wait)
 }
 
-/// Adds a node in the place of another.
 pub(crate) fn replace(arguments: &ReplaceArguments) -> Result<ExitCode, Failure> {
     let mut admin = arguments.cluster.admin()?;
     let old = arguments.id.to_string();
@@ -134,7 +132,7 @@ fn number(reply: &resp::Value) -> Result<u64, Failure> {
     number.ok_or_else(|| Failure::running("the answer of the leader is not understood"))
 }
 
-/// Says how the new node is started, and tells how far it is until nothing is left to be done.
+/// Prints the command that starts the new node, then reports its progress.
 fn expect(admin: &mut Admin, id: u64, address: &str, no_wait: bool) -> Result<ExitCode, Failure> {
     eprintln!(
         "node {id} is expected at {address}; start it there, by the command line of the node that it replaces, or by\n  \
@@ -171,7 +169,6 @@ fn expect(admin: &mut Admin, id: u64, address: &str, no_wait: bool) -> Result<Ex
     })
 }
 
-/// Removes a node.
 pub(crate) fn remove(arguments: &TakeArguments) -> Result<ExitCode, Failure> {
     let (mut admin, id) = (arguments.cluster.admin()?, arguments.id);
     take(&mut admin, "REMOVE-NODE", arguments)?;
@@ -184,7 +181,7 @@ pub(crate) fn remove(arguments: &TakeArguments) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Takes a node's vote.
+/// Turns a voter into a learner.
 pub(crate) fn demote(arguments: &TakeArguments) -> Result<ExitCode, Failure> {
     let mut admin = arguments.cluster.admin()?;
     take(&mut admin, "DEMOTE", arguments)?;
@@ -205,7 +202,7 @@ fn take(admin: &mut Admin, name: &str, arguments: &TakeArguments) -> Result<(), 
     admin.ask(&request, false).map(drop)
 }
 
-/// Gives a learner a vote.
+/// Turns a learner into a voter.
 pub(crate) fn promote(arguments: &NodeArguments) -> Result<ExitCode, Failure> {
     let mut admin = arguments.cluster.admin()?;
     admin.ask(&["QUORATE", "PROMOTE", &arguments.id.to_string()], false)?;
@@ -214,7 +211,7 @@ pub(crate) fn promote(arguments: &NodeArguments) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Hands the leadership over.
+/// Transfers leadership.
 pub(crate) fn transfer(arguments: &NodeArguments) -> Result<ExitCode, Failure> {
     let mut admin = arguments.cluster.admin()?;
     admin.ask(&["QUORATE", "TRANSFER", &arguments.id.to_string()], false)?;
@@ -228,14 +225,13 @@ fn told(admin: &mut Admin, line: impl FnOnce(String) -> String) -> Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
-/// How far something is.
 enum Progress {
     Done(String),
     Under(String),
     Failed(String),
 }
 
-/// Looks at the members until it is done, and tells what changes.
+/// Polls the members and prints changes until `judge` reports success or failure.
 fn watch(admin: &mut Admin, judge: impl Fn(&Members) -> Progress) -> Result<ExitCode, Failure> {
     let mut told: Option<(String, Instant)> = None;
     loop {

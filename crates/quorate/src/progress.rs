@@ -1,17 +1,16 @@
-//! How far something long is: a line on standard error that is written over on a terminal, and a line
-//! now and then elsewhere.
+//! Progress on standard error: one updating line on a terminal, otherwise an occasional new line.
 
 use std::{
     io::{IsTerminal, Write},
     time::{Duration, Instant},
 };
 
-/// How often the line on a terminal changes.
+/// The update interval on a terminal.
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);
-/// How often a line is written where lines stay.
+/// The update interval for files and pipes.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A line that tells how far something is. Short work shows none.
+/// A progress line. It does not appear for short tasks.
 pub(crate) struct Progress {
     is_terminal: bool,
     is_shown: bool,
@@ -19,7 +18,6 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Nothing is shown yet.
     pub(crate) fn new() -> Self {
         Self {
             is_terminal: std::io::stderr().is_terminal(),
@@ -47,7 +45,7 @@ impl Progress {
         };
     }
 
-    /// Takes the line away, for what is written next.
+    /// Erases the line before other output.
     pub(crate) fn clear(&mut self) {
         if self.is_terminal && self.is_shown {
             let _ = write!(std::io::stderr(), "\r\x1b[K");
@@ -93,7 +91,6 @@ pub(crate) fn bytes_text(bytes: u64) -> String {
     }
 }
 
-/// How many there are of something for each second.
 pub(crate) fn per_second(count: u64, time: Duration) -> u64 {
     (count as f64 / time.as_secs_f64().max(0.001)) as u64
 }

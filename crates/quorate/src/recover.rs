@@ -1,9 +1,7 @@
-//! `quorate recover`: a new cluster out of what one node of a lost one has left.
+//! `quorate recover`: creates a new cluster from one surviving node.
 //!
-//! Of several nodes that are left, one has the most: the one whose last entry has the highest term, and
-//! of those the one with the highest index (section 5.4.1 of the Raft paper). A long log alone says
-//! nothing: a leader that was deposed may have many entries that were never committed, and lack those
-//! that later leaders have acknowledged.
+//! It picks the most up-to-date log, comparing last entries by term and then index (Raft paper,
+//! section 5.4.1). The longest log may belong to a deposed leader and lack acknowledged entries.
 
 use std::{
     io::{IsTerminal, Write},
@@ -17,7 +15,7 @@ use server::Remains;
 
 use crate::failure::Failure;
 
-/// What `quorate recover` is told.
+/// Arguments of `quorate recover`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "For the loss of a majority of the voters only: while a majority can be brought back, \
@@ -82,7 +80,7 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Opens what is left of each node, and says what it has.
+/// Opens each data directory and prints its log position.
 fn look_at_all(arguments: &RecoverArguments) -> Result<Vec<Remains>, Failure> {
     let mut all: Vec<Remains> = Vec::new();
     for path in &arguments.data_dir {
@@ -114,8 +112,8 @@ fn look_at_all(arguments: &RecoverArguments) -> Result<Vec<Remains>, Failure> {
     Ok(all)
 }
 
-/// Which of them has the most, by the ids of their last entries: the order of ids is that of terms first.
-/// It has every entry that is known to be committed on any of them. Of equals, the first.
+/// Returns the position of the first greatest entry id. That log holds every entry known to be
+/// committed on any of the nodes.
 fn choice(lasts: &[EntryId]) -> usize {
     let mut chosen = 0;
     for (at, last) in lasts.iter().enumerate() {
@@ -126,7 +124,7 @@ fn choice(lasts: &[EntryId]) -> usize {
     chosen
 }
 
-/// What is kept although nobody may have been told that it is.
+/// Describes the kept entries that may never have been acknowledged.
 fn doubtful(last: LogIndex, committed: LogIndex) -> String {
     if committed >= last {
         return format!("Kept: everything that it has, entries up to {last}; all are committed.");

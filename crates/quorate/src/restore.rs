@@ -1,11 +1,9 @@
-//! `quorate restore`: a backup as the beginning of a new cluster.
+//! `quorate restore`: creates a node of a new cluster from a backup.
 //!
-//! Each node of the new cluster is restored from the same file, and so begins with the same state at
-//! the same position of the log. The new cluster has an id of its own, made of its settings and of the
-//! file, whatever its name: it is another than that of the cluster in the file, since that goes into it. So
-//! nodes of the old one, should any still run, and of the new one refuse each other; and so does
-//! a node that was forgotten and begins with nothing, or with another backup: two such could elect each
-//! other, and serve an empty database under the new cluster's name.
+//! All nodes are restored from the same file, so they start with the same state. The new cluster's
+//! id is a hash of its settings and the backup, so it refuses nodes of the old cluster. It also
+//! refuses nodes that start empty or from another backup. Two such nodes could otherwise form a
+//! majority and serve the wrong data.
 
 use std::{
     collections::BTreeMap, fs, io::Write, path::Path, path::PathBuf, process::ExitCode, sync::Arc,
@@ -25,10 +23,10 @@ use crate::{
     serve::ServeArguments,
 };
 
-/// Where a node looks for its snapshots, in its data directory.
+/// The snapshot directory within a data directory.
 const SNAPSHOTS_NAME: &str = "snapshots";
 
-/// What `quorate restore` is told: the backup, and the settings with which the node will be started.
+/// Arguments of `quorate restore`: the backup, and the settings with which the node will start.
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArguments {
     /// The backup.
@@ -68,7 +66,7 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
         ..report.meta
     };
     if let Err(failure) = make_directory(&vfs, file, stripped, &config, &meta) {
-        // What was made of it is gone already, or nothing that could be mistaken for a state.
+        // Any leftover file is incomplete and cannot be mistaken for a state.
         let _ = fs::remove_dir(config.data_dir.join(SNAPSHOTS_NAME));
         let _ = fs::remove_dir(&config.data_dir);
         return Err(failure);
@@ -102,7 +100,7 @@ fn each_block(
     Ok(())
 }
 
-/// The id of the cluster that these settings make of this backup.
+/// Derives the new cluster's id from the settings and the backup.
 fn cluster_of(config: &Config, report: &Report) -> u64 {
     let Report { meta, checksum, .. } = report;
     let numbers = [meta.cluster, meta.term, meta.index, u64::from(*checksum)];
@@ -167,7 +165,7 @@ fn make_directory(
         .map_err(Failure::running)
 }
 
-/// What was made, and what is to be done next.
+/// Describes the result and the next step.
 fn outcome(
     config: &Config,
     meta: &Meta,

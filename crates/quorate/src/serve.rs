@@ -1,4 +1,4 @@
-//! `quorate serve`: one node, as its configuration says.
+//! `quorate serve`: runs one node.
 
 use std::{
     ffi::OsString,
@@ -17,19 +17,18 @@ use crate::{
     join::{JoinArguments, Prepared},
 };
 
-/// How long after its deadline for stopping a node that outlived its parent is given.
+/// Extra time for an orphaned node to stop, beyond its shutdown timeout.
 const ORPHAN_GRACE: Duration = Duration::from_secs(5);
 
-/// What `quorate serve` is told: a flag for every setting, made from the table of settings.
+/// Arguments of `quorate serve`. Each row of the settings table becomes a flag.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct ServeArguments {
-    /// The configuration file.
     config: Option<PathBuf>,
-    /// Whether to print the configuration instead of running.
+    /// Prints the configuration instead of running.
     print_config: bool,
-    /// Whether to look for mistakes instead of running.
+    /// Checks the configuration instead of running.
     check: bool,
-    /// Whether to stop when standard input ends.
+    /// Stops the node when standard input ends.
     exit_with_parent: bool,
     /// Arguments for a node without data.
     join: JoinArguments,
@@ -38,14 +37,14 @@ pub(crate) struct ServeArguments {
 }
 
 impl ServeArguments {
-    /// The same, with settings that win over those given before.
+    /// Returns a copy in which `flags` override earlier settings.
     pub(crate) fn with_flags(&self, flags: Vec<(&'static str, String)>) -> Self {
         let mut changed = self.clone();
         changed.flags.extend(flags);
         changed
     }
 
-    /// The configuration of these arguments, reading the environment through `environment`.
+    /// Loads the configuration, reading variables through `environment`.
     pub(crate) fn load(
         &self,
         environment: impl Fn(&str) -> Option<String>,
@@ -53,15 +52,14 @@ impl ServeArguments {
         Config::load(self.config.as_deref(), environment, &self.flags)
     }
 
-    /// The configuration of these arguments and of the environment.
     pub(crate) fn load_from_environment(&self) -> Result<Config, Failure> {
         let file = self.config_file();
         let variable = |name: &str| std::env::var(name).ok();
         Config::load(file.as_deref(), variable, &self.flags).map_err(Failure::usage)
     }
 
-    /// The same for a node that is to run. It may be missing in the list of first members if its data says who
-    /// it is, or if it may join.
+    /// Loads the configuration for running a node. The list of first members may omit this node if
+    /// it has data or may join.
     fn load_for_serving(&self) -> Result<Config, Failure> {
         let file = self.config_file();
         let variable = |name: &str| std::env::var(name).ok();
@@ -84,7 +82,7 @@ impl ServeArguments {
         self.config.clone().or_else(of_environment)
     }
 
-    /// The arguments of a command line that says the same.
+    /// Converts the arguments back to a command line.
     pub(crate) fn to_command_line(&self) -> Vec<OsString> {
         let mut line = vec![OsString::from("serve")];
         if let Some(path) = &self.config {
@@ -141,7 +139,7 @@ impl Args for ServeArguments {
     }
 }
 
-/// The flag of a setting. Its value is checked with the values of the other sources, by the same code.
+/// Builds the flag for a setting. Its value is validated later, with those of the other sources.
 fn flag(setting: &'static Setting) -> Arg {
     let default = match setting.default {
         "" => String::new(),
@@ -218,8 +216,8 @@ fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Waits until the parent has closed its end of standard input, which the kernel does for it however
-/// it dies, and then stops this process: politely first.
+/// Stops this process when standard input closes, which happens however the parent dies. Tries a
+/// graceful stop first.
 fn stop_when_input_ends(deadline: Duration) {
     let mut input = std::io::stdin().lock();
     let mut ignored = [0; 64];

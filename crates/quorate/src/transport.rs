@@ -1,4 +1,4 @@
-//! The bytes of a connection: in the clear, or through TLS.
+//! A blocking stream, with or without TLS.
 
 use std::{
     io::{self, Read, Write},
@@ -16,15 +16,13 @@ use crate::failure::Failure;
 
 /// A stream to a node.
 pub(crate) enum Transport {
-    /// In the clear.
     Plain(TcpStream),
-    /// Through TLS.
     Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
 }
 
 impl Transport {
-    /// Wraps a stream, for TLS as the client of a host of this name. The handshake comes with the
-    /// first bytes.
+    /// Wraps a stream. With TLS, `host` is the name to verify, and the first write starts the
+    /// handshake.
     pub(crate) fn new(
         stream: TcpStream,
         tls: Option<&Arc<ClientConfig>>,
@@ -38,12 +36,11 @@ impl Transport {
         Ok(Self::Tls(Box::new(StreamOwned::new(connection, stream))))
     }
 
-    /// Whether the bytes go through TLS.
     pub(crate) fn is_tls(&self) -> bool {
         matches!(self, Self::Tls(_))
     }
 
-    /// Whether it has not been agreed yet how to speak TLS.
+    /// Returns true until the TLS handshake is complete.
     pub(crate) fn is_handshaking(&self) -> bool {
         match self {
             Self::Plain(_) => false,

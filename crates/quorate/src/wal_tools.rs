@@ -1,4 +1,4 @@
-//! `quorate wal`: looking into the log of a node, without changing a byte of it.
+//! `quorate wal`: inspects a node's log without changing it.
 
 use std::{
     borrow::Cow,
@@ -17,7 +17,7 @@ use wal::{
 
 use crate::{dev::DEV_DATA_DIRECTORY, failure::Failure};
 
-/// What `quorate wal` is told.
+/// Subcommands of `quorate wal`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum WalCommand {
     /// Check every record as a start of the node would, and change nothing.
@@ -34,7 +34,6 @@ pub(crate) enum WalCommand {
     },
 }
 
-/// Looks into a log.
 pub(crate) fn run(command: &WalCommand) -> Result<ExitCode, Failure> {
     match command {
         WalCommand::Verify { dir } => verify(&data_directory(dir)),
@@ -42,8 +41,7 @@ pub(crate) fn run(command: &WalCommand) -> Result<ExitCode, Failure> {
     }
 }
 
-/// The data directory that a name stands for: a node's directory of `quorate dev` holds it beside the
-/// node's messages, and is what one sees first.
+/// Returns `dir`, or the data directory inside it if `dir` is a node directory of `quorate dev`.
 fn data_directory(dir: &Path) -> Cow<'_, Path> {
     let below = dir.join(DEV_DATA_DIRECTORY);
     if !dir.join("wal").exists() && below.join("wal").is_dir() {
@@ -82,8 +80,7 @@ fn dump(dir: &Path) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What an entry is to Raft and to the commands: its kind, and of a batch whose it is and how it
-/// begins; of a base, what it did to the log. `None` for other records.
+/// Describes an entry or base record. Returns `None` for other records.
 fn meaning(record: &DumpRecord) -> Option<String> {
     match record.kind {
         DiskKind::Entry => {}
@@ -109,7 +106,7 @@ fn meaning(record: &DumpRecord) -> Option<String> {
 /// Reads the beginning of a batch, as `replica::batch` describes it: `u8 version | u64 gateway | u64
 /// incarnation | u64 sequence`, then commands or transactions.
 fn batch_meaning(payload: &[u8]) -> Option<String> {
-    /// Stands in the place of a command's id where a transaction begins.
+    /// The reserved command id that marks a transaction.
     const TRANSACTION: u16 = 0xFFFF;
     let number = |at: usize| {
         Some(u64::from_le_bytes(

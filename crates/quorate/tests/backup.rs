@@ -1,4 +1,5 @@
-//! Backups of a cluster that works, checked, damaged, and restored into new clusters.
+//! Takes backups of a running cluster, verifies and damages them, and restores them into new
+//! clusters.
 
 mod harness;
 
@@ -31,7 +32,7 @@ fn quorate(arguments: &[&str]) -> Output {
     command.args(arguments).output().expect("the binary runs")
 }
 
-/// Runs the binary to its end; standard output, or the exit code and what it complained of.
+/// Runs the binary. Returns its standard output, or its exit code and error message.
 fn run(arguments: &[&str]) -> Result<String, (i32, String)> {
     let output = quorate(arguments);
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -45,7 +46,7 @@ fn temporary() -> TempDir {
     tempfile::tempdir().expect("a temporary directory")
 }
 
-/// Writes keys of every kind and a large value. What must be found again: database, key, value.
+/// Writes keys of every kind and a large value. Returns the expected values by database and key.
 fn fill(node: &Node) -> BTreeMap<(u8, String), String> {
     let mut expected = BTreeMap::new();
     let mut connection = node.connect();
@@ -210,7 +211,7 @@ fn a_backup_under_load_holds_what_was_acknowledged_and_is_restored() {
                 "{counted} {restored} {after}"
             );
         }
-        // It is a cluster like any other, and comes back.
+        // The restored cluster accepts writes and survives a restart.
         let mut nodes = restored.nodes;
         nodes[0]
             .connect()
@@ -241,7 +242,7 @@ fn a_flipped_byte_is_named_and_nothing_is_restored_from_it() {
     let backup = place.path().join("backup");
     let from = address(cluster.node(1));
     run(&["backup", path(&backup), "--cluster", &from]).expect("backed up");
-    // A second one does not replace it.
+    // A second backup does not overwrite the file.
     let refused = run(&["backup", path(&backup), "--cluster", &from]).expect_err("it is there");
     assert_eq!(refused.0, 2);
     assert!(refused.1.contains("is there already"), "{}", refused.1);
@@ -313,7 +314,7 @@ fn the_old_cluster_and_the_new_refuse_each_other() {
         &address(cluster.node(2)),
     ])
     .expect("backed up");
-    // A node of the new cluster at the place of a node of the old one, and with its name.
+    // Put a restored node at an old node's address, with the same cluster name.
     cluster.node_mut(3).kill();
     let data_dir = place.path().join("data");
     let settings = cluster.node(3).settings().to_vec();

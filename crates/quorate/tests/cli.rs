@@ -1,5 +1,4 @@
-//! `quorate cli` in a pipe and with one command, and `quorate status`, against servers that answer as
-//! they are told.
+//! Tests non-interactive `quorate cli` and `quorate status` against mock servers.
 
 #[path = "cli/options.rs"]
 mod options;
@@ -210,7 +209,7 @@ fn a_node_that_cannot_be_reached_is_one_line_and_exit_code_1() {
 
 #[test]
 fn a_node_that_takes_connections_and_answers_nothing_is_passed_over() {
-    // Nobody accepts: the system takes the connections and what is sent on them.
+    // Never accept. The kernel still completes connections and buffers their data.
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let silent = listener.local_addr().expect("bound").port();
     let store = store();
@@ -317,7 +316,7 @@ fn a_transaction_is_not_carried_to_another_node() {
     assert_eq!(second.requests_named("set").len(), 0);
 }
 
-/// A node that says of itself what INFO says, and names all nodes.
+/// A mock node that answers INFO and lists all nodes.
 fn node(id: u64, role: &'static str, leader: u64, ports: &'static Mutex<Vec<u16>>) -> FakeServer {
     FakeServer::start(move |words| {
         if words[0] == "CLUSTER" {

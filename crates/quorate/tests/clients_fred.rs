@@ -1,5 +1,4 @@
-//! fred, an asynchronous client that nobody here wrote, against three real processes: each test runs
-//! in RESP2 and RESP3, on the leader and on both followers.
+//! Tests the `fred` client against three real processes, in RESP2 and RESP3, on every node.
 
 mod harness;
 

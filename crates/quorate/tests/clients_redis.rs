@@ -1,5 +1,4 @@
-//! The `redis` crate, which nobody here wrote, against three real processes: each test runs in RESP2
-//! and RESP3, on the leader and on both followers.
+//! Tests the `redis` crate against three real processes, in RESP2 and RESP3, on every node.
 
 mod harness;
 
@@ -240,7 +239,7 @@ fn a_resp3_connection_gets_messages_between_replies() {
                 pushes.try_iter().find(|push| push.kind == kind)
             })
         };
-        // It begins when it is confirmed, which the client does not wait for.
+        // A subscription begins when it is confirmed, but this client does not wait for that.
         await_push(redis::PushKind::Subscribe, "the subscription is confirmed");
         let other = cluster.others(node)[0];
         let () = connect(&cluster, other, "resp2")

@@ -1,6 +1,6 @@
-//! Wall clocks that are wrong, under real processes: keys expire in time all the same.
+//! Keys expire on time even if the wall clocks of real processes are wrong.
 //!
-//! Each node runs with a library in front of libc that adds what a file says to the wall clock.
+//! Each node preloads a library that shifts its wall clock by an offset read from a file.
 
 #![cfg(target_os = "linux")]
 
@@ -78,9 +78,9 @@ impl Clocks {
         path
     }
 
-    /// Puts a node's clock so many seconds ahead of the right time.
+    /// Sets a node's clock `ahead` seconds ahead.
     fn set(&self, node: usize, ahead: i64) {
-        // In one step: a node may read it at any moment.
+        // Replace the file atomically, because the node may read it at any time.
         let new = self.path("new");
         fs::write(&new, ahead.to_string()).expect("written");
         fs::rename(new, self.path(&node.to_string())).expect("renamed");

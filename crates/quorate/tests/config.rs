@@ -1,4 +1,4 @@
-//! `quorate serve` and its configuration: what wins, what is refused, and that a refusal touches nothing.
+//! The configuration of `quorate serve`: precedence, and refusals that change nothing.
 
 mod support;
 

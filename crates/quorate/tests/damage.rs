@@ -1,5 +1,4 @@
-//! What failing disks do to nodes of a cluster: one flipped bit in each kind of file, and a disk that no
-//! longer answers.
+//! Disk faults in a cluster: a flipped bit in each kind of file, and a disk that hangs.
 
 mod harness;
 
@@ -93,7 +92,7 @@ fn one_flipped_bit_in_any_file_is_named_and_never_served() {
     assert!(logs.len() >= 5, "{logs:?}");
     let snapshots = files(&directory.join("snapshots"));
     let snapshot = snapshots.last().expect("a snapshot was taken");
-    // In the middle of the log, never at its end: a torn write looks like that.
+    // Damage the middle of the log. Damage at the end would look like a torn write.
     let in_the_log = &logs[logs.len() / 2];
     let segment = in_the_log.file_stem().and_then(|name| name.to_str());
     let segment = segment.and_then(|name| name.parse::<u64>().ok());
@@ -124,7 +123,7 @@ fn one_flipped_bit_in_any_file_is_named_and_never_served() {
         flip(path, offset);
     }
 
-    // The log still has what a damaged snapshot held: it is set aside, and the state made from the log.
+    // The log still covers the damaged snapshot, so the node sets it aside and replays the log.
     flip(snapshot, 100_000);
     cluster.node_mut(victim).start();
     poll("the node serves reads", || {
@@ -146,7 +145,7 @@ fn one_flipped_bit_in_any_file_is_named_and_never_served() {
         "the damaged snapshot was not named"
     );
 
-    // Damaged for good, and replaced by the command that the line names.
+    // Damage the node permanently, then replace it as its error message suggests.
     cluster.node_mut(victim).kill();
     let logs = files(&directory.join("wal"));
     flip(&logs[logs.len() / 2], 20);
@@ -167,14 +166,14 @@ fn one_flipped_bit_in_any_file_is_named_and_never_served() {
     }
 }
 
-/// A file system in a file, which can be frozen: then nothing that is written to it returns.
+/// A loop-mounted file system. While it is frozen, every write blocks.
 struct FrozenDisk {
     path: PathBuf,
     is_mounted: bool,
 }
 
 impl FrozenDisk {
-    /// `None` where one may not be made.
+    /// Returns `None` if mounting is not possible.
     fn mount(directory: &Path) -> Option<FrozenDisk> {
         let image = directory.join("disk.img");
         let path = directory.join("disk");
@@ -211,7 +210,7 @@ impl Drop for FrozenDisk {
     fn drop(&mut self) {
         self.thaw();
         if self.is_mounted {
-            // Lazily: a node that a failed test has left may still run.
+            // Unmount lazily, because a failed test may have left a node running.
             let _ = Command::new("umount").arg("-l").arg(&self.path).output();
         }
     }
@@ -221,7 +220,8 @@ impl Drop for FrozenDisk {
 fn a_leader_whose_disk_does_not_answer_hands_over() {
     let _alone = alone();
     let directory = tempfile::tempdir().expect("a temporary directory");
-    // Dropped after the disk, which is then thawed: a process whose disk is frozen cannot even be killed.
+    // Declared first so that the disk thaws before the cluster is dropped. A process blocked on a
+    // frozen disk cannot be killed.
     let mut cluster = Cluster::start(&small_files());
     let Some(disk) = FrozenDisk::mount(directory.path()) else {
         eprintln!("skipped: a file system can be mounted and frozen by root only");

@@ -11,8 +11,8 @@ use std::{
 
 use support::{Running, output, quorate, wait_until};
 
-/// A base such that the ports of three nodes are free at this moment. Tests that run at the same time
-/// draw from different ranges, by process id and by a number of their own.
+/// Finds a base port with free ports for three nodes. Concurrent tests search different ranges,
+/// chosen by process id and `test`.
 fn free_base(test: u16) -> u16 {
     let start =
         10_000 + u16::try_from(std::process::id() % 400).expect("below 400") * 40 + test * 8;
@@ -61,7 +61,7 @@ fn signal(process: u32, name: &str) {
 }
 
 fn is_running(process: u32) -> bool {
-    // A zombie has no memory any more, so its line of command is empty.
+    // A zombie has an empty command line.
     std::fs::read(format!("/proc/{process}/cmdline")).is_ok_and(|line| !line.is_empty())
 }
 

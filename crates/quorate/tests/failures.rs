@@ -1,4 +1,4 @@
-//! Nodes that are killed, frozen and cut off, and what clients may and may not see of it.
+//! Client-visible behaviour while nodes are killed, frozen and partitioned.
 
 mod harness;
 
@@ -17,7 +17,7 @@ const KILLS: usize = 20;
 /// Replies that clients get before something is done to the cluster, and again after it.
 const REPLIES_BETWEEN: u64 = 200;
 
-/// What the scheduler of a loaded machine may add to a deadline.
+/// Allowance for scheduling delays on a loaded machine.
 const GRACE: Duration = Duration::from_secs(1);
 
 fn increment(key: &str) -> Task {
@@ -32,7 +32,7 @@ fn number(value: &Value) -> u64 {
         .unwrap_or_else(|_| panic!("a number, not {}", text(value)))
 }
 
-/// Sum of what all clients have got acknowledged.
+/// Counts the acknowledged commands of all clients.
 fn acknowledged<'a>(seen: impl IntoIterator<Item = &'a Seen>) -> u64 {
     seen.into_iter().map(|seen| seen.acknowledged).sum()
 }
@@ -217,7 +217,8 @@ fn assert_minority_is_honest(cluster: &Cluster, cut_off: usize, timeout: Duratio
             .map(|error| String::from_utf8_lossy(error).into_owned());
         error.unwrap_or_else(|| panic!("{command:?} on a minority: {}", text(&reply)))
     };
-    // What was handed to a leader before anybody noticed is in doubt; what comes later is not.
+    // A write sent before the node notices the partition may be uncertain. Later writes must fail
+    // definitely.
     let first = ask(&mut connection, &["SET", "in-doubt", "x"]);
     assert!(
         first.starts_with("UNCERTAIN ") || first.starts_with("NOQUORUM "),
@@ -268,7 +269,7 @@ fn cut_off_and_heal(chooses_leader: bool) {
         .connect()
         .call(&["SET", "register", "old"]);
 
-    // Clients of the minority that read all the time: none may see a value that is out of date.
+    // Clients of the minority read continuously and must never see a stale value.
     let mut readers = Load::new();
     readers.spawn(
         cluster.node(cut_off).port,
@@ -348,7 +349,7 @@ fn a_leader_that_hears_nobody_is_replaced() {
         load.spawn(cluster.node(*id).port, increment("counter"));
     }
     load.await_progress(REPLIES_BETWEEN);
-    // One way only: its followers hear it, and would follow it for ever if it went on leading.
+    // Cut one direction. The followers still hear the leader, so it must step down by itself.
     for id in &others {
         cluster.network().cut(*id, leader);
     }
@@ -390,7 +391,7 @@ fn a_frozen_leader_comes_back_without_stale_reads_or_lost_writes() {
     let started = Instant::now();
     let mut survivor = cluster.node(others[0]).connect();
     let mut floors = Vec::new();
-    // Reads that wait in the socket of the frozen node, each with what was acknowledged before it.
+    // Queue reads in the frozen node's socket, and record the value acknowledged before each.
     while started.elapsed() < FROZEN {
         floors.push(number(&survivor.call(&["GET", "counter"])));
         reading

@@ -1,8 +1,8 @@
-//! A data directory of this release, kept for ever: every later one must start on it.
+//! Every later release must start on the data directories of earlier ones.
 //!
-//! `fixtures/data-1` is what a node left that was stopped in good order: identity, a snapshot, and a log
-//! that goes on behind it. It must never be rewritten. When a release changes a format on disk, a
-//! directory of that release is put beside it. `QUORATE_WRITE_FIXTURES=1` writes one that is missing.
+//! `fixtures/data-1` holds an identity, a snapshot, and a log that continues after it. Never
+//! rewrite it. When a disk format changes, add a new directory. `QUORATE_WRITE_FIXTURES=1` creates
+//! a missing one.
 
 mod harness;
 
@@ -42,7 +42,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// What stands in the snapshot.
+/// Writes the data that goes into the snapshot.
 fn write_before(connection: &mut Connection) {
     connection.call(&["SET", "text", "as it was"]);
     connection.call(&["SET", "number", "-42"]);
@@ -54,7 +54,7 @@ fn write_before(connection: &mut Connection) {
     connection.call(&["SELECT", "0"]);
 }
 
-/// What stands in the log behind it.
+/// Writes the data that stays in the log.
 fn write_behind(connection: &mut Connection) {
     connection.call(&["APPEND", "text", ", and more"]);
     connection.call(&["INCRBY", "number", "2"]);
@@ -91,7 +91,7 @@ fn write_fixture() {
     write_before(&mut connection);
     connection.call(&["SAVE"]);
     write_behind(&mut connection);
-    // A stop in good order would put all of it into a snapshot.
+    // A graceful stop would move everything into a snapshot.
     cluster.node_mut(1).kill();
     copy(cluster.node(1).data_dir(), &fixture());
 }
@@ -132,7 +132,6 @@ fn a_data_directory_of_the_first_release_is_started_on() {
             Some(FAR_MS)
         );
     }
-    // It goes on from there.
     connection.call(&["INCR", "number"]);
     node.kill();
     node.start();

@@ -1,5 +1,5 @@
-//! Histories of real processes, judged by the checkers of the simulator: what clients were told while nodes are
-//! killed, frozen and lose power must have an order that explains it.
+//! Checks histories of real processes for linearizability, while nodes are killed, frozen and lose
+//! power.
 
 mod harness;
 
@@ -31,17 +31,17 @@ const CLIENTS: usize = 8;
 /// How often the leader is killed.
 const KILLS: usize = 4;
 
-/// Operations that are granted for each thing that is done to the cluster.
+/// The number of operations per injected fault.
 const STEP: u64 = 250;
 
-/// After so many operations, lists get new names: to read a list costs its length.
+/// Lists get new names after this many operations, to keep reads short.
 const LIST_AGE: u64 = 500;
 
 /// How long a client waits for a reply. An election is shorter, a freeze is not.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Registers and counters. Transactions tie only two keys together: a search over more of them is given up when many
-/// operations are of unknown outcome.
+/// Pairs of registers and counters. Transactions link only two keys, because the search becomes
+/// infeasible with more keys and many unknown outcomes.
 const PAIRS: u64 = 4;
 
 const LISTS: u64 = 2;
@@ -64,7 +64,7 @@ fn list(which: u64, number: u64) -> String {
     format!("a{}.{}", which % LISTS, number / LIST_AGE)
 }
 
-/// What a client does as the operation of this number: every value written is written once.
+/// Generates operation `number`. Every written value is unique.
 fn operation(dice: &mut Dice, number: u64) -> Vec<Command> {
     let pair = dice.below(PAIRS);
     let which = dice.below(LISTS);
@@ -140,7 +140,7 @@ fn save(history: &History, name: &str) -> PathBuf {
     path
 }
 
-/// Judges the history as it is, and as the program does that is told to check its file.
+/// Checks the history both directly and from its saved file.
 fn judge(history: &History, name: &str) {
     let path = save(history, name);
     let file = BufReader::new(File::open(&path).expect("a file"));
@@ -191,9 +191,7 @@ fn what_clients_see_of_killed_and_frozen_nodes_is_linearizable() {
     assert!(unknown > 0, "nobody waited for a node that was killed");
 }
 
-/// Cuts the power of all nodes at once, under load.
-///
-/// The nodes have run before, and who they are is put back as it was then, as in `power.rs`.
+/// Cuts the power of all nodes under load. Restores their identity files, as `power.rs` does.
 fn record_power_cut(disk: &str) -> History {
     let mut cluster = Cluster::start(&Plan::of(3).set("test-vfs", "lossy"));
     let mut files = Vec::new();

@@ -1,4 +1,4 @@
-//! Real processes join a cluster and leave it, under load, and are told what they may not do.
+//! Membership changes of real processes under load, including refused changes.
 
 mod harness;
 
@@ -100,7 +100,7 @@ fn load_on(cluster: &Cluster, node: usize) -> Load {
     load
 }
 
-/// Stops the load, of which no command may have failed, and compares what it saw with what is there.
+/// Stops the load, asserts that no command failed, and checks the stored data.
 fn check_load(cluster: &Cluster, node: usize, load: Load) -> Vec<Seen> {
     let seen = load.stop();
     for one in &seen {
@@ -141,7 +141,7 @@ fn a_cluster_grows_from_one_to_five_and_shrinks_to_three_and_no_command_fails() 
     check_load(&cluster, 3, load);
     let status = done(&cluster, 4, &["status"]);
     assert!(status.contains("3 of 3 voters answer"), "{status}");
-    // Nothing of how it came to be is needed to start it again.
+    // A restart does not need the join options.
     for id in [1, 3, 4] {
         cluster.node_mut(id).kill();
     }
@@ -176,7 +176,7 @@ fn a_node_that_died_with_its_disk_is_replaced_by_one_command() {
     await_voters(&cluster, 4, &left.join(","));
     load.await_progress(500);
     check_load(&cluster, 4, load);
-    // The old one comes back empty-handed, under its old id: it is told, and never let in.
+    // The old node returns without data under its old id, and is refused.
     cluster.node_mut(dead).start();
     let exit = await_exit(&mut cluster, dead);
     assert_eq!(exit.code, Some(3), "{}", exit.stderr);
@@ -192,7 +192,7 @@ fn a_node_is_replaced_at_the_addresses_of_the_one_that_died_with_its_disk() {
     load.await_progress(500);
     cluster.node_mut(dead).kill();
     std::fs::remove_dir_all(cluster.node(dead).data_dir()).expect("removed");
-    // The same machine, the same ports, the same directory, and nothing in it.
+    // Reuse the same ports and directory, now empty.
     let seed = format!("127.0.0.1:{}", cluster.node(leader).port);
     let node = cluster.node_mut(dead);
     for setting in ["cluster", "node-id"] {
@@ -200,7 +200,7 @@ fn a_node_is_replaced_at_the_addresses_of_the_one_that_died_with_its_disk() {
     }
     node.set("join", &seed);
     node.set("replace", &dead.to_string());
-    // As long as the dead node may be alive, it is not replaced, and the new one says so and ends.
+    // The replacement is refused and exits while the old node may still be alive.
     poll("the new node is let in", || {
         let node = cluster.node_mut(dead);
         if node.exit().is_some() || !node.is_running() {
@@ -215,7 +215,7 @@ fn a_node_is_replaced_at_the_addresses_of_the_one_that_died_with_its_disk() {
     await_voters(&cluster, leader, &left.join(","));
     load.await_progress(500);
     cluster.await_ready(&[dead]);
-    // What was written before and after is there, on the new node.
+    // The new node has the writes from before and after the replacement.
     check_load(&cluster, dead, load);
     let expected: Vec<i64> = (1..=4).filter(|id| *id != dead as i64).collect();
     assert_eq!(member_ids(&cluster, leader), expected);
@@ -321,7 +321,7 @@ fn what_would_harm_is_refused_in_one_line() {
 #[test]
 fn a_join_that_is_interrupted_is_repeated_and_gets_the_same_id() {
     let _alone = alone();
-    // Born without an address for peers, which it is given before it grows.
+    // The node starts without a peer address and gets one before the cluster grows.
     let mut cluster = Cluster::start(&Plan::of(1));
     cluster.node(1).ask(&["SET", "key", "value"]);
     let deaf = refused(&cluster, 1, &["add-node", "127.0.0.1:1"]);
@@ -332,7 +332,7 @@ fn a_join_that_is_interrupted_is_repeated_and_gets_the_same_id() {
     cluster.node_mut(1).start();
     cluster.await_ready(&[1]);
     let id = cluster.join(1, &[]);
-    // It dies at once, and then as soon as each of the things that it makes on its way is there.
+    // Kill the joining node at once, then as soon as each of these files appears.
     for step in [
         "",
         "CHARTER",
@@ -466,7 +466,7 @@ fn a_node_joins_by_a_snapshot_when_the_log_was_cut_and_a_grown_node_keeps_its_po
     check_load(&cluster, second, load);
     let found = cluster.node(second).ask(&["STRLEN", "key299"]);
     assert_eq!(found.as_integer(), Some(4000));
-    // What it knows of the members came with the snapshot.
+    // The node learned the membership from the snapshot.
     for id in [1, 2] {
         cluster.node_mut(id).kill();
     }

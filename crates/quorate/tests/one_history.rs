@@ -1,5 +1,5 @@
-//! One history for each cluster: what nodes do that have lost their data directories, got an old copy of it, or
-//! moved. Real processes, started by the commands that operators type.
+//! A cluster keeps a single history when real nodes lose their data, return with an old copy, or
+//! move.
 
 mod harness;
 
@@ -180,7 +180,7 @@ fn members_that_moved_all_at_once_find_each_other_with_their_data() {
     }
     cluster.await_ready(&[1, 2, 3]);
     assert_eq!(text(&cluster.node(2).ask(&["GET", "key"])), "value");
-    // The leader has written the new addresses down: they hold without the list.
+    // The leader has stored the new addresses, so the list is no longer needed.
     poll("the addresses are known", || {
         let nodes = text(&cluster.node(1).ask(&["CLUSTER", "NODES"]));
         let knows = |port: &u16| nodes.contains(&format!("@{port}"));

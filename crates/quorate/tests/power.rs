@@ -1,6 +1,7 @@
-//! The sync is real. `kill -9` loses nothing that a process has written, since the kernel has it; a loss of power
-//! does. Here nodes keep in their own memory what they have written and not synced, so that a kill of
-//! all nodes at once is a loss of power for the whole cluster.
+//! Tests that syncs make data durable.
+//!
+//! `kill -9` alone loses no written data, because the kernel keeps it. Here nodes hold unsynced
+//! writes in their own memory, so killing them all simulates a power loss.
 
 mod harness;
 
@@ -13,10 +14,10 @@ use harness::{
 /// Acknowledged writes before the power goes.
 const REPLIES: u64 = 1500;
 
-/// Cuts the power under load, starts all nodes again, and says what is missing.
+/// Cuts the power under load, restarts all nodes, and reports missing writes.
 ///
-/// The nodes have run before, and the files that say who they are are put back as they were then: what is tested is
-/// the log, and without a sync not even those files would be there.
+/// Restores the identity files from an earlier run. The test targets the log, and without syncs
+/// those files would be lost too.
 fn cut_power(disk: &str) -> Result<usize, String> {
     let mut cluster = Cluster::start(&Plan::of(3).set("test-vfs", "lossy"));
     cluster

@@ -1,4 +1,4 @@
-//! `quorate serve` as a process: how it refuses what it must not start on, and how it stops.
+//! Startup refusals and shutdown of `quorate serve`.
 
 mod support;
 #[path = "serve/users.rs"]
@@ -30,7 +30,7 @@ fn serve(directory: &Path, port: u16, flags: &[&str]) -> Command {
     command
 }
 
-/// Whether a node serves reads: then it has a leader, and its log has begun.
+/// Returns true if the node serves reads.
 fn is_serving(port: u16) -> bool {
     let Ok(mut stream) = TcpStream::connect(("127.0.0.1", port)) else {
         return false;
@@ -68,7 +68,7 @@ fn contents(directory: &Path) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
     files
 }
 
-/// Asserts a refusal by one line that begins so.
+/// Asserts a one-line refusal with this prefix.
 fn assert_refused(run: &Output, beginning: &str) {
     assert_eq!((run.code, run.stdout.as_str()), (2, ""), "{run:?}");
     assert_eq!(run.stderr.lines().count(), 1, "{run:?}");

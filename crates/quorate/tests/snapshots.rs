@@ -1,9 +1,9 @@
-//! Snapshots of real processes: killed while they write, receive and install them, cut off in the middle,
-//! on disks that are too small for their log.
+//! Kills and disconnects real processes while they write, receive and install snapshots. Also runs
+//! them on small disks.
 //!
-//! The nodes run on a disk that forgets at a kill what was not synced, so that `kill -9` is a power cut.
-//! `QUORATE_SNAPSHOT_KILLS` is the number of rounds, `QUORATE_SNAPSHOT_SEED` draws the moments
-//! (`tests/real/snapshot-kills` sets both).
+//! The nodes lose unsynced data when killed, so `kill -9` acts as a power cut.
+//! `QUORATE_SNAPSHOT_KILLS` sets the number of rounds, and `QUORATE_SNAPSHOT_SEED` chooses the
+//! moments. `tests/real/snapshot-kills` sets both.
 
 mod harness;
 
@@ -20,7 +20,7 @@ use harness::{
 };
 use resp::Value;
 
-/// Rounds, if nobody says how many.
+/// The default number of rounds.
 const ROUNDS: u64 = 4;
 
 /// Keys that are written again and again, and the size of their values: the state.
@@ -30,10 +30,10 @@ const VALUE_BYTES: usize = 1000;
 /// Writes sent before their replies are read.
 const PIPELINE: usize = 250;
 
-/// Some moments never come, because the node is faster or is not asked for it. Then this one is as good.
+/// If the chosen moment has not come by then, the node is killed anyway.
 const MOMENT_PATIENCE: Duration = Duration::from_secs(4);
 
-/// Small logs, and slow snapshots: they take seconds, which is long enough to be hit.
+/// Uses small logs, and snapshots slow enough to interrupt.
 fn small(plan: Plan) -> Plan {
     plan.set("wal-segment-size", "256KiB")
         .set("max-entry-size", "64KiB")
@@ -48,14 +48,14 @@ fn small(plan: Plan) -> Plan {
 /// When a node is killed.
 #[derive(Debug, Clone, Copy)]
 enum Moment {
-    /// It writes a snapshot, and clients have got so many replies since. (The size of the file says
-    /// nothing: what is not synced is not there yet.)
+    /// This many replies after it starts writing a snapshot. File size cannot show progress,
+    /// because unsynced data is invisible.
     Writing(u64),
-    /// It receives one, likewise.
+    /// This many replies after it starts receiving a snapshot.
     Receiving(u64),
-    /// The file has its name, and the state is not yet installed, or has just been.
+    /// After the received file is renamed, around the time of its installation.
     Received,
-    /// So many replies later.
+    /// After this many replies.
     Replies(u64),
 }
 
@@ -120,8 +120,8 @@ fn kill_while_it_writes(
     cluster.node_mut(victim).start();
 }
 
-/// A node is away until the others have cut their logs beyond what it has, comes back, and is killed
-/// while it catches up by a snapshot: more than once, perhaps.
+/// Keeps a node down until it needs a snapshot, then kills it one or more times while it catches
+/// up.
 fn kill_while_it_receives(
     cluster: &mut Cluster,
     load: &Load,
@@ -176,7 +176,7 @@ fn has_come(
     has_begun
 }
 
-/// What was acknowledged is there, once, on every node, and all nodes hold the same.
+/// Checks that all nodes are equal and hold each acknowledged write exactly once.
 fn check(cluster: &Cluster, increments: u64, appended: &[Seen]) {
     let counter = text(&cluster.ask_all(&["GET", "counter"]));
     assert_eq!(counter, increments.to_string());
@@ -242,8 +242,8 @@ fn a_load_of_many_times_the_disk_is_taken_and_a_full_disk_is_left_again() {
     for round in 0..100 {
         fill(&cluster, 1, round);
     }
-    // Somebody else takes what is left, and what the node frees by removing old segments and snapshots:
-    // no snapshot can be written, writes are refused, reads go on.
+    // Keep the disk full, including space that the node frees. Snapshots and writes fail, but reads
+    // continue.
     let node = cluster.node(1);
     let mut connection = node.connect();
     poll("writes are refused", || {

@@ -1,9 +1,8 @@
-//! A cluster is restarted node by node, under load, into another release: no command fails, its feature
-//! level rises when the last node has changed, unless its operator holds it back, and newer commands are
-//! served by all nodes or by none.
+//! Rolling upgrades under load. No command fails, and the feature level rises after the last node
+//! unless it is capped. Newer commands are served by all nodes or none.
 //!
-//! There is one program. A setting for tests (`test-feature-level`) makes it say that it knows no more than
-//! the first release did. `tests/upgrade/run` does the same with the real program of an older commit.
+//! By default `test-feature-level` makes this binary pose as the first release. `tests/upgrade/run`
+//! uses the real binary of an older commit.
 
 mod harness;
 
@@ -194,7 +193,7 @@ fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
     let text = status(&cluster);
     assert!(!text.contains("feature level"), "nothing is left: {text}");
 
-    // The way back is closed, and so is the door for a program that knows less.
+    // An older release can now neither restart nor join.
     let old = cluster.others(cluster.leader())[0];
     cluster.node(old).terminate();
     await_exit(&mut cluster, old);
@@ -246,7 +245,7 @@ fn a_cluster_walks_to_this_release_back_and_forth_while_its_operator_holds_the_l
         cluster.node(1).info().expect("a node that answers").fields["feature_level_known"].clone();
     await_level(&cluster, &[1, 2, 3], &known);
     check_newer(&cluster);
-    // Lost with all its processes, it is what the log and the snapshots say.
+    // The level survives a crash of all nodes.
     for id in 1..=3 {
         cluster.node_mut(id).kill();
     }
@@ -268,7 +267,7 @@ struct Walk {
 }
 
 impl Walk {
-    /// Three old nodes, which keep little of their logs, and hold the level where it is.
+    /// Starts three old nodes with short logs and a capped feature level.
     fn begin() -> Walk {
         let settings = [
             ("feature-level-max", "1"),
@@ -357,7 +356,7 @@ impl Walk {
         self.check();
     }
 
-    /// Clients of every node, once they get on.
+    /// Starts clients on every node and waits for progress.
     fn load(&mut self) -> Load {
         self.rounds += 1;
         let mut load = Load::new();
@@ -375,8 +374,8 @@ impl Walk {
         load
     }
 
-    /// Ends the clients when they have got on. Only those of a node that was stopped may have noticed
-    /// anything: their connection ended.
+    /// Stops the clients after more progress. Only clients of the stopped node may have seen an
+    /// error: a closed connection.
     fn stop(&mut self, load: Load, stopped: Option<usize>) {
         load.await_progress(REPLIES_BETWEEN);
         for (at, seen) in load.stop().into_iter().enumerate() {

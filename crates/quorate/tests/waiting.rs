@@ -122,13 +122,13 @@ fn each_job_is_done_once_while_nodes_are_killed() {
             }
             cluster.node_mut(victim).start();
             cluster.await_ready(&[victim]);
-            // Its first write ends the waits of its clients of before.
+            // The restarted node's first write ends the waits of its former clients.
             cluster
                 .node(victim)
                 .connect()
                 .call(&["SET", "restarted", &victim.to_string()]);
         }
-        // What is set aside for living workers is answered before they stop.
+        // Jobs set aside for live workers are delivered before the workers stop.
         poll("all jobs are done", || {
             let left = cluster.node(1).ask(&["LLEN", "jobs"]);
             (left == Value::Integer(0)).then_some(())

@@ -1,8 +1,8 @@
-//! What may follow what has been typed: hints and completions from the command table.
+//! Hints and completions for the prompt, from the command table.
 
 use super::line::PLAIN_WORDS;
 
-/// The syntax of what is still missing of a line, to be shown faintly behind the cursor.
+/// Returns the syntax of the missing arguments, which is shown dimmed after the cursor.
 pub(super) fn hint(line: &str) -> Option<String> {
     let is_word_open = !line.ends_with(' ');
     let words: Vec<&str> = line.split_whitespace().collect();
@@ -31,8 +31,8 @@ pub(super) fn hint(line: &str) -> Option<String> {
     Some(format!("{gap}{missing}"))
 }
 
-/// A syntax without its first arguments. It stops at what is optional: what a typed word stands for
-/// there, only the server knows.
+/// Drops the first `typed` arguments from a syntax. Stops at an optional one, because only the
+/// server can match typed words to options.
 fn skip_arguments(syntax: &str, typed: usize) -> String {
     let items = top_level_items(syntax);
     let is_plain = |item: &&&str| !item.starts_with('[');
@@ -60,7 +60,7 @@ fn top_level_items(syntax: &str) -> Vec<&str> {
     items
 }
 
-/// A hint that fits into so many columns: one that wrapped would move the line being typed.
+/// Truncates a hint to `columns`. A wrapped hint would move the line being typed.
 pub(super) fn shortened(hint: &str, columns: usize) -> String {
     if hint.chars().count() <= columns {
         return hint.to_owned();
@@ -71,8 +71,7 @@ pub(super) fn shortened(hint: &str, columns: usize) -> String {
     }
 }
 
-/// Where the word at the end of a line begins, and what it can become. Names come in the case in
-/// which they were begun.
+/// Returns the start of the last word and its completions, in the case that the user typed.
 pub(super) fn complete(line: &str) -> (usize, Vec<String>) {
     let start = line.rfind(' ').map_or(0, |space| space + 1);
     let word = &line[start..];

@@ -1,15 +1,12 @@
-//! What a line means: a Redis command as it stands, or one of the plain words.
+//! Parses a line into a Redis command or a plain word.
 //!
-//! The plain words are `put KEY VALUE`, `delete KEY...`, `list [PREFIX]`, `help [COMMAND]`, `quit` and
-//! `exit`. None of them is the name of a Redis command, but `quit`, which means the same.
+//! The plain words are `put KEY VALUE`, `delete KEY...`, `list [PREFIX]`, `help [COMMAND]`, `quit`
+//! and `exit`. Only `quit` is also a Redis command, with the same meaning.
 
 /// A word that is not a Redis command.
 pub(super) struct PlainWord {
-    /// The word.
     pub(super) name: &'static str,
-    /// What follows it.
     pub(super) arguments: &'static str,
-    /// What it does.
     pub(super) summary: &'static str,
 }
 
@@ -45,27 +42,23 @@ pub(super) const PLAIN_WORDS: &[PlainWord] = &[
 /// A command with its arguments, the name first. Invariant: not empty.
 pub(super) type Command = Vec<Vec<u8>>;
 
-/// Makes a command of words.
 pub(super) fn command(words: &[&[u8]]) -> Command {
     words.iter().map(|word| word.to_vec()).collect()
 }
 
-/// The meaning of a line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Line {
-    /// Nothing.
     Empty,
-    /// Something that cannot be read, and why.
+    /// An invalid line, with the reason.
     Wrong(String),
     /// A command for the cluster, answered by one reply.
     Command(Command),
-    /// A command after which messages come until somebody has enough.
+    /// A command that streams messages until it is interrupted.
     Subscription(Command),
-    /// The keys that begin with a prefix.
+    /// Lists the keys with a prefix.
     List(Vec<u8>),
-    /// Help about something, or about everything.
+    /// Shows help on a topic, or general help.
     Help(Vec<String>),
-    /// The end.
     Quit,
 }
 
@@ -78,7 +71,7 @@ impl Line {
         }
     }
 
-    /// What arguments that are split already ask for.
+    /// Interprets arguments that are already split.
     pub(super) fn of_args(mut args: Vec<Vec<u8>>) -> Self {
         let Some(word) = args.first() else {
             return Self::Empty;

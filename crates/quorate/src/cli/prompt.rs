@@ -10,12 +10,11 @@ use rustyline::{
 use super::{execute::execute, hints, line::Line, session::Session, text::Colours};
 use crate::failure::Failure;
 
-/// Where lines are kept between sessions; empty for nowhere. Default: a file in the home directory.
+/// Names the history file. An empty value disables it. The default is in the home directory.
 const HISTORY_VARIABLE: &str = "QUORATE_CLI_HISTORY";
-/// Lines that are kept.
 const HISTORY_LINES_MAX: usize = 10_000;
 
-/// Reads lines from a person until they leave.
+/// Runs the prompt until the user quits.
 pub(super) fn run(session: &mut Session) -> Result<(), Failure> {
     let failed = |error: ReadlineError| Failure::running(format!("the prompt failed: {error}"));
     let config = Config::builder()
@@ -28,7 +27,7 @@ pub(super) fn run(session: &mut Session) -> Result<(), Failure> {
     editor.set_helper(Some(Assistant::new(session.colours())));
     let history = history_path();
     if let Some(path) = &history {
-        // There is none at the first start.
+        // The file does not exist on the first run.
         let _ = editor.load_history(path);
     }
     if let Err(error) = session.connect() {
@@ -45,7 +44,7 @@ pub(super) fn run(session: &mut Session) -> Result<(), Failure> {
             Ok(text) => {
                 let line = Line::parse(text.as_bytes());
                 if !holds_password(&text) && editor.add_history_entry(&text).unwrap_or(false) {
-                    // At once, so that a session that is killed leaves its lines.
+                    // Save at once, so the history survives if the process is killed.
                     if let Some(path) = &history {
                         let _ = editor.append_history(path);
                     }
@@ -55,7 +54,7 @@ pub(super) fn run(session: &mut Session) -> Result<(), Failure> {
                 }
                 execute(session, line)?;
             }
-            // Ctrl-C drops the line that was begun; Ctrl-D leaves.
+            // Ctrl-C discards the current line. Ctrl-D quits.
             Err(ReadlineError::Interrupted) => {}
             Err(ReadlineError::Eof) => return Ok(()),
             Err(error) => return Err(failed(error)),
@@ -71,7 +70,7 @@ fn history_path() -> Option<PathBuf> {
     Some(PathBuf::from(home).join(".quorate_history"))
 }
 
-/// Whether a line must not be kept, as redis-cli decides it.
+/// Returns true if the line must stay out of the history, by redis-cli's rules.
 fn holds_password(line: &str) -> bool {
     let line = line.to_ascii_lowercase();
     let words: Vec<&str> = line.split_whitespace().collect();
@@ -83,7 +82,7 @@ fn holds_password(line: &str) -> bool {
     }
 }
 
-/// What helps with the line being typed.
+/// Provides completions and hints to the line editor.
 struct Assistant {
     colours: Colours,
     /// Columns for the line and its hint, if the width of the terminal is known.
@@ -132,7 +131,7 @@ impl Hinter for Assistant {
     }
 }
 
-/// A hint is read and not taken over: it names arguments, it does not know them.
+/// A display-only hint. It holds argument names, so it must not be accepted as a completion.
 struct Hint(String);
 
 impl rustyline::hint::Hint for Hint {

@@ -1,9 +1,10 @@
-//! The conversation with a cluster: commands go to the cluster, replies to standard output, in order.
+//! Sends commands to a cluster and prints the replies in order.
 //!
-//! When a connection breaks, the commands that wait for their replies are of three kinds. Those that
-//! change nothing are sent again through another node. A transaction that was begun on the connection
-//! is gone with it. Of every other command nobody can know whether it took effect, and that is what is
-//! said: sending it again could do it twice.
+//! When a connection breaks, unanswered commands are handled in three ways:
+//!
+//! - A command that changes nothing is sent again through another node.
+//! - An open transaction is lost with the connection.
+//! - Any other command is reported as having an unknown outcome. Resending could apply it twice.
 
 use std::{
     io::Write,
@@ -25,15 +26,15 @@ use super::{
 };
 use crate::{client::ClientError, cluster::Cluster, failure::Failure};
 
-/// Bytes of requests that are sent before their replies are read. More could make both ends wait for the other.
+/// The maximum bytes to send before reading replies. More could deadlock both ends.
 pub(super) const PIPELINE_BYTES_MAX: usize = 64 << 10;
-/// The time to look for a node when the one in use is gone. Any node will do, so no election is waited for.
+/// The timeout for finding another node. Any node will do, so it need not cover an election.
 const PATIENCE: Duration = Duration::from_millis(1500);
-/// How often in a row connections may break before a reply, until what can be repeated is given up.
+/// Retrying stops after this many consecutive connections break without a reply.
 const FRUITLESS_EXCHANGES_MAX: u32 = 10;
-/// A reply that took this long is followed by the time it took, on a terminal.
+/// On a terminal, a reply this slow is followed by its duration.
 const SLOW: Duration = Duration::from_millis(500);
-/// Commands that change nothing but the connection, or nothing at all, and are not marked READONLY.
+/// Commands without the READONLY flag that change at most the connection's state.
 const HARMLESS: &[&str] = &[
     "ping",
     "echo",
@@ -50,7 +51,6 @@ const HARMLESS: &[&str] = &[
     "readwrite",
 ];
 
-/// A conversation with a cluster.
 pub(super) struct Session {
     cluster: Cluster,
     style: Style,
@@ -59,35 +59,34 @@ pub(super) struct Session {
     reply_timeout: Option<Duration>,
     /// Ctrl-C was pressed while a reply was awaited.
     was_interrupted: bool,
-    /// Whether any command was answered by an error.
+    /// True if any command got an error reply.
     has_failed: bool,
-    /// Whether a node was reached before.
     was_connected: bool,
-    /// How long to look for a node: at first, and after it was looked for in vain, one try is enough.
+    /// The current timeout for finding a node. Zero, meaning one attempt, at the start and after a
+    /// failed search.
     patience: Duration,
-    /// Whether a MULTI was sent on the present connection, and neither EXEC nor DISCARD since.
+    /// True between MULTI and EXEC or DISCARD on the current connection.
     is_in_transaction: bool,
-    /// Raised by Ctrl-C while `is_interruptible`; otherwise Ctrl-C ends the process, as ever.
+    /// Set by Ctrl-C inside `interruptible`. Elsewhere Ctrl-C ends the process.
     interrupted: Arc<AtomicBool>,
     dies_of_interrupt: Arc<AtomicBool>,
-    /// Exchanges in a row that answered nothing.
+    /// The number of consecutive exchanges without a reply.
     fruitless_exchanges: u32,
 }
 
 /// The outcome of a command.
 pub(super) enum Answer {
-    /// It was answered.
     Reply(Value),
-    /// It was not, and this is all that is known.
+    /// No reply arrived. The text explains why.
     Failed(String),
 }
 
 impl Session {
-    /// A conversation that has not begun.
+    /// Creates a session without connecting.
     pub(super) fn new(cluster: Cluster, style: Style, reply_timeout: Option<Duration>) -> Self {
         let interrupted = Arc::new(AtomicBool::new(false));
         let dies_of_interrupt = Arc::new(AtomicBool::new(true));
-        // Without handlers Ctrl-C ends the process everywhere, which is no worse than that.
+        // If registration fails, Ctrl-C simply always ends the process.
         let _ = flag::register_conditional_default(SIGINT, Arc::clone(&dies_of_interrupt));
         let _ = flag::register(SIGINT, Arc::clone(&interrupted));
         Self {
@@ -105,7 +104,7 @@ impl Session {
         }
     }
 
-    /// Whether any command was answered by an error.
+    /// Returns true if any command got an error reply.
     pub(super) fn has_failed(&self) -> bool {
         self.has_failed
     }
@@ -120,19 +119,17 @@ impl Session {
         self.was_interrupted || self.patience.is_zero()
     }
 
-    /// The look of the output.
     pub(super) fn style(&self) -> &Style {
         &self.style
     }
 
-    /// The colours of this conversation.
     pub(super) fn colours(&self) -> Colours {
         Colours {
             is_on: self.style.has_colours,
         }
     }
 
-    /// What the prompt says: `127.0.0.1:7001[2](TX)> `.
+    /// Returns the prompt, such as `127.0.0.1:7001[2](TX)> `.
     pub(super) fn prompt(&self) -> String {
         if self.was_connected && !self.cluster.is_connected() {
             return "not connected> ".to_owned();
@@ -145,12 +142,11 @@ impl Session {
         format!("{}{database}{transaction}> ", self.cluster.address())
     }
 
-    /// The cluster this conversation is with.
     pub(super) fn cluster_mut(&mut self) -> &mut Cluster {
         &mut self.cluster
     }
 
-    /// Connects, saying so if it is to another node than before.
+    /// Connects, and tells the user if the node has changed.
     pub(super) fn connect(&mut self) -> Result<(), ClientError> {
         let before = self.cluster.address().clone();
         if self.was_connected && self.cluster.connection().is_some_and(|one| one.is_closed()) {
@@ -167,7 +163,7 @@ impl Session {
         Ok(())
     }
 
-    /// Says that the connection is gone, with what is gone with it, and turns to another node.
+    /// Reports a lost connection and any state lost with it, then switches to another node.
     pub(super) fn lose_connection(&mut self, reason: &str) {
         self.notice(reason);
         if std::mem::take(&mut self.is_in_transaction) {
@@ -176,7 +172,7 @@ impl Session {
         self.cluster.abandon();
     }
 
-    /// Runs something that Ctrl-C interrupts instead of ending the process.
+    /// Runs `work` with Ctrl-C setting a flag instead of ending the process.
     pub(super) fn interruptible<T>(&mut self, work: impl FnOnce(&mut Self, &AtomicBool) -> T) -> T {
         let interrupted = Arc::clone(&self.interrupted);
         interrupted.store(false, Ordering::Relaxed);
@@ -228,7 +224,7 @@ impl Session {
         answers.resize_with(commands.len(), || None);
         let mut written = 0;
         while written < commands.len() {
-            // What is written is done with: only what comes after it may be sent, again or at all.
+            // Never resend a command whose answer has been printed.
             self.exchange(&commands[written..], &mut answers[written..]);
             while let Some(Some(answer)) = answers.get_mut(written).map(Option::take) {
                 self.print(&commands[written], answer)?;
@@ -243,9 +239,9 @@ impl Session {
         Ok(())
     }
 
-    /// Sends all commands that have no answer yet over one connection, and takes answers until one
-    /// is missing. Those it leaves without an answer are to be sent again, which ends: by an answer, or
-    /// because no node can be reached, or because connections break again and again.
+    /// Sends all unanswered commands over one connection and reads replies until it fails. The
+    /// caller resends the rest. That loop ends when all are answered, no node is reachable, or too
+    /// many connections have broken.
     fn exchange(&mut self, commands: &[Command], answers: &mut [Option<Answer>]) {
         let open: Vec<usize> = (0..commands.len())
             .filter(|at| answers[*at].is_none())
@@ -324,7 +320,7 @@ impl Session {
         })
     }
 
-    /// Remembers what a command has changed about the connection.
+    /// Tracks changes that a command makes to the connection's state.
     fn note_effect(&mut self, command: &Command, reply: &Value) {
         if reply.as_error().is_some() {
             // EXEC ends the transaction also when it fails.
@@ -392,7 +388,7 @@ impl Session {
         Ok(())
     }
 
-    /// Writes, in the place of a reply, why there is none.
+    /// Prints the reason for a missing reply.
     pub(super) fn print_failure(&mut self, reason: &str) -> Result<(), Failure> {
         if self.style.has_failures_apart {
             self.has_failed = true;
@@ -402,13 +398,13 @@ impl Session {
         self.print_value(&Value::Error(reason.as_bytes().to_vec()))
     }
 
-    /// Says something that is not a reply.
+    /// Prints a notice to standard error.
     pub(super) fn notice(&self, line: &str) {
         std::io::stdout().flush().ok();
         eprintln!("{}", self.colours().notice(line));
     }
 
-    /// What to say when no node can be reached. Nothing was sent.
+    /// Returns the message for an unreachable cluster. No command was sent.
     pub(super) fn unreachable_text(&self, error: &ClientError) -> String {
         let advice = match (error, self.was_connected, self.cluster.addresses().len()) {
             (ClientError::Unreachable { .. }, false, 1) => {
@@ -424,7 +420,7 @@ impl Session {
     }
 }
 
-/// What becomes of a command whose reply did not come: it is sent again (`None`), or nobody knows.
+/// Decides the outcome of an unanswered command. Returns `None` if it should be sent again.
 fn unanswered(command: &Command, in_transaction: &mut bool, error: &ClientError) -> Option<Answer> {
     let name = name_of(command);
     let shown = name.to_ascii_uppercase();
@@ -454,7 +450,7 @@ fn unanswered(command: &Command, in_transaction: &mut bool, error: &ClientError)
     )))
 }
 
-/// Whether doing a command twice is the same as doing it once, by the command table.
+/// Returns true if the command is safe to send twice.
 fn is_repeatable(command: &Command) -> bool {
     let name = name_of(command);
     if HARMLESS.contains(&name.as_str()) {
@@ -468,7 +464,7 @@ fn is_blocking(command: &Command) -> bool {
         || matches!(name_of(command).as_str(), "wait" | "waitaof")
 }
 
-/// Whether the reply is a text of several lines for people, which redis-cli does not quote either.
+/// Returns true if the reply is multi-line text, which redis-cli prints unquoted.
 fn replies_text(command: &Command) -> bool {
     let name = spec_of(command).map(kv::CommandSpec::full_name);
     matches!(
@@ -488,7 +484,7 @@ fn replies_text(command: &Command) -> bool {
     )
 }
 
-/// Whether the reply of a command is itself a push in RESP3.
+/// Returns true if the command's reply is a push in RESP3.
 fn expects_push(command: &Command) -> bool {
     name_of(command).ends_with("subscribe")
 }

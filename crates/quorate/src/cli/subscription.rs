@@ -1,4 +1,4 @@
-//! SUBSCRIBE and its kin at a prompt: messages until Ctrl-C.
+//! Runs subscription commands at the prompt.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use resp::encode_request;
 use super::{line::Command, output::Format, session::Session};
 use crate::{client::ClientError, failure::Failure};
 
-/// Subscribes, and writes messages until Ctrl-C. When the node dies it subscribes at another, and
-/// says so, since messages published in between are not seen.
+/// Subscribes and prints messages until Ctrl-C. If the node dies, resubscribes at another and warns
+/// that messages may have been missed.
 pub(super) fn run(session: &mut Session, command: &Command) -> Result<(), Failure> {
     if session.style().format == Format::Terminal {
         session.notice("reading messages, Ctrl-C to stop");
@@ -53,7 +53,7 @@ pub(super) fn run(session: &mut Session, command: &Command) -> Result<(), Failur
     // A connection that has subscriptions takes no other commands in RESP2.
     session.cluster_mut().close();
     if session.style().format == Format::Terminal {
-        // For the next prompt to say where it leads; if this fails, the next command tries again.
+        // Reconnect so the prompt can show an address. On failure, the next command tries again.
         let _ = session.cluster_mut().connect(Duration::ZERO);
     }
     ended

@@ -1,4 +1,4 @@
-//! Words for people: colours, and help from the command table.
+//! Terminal colours, and help text from the command table.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,9 @@ use kv::CommandSpec;
 
 use super::line::PLAIN_WORDS;
 
-/// Escape sequences, or nothing.
+/// Colours text if colours are enabled.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Colours {
-    /// Whether there are any.
     pub(super) is_on: bool,
 }
 
@@ -19,7 +18,7 @@ impl Colours {
         self.paint("31", text)
     }
 
-    /// What is there but says little.
+    /// Secondary text.
     pub(super) fn faint(self, text: &[u8]) -> Vec<u8> {
         self.paint("2", text)
     }
@@ -29,7 +28,6 @@ impl Colours {
         String::from_utf8_lossy(&self.paint("1", text.as_bytes())).into_owned()
     }
 
-    /// Something said beside the replies.
     pub(super) fn notice(self, text: &str) -> String {
         String::from_utf8_lossy(&self.paint("33", text.as_bytes())).into_owned()
     }

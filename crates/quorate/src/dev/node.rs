@@ -22,13 +22,13 @@ const LAST_WORDS_MAX: usize = 5;
 /// How a node died.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Death {
-    /// How, as the end of a sentence: `was killed by signal 9 (SIGKILL)`.
+    /// The cause, as the end of a sentence: `was killed by signal 9 (SIGKILL)`.
     pub(super) text: String,
-    /// Whether it refused to start: its configuration, its directory or its ports.
+    /// The node refused to start because of its configuration, directory or ports.
     pub(super) is_usage: bool,
-    /// Whether it was removed from the cluster: it does not come back.
+    /// The node was removed from the cluster and must not be restarted.
     pub(super) is_removed: bool,
-    /// Whether somebody killed it, so that its log says nothing about why.
+    /// The node was killed, so its log does not explain its death.
     pub(super) is_killed: bool,
 }
 
@@ -66,27 +66,22 @@ impl Node {
         })
     }
 
-    /// Its id.
     pub(super) fn id(&self) -> u64 {
         self.plan.id
     }
 
-    /// Its process id.
     pub(super) fn process_id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Where it serves clients.
     pub(super) fn client_address(&self) -> &Address {
         &self.plan.client
     }
 
-    /// What it was started with.
     pub(super) fn plan(&self) -> &NodePlan {
         &self.plan
     }
 
-    /// How long ago it was started.
     pub(super) fn age(&self) -> Duration {
         self.started.elapsed()
     }
@@ -117,7 +112,7 @@ impl Node {
         if self.death().is_none()
             && let Some(process) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw)
         {
-            // It may die at this moment, but stays ours to wait for: the id is not given to another.
+            // The process id cannot be reused until we have waited for the child.
             let _ = kill_process(process, Signal::TERM);
         }
     }
@@ -129,7 +124,7 @@ impl Node {
     }
 }
 
-/// Whatever goes wrong in the parent, no child stays behind.
+/// Kills the child, so that none outlives a failure in the parent.
 impl Drop for Node {
     fn drop(&mut self) {
         if self.death().is_none() {
@@ -138,8 +133,8 @@ impl Drop for Node {
     }
 }
 
-/// The command that runs a node. Its standard input is the pipe by which it notices that the parent
-/// is gone; a process group of its own keeps Ctrl-C for the parent, which stops nodes in its way.
+/// Builds the command for a node. The node detects its parent's death through its standard input.
+/// It has its own process group, so that only the parent receives Ctrl-C.
 fn command(plan: &NodePlan, output: File, errors: File) -> Command {
     let program = std::env::current_exe().unwrap_or_else(|_| "quorate".into());
     let mut command = Command::new(program);
@@ -198,7 +193,7 @@ impl LogTail {
     }
 
     fn read_lines(&mut self) -> Vec<String> {
-        // What cannot be read is not shown; it is only a copy of what is in the file.
+        // Ignore read errors: the lines remain in the file.
         let _ = self.file.read_to_end(&mut self.partial);
         let Some(end) = self.partial.iter().rposition(|byte| *byte == b'\n') else {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! What will be started, decided and checked before anything is.
+//! Plans and validates a development cluster before any node starts.
 
 use std::{
     io::Write,
@@ -17,9 +17,8 @@ use super::{
 };
 use crate::{failure::Failure, login::Login, serve::ServeArguments, status::aligned};
 
-/// Where data is kept if nothing else was said.
 const DEFAULT_DIRECTORY: &str = "quorate-dev";
-/// Settings that differ from node to node, and so are not for the flags of all nodes.
+/// Per-node settings, which the shared flags must not contain.
 const OWN_SETTINGS: &[&str] = &[
     "node-id",
     "cluster",
@@ -31,41 +30,31 @@ const OWN_SETTINGS: &[&str] = &[
     "data-dir",
 ];
 
-/// All that is to be started.
 pub(super) struct Plan {
-    /// The nodes.
     pub(super) nodes: Vec<NodePlan>,
-    /// The directory of all of them.
+    /// The parent of all node directories.
     pub(super) directory: PathBuf,
-    /// How to log in to them.
     pub(super) login: Login,
-    /// The cluster that they will be.
+    /// The cluster id.
     cluster: u64,
-    /// How long a node may take to stop.
     pub(super) shutdown_timeout: Duration,
-    /// Whether the directory must be new, because it will be removed.
+    /// If true, the directory is removed at the end, so it must start empty.
     is_ephemeral: bool,
 }
 
-/// One node that is to be started.
 #[derive(Debug, Clone)]
 pub(super) struct NodePlan {
-    /// Its id, which is also its number.
     pub(super) id: u64,
-    /// Where it serves clients.
     pub(super) client: Address,
-    /// Where it serves peers.
     pub(super) peer: Address,
-    /// Where it serves metrics.
     pub(super) admin: Address,
-    /// Its directory, of the log and the data.
+    /// Holds the node's log file and data directory.
     pub(super) directory: PathBuf,
-    /// What it is started with.
     pub(super) arguments: ServeArguments,
 }
 
 impl Plan {
-    /// Decides everything, and checks what can be checked without touching anything.
+    /// Builds and validates the plan without changing any file.
     pub(super) fn make(arguments: &DevArguments) -> Result<Self, Failure> {
         let common = parse_serve_flags(&arguments.serve_flags)?;
         let last = u32::from(arguments.port) + u32::from(arguments.nodes) - 1;
@@ -108,7 +97,7 @@ impl Plan {
         })
     }
 
-    /// Refuses if anything listens on a port that is needed.
+    /// Fails if a required port is in use.
     pub(super) fn check_ports(&self) -> Result<(), Failure> {
         let is_single = self.nodes.len() == 1;
         for node in &self.nodes {
@@ -139,8 +128,8 @@ impl Plan {
         Ok(())
     }
 
-    /// Refuses if data is there that was made by other nodes. A node would refuse it too, but in words
-    /// about flags that it was not given by the user. What else may be wrong is left to the node.
+    /// Fails if the directory holds another cluster's data. A node would refuse it too, but its
+    /// message would mention flags that the user never typed.
     pub(super) fn check_data(&self) -> Result<(), Failure> {
         let vfs = StdVfs::new();
         for node in &self.nodes {
@@ -158,7 +147,6 @@ impl Plan {
         Ok(())
     }
 
-    /// Makes the directories.
     pub(super) fn create_directory(&self) -> Result<(), Failure> {
         if self.is_ephemeral
             && std::fs::read_dir(&self.directory).is_ok_and(|mut entries| entries.next().is_some())
@@ -194,7 +182,6 @@ impl Plan {
         Ok(())
     }
 
-    /// Removes what the run has left.
     pub(super) fn remove_directory(&self) {
         if let Err(error) = std::fs::remove_dir_all(&self.directory) {
             eprintln!(
@@ -204,7 +191,7 @@ impl Plan {
         }
     }
 
-    /// Shows the nodes, and what to do now.
+    /// Prints the nodes and suggests next steps.
     pub(super) fn print_table(&self, processes: &[u32], leader: u64) -> Result<(), Failure> {
         let header = ["NODE", "CLIENTS", "PEERS", "METRICS", "PID", "ROLE"];
         let mut lines = vec![header.map(str::to_owned).to_vec()];
@@ -324,7 +311,7 @@ fn parse_serve_flags(flags: &[String]) -> Result<ServeArguments, Failure> {
     ServeArguments::from_arg_matches(&matches).map_err(refuse)
 }
 
-/// Checks the configuration of every node, as each will itself, and returns that of the first.
+/// Validates every node's configuration and returns the first.
 fn check_configurations(nodes: &[NodePlan]) -> Result<Config, Failure> {
     let mut first = None;
     for node in nodes {

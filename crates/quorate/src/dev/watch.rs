@@ -1,4 +1,4 @@
-//! The time between start and Ctrl-C: deaths, restarts, leaders, and warnings of the nodes.
+//! Supervises the running nodes: reports deaths, leaders and warnings, and restarts nodes.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -8,7 +8,7 @@ use std::{
 use super::{ASK_TIMEOUT, POLL, node::Node};
 use crate::{login::Login, status};
 
-/// A node that lived shorter than this and died again is started later each time.
+/// The restart delay grows while a node keeps dying younger than this.
 const HEALTHY_AGE: Duration = Duration::from_secs(5);
 const RESTART_DELAY_MIN: Duration = Duration::from_millis(250);
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(5);
@@ -20,7 +20,7 @@ pub(super) struct AllDied;
 pub(super) struct Watch {
     nodes: Vec<Watched>,
     login: Login,
-    /// The leader that was said last; `None` while a new one is looked for.
+    /// The last reported leader, or `None` while there is none.
     leader: Option<u64>,
     restarts: bool,
 }
@@ -97,7 +97,7 @@ impl Watch {
                 self.leader = None;
             }
             if death.is_removed {
-                // Its last words say what to do.
+                // The node's last log lines give the advice.
                 continue;
             }
             if self.restarts {
@@ -145,7 +145,8 @@ impl Watch {
         }
     }
 
-    /// Says who leads once the leader has died. Asks nobody otherwise: the nodes are here to be used.
+    /// Reports the new leader after the old one has died. Otherwise it sends no requests, which
+    /// would disturb the user's own.
     fn look_for_leader(&mut self) {
         if self.leader.is_some() {
             return;
@@ -168,7 +169,7 @@ impl Watch {
     }
 }
 
-/// Whether a line of a log is for the terminal too: warnings, errors and panics, as text or JSON.
+/// Returns true for warnings, errors and panics, in text or JSON format.
 fn is_warning(line: &str) -> bool {
     let level = line.split_whitespace().nth(1);
     matches!(level, Some("WARN" | "ERROR"))

@@ -22,11 +22,11 @@ use self::input::Input;
 const VERSION_WITH_CHECKSUM: u32 = 5;
 /// No Redis has been configured with more databases than fit this.
 const DATABASE_MAX: u64 = i32::MAX as u64;
-/// Bytes behind the end mark of a file that a client has taken from the replication of a server. They are random, and
-/// the server has announced them: `redis-cli --rdb -` writes them, too.
+/// The length of the random marker after a file taken from a replication stream, as
+/// `redis-cli --rdb -` writes it.
 const REPLICATION_MARK_BYTES: u64 = 40;
 
-/// What stands in a file.
+/// An item of an RDB file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Item {
     /// A key. Its value comes next, and must be read: [`Reader::value`].
@@ -101,12 +101,12 @@ impl<R: Read> Reader<R> {
         self.version
     }
 
-    /// How many bytes are read.
+    /// Returns the number of bytes read.
     pub(crate) fn position(&self) -> u64 {
         self.input.position()
     }
 
-    /// Whether the file has a checksum, which is right: known when all is read. Redis writes none with
+    /// Returns true if the file had a checksum, once it is fully read. Redis omits it with
     /// `rdbchecksum no`.
     pub(crate) fn has_checksum(&self) -> bool {
         self.has_checksum
@@ -126,7 +126,7 @@ impl<R: Read> Reader<R> {
                     expires_at_ms = Some(i64::from(seconds) * 1000);
                 }
                 252 => expires_at_ms = Some(i64::from_le_bytes(self.input.array()?)),
-                // How many keys the database has, and how many of them expire.
+                // The numbers of keys and of expiring keys in the database.
                 251 => self.input.skip_numbers(2)?,
                 250 => {
                     self.input.skip_text()?;
@@ -156,7 +156,7 @@ impl<R: Read> Reader<R> {
                     }
                     return Err(RdbError::new(at, Damage::SlotMigration));
                 }
-                // What modules keep about the next key.
+                // Module metadata for the next key.
                 243 => {
                     for _ in 0..self.input.count()? {
                         self.input.skip(4)?;
@@ -189,7 +189,7 @@ impl<R: Read> Reader<R> {
 
     fn key(&mut self, at: u64, encoding: u8, expires_at_ms: Option<i64>) -> Result<Item, RdbError> {
         let Some(kind) = self.decoder.kind(encoding) else {
-            // Where the type stands says more than where its value would begin.
+            // The offset of the type byte is more useful than that of the value.
             return Err(RdbError::new(
                 at,
                 match encoding {

@@ -1,10 +1,11 @@
-//! A running Redis, read by `SCAN` and plain reads.
+//! Imports from a running Redis with `SCAN` and ordinary reads.
 //!
-//! A key's type and size are asked for first, many keys at once, so that what cannot be imported is only counted. Then
-//! value and expiry of several keys are read in one transaction, so that they belong together, and handed on before the
-//! next are read. Large values are read in parts. So what is in memory is bounded, whatever the size of values. Nothing
-//! stops the source meanwhile: what is written to it during the import may or may not be seen (that is `SCAN`'s
-//! promise: keys that are there all the time are seen at least once), and a key that changes in between is counted.
+//! The types and sizes of many keys are fetched first, so unsupported keys are only counted. Each
+//! value is then read together with its expiry in one transaction. Values are read in bounded
+//! groups, and large collections in parts, which limits memory.
+//!
+//! The source keeps running. As `SCAN` guarantees, keys that exist throughout are copied;
+//! concurrent writes may be missed. Keys that vanish or change type meanwhile are counted.
 
 mod large;
 mod masters;
@@ -37,7 +38,6 @@ const READ_BYTES_MAX: u64 = 1 << 20;
 const LARGE_BYTES: u64 = 1 << 20;
 /// How long a reply of the source may take.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long an attempt to connect may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait before the source is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -47,19 +47,19 @@ pub(crate) struct Source {
     url: RedisUrl,
     patience: Duration,
     connection: Connection,
-    /// Whether it knows PEXPIRETIME, which came with Redis 7.0.
+    /// The source supports PEXPIRETIME (Redis 7.0).
     knows_expiry_time: bool,
-    /// Whether it knows HPEXPIRETIME, which came with Redis 7.4.
+    /// The source supports HPEXPIRETIME (Redis 7.4).
     knows_field_times: bool,
-    /// Whether it lets us use DUMP, and writes what can be read.
+    /// The source allows DUMP, in a format that we can read.
     knows_dump: bool,
 }
 
 /// Why a step with the source failed.
 enum StepError {
-    /// The connection broke: all of it is reading, and may be done again.
+    /// The connection broke. The step only reads, so it can be retried.
     Broken(ClientError),
-    /// An answer that no attempt will change.
+    /// A permanent error.
     Refused(String),
 }
 
@@ -69,7 +69,7 @@ impl From<ClientError> for StepError {
     }
 }
 
-/// What was found at one place of a scan.
+/// The result of one SCAN step.
 #[derive(Default)]
 struct Step {
     next_cursor: Vec<u8>,
@@ -79,7 +79,7 @@ struct Step {
     large: Vec<Found>,
     /// Types that cannot be imported.
     skipped: Vec<String>,
-    /// Reasons of keys that were there and then not, or not the same.
+    /// A reason for each key that vanished or changed.
     changed: Vec<&'static str>,
 }
 
@@ -88,11 +88,11 @@ struct Step {
 struct Found {
     key: Vec<u8>,
     kind: Kind,
-    /// Bytes of the value, about.
+    /// The value's approximate size.
     bytes: u64,
 }
 
-/// What was read of some keys.
+/// The result of reading a group of keys.
 #[derive(Default)]
 struct Read {
     records: Vec<Record>,
@@ -200,8 +200,8 @@ impl Source {
         Ok(())
     }
 
-    /// Reads something, again on a new connection while the source cannot be reached. A cursor of SCAN
-    /// says where to go on by itself: it outlives a connection.
+    /// Runs `attempt`, reconnecting after connection errors. SCAN cursors stay valid across
+    /// connections.
     fn insist<T>(
         &mut self,
         database: u32,
@@ -241,7 +241,7 @@ impl Source {
         Ok(step)
     }
 
-    /// Finds the type of each key. Returns those that hold collections; of strings, the length is known then.
+    /// Fetches each key's type and each string's length. Returns the collections.
     fn sort_out(
         &mut self,
         keys: Vec<Vec<u8>>,
@@ -279,7 +279,7 @@ impl Source {
         Ok(collections)
     }
 
-    /// Finds out which collections are large. One whose size is not told may be.
+    /// Sorts collections into small and large. An unknown size counts as large.
     fn weigh(
         &mut self,
         collections: Vec<(Vec<u8>, Kind)>,
@@ -314,8 +314,8 @@ impl Source {
         Ok(())
     }
 
-    /// Reads keys. Value and expiry of one belong together, so each is read in a transaction of its own: a Redis Cluster
-    /// has none for keys of several slots. `now_ms` is the clock by which they will expire.
+    /// Reads each key's value and expiry atomically. Each key has its own transaction, because
+    /// Redis Cluster allows none across slots. `now_ms` is the target's time.
     fn read(&mut self, database: u32, keys: &[Found], now_ms: i64) -> Result<Read, StepError> {
         let expiry: &[u8] = match self.knows_expiry_time {
             true => b"PEXPIRETIME",
@@ -335,7 +335,7 @@ impl Source {
         self.connection.send(&requests)?;
         let mut read = Read::default();
         for Found { key, kind, .. } in keys {
-            // That a transaction has begun, and has two commands.
+            // Skip the OK of MULTI and two QUEUED replies.
             for _ in 0..3 {
                 self.receive()?;
             }
@@ -372,7 +372,7 @@ impl Source {
         Ok(read)
     }
 
-    /// When a key expires, from the reply that tells it. That is negative if it does not.
+    /// Converts a PEXPIRETIME or PTTL reply to an absolute time. A negative reply means no expiry.
     fn expires_at_ms(&self, reply: &Value, now_ms: i64) -> Option<i64> {
         let expiry = reply.as_integer().filter(|number| *number >= 0)?;
         Some(match self.knows_expiry_time {
@@ -386,7 +386,7 @@ impl Source {
     }
 }
 
-/// Keys that are read at once: no more than hold [`READ_BYTES_MAX`] bytes, not counting the last one.
+/// Groups keys until each group's values reach [`READ_BYTES_MAX`].
 fn portions(found: Vec<Found>) -> impl Iterator<Item = Vec<Found>> {
     let mut found = found.into_iter();
     std::iter::from_fn(move || {

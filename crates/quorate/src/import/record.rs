@@ -1,15 +1,12 @@
-//! What is imported: one key.
+//! One imported key.
 
 use rdb::{Element, Kind, StreamId, StreamState, Writer};
 
 /// A key with its value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// Numbered database.
     pub(crate) database: u32,
-    /// Name.
     pub(crate) key: Vec<u8>,
-    /// Value.
     pub(crate) value: Value,
     /// When it expires, in milliseconds since 1970, if it does.
     pub(crate) expires_at_ms: Option<i64>,
@@ -42,7 +39,7 @@ pub(crate) struct Gathered {
     stream: StreamHeads,
 }
 
-/// What the parts of a stream that come next belong to: each piece has it in front.
+/// The current stream, group and consumer, which each new piece must repeat.
 #[derive(Debug, Default)]
 struct StreamHeads {
     state: Option<StreamState>,
@@ -80,7 +77,7 @@ impl Gathered {
         }
     }
 
-    /// Takes out what is there, as DUMP would write it.
+    /// Takes the elements collected so far, in DUMP format.
     pub(crate) fn next_piece(&mut self) -> Vec<u8> {
         let mut next = writer(self.kind);
         self.stream.repeat(&mut next);
@@ -98,7 +95,7 @@ impl Gathered {
 
 fn writer(kind: Kind) -> Writer {
     match kind {
-        // Whether any field expires is not known yet.
+        // A later field may have an expiry.
         Kind::Hash => Writer::hash_with_times(0),
         _ => Writer::new(kind),
     }

@@ -1,50 +1,50 @@
-//! What has become of the keys.
+//! Counts the outcomes of an import.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use crate::progress::{bytes_text, grouped, per_second};
 
-/// How many different failures are told with an example.
+/// The most distinct failures shown with an example.
 const FAILURES_TOLD_MAX: usize = 10;
-/// How much of a key is shown in an example.
+/// The longest key shown in an example.
 const KEY_SHOWN_MAX: usize = 64;
 
-/// Counts of keys by what has become of them.
+/// Counts of keys by outcome.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) imported: u64,
     pub(crate) imported_bytes: u64,
     /// Keys that had expired before they could be imported.
     pub(crate) expired: u64,
-    /// By the type of what was skipped.
+    /// Skipped keys by unsupported type.
     by_type: BTreeMap<String, u64>,
-    /// By any other reason.
+    /// Skipped keys by other reason.
     by_reason: BTreeMap<String, u64>,
-    /// Imported keys that are not quite what they were.
+    /// Keys that were imported with a difference.
     notes: BTreeMap<&'static str, u64>,
-    /// By the answer of the cluster, with one key as an example.
+    /// Failures by error reply, with an example key.
     failures: BTreeMap<String, (u64, String)>,
     failed: u64,
 }
 
 impl Tally {
-    /// A key is in the cluster.
+    /// Counts an imported key.
     pub(crate) fn import(&mut self, bytes: usize) {
         self.imported += 1;
         self.imported_bytes += bytes as u64;
     }
 
-    /// Something is of a type that the cluster does not have.
+    /// Counts an item of an unsupported type.
     pub(crate) fn skip_type(&mut self, kind: &str) {
         *self.by_type.entry(kind.to_owned()).or_default() += 1;
     }
 
-    /// A key that is imported is not quite what it was.
+    /// Counts a key that was imported with a difference.
     pub(crate) fn note(&mut self, what: &'static str) {
         *self.notes.entry(what).or_default() += 1;
     }
 
-    /// A key is not imported, for a reason that is not its type.
+    /// Counts a key that was skipped for a reason other than its type.
     pub(crate) fn skip_for(&mut self, reason: &str) {
         match self.by_reason.get_mut(reason) {
             Some(count) => *count += 1,
@@ -52,7 +52,7 @@ impl Tally {
         }
     }
 
-    /// The cluster does not take a key.
+    /// Counts a key that the cluster refused.
     pub(crate) fn fail(&mut self, key: &[u8], answer: String) {
         self.failed += 1;
         let is_room = self.failures.len() < FAILURES_TOLD_MAX;
@@ -69,7 +69,7 @@ impl Tally {
         self.failed
     }
 
-    /// Everything that is done with.
+    /// Returns the number of keys with any outcome.
     pub(crate) fn all(&self) -> u64 {
         let skipped: u64 = self.by_type.values().chain(self.by_reason.values()).sum();
         self.imported + self.expired + self.failed + skipped
@@ -81,7 +81,7 @@ impl Tally {
     }
 }
 
-/// What is said at the end.
+/// The final report.
 pub(crate) struct Summary<'a> {
     tally: &'a Tally,
     time: Duration,

@@ -1,9 +1,8 @@
-//! Where keys go: pipelined commands, every reply looked at.
+//! Sends keys to the target cluster in pipelined batches, and checks every reply.
 //!
-//! Keys are sent in batches, and a batch is done when each of its commands has its reply. What was not
-//! confirmed is sent again, from the first such command on and in the same order: setting the same
-//! value may be done twice (`-UNCERTAIN`, a connection that broke), and a later value of the same key
-//! must not be followed by an earlier one.
+//! After `-UNCERTAIN` or a lost connection, the batch is resent from the first unconfirmed command.
+//! Setting a value twice is harmless, and keeping the order ensures that the last value of a key
+//! wins.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -26,47 +25,48 @@ use crate::{
 const BATCH_KEYS_MAX: usize = 1000;
 /// Bytes of one batch, not counting the last key.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// How long a reply may take: longer than a node waits for a quorum, so that it can say so.
+/// The reply timeout. It exceeds a node's default `request-timeout`, so that the node's error
+/// arrives first.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long to wait before what was refused for the moment is sent again.
+/// The delay before a temporary failure is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Why a key is not imported with `--keep`.
 const EXISTS: &str = "it exists, and is kept";
 
-/// What becomes of keys that exist.
+/// The policy for keys that already exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Existing {
-    /// There must be none: a database that holds keys is not imported into.
+    /// Refuse to import into a database that holds keys.
     Refuse,
-    /// They get the imported value.
+    /// Overwrite them.
     Replace,
-    /// They stay.
+    /// Leave them unchanged.
     Keep,
 }
 
-/// A key on its way.
+/// An unconfirmed key.
 struct Pending {
     record: Record,
-    /// Whether it was sent before, and may have arrived.
+    /// True if an earlier attempt may have taken effect.
     may_be_done: bool,
 }
 
-/// What a reply says.
+/// The meaning of a reply.
 enum Outcome {
     Done,
     /// The key exists and shall be kept.
     Exists,
-    /// For the moment only.
+    /// A temporary failure.
     Again(String),
     Failed(String),
 }
 
-/// What has come of a command that was sent on its own.
+/// The result of a command sent outside a batch.
 pub(crate) enum Answer {
     /// A reply that is no error.
     Reply(Value),
-    /// An error that no attempt will change.
+    /// A permanent error.
     Refused(String),
 }
 
@@ -74,22 +74,21 @@ pub(crate) enum Answer {
 pub(crate) struct Target {
     cluster: Cluster,
     existing: Existing,
-    /// How long nothing may be confirmed before the import is given up.
+    /// The import fails after this long without progress.
     patience: Duration,
-    /// Keys for each second, if they are limited.
+    /// The limit in keys per second.
     rate: Option<u32>,
     started: Instant,
-    /// What the cluster's clock said, and when.
+    /// The cluster's time, and when it was read.
     clock: Option<(i64, Instant)>,
     /// Keys of one database, in the order in which they came.
     pending: VecDeque<Pending>,
     pending_bytes: usize,
     /// Databases that the cluster does not have.
     missing: BTreeSet<u32>,
-    /// A number that other imports do not have, for names of temporary keys, and how many names were tried.
+    /// A number unique to this import, for naming temporary keys.
     run: u128,
     names_given: u64,
-    /// What has become of all keys so far.
     pub(crate) tally: Tally,
 }
 
@@ -117,7 +116,8 @@ impl Target {
         }
     }
 
-    /// Looks whether these databases exist and, where keys that exist are not provided for, are empty.
+    /// Checks that the databases exist, and that they are empty unless `--keep` or `--replace` was
+    /// given.
     pub(crate) fn prepare(&mut self, databases: &BTreeSet<u32>) -> Result<(), Failure> {
         for database in databases {
             let connection = connect(&mut self.cluster, self.patience)?;
@@ -173,8 +173,8 @@ impl Target {
         run_id(connect(&mut self.cluster, self.patience)?).map_err(Failure::running)
     }
 
-    /// Milliseconds since 1970 by the cluster's clock, by which keys expire: whatever the clock of this
-    /// machine says, no key is lost by it. Only if the cluster does not tell, this machine's clock.
+    /// Returns the cluster's time in Unix milliseconds, so that a wrong local clock loses no keys.
+    /// Falls back to the local clock if the cluster reports none.
     pub(crate) fn now_ms(&self) -> i64 {
         self.cluster_now_ms().unwrap_or_else(own_now_ms)
     }
@@ -185,7 +185,6 @@ impl Target {
         told_ms.checked_add(since_ms)
     }
 
-    /// What becomes of keys that exist.
     pub(crate) fn existing(&self) -> Existing {
         self.existing
     }
@@ -202,14 +201,14 @@ impl Target {
             self.tally.skip_for(&reason);
             return false;
         }
-        // A key lives up to its last millisecond, not through it.
+        // A key counts as expired at its expiry time.
         let now_ms = self.cluster_now_ms();
         let is_expired = now_ms.is_some_and(|now_ms| expires_at_ms.is_some_and(|at| at <= now_ms));
         self.tally.expired += u64::from(is_expired);
         !is_expired
     }
 
-    /// Makes a database that of all commands that follow.
+    /// Selects the database for the following commands.
     pub(crate) fn select(&mut self, database: u32) -> Result<(), Failure> {
         if database != self.cluster.login().database {
             self.flush()?;
@@ -232,7 +231,7 @@ impl Target {
         }
     }
 
-    /// Sends a command on its own until it has an answer, behind all that is pending. It may take effect twice.
+    /// Sends one command and retries until it has an answer. It may take effect twice.
     pub(crate) fn insist(&mut self, words: &[&[u8]]) -> Result<Answer, Failure> {
         let started = Instant::now();
         loop {
@@ -267,7 +266,7 @@ impl Target {
         ))
     }
 
-    /// Takes a key. It is sent when there are enough, or at the next flush.
+    /// Queues a key, and sends the batch when it is full.
     pub(crate) fn put(&mut self, record: Record) -> Result<(), Failure> {
         if !self.admits(record.database, record.expires_at_ms) {
             return Ok(());
@@ -288,7 +287,7 @@ impl Target {
         Ok(())
     }
 
-    /// Sends what is there and waits until all of it is settled.
+    /// Sends all pending keys and waits for their outcomes.
     pub(crate) fn flush(&mut self) -> Result<(), Failure> {
         let mut progress_at = Instant::now();
         while !self.pending.is_empty() {
@@ -322,8 +321,8 @@ impl Target {
         }
     }
 
-    /// Sends all that is pending once. What is settled is no longer pending; the answer is that of the
-    /// first command that must be sent again.
+    /// Sends the pending keys once and removes the settled ones. Returns the first temporary error,
+    /// if any.
     fn send_batch(&mut self) -> Result<Option<String>, ClientError> {
         let connection = self.cluster.connect(self.patience)?;
         let mut requests = Vec::new();
@@ -345,7 +344,7 @@ impl Target {
         for asks_for_old in asks_for_old {
             let reply = receive(connection)?;
             if hindrance.is_some() {
-                // It comes behind one that is sent again, and goes with it.
+                // An earlier command must be resent, so this one is too.
                 continue;
             }
             let record = &self
@@ -386,8 +385,8 @@ fn encode(out: &mut Vec<u8>, pending: &Pending, existing: Existing) {
     }
 }
 
-/// Sets a string. With `--keep` it does not touch one that exists, and when it is sent again it asks for what is there
-/// (`NX` with `GET` is Redis 7.0's): that may be its own doing.
+/// Encodes a SET. With `--keep`, a retry also uses `GET`, to recognize a value that the first
+/// attempt wrote.
 fn encode_set(out: &mut Vec<u8>, pending: &Pending, value: &[u8], existing: Existing) {
     let record = &pending.record;
     let expiry = record.expires_at_ms.map(|at| at.to_string());
@@ -419,7 +418,7 @@ fn outcome(reply: &Value, record: &Record, asks_for_old: bool) -> Outcome {
     refusal(reply)
 }
 
-/// Tells an error that will pass from others.
+/// Distinguishes temporary from permanent errors.
 fn refusal(reply: &Value) -> Outcome {
     let text = error_text(reply);
     let code = text.split(' ').next().unwrap_or_default();
@@ -452,7 +451,7 @@ fn ask(connection: &mut Connection, words: &[&str]) -> Result<Value, Failure> {
         .map_err(Failure::running)
 }
 
-/// The next reply; pushes answer nothing.
+/// Returns the next reply, skipping pushes.
 fn receive(connection: &mut Connection) -> Result<Value, ClientError> {
     loop {
         let value = connection.receive(Some(REPLY_TIMEOUT), None)?;
@@ -462,7 +461,7 @@ fn receive(connection: &mut Connection) -> Result<Value, ClientError> {
     }
 }
 
-/// What a server calls itself; it changes with every start.
+/// Returns a server's `run_id`, which changes at every start.
 pub(crate) fn run_id(connection: &mut Connection) -> Result<Option<String>, ClientError> {
     let info = connection.call(&["INFO", "server"], REPLY_TIMEOUT)?;
     let text = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
@@ -492,7 +491,7 @@ fn time_ms(reply: &Value) -> Option<i64> {
         .checked_add(number(micros)? / 1000)
 }
 
-/// The time to the nanosecond, and the process.
+/// Combines the time in nanoseconds with the process id.
 fn run_number() -> u128 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let time = since.map_or(0, |since| since.as_nanos());

@@ -1,8 +1,8 @@
-//! A key on its way into the cluster: in one command, or in pieces if its value is large.
+//! Uploads one key, in a single command or in pieces.
 //!
-//! Pieces go to a temporary key, which gets the name of the key when all are there. So nobody sees a part of a value,
-//! and an import that ended early leaves none behind: a temporary key expires. Each piece says how many elements must
-//! be there, so a copy that was thought to be lost, and arrives late, changes nothing.
+//! Pieces go to a temporary key, which is renamed at the end, so no client sees a partial value.
+//! The temporary key expires if the import is aborted. Each piece states the expected element
+//! count, so a late duplicate changes nothing.
 
 use rdb::{Element, Kind};
 use resp::Value;
@@ -26,7 +26,7 @@ pub(crate) struct Upload<'t> {
     state: State,
 }
 
-/// What has become of an upload.
+/// The state of an upload.
 enum State {
     /// Nothing was sent yet.
     Gathering,
@@ -171,7 +171,7 @@ impl<'t> Upload<'t> {
         Ok(true)
     }
 
-    /// Makes the temporary key the one that was meant.
+    /// Renames the temporary key to its final name.
     fn give_name(self) -> Result<(), Failure> {
         let State::InPieces {
             temporary,

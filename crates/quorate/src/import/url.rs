@@ -1,4 +1,4 @@
-//! Where a running Redis is: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]`.
+//! Parses a source URL: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]`.
 
 use std::str::FromStr;
 
@@ -7,7 +7,7 @@ use server::config::Address;
 /// Port of a Redis that names none.
 const DEFAULT_PORT: u16 = 6379;
 
-/// A running Redis, and who to be to it.
+/// The address and credentials of a Redis.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct RedisUrl {
     pub(crate) address: Address,
@@ -43,7 +43,7 @@ impl FromStr for RedisUrl {
         };
         let (user, password) = match login.map(|login| login.split_once(':')) {
             Some(Some((user, password))) => (Some(user), Some(password)),
-            // As redis-cli: what stands alone is the password.
+            // As in `redis-cli`, text without a colon is the password.
             Some(None) => (None, login),
             None => (None, None),
         };

@@ -1,4 +1,4 @@
-//! When two replies are equal.
+//! Rules for comparing replies.
 
 use resp::Value;
 
@@ -7,17 +7,16 @@ use resp::Value;
 pub enum Mode {
     /// Byte for byte.
     Exact,
-    /// Numbers that may differ by what the clock did meanwhile; negative ones may not.
+    /// Numbers may differ by this much, because time passes. Negative numbers must match.
     Clock(i64),
     /// The same elements in any order.
     Unordered,
-    /// Replies of one type: their contents cannot be equal.
+    /// Only the types must match.
     Kind,
-    /// As exact; where both are arrays, the caller compares element by element, each in the mode of its command.
+    /// Like `Exact`, but the caller compares arrays element by element, each in its command's mode.
     Transaction,
 }
 
-/// The mode of a command.
 pub fn mode(command: &[Vec<u8>]) -> Mode {
     let word = |index: usize| {
         let word = command.get(index).map(|word| word.to_ascii_lowercase());
@@ -37,7 +36,7 @@ pub fn mode(command: &[Vec<u8>]) -> Mode {
         ("client", "id") | ("memory", "usage") | ("acl", "genpass" | "log") => Mode::Kind,
         // Cursors and the order of keys are each server's own; whole scans are compared elsewhere.
         ("scan", _) => Mode::Kind,
-        // How long commands took.
+        // These replies depend on execution time.
         ("slowlog", "get" | "len") | ("latency", "histogram") => Mode::Kind,
         ("exec", _) => Mode::Transaction,
         _ => Mode::Exact,
@@ -47,7 +46,6 @@ pub fn mode(command: &[Vec<u8>]) -> Mode {
 /// A reply as a value and as it was sent.
 pub type Reply = (Value, Vec<u8>);
 
-/// Whether two replies are equal in a mode.
 pub fn are_equal(mode: Mode, left: &Reply, right: &Reply) -> bool {
     match (mode, &left.0, &right.0) {
         (Mode::Clock(tolerance), Value::Integer(left), Value::Integer(right)) => {
@@ -71,7 +69,7 @@ pub fn sorted(values: &[Value]) -> Vec<Vec<u8>> {
     sorted
 }
 
-/// Bytes as they can be read and typed.
+/// Escapes and truncates bytes for display.
 pub fn show(bytes: &[u8]) -> String {
     const SHOWN_MAX: usize = 400;
     let shown = &bytes[..bytes.len().min(SHOWN_MAX)];

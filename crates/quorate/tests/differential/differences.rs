@@ -1,17 +1,17 @@
-//! The differences that are intended: `differences.toml` beside this file.
+//! Loads the intended differences from `differences.toml`.
 
 use crate::compare::{show, show_command};
 use crate::generator::Command;
 
 /// One intended difference.
 pub struct Difference {
-    /// The first words of the commands that it is about, or all words if `$` is the last.
+    /// A prefix of the command's words. A final `$` requires an exact match.
     command: Vec<String>,
-    /// How Redis's reply begins, as bytes on the wire; empty if it does not matter.
+    /// A prefix of Redis's encoded reply. Empty matches anything.
     redis: String,
-    /// How our reply begins.
+    /// A prefix of our reply.
     quorate: String,
-    /// Commands on one connection, the last of which shows it.
+    /// Commands for one connection. The last one shows the difference.
     pub example: Vec<Command>,
     /// Bytes that show it, instead of commands.
     pub raw: Option<Vec<u8>>,
@@ -28,7 +28,7 @@ impl Differences {
         Differences(entries.iter().map(Difference::read).collect())
     }
 
-    /// Whether a difference is intended.
+    /// Returns true if the difference is intended.
     pub fn allow(&self, command: &[Vec<u8>], redis: &[u8], quorate: &[u8]) -> bool {
         self.0
             .iter()
@@ -63,7 +63,7 @@ impl Difference {
         }
     }
 
-    /// Fails if this is no difference, or another one.
+    /// Fails unless the replies differ as described.
     pub fn check(&self, is_different: bool, redis: &[u8], quorate: &[u8]) {
         let example = match &self.raw {
             Some(raw) => show(raw),

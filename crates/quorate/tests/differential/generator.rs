@@ -1,7 +1,7 @@
-//! Commands drawn from a seed, so that any run can be repeated.
+//! Generates commands reproducibly from a seed.
 //!
-//! Few keys and many commands: almost every command meets the traces of others. Times to live are so far
-//! apart (see [`Generator::seconds`]) that neither the speed of a server nor its clock decides an answer.
+//! There are few keys, so most commands interact. TTLs are far apart (see [`Generator::seconds`]),
+//! so replies do not depend on a server's speed or clock.
 
 mod lists;
 
@@ -43,7 +43,7 @@ macro_rules! command {
 }
 pub(crate) use command;
 
-/// Integers, and what looks like one. The positive ones are no time to live that ends during a test.
+/// Valid and almost valid integers. As TTLs, the positive ones outlast the test.
 const NUMBERS: &[&str] = &[
     "0",
     "-1",
@@ -74,7 +74,7 @@ const NUMBERS: &[&str] = &[
     "99999999999999999999999",
 ];
 
-/// Floating point numbers, and what looks like one.
+/// Valid and almost valid floats.
 const FLOATS: &[&str] = &[
     "0",
     "1",
@@ -292,7 +292,7 @@ impl Generator {
         }
     }
 
-    /// A time to live unlike all others by more than a test takes.
+    /// Returns a TTL that differs from all others by more than the test's duration.
     fn seconds(&mut self) -> u64 {
         self.times += 1;
         1000 * (1 + (self.times * 7919) % 30_011)
@@ -445,7 +445,7 @@ impl Generator {
         }
     }
 
-    /// Mostly a bit near the start: no string of many megabytes.
+    /// Returns a mostly small offset, to avoid huge strings.
     fn bit_offset(&mut self) -> Vec<u8> {
         match self.random.below(10) {
             0 => self.number_unless_large(),
@@ -454,7 +454,7 @@ impl Generator {
         }
     }
 
-    /// None, one or both ends, and perhaps what they count.
+    /// Returns zero to two range bounds and sometimes a unit.
     fn bit_range(&mut self) -> Vec<Vec<u8>> {
         let units = ["BIT", "bit", "BYTE", "byte", "bogus"];
         let count = self.random.below(4);
@@ -524,7 +524,7 @@ impl Generator {
         }
     }
 
-    /// A number that makes no string of many megabytes when it is an offset.
+    /// Returns a number that is safe to use as a string offset.
     fn number_unless_large(&mut self) -> Vec<u8> {
         let number = self.number();
         if number.starts_with(b"100000") || number.starts_with(b"250000") {

@@ -1,9 +1,9 @@
-//! The same commands to Redis 7.0 and to a Quorate node: replies equal byte for byte.
+//! Sends the same commands to Redis 7.0 and Quorate, and compares the replies byte for byte.
 //!
-//! Runs when `redis-server` is in the PATH, and says that it was skipped otherwise. Each test draws its commands from a
-//! seed, the same at every run; other numbers in `QUORATE_DIFFERENTIAL_SEED` and `QUORATE_DIFFERENTIAL_COMMANDS` search
-//! elsewhere and for longer. The few differences that are meant are in `differences.toml`, each with its reason; one
-//! that no longer differs fails the test as well.
+//! The tests are skipped with a message unless `redis-server` is in the PATH. They use a fixed
+//! seed. Set `QUORATE_DIFFERENTIAL_SEED` and `QUORATE_DIFFERENTIAL_COMMANDS` to search further.
+//! `differences.toml` lists the intended differences with reasons, and an outdated entry fails the
+//! test.
 
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
@@ -28,10 +28,10 @@ use kv::CommandSpec;
 use pair::{PairConnection, Servers};
 use resp::Value;
 
-/// What the commands are drawn from, if the environment does not say otherwise.
+/// The default seed.
 const SEED: u64 = 1;
 
-/// Commands of the generated test, if the environment does not say otherwise.
+/// The default number of generated commands.
 const COMMANDS: usize = 60_000;
 
 /// Commands that are sent before replies are read, at most.
@@ -64,7 +64,8 @@ struct Report {
     intended: Differences,
     names: BTreeSet<String>,
     lines: Vec<String>,
-    /// What led to the first difference, if `QUORATE_DIFFERENTIAL_TRACE` names a file for it.
+    /// The commands before the first difference, for the file named by
+    /// `QUORATE_DIFFERENTIAL_TRACE`.
     history: Vec<String>,
 }
 
@@ -297,7 +298,7 @@ fn compare_contents(servers: &Servers, generator: &mut Generator, report: &mut R
     }
 }
 
-/// Commands that would stop a server, stop its answers, or are for a connection of their own.
+/// Commands that would stop a server, suppress its replies or take over the connection.
 const DANGEROUS: &[&str] = &[
     "shutdown",
     "debug",
@@ -481,12 +482,12 @@ fn pubsub_command(random: &mut Random) -> Command {
     }
 }
 
-/// What must be equal of the frames that a command caused. Redis keeps subscriptions in a hash table with a random
-/// seed, so the order of frames for one message, or for "all my channels", is not part of the answer.
+/// Normalises a command's frames for comparison. Redis stores subscriptions in random order, so the
+/// order of frames for one message or for all channels is ignored.
 fn normalised(command: &Command, frames: &[compare::Reply]) -> Vec<Vec<u8>> {
     let unsubscribes_all = command.len() == 1 && command[0].ends_with(b"UNSUBSCRIBE");
     if unsubscribes_all {
-        // The names in any order, the counts in theirs.
+        // Ignore the order of names, but not of counts.
         let of = |index: usize| -> Vec<Value> {
             let pick =
                 |(frame, _): &compare::Reply| frame.as_slice().map(|parts| parts[index].clone());
@@ -507,7 +508,7 @@ fn normalised(command: &Command, frames: &[compare::Reply]) -> Vec<Vec<u8>> {
     bytes
 }
 
-/// Bytes that are no request, or barely one.
+/// Malformed and borderline requests.
 const RAW: &[&[u8]] = &[
     b"PING\r\n",
     b"PING\n",
@@ -633,7 +634,7 @@ fn raw_bytes_get_equal_answers_and_ends() {
     report.finish();
 }
 
-/// Replies of HELLO without what names the server, its version, the connection and the mode.
+/// Removes the server name, version, connection id and mode from HELLO replies.
 fn without_version(bytes: &[u8]) -> Vec<u8> {
     let mut rest = bytes;
     let mut kept = Vec::new();
@@ -648,8 +649,8 @@ fn without_version(bytes: &[u8]) -> Vec<u8> {
     kept
 }
 
-/// Whether bytes that can become no request any more are refused here, while Redis waits for more and
-/// so says nothing when the stream ends. `differences.toml` lists the cases.
+/// Returns true if Quorate refused invalid input while Redis still waited for more.
+/// `differences.toml` lists the cases.
 fn refuses_sooner(redis: &[u8], quorate: &[u8]) -> bool {
     let more = quorate.strip_prefix(redis).unwrap_or_default();
     let refusal = more
@@ -661,8 +662,7 @@ fn refuses_sooner(redis: &[u8], quorate: &[u8]) -> bool {
     refusal.starts_with(b"-ERR Protocol error: ") && !refusal.contains(&b'\n')
 }
 
-/// Whether a change of letters has made the name of a command that only Redis has, as SCARD of
-/// DISCARD.
+/// Returns true if a mutation produced the name of a command that only Redis has.
 fn spells_another_command(redis: &[u8], quorate: &[u8]) -> bool {
     let lines = |bytes| <[u8]>::split(bytes, |byte| *byte == b'\n');
     let differing = lines(redis)
@@ -671,7 +671,7 @@ fn spells_another_command(redis: &[u8], quorate: &[u8]) -> bool {
     differing.is_some_and(|(_, line)| line.starts_with(b"-ERR unknown command"))
 }
 
-/// Whether a header is longer than any number, which is refused in other words. Listed, too.
+/// Returns true if a header is longer than any number. The error texts then differ intentionally.
 fn has_long_header(input: &[u8]) -> bool {
     const NUMBER_MAX: usize = 20;
     input.split(|byte| *byte == b'\r').any(|line| {
@@ -680,8 +680,8 @@ fn has_long_header(input: &[u8]) -> bool {
     })
 }
 
-/// Whether a request was refused for announcing more arguments than are taken here, of which Redis waits
-/// for the first, or finds fault with it. Listed, too.
+/// Returns true if Quorate refused an argument count that Redis accepts. This difference is
+/// intended.
 fn counts_too_many(input: &[u8], quorate: &[u8]) -> bool {
     let announces = |line: &[u8]| {
         let count = line.trim_ascii_start().strip_prefix(b"*")?;

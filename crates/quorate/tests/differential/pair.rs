@@ -22,7 +22,7 @@ pub struct Redis {
 }
 
 impl Redis {
-    /// `None`, and a word why, where there is no Redis 7.0.
+    /// Prints a reason and returns `None` if Redis 7.0 is not installed.
     pub fn start(settings: &[&str]) -> Option<Redis> {
         let version = Process::new("redis-server").arg("--version").output();
         let version = version.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
@@ -86,7 +86,7 @@ pub struct Servers {
 }
 
 impl Servers {
-    /// `None`, and a word why, where there is no Redis 7.0.
+    /// Prints a reason and returns `None` if Redis 7.0 is not installed.
     pub fn start() -> Option<Servers> {
         let redis = Redis::start(&[])?;
         let quorate = Cluster::start(&Plan::of(1));
@@ -227,7 +227,7 @@ impl Side {
     }
 }
 
-/// Repeats until done, and not for ever.
+/// Repeats until done, with a timeout.
 fn poll_bounded(mut is_done: impl FnMut() -> bool) {
     let started = std::time::Instant::now();
     while !is_done() {

@@ -1,4 +1,4 @@
-//! CLIENT REPLY: what it silences, and what is said all the same.
+//! Compares which replies CLIENT REPLY suppresses.
 
 use crate::generator::Random;
 use crate::harness::alone;
@@ -67,7 +67,7 @@ fn client_reply_silences_what_it_does_in_redis_and_no_confirmation() {
             let (redis, quorate) = servers.raw(&input, &mut random);
             let (redis, quorate) = (without_version(&redis), without_version(&quorate));
             if redis != quorate {
-                // A name for each, or only the first of them would be told.
+                // Use distinct names, because the report keeps one difference per name.
                 let name = vec![commands.clone().into_bytes(), protocol.into()];
                 report.add("raw", &name, &redis, &quorate);
             }

@@ -1,4 +1,4 @@
-//! A connection that hides nothing: what the server sends, when it sends it, and every error.
+//! A minimal client connection that exposes every reply and error.
 
 use std::{
     io::{self, ErrorKind, Read, Write},
@@ -54,7 +54,6 @@ impl Connection {
         reply
     }
 
-    /// Sends bytes.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes)
     }

@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-/// A small file system of its own, gone when dropped. `None` where one may not be made.
+/// A small temporary file system, unmounted on drop.
 pub struct SmallDisk {
     pub path: PathBuf,
 }
@@ -54,7 +54,7 @@ impl SmallDisk {
         }
     }
 
-    /// Takes all space but this.
+    /// Fills the disk except for `bytes_left`.
     pub fn fill(&self, bytes_left: u64) {
         let filler = fs::File::create(self.path.join("filler")).expect("a file");
         let free = rustix::fs::statvfs(&self.path).expect("the size of a file system");
@@ -68,8 +68,7 @@ impl SmallDisk {
         .expect("the space is there");
     }
 
-    /// Takes what is free now, beside what it has taken before. Who uses the disk may be faster, and
-    /// have it.
+    /// Also takes the space freed since the last fill. A node may use it first.
     pub fn fill_on(&self) {
         let path = self.path.join("filler");
         let mut options = fs::File::options();
@@ -88,7 +87,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Lazily: a node that a failed test has left may still run.
+        // Unmount lazily, because a failed test may have left a node running.
         let _ = Command::new("umount").arg("-l").arg(&self.path).output();
     }
 }

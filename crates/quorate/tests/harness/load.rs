@@ -1,4 +1,4 @@
-//! Clients that write and read while something goes wrong, and know afterwards what must be true.
+//! Clients that generate load during faults and record the results for checking.
 
 use std::{
     io,
@@ -17,15 +17,15 @@ use super::connection::{Connection, encode, text};
 /// Shared by the clients of one test.
 #[derive(Default)]
 pub struct Shared {
-    /// The clients shall stop after the reply they wait for.
+    /// Tells the clients to stop after their pending replies.
     is_over: AtomicBool,
-    /// Replies of all clients, for "it goes on".
+    /// The total number of replies.
     progress: AtomicU64,
-    /// The highest value of the counter that was acknowledged: what a read that starts now must see.
+    /// The highest acknowledged counter value. A read that starts now must see at least this.
     floor: AtomicI64,
 }
 
-/// What a client has seen.
+/// The results that one client observed.
 #[derive(Debug, Default)]
 pub struct Seen {
     /// Commands that were acknowledged.
@@ -36,13 +36,13 @@ pub struct Seen {
     pub refused: u64,
     /// Every error and every lost connection.
     pub errors: Vec<String>,
-    /// What the client was told of each acknowledged command.
+    /// The replies to acknowledged commands.
     pub records: Vec<Record>,
     /// The longest time between two replies.
     pub longest_pause: Duration,
 }
 
-/// A token that was appended, and how long the value was with it.
+/// An appended token and the resulting length of the value.
 #[derive(Debug, Clone)]
 pub struct Record {
     pub token: String,
@@ -55,7 +55,7 @@ pub struct Load {
     clients: Vec<JoinHandle<Seen>>,
 }
 
-/// What a client does again and again.
+/// The operation that a client repeats.
 #[derive(Debug, Clone)]
 pub enum Task {
     /// INCR of a counter, several in flight.
@@ -129,7 +129,7 @@ fn run(port: u16, task: &Task, shared: &Shared) -> Seen {
     seen
 }
 
-/// Until it is over or the connection is lost.
+/// Runs the task until the load stops or the connection is lost.
 fn drive(
     port: u16,
     task: &Task,

@@ -1,12 +1,10 @@
-//! A cluster of real processes, for tests that kill, stop and cut off nodes.
+//! A cluster of real processes, for tests that kill, freeze and partition nodes.
 //!
-//! The nodes are children of the test: `quorate serve` with flags that a person could have typed, data in a
-//! temporary directory, ports found free. What the tests do to them is what happens to processes: signals,
-//! lost links, full disks. Nothing of a cluster stays behind, whether its test passes, panics or is killed: nodes are killed when the
-//! cluster is dropped, and stop by themselves when the pipe from their parent closes.
+//! Each node is a child running `quorate serve`, with a temporary directory and free ports.
+//! Dropping the cluster kills the nodes. If the test itself is killed, they stop when its pipe
+//! closes.
 //!
-//! Nothing here sleeps to wait for something: [`poll`] looks until it is so, and fails the test after
-//! [`PATIENCE`].
+//! Use [`poll`] to wait for a condition. It fails the test after [`PATIENCE`].
 
 #![allow(
     dead_code,
@@ -41,22 +39,21 @@ pub use self::{
     proxy::Network,
 };
 
-/// No wait of a test is longer.
+/// The timeout for every wait.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// How often something that is waited for is looked at.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How often a cluster is started anew because a port was taken between finding and using it.
 const START_ATTEMPTS_MAX: usize = 5;
 
-/// Held by each test of a file while it runs: they compete for two cores and measure time.
+/// Runs the tests of a file one at a time, because they are sensitive to CPU contention.
 pub fn alone() -> MutexGuard<'static, ()> {
     static ALONE: Mutex<()> = Mutex::new(());
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Looks until there is something to see.
+/// Calls `look` until it returns a value.
 pub fn poll<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
@@ -71,12 +68,11 @@ pub fn poll<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// What a cluster is started with.
+/// The configuration of a test cluster.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// Number of nodes.
     pub nodes: usize,
-    /// Whether a [`Network`] stands between the nodes.
+    /// If true, peer traffic passes through a [`Network`].
     pub is_proxied: bool,
     /// Settings of all nodes, beside those that the cluster chooses.
     pub settings: Vec<(&'static str, String)>,
@@ -207,17 +203,14 @@ impl Cluster {
         id
     }
 
-    /// The node with this id.
     pub fn node(&self, id: usize) -> &Node {
         &self.nodes[id - 1]
     }
 
-    /// The node with this id.
     pub fn node_mut(&mut self, id: usize) -> &mut Node {
         &mut self.nodes[id - 1]
     }
 
-    /// All ids.
     pub fn ids(&self) -> Vec<usize> {
         self.nodes.iter().map(|node| node.id).collect()
     }
@@ -230,7 +223,7 @@ impl Cluster {
             .collect()
     }
 
-    /// Waits until all running nodes follow one leader that knows itself to be it.
+    /// Waits until all running nodes agree on a leader.
     pub fn leader(&self) -> usize {
         self.leader_among(&self.ids())
     }

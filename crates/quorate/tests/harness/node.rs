@@ -16,7 +16,7 @@ use super::connection::{Connection, text};
 /// Lines of a node's log that a failed test prints.
 const LOG_LINES_MAX: usize = 60;
 
-/// How long a node may take to say what it is; one that is stopped says nothing.
+/// The timeout for INFO. A frozen node never answers.
 const INFO_PATIENCE: Duration = Duration::from_millis(500);
 
 /// How long a node may take to serve a read before it is asked again.
@@ -42,7 +42,7 @@ pub struct Exit {
     pub stderr: String,
 }
 
-/// What INFO says of a node's part in the cluster.
+/// The node's Raft state from INFO.
 #[derive(Debug, Clone)]
 pub struct Info {
     pub node: usize,
@@ -73,7 +73,6 @@ impl Node {
         }
     }
 
-    /// Starts the process.
     pub fn start(&mut self) {
         assert!(self.child.is_none(), "node {} runs already", self.id);
         let log = OpenOptions::new().create(true).append(true).open(&self.log);
@@ -121,7 +120,7 @@ impl Node {
         self.data_dir = path.to_owned();
     }
 
-    /// What it is started with, beside its address and its directory.
+    /// Returns the settings, except for the address and directory.
     pub fn settings(&self) -> &[(&'static str, String)] {
         &self.settings
     }
@@ -199,7 +198,7 @@ impl Node {
         reply.unwrap_or_else(|error| panic!("node {}: {command:?}: {error}", self.id))
     }
 
-    /// Whether it serves reads now.
+    /// Returns true if the node serves reads.
     pub fn is_ready(&self) -> bool {
         let read = || {
             let mut connection = Connection::open(self.port)?;
@@ -209,7 +208,7 @@ impl Node {
         matches!(read(), Ok(Value::Integer(_)))
     }
 
-    /// What INFO says, if it answers.
+    /// Returns `None` if the node does not answer.
     pub fn info(&self) -> Option<Info> {
         let mut connection = Connection::open(self.port).ok()?;
         connection.set_patience(INFO_PATIENCE);
@@ -217,7 +216,7 @@ impl Node {
         Info::parse(&text(&reply))
     }
 
-    /// What all its runs have logged.
+    /// Returns the log output of all its runs.
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }

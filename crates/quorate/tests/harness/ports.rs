@@ -1,4 +1,4 @@
-//! Ports that nobody uses.
+//! Finds free ports.
 
 use std::{
     collections::BTreeSet,
@@ -7,8 +7,8 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// Where ports are looked for: below those that kernels hand to outgoing connections, because such a connection may
-/// otherwise take the port of a node between its death and its restart.
+/// Below the ephemeral range, so that an outgoing connection cannot take a node's port while it
+/// restarts.
 const RANGE: std::ops::Range<u16> = 12_000..32_000;
 
 /// Finds ports of 127.0.0.1 that are free, different from all that this process was given before.

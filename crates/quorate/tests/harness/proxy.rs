@@ -1,9 +1,9 @@
-//! Links between nodes that can be cut.
+//! Proxies that can cut the links between nodes.
 //!
-//! Every node is reached through a proxy of its own, and the list of members names the proxies. A proxy
-//! learns who dials from the greeting, the first frame on a connection, so it can cut one direction
-//! between two nodes and leave all others alone. Bytes on a link that is cut are dropped, and a
-//! connection that has lost bytes is reset when its link heals: TCP would never let bytes go missing from the middle of a stream.
+//! Each node sits behind its own proxy, and the member list names the proxies. A proxy identifies
+//! the dialler from its greeting, so it can cut one direction between two nodes. A cut link drops
+//! bytes. When it heals, connections that lost bytes are reset, because TCP never leaves gaps in a
+//! stream.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,11 +17,10 @@ use std::{
     time::Duration,
 };
 
-/// How often a thread that waits for bytes looks whether it should end.
+/// The interval at which a waiting thread checks if it should stop.
 const TICK: Duration = Duration::from_millis(20);
 
-/// Connections in both directions between a node that dials and one that accepts carry messages one way and
-/// acknowledgements the other, so a cut names who cannot hear whom.
+/// A (sender, receiver) pair. It covers both connections between the two nodes.
 type Link = (usize, usize);
 
 /// The links of a cluster.
@@ -141,7 +140,8 @@ fn accept_all(listener: &TcpListener, node: usize, target: u16, state: &Arc<Stat
         match listener.accept() {
             Ok((dialler, _)) => {
                 number += 1000;
-                // A refused connection is passed on: its dialler must learn that the process is gone.
+                // If the node refuses the connection, close the dialler's too, so it learns that
+                // the process is gone.
                 if let Ok(acceptor) = TcpStream::connect(("127.0.0.1", target)) {
                     relay(dialler, acceptor, number, node, state);
                 }
@@ -199,7 +199,7 @@ fn forward(
         };
         let mut passing = &chunk[..count];
         if is_forth && pair.link.is_none() {
-            // Held back until it is known who speaks.
+            // Buffer the bytes until the dialler is identified.
             greeting.extend_from_slice(passing);
             match dialler_of(&greeting) {
                 Some(dialler) => pair.link = Some((dialler, node)),

@@ -1,4 +1,4 @@
-//! How many operations the clients of a test may do: what bounds a test is a count, and no time.
+//! Bounds a test by its number of operations instead of by time.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
@@ -23,7 +23,7 @@ struct State {
 pub struct OverWhenDropped<'a>(&'a Quota);
 
 impl Quota {
-    /// Waits until there is an operation to do. Its number, or `None` if all is over.
+    /// Waits for a granted operation and returns its number, or `None` when the test is over.
     pub fn begin(&self) -> Option<u64> {
         let state = self.changed.wait_while(self.lock(), |state| {
             !state.is_over && state.begun == state.granted
@@ -36,13 +36,12 @@ impl Quota {
         Some(state.begun - 1)
     }
 
-    /// An operation has ended.
     pub fn end(&self) {
         self.lock().ended += 1;
         self.changed.notify_all();
     }
 
-    /// Grants operations, acts when a part of them has ended, and waits until all have.
+    /// Grants operations, calls `act` after some have finished, and waits for the rest.
     pub fn during(&self, operations: u64, act: impl FnOnce()) {
         let goal = {
             let mut state = self.lock();

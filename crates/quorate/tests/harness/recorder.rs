@@ -1,4 +1,4 @@
-//! Clients that write down what they ask and what they are told: a history for the checkers of `sim`.
+//! Clients that record a history for the checkers of `sim`.
 
 use std::{
     io,
@@ -46,7 +46,7 @@ impl Recorder {
         }
     }
 
-    /// What was written until now.
+    /// Returns the history so far.
     pub fn history(&self) -> History {
         self.write().history.clone()
     }
@@ -55,7 +55,7 @@ impl Recorder {
         self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Called with the lock held, so that times never fall.
+    /// Call this with the lock held, so that timestamps are ordered.
     fn now_us(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_micros()).expect("not so long")
     }
@@ -88,15 +88,15 @@ pub struct RecordedClient<'a> {
     recorder: &'a Recorder,
     ports: &'a [u16],
     patience: Duration,
-    /// Index of its node among the ports: it is the node's id less one.
+    /// An index into `ports`: the node's id minus one.
     place: usize,
-    /// The connection, and the process that it is in the history: what was asked on a connection that broke may
-    /// take effect after what is asked on the next one, and a process is somebody whose commands come in order.
+    /// The connection and its process number in the history. Each connection is a new process,
+    /// because a command on a broken connection may take effect after later ones.
     connection: Option<(u32, Connection)>,
 }
 
 impl<'a> RecordedClient<'a> {
-    /// A client that begins with one of the nodes, and waits so long for a reply.
+    /// Creates a client that starts at `ports[place]`, with a reply timeout of `patience`.
     pub fn new(
         recorder: &'a Recorder,
         ports: &'a [u16],
@@ -146,7 +146,7 @@ impl<'a> RecordedClient<'a> {
     }
 }
 
-/// Asks and is answered. An answer that the command cannot have is a bug, and ends the test.
+/// Sends commands and reads the result. Panics on an impossible reply.
 fn ask(connection: &mut Connection, commands: &[Command]) -> io::Result<Outcome> {
     let told = match commands {
         [command] => {

@@ -70,7 +70,7 @@ fn assert_imported(output: &Output, lines: &[&str]) {
 /// All keys of a server: by database and key, with type, elements and time of expiry.
 type Contents = BTreeMap<(u32, Vec<u8>), (String, Vec<String>, i64)>;
 
-/// Commands that read a whole value of each type. The order of the elements of some means nothing.
+/// Commands that read a whole value of each type. Some return elements in no particular order.
 const READS: [(&str, &[&str], bool); 6] = [
     ("string", &["GET"], false),
     ("list", &["LRANGE", "0", "-1"], false),
@@ -702,7 +702,7 @@ fn import_into(
 
 #[test]
 fn keys_expire_by_the_clock_of_the_cluster_and_not_by_this_one() {
-    // It expires a minute after 1970: long ago by this clock, and by that of the cluster not yet or just so.
+    // The key expires at second 60 of 1970. Only the cluster's clock decides if that has passed.
     for (cluster_s, expected) in [("00", "imported  1 key "), ("60", "expired   1 key")] {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("expiring.rdb");

@@ -18,7 +18,7 @@ pub(crate) struct Redis {
 }
 
 impl Redis {
-    /// `None`, and a word why, where there is none.
+    /// Prints a reason and returns `None` if Redis is not installed.
     pub(crate) fn start(settings: &[&str]) -> Option<Redis> {
         let found = Command::new("redis-server").arg("--version").output();
         if !found.is_ok_and(|output| output.status.success()) {

@@ -1,4 +1,4 @@
-//! What the tests of the binary share: running it, ports, and a server that says what it is told to.
+//! Shared test support: running the binary, ports and a mock server.
 
 #![allow(
     dead_code,
@@ -15,13 +15,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// No wait of a test is longer.
+/// The timeout for every wait.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// How long between two looks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What a process has left.
+/// The exit code and output of a process.
 #[derive(Debug)]
 pub struct Output {
     pub code: i32,
@@ -29,7 +28,7 @@ pub struct Output {
     pub stderr: String,
 }
 
-/// The binary, in an environment that says nothing to it.
+/// Returns a command for the binary, without inherited Quorate settings.
 pub fn quorate() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     for (name, _) in std::env::vars_os() {
@@ -52,7 +51,7 @@ pub fn output(command: &mut Command) -> Output {
     }
 }
 
-/// Runs a command to its end with something to read.
+/// Runs a command with `input` on its standard input.
 pub fn output_with_input(command: &mut Command, input: &str) -> Output {
     command
         .stdin(Stdio::piped())
@@ -72,8 +71,7 @@ pub fn output_with_input(command: &mut Command, input: &str) -> Output {
     }
 }
 
-/// Looks again and again until there is something, for a bounded time: the only sleep of these tests is
-/// between two looks. `None` if there never was.
+/// Polls until `look` returns a value. Returns `None` on timeout.
 fn look_for<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
     let started = Instant::now();
     loop {
@@ -85,7 +83,6 @@ fn look_for<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
     }
 }
 
-/// Waits until something is so.
 pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     let seen = look_for(|| is_so().then_some(()));
     assert!(seen.is_some(), "waited too long: {what}");
@@ -98,7 +95,7 @@ pub struct Running {
 }
 
 impl Running {
-    /// Starts a command and collects the lines it writes, of both kinds.
+    /// Starts a command and collects its standard output and standard error.
     pub fn start(command: &mut Command) -> Self {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("the binary runs");
@@ -115,7 +112,8 @@ impl Running {
         self.lines.lock().expect("no panic holds it").clone()
     }
 
-    /// Waits for a line with a text in it. It may come after the end: the line is read by a thread.
+    /// Waits for a line containing `text`. A thread reads the lines, so one may arrive after the
+    /// process exits.
     pub fn wait_for(&mut self, text: &str) -> String {
         let line = || self.lines().into_iter().find(|line| line.contains(text));
         look_for(line).unwrap_or_else(|| panic!("no {text:?} in {:#?}", self.lines()))

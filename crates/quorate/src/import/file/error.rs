@@ -1,4 +1,4 @@
-//! What can be wrong with an RDB file, and where.
+//! Errors in RDB files.
 
 use rdb::{Dialect, Malformed};
 
@@ -8,7 +8,6 @@ use rdb::{Dialect, Malformed};
 pub(crate) struct RdbError {
     /// Offset in the file of what is wrong.
     pub(crate) offset: u64,
-    /// What is wrong.
     pub(crate) damage: Damage,
 }
 
@@ -19,7 +18,7 @@ impl RdbError {
     }
 }
 
-/// What is wrong with a file.
+/// A kind of damage in an RDB file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Damage {
     /// It does not begin as an RDB file does.
@@ -40,7 +39,7 @@ pub(crate) enum Damage {
     /// The system cannot read it.
     #[error("cannot read the file: {0}")]
     Unreadable(String),
-    /// What stands in it is no value.
+    /// A value is malformed.
     #[error(transparent)]
     Value(Malformed),
     /// A type of value that no known version has.
@@ -62,9 +61,9 @@ pub(crate) enum Damage {
         "damaged: the checksum of the file is {stored:016x} and that of its bytes {actual:016x}"
     )]
     Checksum {
-        /// What the file says.
+        /// The checksum stored in the file.
         stored: u64,
-        /// What its bytes say.
+        /// The checksum computed from its bytes.
         actual: u64,
     },
     /// Something follows the end.

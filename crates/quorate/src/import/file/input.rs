@@ -15,11 +15,11 @@ pub(crate) struct Input<R> {
     /// Bytes of the whole file: no length in it may promise more.
     length: u64,
     buffer: Vec<u8>,
-    /// Where in the file the buffer's first byte is.
+    /// The file offset of the buffer's first byte.
     buffer_offset: u64,
-    /// What of the buffer is taken. Invariant: `summed <= taken <= buffer.len()`.
+    /// Bytes of the buffer consumed. Invariant: `summed <= taken <= buffer.len()`.
     taken: usize,
-    /// What of the buffer is in the sum.
+    /// Bytes of the buffer included in the checksum.
     summed: usize,
     sum: u64,
 }
@@ -38,7 +38,7 @@ impl<R: Read> Input<R> {
         }
     }
 
-    /// How many bytes are taken: the offset of the next one.
+    /// Returns the offset of the next byte.
     pub(crate) fn position(&self) -> u64 {
         self.buffer_offset + self.taken as u64
     }

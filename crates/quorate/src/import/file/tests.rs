@@ -37,7 +37,7 @@ impl Builder {
     }
 }
 
-/// What a file holds: keys by database and name, with their elements and the time at which they expire.
+/// A file's keys by database and name, with their elements and expiries.
 #[derive(Debug, PartialEq)]
 enum Seen {
     Key(u32, String, String, Option<i64>),

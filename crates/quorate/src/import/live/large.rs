@@ -14,7 +14,7 @@ const PAGE_BYTES: u64 = 1 << 20;
 /// Elements that are read at once.
 const PAGE_ELEMENTS_MAX: u64 = 10_000;
 
-/// Why a collection is not read to its end.
+/// The reason why reading a collection ended early.
 enum Stopped {
     /// It is not what it was.
     Changed(&'static str),
@@ -153,7 +153,7 @@ impl Source {
         Ok(())
     }
 
-    /// When fields expire. One that is gone by now has no time.
+    /// Fetches the expiries of fields. A deleted field has none.
     fn field_times(
         &mut self,
         database: u32,
@@ -217,7 +217,7 @@ impl Source {
     }
 }
 
-/// Why a payload is not read to its end.
+/// The reason why reading a payload ended early.
 enum Broken {
     Malformed,
     Failed(Failure),

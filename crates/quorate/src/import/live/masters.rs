@@ -21,7 +21,7 @@ struct Master {
 /// The servers that hold the keys between them: the source alone, or all masters of its cluster.
 pub(crate) struct Masters {
     pub(crate) sources: Vec<Source>,
-    /// Which master had which slots at first, if there are several.
+    /// The initial assignment of slots, if there are several masters.
     map: Option<Map>,
 }
 

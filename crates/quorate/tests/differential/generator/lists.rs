@@ -3,7 +3,7 @@
 use super::{Command, Generator, command};
 
 impl Generator {
-    /// A key that holds a list, if it is there and nobody has renamed another.
+    /// Returns a key that usually holds a list.
     fn list_key(&mut self) -> Vec<u8> {
         match self.random.below(10) {
             0 => self.key(),
@@ -11,7 +11,7 @@ impl Generator {
         }
     }
 
-    /// One of few, so that lists hold equal ones.
+    /// Picks from a few elements, so that lists contain duplicates.
     fn element(&mut self) -> Vec<u8> {
         match self.random.below(8) {
             0 => self.value(),
@@ -23,7 +23,6 @@ impl Generator {
         self.random.pick(&["LEFT", "RIGHT", "left", "Right"]).into()
     }
 
-    /// A command on lists.
     pub(super) fn list(&mut self) -> Command {
         let key = self.list_key();
         match self.random.below(24) {
