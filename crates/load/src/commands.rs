@@ -1,4 +1,4 @@
-//! What is sent: the commands of one connection, one after the other.
+//! Generates the commands of each connection.
 
 use crate::{keys::KeyChooser, options::Plan, random::Random};
 
@@ -6,11 +6,11 @@ use crate::{keys::KeyChooser, options::Plan, random::Random};
 pub(crate) const KEY_BYTES: usize = 16;
 /// The digits of a member.
 const MEMBER_BYTES: usize = 12;
-/// How much more random text there is than one value takes: so many different values.
+/// Extra bytes in the pool, which is also the number of distinct values.
 const POOL_SPARE_BYTES: usize = 64 << 10;
 /// Values are printable, 6 bits a byte, so that no server or disk can compress them by much.
 const ALPHABET: &[u8; 64] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz-_";
-/// The stream of random numbers that values are made of; connections have theirs by their number.
+/// The random stream for values. Each connection uses its own number as its stream.
 const POOL_STREAM: u64 = u64::MAX;
 
 /// Random text that values are cut from.
@@ -41,9 +41,8 @@ impl ValuePool {
 /// One command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Command<'a> {
-    /// The key.
     pub(crate) key: [u8; KEY_BYTES],
-    /// What is written, or `None` for a read.
+    /// The value to write, or `None` for a read.
     pub(crate) value: Option<&'a [u8]>,
     /// The number that stands for `{member}`.
     pub(crate) member: u64,
@@ -93,7 +92,7 @@ impl Commands {
         }
     }
 
-    /// Whether there are no more: never, but for a fill.
+    /// Returns true once a fill has written all keys. Other runs never run out.
     pub(crate) fn is_over(&self) -> bool {
         matches!(self.keys, Keys::InOrder { next, end, .. } if next >= end)
     }

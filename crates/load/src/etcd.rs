@@ -1,11 +1,10 @@
-//! Load by the protocol of etcd v3, through the `etcd-client` crate.
+//! Generates load for etcd v3 through the `etcd-client` crate.
 //!
-//! One thread, as for RESP. A connection is a client of its own, that is one HTTP/2 connection; what
-//! is in flight on it are so many requests at a time, which HTTP/2 carries side by side. A request
-//! that has its answer is followed by the next at once: there is no pipeline to wait for.
+//! Like the RESP driver, it uses one thread. Each connection carries several concurrent HTTP/2
+//! requests, and sends a new one as soon as any completes.
 //!
-//! In an open loop a second thread does nothing but say when a command is due, since the timers of
-//! tokio count whole milliseconds.
+//! In an open loop, a second thread announces when commands are due, because tokio's timers have
+//! only millisecond resolution.
 
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
@@ -29,7 +28,7 @@ use crate::{
 
 /// How long a node may take to answer at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// After a request that failed, so that a node that is down is not asked in a busy loop.
+/// The delay after a failed request, which avoids a busy loop against a dead node.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(20);
 /// The writes of one transaction when keys are filled in; etcd takes 128 by default.
 const FILL_WRITES: usize = 100;
@@ -43,14 +42,14 @@ pub(crate) fn run(plan: &Plan) -> Result<Run, String> {
     runtime.block_on(LocalSet::new().run_until(drive(plan)))
 }
 
-/// What all requests share.
+/// State shared by all workers.
 struct Shared {
     plan: Plan,
     clock: Clock,
     window: Window,
     pool: ValuePool,
     recorder: RefCell<Recorder>,
-    /// When commands are due, each told at its time; `None` in a closed loop.
+    /// Receives each command's due time when it arrives. `None` in a closed loop.
     due: Option<Mutex<UnboundedReceiver<u64>>>,
 }
 
@@ -138,7 +137,7 @@ fn announce(mut schedule: OpenLoop, clock: Clock) -> UnboundedReceiver<u64> {
 struct Worker {
     shared: Rc<Shared>,
     client: KvClient,
-    /// Those of the connection, which its workers take in turn.
+    /// The connection's commands, shared by its workers.
     commands: Rc<RefCell<Commands>>,
 }
 
@@ -179,8 +178,7 @@ impl Worker {
         }
     }
 
-    /// When the next command counts as begun: now, or when it was due, which is waited for. `None`
-    /// when there are no more.
+    /// Waits until the next command is due and returns its start time, or `None` at the end.
     async fn next_start(&self) -> Option<u64> {
         match &self.shared.due {
             None => {

@@ -1,4 +1,4 @@
-//! Which key comes next.
+//! Key distributions.
 
 use crate::random::Random;
 
@@ -19,7 +19,7 @@ pub(crate) struct KeyChooser {
 }
 
 impl KeyChooser {
-    /// Chooses among the keys from 0 up to `keys`, that left out.
+    /// Chooses among the keys `0..keys`.
     pub(crate) fn new(keys: u64, distribution: Distribution) -> KeyChooser {
         KeyChooser {
             keys,
@@ -97,7 +97,7 @@ impl Zipf {
     }
 
     fn integral_inverse(&self, area: f64) -> f64 {
-        // Rounding may carry a point over the end of what has a logarithm.
+        // Clamp, because rounding may leave the logarithm's domain.
         let scaled = (area * (1.0 - self.exponent)).max(-1.0);
         (ln1p_over(scaled) * area).exp()
     }
@@ -137,7 +137,7 @@ mod tests {
         counts
     }
 
-    /// Five standard deviations of a count that is expected to be so large, and the rounding.
+    /// Returns true if `count` is within five standard deviations of `expected`, plus rounding.
     fn is_near(count: u32, expected: f64) -> bool {
         (f64::from(count) - expected).abs() <= 5.0 * expected.sqrt() + 1.0
     }

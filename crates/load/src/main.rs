@@ -1,17 +1,15 @@
-//! `quorate-load`: how fast is a key-value store, and how long do its clients wait?
+//! `quorate-load`: measures the throughput and latency of a key-value store.
 //!
-//! It drives servers that speak RESP (Quorate, Redis) or the protocol of etcd v3 with the same
-//! commands, so that their figures can stand beside each other. What it reports is only worth
-//! something under three conditions, and most of the code is about them:
+//! It sends the same workload over RESP (Quorate, Redis) or etcd v3. The design has three goals:
 //!
-//! * It is not the bottleneck. One thread, one poll, one read and one write per connection and turn,
-//!   no allocation for a command ([`resp_client`]); its own CPU seconds are part of the report.
-//! * It asks a slow server as often as a fast one. In an open loop each command has its moment
-//!   beforehand ([`schedule`]), and what has no reply in the end counts as well ([`measure`]).
-//! * It can be repeated. A seed decides keys, values and the order of reads and writes on each
-//!   connection ([`commands`]).
+//! - The generator is not the bottleneck. It makes one read and one write per connection and turn,
+//!   and allocates nothing per command ([`resp_client`]). It reports its own CPU time.
+//! - A slow server gets as many requests as a fast one. An open loop fixes each command's time in
+//!   advance ([`schedule`]), and unanswered commands count too ([`measure`]).
+//! - Runs are repeatable. A seed determines each connection's keys, values and operations
+//!   ([`commands`]).
 //!
-//! What is left out: TLS, passwords, load from several machines.
+//! It does not support TLS, passwords or load from several machines.
 
 mod commands;
 #[cfg(feature = "etcd")]
@@ -96,7 +94,7 @@ fn refuse(error: &clap::Error) -> ExitCode {
 mod tests {
     use super::*;
 
-    /// The plan of a command line that is right.
+    /// Parses a valid command line.
     pub(crate) fn plan(flags: &[&str]) -> Plan {
         let words = std::iter::once(&"quorate-load").chain(flags);
         Flags::try_parse_from(words).unwrap().plan().unwrap()

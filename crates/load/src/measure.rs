@@ -1,33 +1,31 @@
-//! What is counted, and in what part of the run.
+//! Records throughput and latency.
 
 use hdrhistogram::Histogram;
 
 use crate::schedule::Window;
 
-/// Times are kept in nanoseconds, to three digits, and those under this are all the same.
+/// The histogram's resolution at its lower end.
 const LATENCY_NANOSECONDS_MIN: u64 = 100;
 /// Ten minutes; what took longer is counted as this.
 const LATENCY_NANOSECONDS_MAX: u64 = 600_000_000_000;
 /// Significant digits.
 const LATENCY_DIGITS: u8 = 3;
 
-/// A command on its way.
+/// A command in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Started {
     /// When it was due (open loop) or sent (closed loop).
     pub(crate) at: u64,
-    /// Whether it is a read.
     pub(crate) is_read: bool,
 }
 
 /// How a command ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome<'a> {
-    /// Done.
     Done,
     /// Done: a read of a key that has no value.
     Miss,
-    /// The server said no, or the connection broke.
+    /// The server returned an error, or the connection broke.
     Failed(&'a str),
 }
 
@@ -36,9 +34,8 @@ pub(crate) type Latencies = Histogram<u64>;
 
 /// Counts the commands of a run.
 ///
-/// A command belongs to the throughput if its reply came within the window: that is what the server
-/// got done in that time. Its latency belongs to the result if it was *due* within the window:
-/// otherwise those that wait longest would be left out at the end.
+/// A command counts towards throughput if its reply arrived within the window. It counts towards
+/// latency if it was *due* within the window, so that the slowest commands are not omitted.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     window: Window,
@@ -63,7 +60,6 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// Nothing is counted yet.
     pub(crate) fn new(window: Window) -> Recorder {
         Recorder {
             window,
@@ -99,7 +95,7 @@ impl Recorder {
         }
     }
 
-    /// Something failed that may be no command: a connection that cannot be made.
+    /// Counts an error of a command or a connection.
     pub(crate) fn failed(&mut self, text: &str) {
         self.errors += 1;
         if self.first_error.is_none() {
@@ -107,9 +103,8 @@ impl Recorder {
         }
     }
 
-    /// A command has no reply, or was not even sent, and the run is over. That it has waited so long
-    /// is known, and is recorded: to leave it out would make a server look fast that answers nothing.
-    /// It waited during the window, whenever it began.
+    /// Records a command that is still unanswered or unsent at the end. Omitting its wait would
+    /// make an unresponsive server look fast.
     pub(crate) fn abandoned(&mut self, started: Started, now: u64) {
         self.unanswered += 1;
         self.record(started, now);
@@ -212,8 +207,7 @@ mod tests {
         assert_eq!((recorder.reads.len(), recorder.writes.len()), (1, 0));
     }
 
-    /// A server that stands still for a part of the run: one command at a time would see one slow
-    /// reply; those that were due meanwhile waited as well.
+    /// During a stall, every command that falls due waits, not only the one in flight.
     #[test]
     fn an_open_loop_does_not_omit_what_waited() {
         let mut recorder = Recorder::new(WINDOW);

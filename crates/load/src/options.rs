@@ -1,4 +1,4 @@
-//! What can be asked for on the command line, and what of it makes sense.
+//! Command-line options and their validation.
 
 use std::{
     net::{SocketAddr, ToSocketAddrs},
@@ -9,7 +9,7 @@ use clap::{Parser, ValueEnum};
 
 use crate::keys::Distribution;
 
-/// More connections than a machine has ports for one address are a typing error.
+/// The most connections. A machine has too few ports for more to one address.
 const CONNECTIONS_MAX: usize = 30_000;
 /// The longest value a Redis takes.
 const VALUE_BYTES_MAX: usize = 512 << 20;
@@ -93,7 +93,7 @@ pub(crate) struct Flags {
     json: bool,
 }
 
-/// What is spoken with the nodes.
+/// The protocol of the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Protocol {
     /// The protocol of Redis.
@@ -110,14 +110,12 @@ enum Shape {
     Zipf,
 }
 
-/// A run that can be carried out.
+/// The validated options of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     /// Where connections go, in turn. Invariant: not empty.
     pub(crate) targets: Vec<Target>,
-    /// What is spoken there.
     pub(crate) protocol: Protocol,
-    /// How many connections.
     pub(crate) connections: usize,
     /// The commands in flight on each of them.
     pub(crate) pipeline: usize,
@@ -125,11 +123,10 @@ pub(crate) struct Plan {
     pub(crate) value_bytes: usize,
     /// The number of different keys.
     pub(crate) keys: u64,
-    /// What is sent instead of GET and SET.
+    /// The command template that replaces GET and SET.
     pub(crate) command: Option<String>,
     /// The number of different members in it.
     pub(crate) members: u64,
-    /// Which key how often.
     pub(crate) distribution: Distribution,
     /// The chance of a command to be a read.
     pub(crate) read_share: f64,
@@ -141,7 +138,6 @@ pub(crate) struct Plan {
     pub(crate) duration: Duration,
     /// How long replies are waited for after the window.
     pub(crate) patience: Duration,
-    /// Where all random choices begin.
     pub(crate) seed: u64,
     /// Write every key once instead of a timed run.
     pub(crate) is_fill: bool,
@@ -214,7 +210,7 @@ impl Flags {
 }
 
 impl Plan {
-    /// Where the connection of this number goes when it has been made so many times before.
+    /// Returns a connection's target after `attempts` earlier connections.
     pub(crate) fn target(&self, connection: usize, attempts: usize) -> &Target {
         &self.targets[connection.wrapping_add(attempts) % self.targets.len()]
     }

@@ -1,17 +1,16 @@
-//! Replies, as they lie in the buffer: simple ones, and arrays of them.
+//! Scans simple replies and flat arrays in place.
 //!
-//! `resp::ReplyParser` understands every reply and gives it away as a value of its own. A load
-//! generator asks a million times a second whether the answer is `+OK`, and wants neither the text
-//! nor an allocation. What it does not expect to see, it refuses.
+//! `resp::ReplyParser` allocates a value for each reply, which is too slow for a million replies a
+//! second. This scanner only classifies them, and refuses other forms.
 
 use thiserror::Error;
 
 use crate::measure::Outcome;
 
-/// A line that is longer is no reply of a key-value store.
+/// The longest accepted line.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
-/// The bytes are no reply to what was sent.
+/// A malformed or unexpected reply.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("the reply makes no sense: '{start}'")]
 pub(crate) struct Nonsense {
@@ -37,7 +36,7 @@ pub(crate) fn scan(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, Nonsens
     }
 }
 
-/// An array without arrays in it. An empty one is a miss, as none is.
+/// Scans a flat array. An empty or null array counts as a miss.
 fn scan_array(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, Nonsense> {
     let Some(line) = line(input)? else {
         return Ok(None);
@@ -65,7 +64,7 @@ fn scan_simple(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, Nonsense> {
     let Some(&kind) = input.first() else {
         return Ok(None);
     };
-    // What nearly every reply to a SET is.
+    // The fast path for SET.
     if input.starts_with(b"+OK\r\n") {
         return Ok(Some((Outcome::Done, 5)));
     }

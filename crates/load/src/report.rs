@@ -1,4 +1,4 @@
-//! What a run says in the end: one JSON object, or a table for people.
+//! The final report, as JSON or as a table.
 
 use std::fmt::Write;
 
@@ -19,7 +19,7 @@ const NAMED: [(&str, f64); 5] = [
     ("p99.9", 99.9),
     ("p99.99", 99.99),
 ];
-/// Where the curve of latencies is sampled, for plots: closer together the nearer to the end.
+/// The percentiles sampled for plots. They are denser in the tail.
 const CURVE: [f64; 22] = [
     0.0, 10.0, 20.0, 30.0, 40.0, 50.0, 60.0, 70.0, 80.0, 85.0, 90.0, 92.5, 95.0, 97.5, 99.0, 99.5,
     99.75, 99.9, 99.95, 99.99, 99.995, 99.999,
@@ -28,11 +28,10 @@ const CURVE: [f64; 22] = [
 /// A run that is over.
 #[derive(Debug)]
 pub(crate) struct Run {
-    /// What was counted.
     pub(crate) recorder: Recorder,
     /// How long it took in all, in nanoseconds.
     pub(crate) elapsed: u64,
-    /// What went over the sockets, if that is known.
+    /// The bytes transferred, if known.
     pub(crate) traffic: Option<Traffic>,
 }
 
@@ -72,7 +71,7 @@ impl<'a> Report<'a> {
         }
     }
 
-    /// Whether anything was done. A run of errors only is a failure.
+    /// Returns true if a fill wrote every key, or a timed run completed any command.
     pub(crate) fn is_success(&self) -> bool {
         match self.plan.is_fill {
             true => self.recorder().errors == 0 && self.recorder().replies == self.plan.keys,
@@ -220,7 +219,7 @@ fn latency_json(latencies: &Latencies) -> Value {
 }
 
 fn microseconds_at(latencies: &Latencies, percentile: f64) -> f64 {
-    // What stands for a cell of the histogram is its upper end, which may lie above the maximum.
+    // The histogram reports a bucket's upper bound, which may exceed the maximum.
     latencies
         .value_at_percentile(percentile)
         .min(latencies.max()) as f64

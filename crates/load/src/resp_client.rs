@@ -1,9 +1,8 @@
-//! Load by RESP: one thread, one poll, no allocation for a command.
+//! Generates RESP load from one thread, without allocating per command.
 //!
-//! One turn: sleep until a socket or the timer has something; read what came, in one call a
-//! connection; count the replies where they lie; write the next commands, in one call a connection.
-//! A connection in a closed loop sends a whole pipeline and waits for all of its replies, as
-//! redis-benchmark and most pipelining clients do.
+//! Each turn waits for events, reads and counts the replies, and writes the next commands. In a
+//! closed loop, a connection sends a whole pipeline and waits for all its replies, like
+//! redis-benchmark.
 
 mod connection;
 
@@ -23,7 +22,7 @@ use crate::{
 
 /// Events taken from the system at a time.
 const EVENTS_MAX: usize = 1024;
-/// What is read by one call. More than a pipeline of usual replies, so that one call takes them all.
+/// The read buffer's size, enough for a typical pipeline's replies.
 const READ_BYTES: usize = 256 << 10;
 /// How long after a connection broke the next is tried.
 const RETRY_NANOSECONDS: u64 = 20_000_000;
@@ -54,8 +53,8 @@ struct Driver<'a> {
     /// `None` in a closed loop.
     schedule: Option<OpenLoop>,
     connections: Vec<Connection>,
-    /// In an open loop, connections that may have room for a command, who waits longest first.
-    /// Invariant: a connection with room is in it, and none is twice.
+    /// In an open loop, the connections that may have room, longest idle first. Invariant: each
+    /// connection with room appears exactly once.
     ready: VecDeque<usize>,
     /// In an open loop, connections with something to send that was not there at the last flush.
     unflushed: Vec<usize>,
@@ -132,7 +131,7 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
-    /// In an open loop, sends what is due. Tells when to wake up at the latest.
+    /// Sends the commands that are due in an open loop. Returns the next wake-up time.
     fn dispatch(&mut self, now: u64) -> Result<u64, String> {
         if let Some(mut schedule) = self.schedule.take() {
             while schedule.next_due().is_some_and(|due| due <= now) {
@@ -216,7 +215,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// A socket has something.
+    /// Handles an event of a socket.
     fn serve(&mut self, event: &Event) {
         let number = event.token().0;
         let connection = &mut self.connections[number];
@@ -243,7 +242,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// A connection broke: what was on its way failed, and it is made anew a little later.
+    /// Fails a broken connection's commands, and schedules a reconnect.
     fn lose(&mut self, number: usize, reason: &str) {
         let now = self.clock.now();
         let connection = &mut self.connections[number];
@@ -286,7 +285,7 @@ impl<'a> Driver<'a> {
         is_all_sent && self.in_flight == 0
     }
 
-    /// Patience is over: what has no reply has none, and what waits to be sent is not sent.
+    /// Records all unanswered and unsent commands at the end of the run.
     fn abandon_the_rest(&mut self) {
         let now = self.clock.now();
         for connection in &mut self.connections {
@@ -298,7 +297,7 @@ impl<'a> Driver<'a> {
             return;
         };
         while let Some(at) = schedule.take() {
-            // What it would have been was not chosen; most are what most are.
+            // This command was never generated, so assume the more common kind.
             let is_read = self.plan.read_share > 0.5;
             self.recorder.abandoned(Started { at, is_read }, now);
         }

@@ -36,7 +36,7 @@ pub(crate) struct Window {
     pub(crate) from: u64,
     /// The window ends, and with it the sending.
     pub(crate) until: u64,
-    /// Who has not answered by then never will.
+    /// The time at which missing replies are abandoned.
     pub(crate) give_up: u64,
 }
 
@@ -59,18 +59,16 @@ impl Window {
         }
     }
 
-    /// Whether this moment is measured.
+    /// Returns true if `moment` lies in the measured window.
     pub(crate) fn contains(&self, moment: u64) -> bool {
         (self.from..self.until).contains(&moment)
     }
 }
 
-/// The commands of an open loop: number `n` is due at `n / rate`, sent or not.
+/// The schedule of an open loop: command `n` is due at `n / rate`.
 ///
-/// Whoever measures from the moment of sending leaves out the wait of those commands that a slow
-/// server kept from being sent, and so asks a slow server fewer questions just when it is slow
-/// (coordinated omission). Here each command has its moment beforehand, and its latency counts from
-/// that moment.
+/// Latency counts from the due time. Counting from the send time would hide the wait of commands
+/// that a slow server held up (coordinated omission).
 #[derive(Debug)]
 pub(crate) struct OpenLoop {
     nanoseconds_per_command: f64,
@@ -90,13 +88,13 @@ impl OpenLoop {
         }
     }
 
-    /// When the next command is due, unless it was the last.
+    /// Returns the next command's due time, if any remain.
     pub(crate) fn next_due(&self) -> Option<u64> {
         let due = self.next as f64 * self.nanoseconds_per_command;
         (self.next < self.count).then_some(due as u64)
     }
 
-    /// Takes the next command and tells when it is or was due, unless it was the last.
+    /// Takes the next command and returns its due time.
     pub(crate) fn take(&mut self) -> Option<u64> {
         let due = self.next_due()?;
         self.next += 1;

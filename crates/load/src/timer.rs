@@ -15,7 +15,6 @@ use rustix::time::{
 
 const NANOSECONDS_PER_SECOND: u64 = 1_000_000_000;
 
-/// One timer.
 #[derive(Debug)]
 pub(crate) struct Timer {
     descriptor: OwnedFd,

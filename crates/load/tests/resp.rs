@@ -1,4 +1,4 @@
-//! The whole program against a server that the test makes up.
+//! Tests the whole program against mock servers.
 
 use std::{
     io::{Read, Write},
@@ -169,7 +169,7 @@ fn errors_and_misses_are_counted_and_shown() {
 #[test]
 fn broken_connections_are_made_anew() {
     let server = server(closing);
-    // The first connections get their reply during the warm-up: what is done after it is done by others.
+    // The first connections close during the warm-up, so later work proves that it reconnected.
     let report = report_of_work(&server.target, &["--connections=2", "--pipeline=2"]);
     let error = report["first_error"].as_str().unwrap();
     assert!(error.starts_with(&server.target), "{error}");

@@ -1,4 +1,4 @@
-//! The keyspace: a command with its arguments in hand, to its reply.
+//! Benchmarks the execution of parsed commands on the keyspace.
 
 use divan::counter::ItemsCount;
 use divan::{Bencher, black_box};
@@ -6,7 +6,7 @@ use kv::{Effects, ReadEnv, Store, lookup};
 use micro::key;
 use resp::{Encoder, Protocol};
 
-/// That of the program: look-ups among many keys depend on it.
+/// The server's allocator, which affects lookups among many keys.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

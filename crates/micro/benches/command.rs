@@ -1,7 +1,7 @@
-//! A command's whole way without I/O: bytes of clients to the leader of three replicas in one thread, and everything
-//! that follows until the replies stand in the output. Disks are done at once.
+//! Benchmarks a command's whole path through three replicas in one thread, without I/O. Disk writes
+//! complete at once.
 //!
-//! The allocations that are counted are those of all three replicas.
+//! The allocation counts cover all three replicas.
 
 use std::collections::VecDeque;
 
@@ -57,7 +57,7 @@ fn measure(
         for client in 0..clients {
             request.clear();
             for _ in 0..pipeline {
-                // A step that is prime to the number of keys comes to all of them, in no order of theirs.
+                // A step that is coprime to the key count visits all keys in scattered order.
                 number = (number + 61_803) % KEYS;
                 write(&mut request, &key(number));
             }
@@ -134,7 +134,7 @@ impl Group {
         }
     }
 
-    /// One turn of one replica. Returns whether its disk, which is done at once, makes for another.
+    /// Runs one turn of a replica. Returns true if a completed write requires another.
     fn turn(&mut self, index: usize) -> bool {
         let (replica, output) = (&mut self.replicas[index], &mut self.output);
         replica.drain(self.now, output);

@@ -64,8 +64,8 @@ impl Log {
         self.next += count as u64;
         self.wal.append(&records).expect("appended");
         self.wal.sync().expect("synced");
-        // What the disk thread does in its spare time, and what a snapshot allows: so that the run
-        // neither waits for a segment nor fills the disk.
+        // Prepare and delete segments as the server does, so that the run neither stalls nor fills
+        // the disk.
         if self.next % 65_536 < count as u64 {
             while self.wal.prepare_next().expect("prepared") == Preparation::More {}
             let base = Record::base(GROUP, 1, self.next - 1, 1);

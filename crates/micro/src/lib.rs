@@ -1,6 +1,6 @@
-//! Benchmarks only: the parts of a command's way, each alone and without I/O, but for the log's.
+//! Microbenchmarks for each part of a command's path. Only the log's benchmark does I/O.
 //!
-//! `cargo bench -p micro` runs them all, `cargo bench -p micro --bench consensus` one. Figures are in
+//! `cargo bench -p micro` runs all of them, and `--bench consensus` selects one. The results are in
 //! docs/benchmarks.md.
 
 /// The key of this number: 16 bytes.

@@ -21,7 +21,7 @@ pub struct Decoder {
     pub(crate) completeness: Completeness,
 }
 
-/// How much of a value was handed on.
+/// The part of a value that was passed to the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Completeness {
@@ -35,7 +35,7 @@ pub enum Completeness {
     Nothing,
 }
 
-/// What takes the elements of a value.
+/// A callback for the elements of a value.
 pub(crate) type Each<'s, E> = &'s mut dyn FnMut(Element<'_>) -> Result<(), E>;
 
 impl Decoder {
@@ -56,8 +56,8 @@ impl Decoder {
         Encoding::new(number, self.dialect).map(Encoding::kind)
     }
 
-    /// Reads a value behind the number of its type, and calls `each` with its elements. A collection may turn out to
-    /// be empty, and may name a member twice.
+    /// Reads the value after a type byte, and calls `each` for its elements. A collection may be
+    /// empty or contain duplicates.
     pub fn value<I: Input, E: From<I::Error>>(
         &mut self,
         number: u8,
@@ -161,7 +161,7 @@ impl Decoder {
         Ok(self.texts[place].bytes())
     }
 
-    /// Strings behind their number.
+    /// Reads a count and that many strings.
     fn texts<I: Input, E: From<I::Error>>(
         &mut self,
         input: &mut I,
@@ -243,8 +243,7 @@ fn parse_score(digits: &[u8]) -> Option<f64> {
     (!score.is_nan()).then_some(score)
 }
 
-/// A score in decimal digits behind a byte with their count. Three counts stand for numbers that have no digits: not a
-/// number, and the two infinities.
+/// Reads a decimal score after its length byte. Three special lengths mean NaN and the infinities.
 fn score_of_digits<I: Input>(input: &mut I) -> Result<f64, I::Error> {
     let mut digits = Vec::new();
     match input.byte()? {
@@ -256,8 +255,8 @@ fn score_of_digits<I: Input>(input: &mut I) -> Result<f64, I::Error> {
     parse_score(&digits).ok_or_else(|| input.error(NOT_A_SCORE))
 }
 
-/// Passes a sparse array over: the number of its elements, where the next goes, if that is known, and each element
-/// behind its index and a number that says what it is.
+/// Skips a sparse array: its count, an optional insert position, and each element's index, kind and
+/// value.
 fn skip_array<I: Input>(input: &mut I) -> Result<(), I::Error> {
     let count = input.count()?;
     let has_insert_index = input.number()? == 1;

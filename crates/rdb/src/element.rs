@@ -29,7 +29,7 @@ pub enum Element<'a> {
         /// Fields with their values, in turn.
         fields: &'a [&'a [u8]],
     },
-    /// What a stream holds besides its entries, all of which have come before.
+    /// A stream's metadata, which follows all its entries.
     Stream(StreamState),
     /// A group of a stream.
     Group {
@@ -37,7 +37,7 @@ pub enum Element<'a> {
         name: &'a [u8],
         /// The last id that was delivered to it.
         last_id: StreamId,
-        /// How many entries of the stream it has read, if that is known.
+        /// The number of entries that the group has read, if known.
         entries_read: Option<u64>,
     },
     /// A consumer of a group that has come before.
@@ -98,13 +98,13 @@ impl fmt::Display for StreamId {
     }
 }
 
-/// What a stream holds besides its entries.
+/// A stream's metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StreamState {
     /// The greatest id that was ever given.
     pub last_id: StreamId,
     /// The greatest id that was deleted.
     pub max_deleted_id: StreamId,
-    /// How many entries were ever added.
+    /// The number of entries ever added.
     pub entries_added: u64,
 }

@@ -1,6 +1,6 @@
 //! The numbers of types, which tell how a value is written.
 
-/// Whose numbers are meant. Redis and Valkey have given the same ones from 22 up to different things.
+/// The numbering of types. Redis and Valkey assign numbers from 22 up differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     /// Redis, and Valkey before version 9.
@@ -78,7 +78,7 @@ pub(crate) enum Encoding {
     PackedList(Packing),
     /// The number of nodes, then each as a string that holds elements.
     QuickList(Packing),
-    /// The number of nodes, then each behind a number that says whether it holds one element or several.
+    /// A count of nodes, each tagged as a single element or a packed group.
     QuickList2,
     Set,
     PackedSet(Packing),
@@ -119,7 +119,7 @@ pub(crate) enum Packing {
     Zipmap,
 }
 
-/// Where the fields of a hash say when they expire.
+/// The position of field expiries in an encoded hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FieldTimes {
     /// They do not expire.
@@ -128,7 +128,7 @@ pub(crate) enum FieldTimes {
     Absolute,
     /// A number in front of each, 0 for never, 1 for the earliest time, which stands in front of all.
     Relative,
-    /// Eight bytes behind each, -1 for never.
+    /// Eight bytes after each field and value, or -1 for no expiry.
     Behind,
 }
 

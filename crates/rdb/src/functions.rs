@@ -1,5 +1,4 @@
-//! What FUNCTION DUMP replies and FUNCTION RESTORE takes: the sources of libraries, in the frame that DUMP puts around a
-//! value.
+//! The payload of FUNCTION DUMP and FUNCTION RESTORE: library sources with the footer of a DUMP.
 
 use crate::input::Input;
 use crate::payload::{self, Payload};

@@ -15,7 +15,7 @@ const NO_VALUE: Malformed = Malformed::Elements("a field of a hash has no value"
 const NO_TEMPLATE: Malformed = Malformed::Elements("a hash has field names that the file lacks");
 
 impl Decoder {
-    /// Reads field names that hashes behind them refer to (opcode 242 of Redis 8.10's files).
+    /// Reads field names to which later hashes refer (opcode 242 of Redis 8.10).
     pub fn template<I: Input>(&mut self, input: &mut I) -> Result<(), I::Error> {
         let number = input.number()?;
         let names = self.names(input)?;
@@ -23,7 +23,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// Strings behind their number.
+    /// Reads a count and that many names.
     fn names<I: Input>(&mut self, input: &mut I) -> Result<Template, I::Error> {
         let mut names = Vec::new();
         for _ in 0..input.count()? {

@@ -1,10 +1,10 @@
-//! Where the bytes come from, and the numbers and strings in them.
+//! Byte sources, and the encodings of numbers and strings.
 
 use crate::malformed::Malformed;
 
 /// Bytes that are taken once, from front to back.
 pub trait Input {
-    /// Why the next bytes cannot be had.
+    /// The error of a failed read.
     type Error;
 
     /// Returns how many bytes are left.

@@ -4,7 +4,7 @@
 //! what stands further in front: its upper three bits are the length less 2 (7: the next byte is
 //! added), its lower five bits and the next byte the distance less 1.
 
-/// Why packed bytes cannot be unpacked.
+/// The reason why LZF data cannot be decompressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LzfError {
     /// They end in the middle of a step.
@@ -37,7 +37,7 @@ pub(crate) fn unpack(packed: &[u8], length: u64, out: &mut Vec<u8>) -> Result<()
             let distance = usize::from(control & 0x1f) << 8 | usize::from(next(&mut input)?);
             let from = out.len().checked_sub(distance + 1);
             let from = from.ok_or(LzfError::Distance)?;
-            // What is repeated may reach into what it makes, so it goes byte by byte.
+            // A back reference may overlap its own output, so copy byte by byte.
             for at in from..from + count {
                 out.push(out[at]);
             }

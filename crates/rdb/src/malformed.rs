@@ -1,4 +1,4 @@
-//! What can be wrong with a value.
+//! Errors for malformed values.
 
 use crate::lzf::LzfError;
 

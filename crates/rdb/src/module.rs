@@ -1,4 +1,4 @@
-//! What modules write.
+//! The data of Redis modules.
 
 use crate::input::Input;
 use crate::malformed::Malformed;
@@ -13,7 +13,7 @@ pub(crate) fn type_name(id: u64) -> String {
     letters.map(char::from).collect()
 }
 
-/// Passes over parts that each say what they are, up to one that says that it is the end.
+/// Skips tagged parts up to the end tag.
 pub fn skip_parts<I: Input>(input: &mut I) -> Result<(), I::Error> {
     loop {
         match input.number()? {

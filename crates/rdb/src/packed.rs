@@ -19,7 +19,7 @@ pub(crate) enum Packed<'a> {
 }
 
 impl<'a> Packed<'a> {
-    /// The text of the element. That of an integer is put into `buffer`.
+    /// Returns the element as text, formatting an integer in `buffer`.
     pub(crate) fn text(self, buffer: &'a mut itoa::Buffer) -> &'a [u8] {
         match self {
             Packed::Bytes(bytes) => bytes,
@@ -92,7 +92,7 @@ fn integer_of_24_bits([low, middle, high]: [u8; 3]) -> i64 {
     i64::from(i32::from_le_bytes([0, low, middle, high]) >> 8)
 }
 
-/// What becomes of an iterator over elements, some of which may be damaged: after one that is, nothing follows.
+/// Builds an iterator that ends after the first damaged element.
 fn until_damaged<'a>(
     rest: &mut Option<&'a [u8]>,
     next: impl FnOnce(&mut &'a [u8]) -> Step<'a>,
@@ -111,7 +111,7 @@ fn until_damaged<'a>(
 /// The next thing in a packed string.
 enum Step<'a> {
     Element(Packed<'a>),
-    /// The end, behind which nothing stands.
+    /// The end marker, with no bytes after it.
     End,
     Damaged,
 }

@@ -1,16 +1,15 @@
-//! What DUMP replies and RESTORE takes: the number of a type, the value, the version of the format in two bytes, and the
-//! sum of all that in eight.
+//! The payload of DUMP and RESTORE: a type byte, the value, a 2-byte format version and an 8-byte
+//! checksum.
 
 use crate::crc64::crc64;
 use crate::encoding::Dialect;
 
-/// Bytes behind the value.
+/// The length of the version and the checksum.
 const FOOTER_BYTES: usize = 10;
 
 /// A payload whose sum is right.
 #[derive(Clone, Copy, Debug)]
 pub struct Payload<'a> {
-    /// Whose numbers it uses.
     pub dialect: Dialect,
     /// The number of the type, and the value.
     pub contents: &'a [u8],

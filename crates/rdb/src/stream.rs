@@ -108,8 +108,8 @@ fn entries_read_by(
     }
 }
 
-/// What is pending in a group, then its consumers, each with the ids of those that are its own. What is nobody's goes to
-/// a consumer without a name, from whom it can be claimed.
+/// Reads a group's pending entries, then its consumers and their ids. Unowned entries go to an
+/// unnamed consumer, from which they can be claimed.
 fn read_pending<I: Input, E: From<I::Error>>(
     decoder: &mut Decoder,
     version: u8,
@@ -178,7 +178,7 @@ fn read_pending<I: Input, E: From<I::Error>>(
         })
 }
 
-/// What lets producers repeat an XADD: how long and how much is kept, ids by producer, two counters.
+/// Skips the state of idempotent XADD: its limits, the ids of each producer, and two counters.
 fn skip_producers<I: Input>(input: &mut I) -> Result<(), I::Error> {
     input.skip_numbers(2)?;
     for _ in 0..input.count()? {
@@ -205,7 +205,7 @@ struct Node<'a> {
     elements: &'a [Packed<'a>],
 }
 
-/// What takes the entries: their ids, and fields with their values in turn.
+/// A callback for each entry's id and its alternating fields and values.
 type EachEntry<'s, E> = &'s mut dyn FnMut(StreamId, &[&[u8]]) -> Result<(), E>;
 
 impl Node<'_> {

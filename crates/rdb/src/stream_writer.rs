@@ -17,7 +17,7 @@ pub(crate) struct StreamWriter {
     node_count: u32,
     length: u64,
     first_id: StreamId,
-    /// Where the number of groups goes, and how many there are.
+    /// The offset and current value of the group count.
     groups: Option<(usize, u32)>,
     group: Option<Group>,
 }
@@ -30,13 +30,13 @@ struct Node {
     entries: ListpackBuilder,
 }
 
-/// What belongs to a group. All that is pending stands in front of the consumers.
+/// The encoded parts of a group. Pending entries precede the consumers.
 #[derive(Debug, Default)]
 struct Group {
     pending: BTreeMap<StreamId, (u64, u64)>,
     consumers: Vec<u8>,
     consumer_count: u32,
-    /// Where the number of the last consumer's entries goes, and how many it has.
+    /// The offset and current value of the last consumer's entry count.
     own: Option<(usize, u32)>,
 }
 

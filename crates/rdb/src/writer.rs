@@ -149,7 +149,7 @@ pub(crate) fn push_length(length: u64, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends a string; one that is the text of a small integer as that, as Redis does.
+/// Appends a string, encoding a small integer as such, like Redis.
 pub(crate) fn push_text(text: &[u8], out: &mut Vec<u8>) {
     if let Some(integer) = small_integer(text) {
         if let Ok(integer) = i8::try_from(integer) {

@@ -23,16 +23,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Connection {
     link: Link,
-    /// What it sends.
     pub(super) commands: Commands,
     /// Encoded commands, the first `written` bytes of which the socket has taken.
     pub(super) output: Vec<u8>,
     written: usize,
     /// The beginning of a reply whose end has not come.
     partial: Vec<u8>,
-    /// What has no reply yet, in the order of the replies.
+    /// Unanswered commands, in order.
     pub(super) in_flight: VecDeque<Started>,
-    /// Whether it is in the driver's queue of connections with room.
+    /// True if the connection is in the driver's `ready` queue.
     pub(super) is_queued: bool,
     /// How many links it has lost.
     attempts: usize,
@@ -100,7 +99,6 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether commands can be sent.
     pub(super) fn is_open(&self) -> bool {
         matches!(self.link, Link::Open(_))
     }
@@ -115,7 +113,7 @@ impl Connection {
             if stream.peer_addr().is_err() {
                 return Ok(());
             }
-            // Without it small commands would only wait longer; the first connections have it.
+            // A failure here only adds latency, so ignore it.
             let _ = stream.set_nodelay(true);
             let Link::Connecting(stream) = std::mem::replace(&mut self.link, Link::Broken) else {
                 return Ok(());
@@ -146,8 +144,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads what has come, and counts the replies in it. `is_ending` says that there is an end or an
-    /// error behind it, which will not be announced again.
+    /// Reads and counts the available replies. `is_ending` means that an EOF or error follows them,
+    /// and no further event will report it.
     pub(super) fn receive(
         &mut self,
         buffer: &mut [u8],

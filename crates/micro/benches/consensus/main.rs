@@ -23,7 +23,7 @@ trait Group {
     fn elected() -> Self;
     /// Proposes so many entries, and delivers messages until there are none.
     fn replicate(&mut self, entries: usize);
-    /// Entries that the node that has applied the fewest has applied.
+    /// Returns the lowest applied count of any node.
     fn applied(&self) -> u64;
 }
 

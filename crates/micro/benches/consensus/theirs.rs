@@ -7,7 +7,7 @@ use slog::{Discard, Logger};
 
 use crate::{Group, NODES, PAYLOAD};
 
-/// Entries that are kept behind what is applied, and how many more there are when the rest goes.
+/// The number of applied entries kept, and the interval between compactions.
 const LOG_KEPT: u64 = 10_000;
 
 pub(crate) struct Theirs {

@@ -1,11 +1,10 @@
-//! What raft-rs carries as bytes: rounds, names of reads, and what our entries have beside their
-//! payload.
+//! Encodes rounds, read ids and entry metadata into the byte fields of raft-rs.
 
 use bytes::Bytes;
 use raft::{Entry, EntryId, EntryKind, NodeId, Round};
 use raft_rs::eraftpb::{self, EntryType};
 
-/// The name of a read: who asks, and the number it has there.
+/// Encodes a read's id: its node and its number there.
 pub(crate) fn encode_read(node: NodeId, number: u64) -> Bytes {
     Bytes::from([node.0.to_le_bytes(), number.to_le_bytes()].concat())
 }
@@ -28,8 +27,8 @@ pub(crate) fn decode_round(context: &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(context.try_into().ok()?))
 }
 
-/// Our entry in raft-rs: the payload is the data, kind and time are the context. One with which a
-/// raft-rs leader opens its term has neither, so one that is equal to it must not have either.
+/// Converts our entry for raft-rs: the payload becomes the data, and kind and time the context. A
+/// no-op at time 0 has no context, like the one that a raft-rs leader appends.
 pub(crate) fn encode(entry: &Entry) -> eraftpb::Entry {
     eraftpb::Entry {
         entry_type: EntryType::EntryNormal,
@@ -41,7 +40,7 @@ pub(crate) fn encode(entry: &Entry) -> eraftpb::Entry {
     }
 }
 
-/// What goes into an entry's context, also when a raft-rs leader proposes it.
+/// Encodes an entry's kind and time as its context.
 pub(crate) fn encode_kind(kind: EntryKind, time_ms: u64, payload: &[u8]) -> Bytes {
     if kind == EntryKind::Noop && time_ms == 0 && payload.is_empty() {
         return Bytes::new();
@@ -51,7 +50,7 @@ pub(crate) fn encode_kind(kind: EntryKind, time_ms: u64, payload: &[u8]) -> Byte
     Bytes::from(context)
 }
 
-/// A raft-rs entry in our words; the way back loses nothing.
+/// Converts a raft-rs entry without loss.
 pub(crate) fn decode(entry: &eraftpb::Entry) -> Result<Entry, String> {
     let decoded = match &*entry.context {
         [] => Some((EntryKind::Noop, 0)),

@@ -1,5 +1,4 @@
-//! What must hold in the group as a whole, whoever has written its members. Each check says what
-//! it is called in the paper's figure 3, as far as it has a name there.
+//! Checks the safety properties of a mixed group, named as in the paper's figure 3.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +6,7 @@ use raft::{AppendOutcome, Entry, EntryId, Envelope, LogIndex, Message, NodeId, T
 
 use crate::disk::{Disk, Durable, entry_at};
 
-/// What broke.
+/// A violated property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Violation {
     pub(crate) property: &'static str,
@@ -18,27 +17,25 @@ pub(crate) fn violation(property: &'static str, detail: String) -> Violation {
     Violation { property, detail }
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Checker {
-    /// Whether what messages claim is compared with the disks.
+    /// True if messages are checked against their sender's disk.
     looks_at_claims: bool,
     leaders: BTreeMap<Term, NodeId>,
-    /// Who got a node's vote in a term, from the messages that left it.
+    /// Each node's vote in each term, as seen in its messages.
     votes: BTreeMap<(NodeId, Term), NodeId>,
     /// Every entry there ever was, and the one before it.
     entries: BTreeMap<EntryId, (Entry, EntryId)>,
-    /// What was applied anywhere, by its index less one.
+    /// The entries applied on any node, starting at index 1.
     pub(crate) committed: Vec<Entry>,
-    /// By the same position, a term by which it was committed: that of who applied it first.
+    /// For each committed entry, the term of the node that applied it first.
     committed_by: Vec<Term>,
     /// Reads under way, and what was committed when they began.
     reads: BTreeMap<u64, LogIndex>,
 }
 
 impl Checker {
-    /// Without `looks_at_claims`, messages may claim what they like, and only what comes of it
-    /// shows.
+    /// Without `looks_at_claims`, a false message is detected only through its consequences.
     pub(crate) fn new(looks_at_claims: bool) -> Checker {
         Checker {
             looks_at_claims,
@@ -46,9 +43,8 @@ impl Checker {
         }
     }
 
-    /// Election Safety: at most one leader in a term. Leader Completeness: it has all that was
-    /// committed in earlier terms. (Late votes may elect it when a later term has begun: of what that
-    /// one commits it knows nothing.) Returns whether it was not known to lead.
+    /// Checks Election Safety and Leader Completeness. Only commits of earlier terms count, because
+    /// late votes may elect a leader after a later term has begun. Returns true for a new leader.
     pub(crate) fn leads(
         &mut self,
         node: NodeId,
@@ -113,7 +109,7 @@ impl Checker {
             Err(violation("claims are durable", detail))
         };
         let is_about_next_term = match &envelope.message {
-            // The latter may be passed on in the name of another node.
+            // A `ReadIndex` may be forwarded in another node's name.
             Message::RequestPreVote(_) | Message::ReadIndex(_) => true,
             Message::RequestPreVoteResponse(response) => response.granted,
             _ => false,
@@ -132,7 +128,7 @@ impl Checker {
                 let detail = format!("{from} votes for {voted} and {vote} in {term}");
                 return Err(violation("one vote a term", detail));
             }
-            // A write that was posted earlier may have left the term since; it is not undone.
+            // The disk may already hold a later term.
             if state.term == term && state.vote != Some(vote) {
                 return unfounded();
             }
@@ -201,7 +197,6 @@ impl Checker {
         }
     }
 
-    /// Whether the read was served.
     pub(crate) fn is_served(&self, token: u64) -> bool {
         !self.reads.contains_key(&token)
     }

@@ -1,4 +1,4 @@
-//! What clients do: writes to whoever leads, reads from anybody.
+//! Clients, which write to the leader and read from any node.
 
 use bytes::Bytes;
 use sim::tape::{Site, SiteKind};
@@ -7,7 +7,7 @@ use crate::checker::Violation;
 use crate::cluster::{Cluster, Event};
 
 impl Cluster {
-    /// What clients do.
+    /// Performs a random client action.
     pub(crate) fn client(&mut self) -> Result<(), Violation> {
         let choice = Site::new(SiteKind::ClientChoice, 0);
         let node = self.any_node(choice);

@@ -1,5 +1,4 @@
-//! The group in one thread: an event heap over virtual time, with network and disks. What goes
-//! wrong in it is told by `faults`.
+//! Simulates a group, its network and its disks in virtual time. `faults` injects the failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +18,7 @@ use crate::translate::{Translator, Wire};
 /// The most messages under way; links hold only so much.
 const MESSAGES_MAX: usize = 2_000;
 
-/// What is to happen.
+/// A scheduled event.
 #[derive(Debug)]
 pub(crate) enum Event {
     Tick(usize),
@@ -41,7 +40,6 @@ pub(crate) enum Event {
     Heal,
 }
 
-/// See the module.
 pub(crate) struct Cluster {
     pub(crate) tape: Tape,
     pub(crate) swarm: Swarm,
@@ -51,14 +49,14 @@ pub(crate) struct Cluster {
     pub(crate) seats: Vec<Seat>,
     /// Links (from, to), by position, whose messages are lost.
     pub(crate) cut: BTreeSet<(usize, usize)>,
-    /// Trouble is over: nothing goes wrong any more.
+    /// True once fault injection has ended.
     pub(crate) is_calm: bool,
     translator: Translator,
     mistake: Mistake,
     pub(crate) checker: Checker,
     pub(crate) next_token: u64,
     pub(crate) next_payload: u64,
-    /// Whether what happens is printed, a line each.
+    /// True if each event is printed.
     traces: bool,
     pub(crate) stats: Stats,
 }
@@ -112,7 +110,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Something is to happen after a while.
+    /// Schedules an event.
     pub(crate) fn at(&mut self, after_us: u64, event: Event) {
         self.events
             .insert((self.now_us + after_us, self.next_event), event);
@@ -204,7 +202,7 @@ impl Cluster {
         self.drain(node)
     }
 
-    /// A connection stands (again).
+    /// Reports a new connection to `peer`.
     fn meet(&mut self, node: usize, peer: usize) -> Result<(), Violation> {
         let id = self.seats[peer].id;
         let seat = &mut self.seats[node];
@@ -355,8 +353,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// If the disk does nothing and is to do something, it begins: one sync for all writes that
-    /// have gathered.
+    /// Starts one sync for all pending writes, if the disk is idle.
     fn start_sync(&mut self, node: usize) {
         let seat = &mut self.seats[node];
         let writes = seat.disk.writes_under_way();
@@ -451,14 +448,14 @@ impl Cluster {
         Some(self.seats[node].member.as_ref()?.belief())
     }
 
-    /// Whether the node follows one that is not of its kind.
+    /// Returns true if the node's leader runs the other implementation.
     fn follows_other_kind(&self, node: usize) -> bool {
         let leader = self.belief(node).and_then(|belief| belief.leader);
         let leader = leader.and_then(|leader| self.seats.get(position(leader)));
         leader.is_some_and(|leader| leader.is_ours != self.seats[node].is_ours)
     }
 
-    /// Who leads in the latest term.
+    /// Returns the leader of the latest term.
     pub(crate) fn leader(&self) -> Option<usize> {
         let leaders = (0..self.seats.len()).filter_map(|node| {
             let belief = self.belief(node)?;

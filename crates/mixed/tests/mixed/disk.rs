@@ -1,5 +1,4 @@
-//! A node's disk: what is durable, and the writes under way. A crash loses the latter, but for a
-//! few at the front that may have been written without anybody's having been told.
+//! A node's durable state and pending writes. A crash keeps only a prefix of the pending writes.
 
 use std::collections::VecDeque;
 
@@ -7,7 +6,7 @@ use raft::{Entry, EntryId, HardState, LogIndex, ReadEntries, Recovered, Term};
 
 use crate::translate::Wire;
 
-/// What survives a crash, in our words for both kinds of nodes.
+/// The state that survives a crash, in our types for both implementations.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Durable {
     pub(crate) hard_state: HardState,
@@ -23,7 +22,7 @@ impl Durable {
         entry_at(&self.entries, id.index).is_some_and(|entry| entry.id == id)
     }
 
-    /// What a replica of ours is started with.
+    /// Returns the startup state for one of our replicas.
     pub(crate) fn recovered(&self) -> Recovered {
         let mut term_runs: Vec<(LogIndex, Term)> = Vec::new();
         for entry in &self.entries {
@@ -79,12 +78,12 @@ fn write_log(log: &mut Vec<Entry>, truncate_from: Option<LogIndex>, entries: &[E
 /// A write, and what waits for it.
 #[derive(Debug)]
 pub(crate) struct Write {
-    /// The name by which the node is told that it is durable.
+    /// The id under which completion is reported.
     pub(crate) number: u64,
     pub(crate) hard_state: Option<HardState>,
     pub(crate) truncate_from: Option<LogIndex>,
     pub(crate) entries: Vec<Entry>,
-    /// Whether it takes the disk any time.
+    /// True if the write needs a sync, which takes time.
     pub(crate) sync: bool,
     /// A crash leaves all of it or nothing.
     pub(crate) atomic: bool,
@@ -130,7 +129,6 @@ impl Write {
     }
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) durable: Durable,

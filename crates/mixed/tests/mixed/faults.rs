@@ -1,5 +1,4 @@
-//! What goes wrong in a run, and the demand that it passes: when all is well again, the group
-//! agrees and works within a bound.
+//! Injects faults, then checks that the group recovers within a time limit.
 
 use raft::NodeId;
 use sim::tape::{Site, SiteKind};
@@ -12,16 +11,16 @@ use crate::seat::TICK_US;
 pub(crate) const TROUBLE_US: u64 = 3_000_000;
 /// How long the group may take to recover from it: some fifteen of the longest election timeouts.
 const RECOVERY_MAX_US: u64 = 6_000_000;
-/// How often it is asked whether it has.
+/// The interval between checks for recovery.
 const POLL_US: u64 = 5 * TICK_US;
 
-/// What a fault is about, as far as the tape tells them apart.
+/// The random choices that make up a fault.
 const WHAT: usize = 0;
 const WHOM: usize = 1;
 const HOW_LONG: usize = 2;
 
 impl Cluster {
-    /// Something goes wrong.
+    /// Injects a random fault.
     pub(crate) fn fault(&mut self) -> Result<(), Violation> {
         if self.is_calm {
             return Ok(());
@@ -51,7 +50,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// All but crashes passes at once: overlapping faults heal together.
+    /// Ends all faults except crashes.
     pub(crate) fn heal(&mut self) -> Result<(), Violation> {
         self.cut.clear();
         for node in 0..self.seats.len() {
@@ -69,7 +68,7 @@ impl Cluster {
         self.tape.below(Site::new(SiteKind::Fault, of), bound)
     }
 
-    /// The leader half of the time.
+    /// Picks a node, choosing the leader half of the time.
     fn victim(&mut self) -> usize {
         let site = Site::new(SiteKind::Fault, WHOM);
         let node = self.any_node(site);
@@ -167,7 +166,7 @@ impl Cluster {
         Err(violation("works again", missing))
     }
 
-    /// Whether the group agrees and works; if not, what is missing.
+    /// Checks that the group agrees and serves requests, or says what is missing.
     fn works(&mut self) -> Result<Result<(), String>, Violation> {
         let nodes = 0..self.seats.len();
         let beliefs: Vec<_> = nodes.clone().map(|node| self.belief(node)).collect();

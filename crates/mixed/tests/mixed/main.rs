@@ -1,58 +1,44 @@
-//! Groups in which some members are our [`raft::Raft`] and the others are raft-rs, the Raft of
-//! TiKV (crate `raft`, a port of etcd's): two programs that were written apart must elect, replicate
-//! and agree together, while messages are lost, doubled and reordered, processes die with what
-//! their disks had not written, links are cut, disks are slow and clocks stand still.
+//! Tests groups that mix our [`raft::Raft`] with raft-rs, TiKV's port of etcd's Raft.
 //!
-//! The messages are translated where they mean the same (`translate`). What one program believes
-//! of the protocol and the other does not shows here as a violation: an entry that differs, two
-//! leaders, a refused message, a group that never works again. A seed makes a run; a run that fails
-//! names it. `MIXED_SEEDS=N` runs more of them, `MIXED_SEED=N` repeats one, and `MIXED_TRACE=1`
-//! prints its messages.
+//! The two independent implementations must elect leaders and agree despite network faults,
+//! crashes, slow disks and stopped clocks. `translate` converts their messages. A different reading
+//! of the protocol shows as a conflicting entry, two leaders, a refused message or a group that
+//! never recovers.
+//!
+//! A failure prints its seed. `MIXED_SEEDS=N` runs more seeds, `MIXED_SEED=N` repeats one, and
+//! `MIXED_TRACE=1` prints its messages.
 //!
 //! # Intended differences
 //!
-//! What the two mean differently by design, and what the translation makes of it:
-//!
-//! 1. *Rounds.* Our leader numbers its rounds of messages, and each answer echoes the round of what
-//!    it answers, so that reads are confirmed by any message. raft-rs knows no rounds: it echoes the
-//!    `context` of heartbeats. Our rounds travel as contexts; the same is done for appends by marking
-//!    the answer that raft-rs gives to one with that append's round. The other way, the context
-//!    of a raft-rs read becomes a round number, and our echo of the number becomes the context again.
-//!    Appends of raft-rs are of round 0, which confirms nothing.
-//! 2. *Names of reads.* Our leader mints the order of reads; raft-rs keys them by the caller's
-//!    context. A read of ours is (node, number) there, and one of theirs is a number here. raft-rs
-//!    drops a read if its leader has not committed in its term yet; ours lets it wait. A raft-rs
-//!    follower passes requests on in the name of the one who asks, without a term; what comes back to
-//!    the asker itself is dropped.
-//! 3. *The first entry.* Our first leader opens the log with a `Bootstrap` entry; a raft-rs one
-//!    with an empty entry, since its members come from the `ConfState` in its storage. Raft does not
-//!    care which is at index 1.
-//! 4. *Kind and time of entries.* raft-rs has neither. They are the entry's `context`, and the payload
-//!    is its `data`, so both kinds of nodes keep the same bytes. What a raft-rs leader opens
-//!    its term with has time 0, so log time may fall there.
-//! 5. *Answers to a leader of the past.* raft-rs answers an append or a heartbeat of a lower term by
-//!    an append response that accepts index 0; ours by a rejection, or a heartbeat response. Theirs
-//!    becomes a heartbeat response of round 0: only its term means anything.
-//! 6. *Requests for votes of a lower term.* Ours refuses them, with its term; raft-rs ignores
-//!    them. Pre-votes of a lower term both refuse. One of the very term of the receiver raft-rs may
-//!    grant; ours refuses it. No vote hangs on it.
-//! 7. *Commit indexes in votes and answers.* raft-rs tells its commit index in requests for votes,
-//!    and moves on to that of others; ours says and hears none there. They are left out between the
-//!    kinds, and stay between raft-rs nodes.
-//! 8. *When votes and answers leave.* All messages of a raft-rs follower wait for the write that
-//!    they came with; ours wait only if they claim what is not durable. And raft-rs counts its vote
-//!    for itself at once, ours when it is durable; the requests for the others' votes wait in both.
-//! 9. *Torn writes.* raft-rs asks for hard state and entries of one `Ready` to be written atomically, so a
-//!    crash leaves all or nothing of one. Writes of ours are cut anywhere.
-//! 10. *Application.* A raft-rs node applies what is committed and durable there; one of ours does
-//!     not wait for its own disk.
-//! 11. *Early elections.* Our followers hold one when the leader's connection is reset; raft-rs
-//!     followers refuse their pre-votes until its lease is over. They then take the usual time.
-//! 12. *Chance.* raft-rs draws its election timeouts from the thread's random numbers. So its timer
-//!     is set out of reach, and an equal one, drawn from the seed, calls for elections.
-//! 13. *Left out*: proposals and leadership transfers that raft-rs followers pass on to the leader
-//!     (clients here ask the leader itself), snapshots, changes of members, priorities, group commit,
-//!     leases.
+//! 1. *Rounds.* Our responses echo a round number, while raft-rs echoes a heartbeat's `context`.
+//!    The translation maps one to the other, and adds the round to raft-rs's append responses.
+//!    Appends from raft-rs get round 0, which confirms nothing.
+//! 2. *Read ids.* raft-rs identifies reads by the caller's context, so ours become (node, number)
+//!    and theirs a number. It drops reads before the term's first commit, while ours wait. Its
+//!    followers forward requests in the asker's name without a term; one that returns to the asker
+//!    is dropped.
+//! 3. *The first entry.* Ours is a `Bootstrap` entry. Theirs is empty, because raft-rs takes its
+//!    members from storage. Either works.
+//! 4. *Entry kind and time.* raft-rs has neither, so they go into the entry's `context`. Its no-ops
+//!    have time 0, so log time may decrease there.
+//! 5. *Responses to an old leader.* raft-rs accepts index 0, while we send a rejection or heartbeat
+//!    response. Only the term matters, so theirs becomes a heartbeat response of round 0.
+//! 6. *Old vote requests.* We refuse them, and raft-rs ignores them. Both refuse pre-votes of a
+//!    lower term, but raft-rs may grant one of its current term. No real vote depends on this.
+//! 7. *Commit indexes in votes.* Only raft-rs exchanges them, so they are dropped between the
+//!    implementations.
+//! 8. *Waiting for the disk.* All messages of a raft-rs follower wait for their write; ours wait
+//!    only if they depend on it. raft-rs counts its own vote at once, and we count it when it is
+//!    durable.
+//! 9. *Torn writes.* raft-rs requires each `Ready` to be written atomically. Our writes may be cut
+//!    anywhere.
+//! 10. *Applying.* raft-rs applies only locally durable entries. We do not wait for the local disk.
+//! 11. *Early elections.* raft-rs refuses pre-votes until its lease ends, so these elections take
+//!     the usual time.
+//! 12. *Randomness.* raft-rs draws its timeouts from an unseeded generator. A seeded timer replaces
+//!     its own.
+//! 13. *Not tested:* proposals and transfers forwarded by followers, snapshots, membership changes,
+//!     priorities, group commit and leases.
 
 #![cfg(target_arch = "x86_64")]
 
@@ -77,7 +63,7 @@ use cluster::Cluster;
 use mistake::Mistake;
 use seat::{Shape, Stats};
 
-/// Who is with whom; the seed decides, by its rest.
+/// The group compositions, selected by the seed's remainder.
 const SHAPES: [Shape; 4] = [
     Shape { ours: 2, theirs: 1 },
     Shape { ours: 1, theirs: 2 },
@@ -110,7 +96,7 @@ fn from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// Runs the seeds of a shape, and checks that they were worth it.
+/// Runs a shape's seeds, and checks that they exercised enough behaviour.
 fn run_shape(shape: Shape) {
     let seeds = match from_environment("MIXED_SEED") {
         Some(seed) => seed..seed + 1,

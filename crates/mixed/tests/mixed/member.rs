@@ -1,4 +1,4 @@
-//! What the cluster asks of a node, whoever has written it.
+//! The common interface of both implementations.
 
 use bytes::Bytes;
 use raft::{Entry, LogIndex, NodeId, ReadEntries, ReadRequestId, Term};
@@ -20,7 +20,7 @@ pub(crate) struct Settings {
     pub(crate) cache_bytes_max: usize,
 }
 
-/// What a node wants done.
+/// The work that a node requests.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     /// Messages that may leave now.
@@ -33,11 +33,11 @@ pub(crate) struct Output {
     pub(crate) read_entries: Vec<ReadEntries>,
 }
 
-/// What a node believes.
+/// A node's view of the term and leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Belief {
     pub(crate) term: Term,
-    /// Whom it follows, itself included.
+    /// The known leader, which may be this node.
     pub(crate) leader: Option<NodeId>,
     pub(crate) leads: bool,
 }
@@ -47,7 +47,7 @@ pub(crate) trait Member {
     /// A message has arrived. An error says that it cannot have come from an honest node.
     fn step(&mut self, wire: &Wire, translator: &mut Translator) -> Result<(), String>;
     fn tick(&mut self);
-    /// Whether it was taken.
+    /// Returns true if the proposal was accepted.
     fn propose(&mut self, payload: Bytes, wall_ms: u64) -> bool;
     fn read(&mut self, token: u64);
     fn transfer(&mut self, to: NodeId);
@@ -58,7 +58,7 @@ pub(crate) trait Member {
     /// The write of this number, and all before it, is durable.
     fn persisted(&mut self, number: u64);
     fn entries_read(&mut self, request: ReadRequestId, entries: Vec<Entry>);
-    /// What follows from the inputs so far; to be asked until there is nothing.
+    /// Returns pending work. Call this until it returns `None`.
     fn drain(&mut self) -> Result<Option<Output>, String>;
     fn belief(&self) -> Belief;
 }

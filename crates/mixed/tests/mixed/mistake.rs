@@ -1,5 +1,4 @@
-//! Deliberate mistakes of the translation, each of which must be found out: a test that cannot
-//! fail proves nothing.
+//! Deliberate bugs in the translation, which show that the checker can fail.
 
 use raft::{
     AppendEntriesResponse, AppendOutcome, Envelope, HeartbeatResponse, Message,
@@ -25,7 +24,7 @@ pub(crate) enum Mistake {
 }
 
 impl Mistake {
-    /// What a raft-rs node said, as one of ours hears it.
+    /// Applies the mistake to a message from raft-rs to our node.
     pub(crate) fn distort_ours(self, envelope: &mut Envelope) {
         match (self, &mut envelope.message) {
             (Mistake::RefusalTakenForAcceptance, Message::AppendEntriesResponse(response)) => {
@@ -48,7 +47,7 @@ impl Mistake {
         }
     }
 
-    /// What one of our nodes said, as a raft-rs node hears it.
+    /// Applies the mistake to a message from our node to raft-rs.
     pub(crate) fn distort_theirs(self, envelope: &mut Envelope) {
         match (self, &mut envelope.message) {
             (Mistake::RefusalTakenForAcceptance, Message::AppendEntriesResponse(response)) => {

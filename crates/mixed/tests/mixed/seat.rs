@@ -1,4 +1,4 @@
-//! Who sits in the group, and what happened to them.
+//! The nodes of a group, and statistics of a run.
 
 use raft::NodeId;
 
@@ -8,14 +8,14 @@ use crate::translate::Wire;
 
 /// The time between two ticks of a node, before its clock's drift.
 pub(crate) const TICK_US: u64 = 10_000;
-/// Who is in the group: so many of ours, with the lowest ids, then so many of theirs.
+/// The number of nodes of each implementation. Ours have the lowest ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shape {
     pub(crate) ours: u64,
     pub(crate) theirs: u64,
 }
 
-/// A place in the group: a process that may be dead, and a disk that is not.
+/// A node's disk, and its process if it is running.
 pub(crate) struct Seat {
     pub(crate) id: NodeId,
     pub(crate) is_ours: bool,
@@ -23,13 +23,13 @@ pub(crate) struct Seat {
     pub(crate) disk: Disk,
     /// Entries that this process has applied.
     pub(crate) applied: u64,
-    /// Which process this is.
+    /// The number of the current process.
     pub(crate) start: u64,
     /// The disk works on the writes handed out first.
     pub(crate) is_syncing: bool,
     pub(crate) has_slow_disk: bool,
     pub(crate) has_stopped_clock: bool,
-    /// The process stands still, and what is said to it gathers.
+    /// The process is suspended, and its inputs queue up.
     pub(crate) is_paused: bool,
     pub(crate) inbox: Inbox,
     /// The time between two ticks.
@@ -61,15 +61,15 @@ impl Seat {
     }
 }
 
-/// What a process that stands still will find: connections are independent of each other, so that
-/// clients may be heard before peers.
+/// The queued inputs of a suspended process. Connections are independent, so clients may be heard
+/// before peers.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     pub(crate) reads: Vec<u64>,
     pub(crate) wires: Vec<Wire>,
 }
 
-/// What happened in a run.
+/// Statistics of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stats {
     pub(crate) events: u64,
@@ -77,7 +77,7 @@ pub(crate) struct Stats {
     pub(crate) terms_led_by_theirs: u64,
     pub(crate) committed: u64,
     pub(crate) reads_served: u64,
-    /// Those of them that a node of one kind has asked a leader of the other for.
+    /// Reads whose node and leader run different implementations.
     pub(crate) reads_across: u64,
     pub(crate) crashes: u64,
     pub(crate) partitions: u64,
@@ -89,7 +89,7 @@ pub(crate) struct Stats {
 }
 
 impl Stats {
-    /// Sums up two runs; of the recovery, the longer.
+    /// Adds another run's counts, and keeps the longer recovery time.
     pub(crate) fn add(&mut self, other: &Stats) {
         self.events += other.events;
         self.terms_led_by_ours += other.terms_led_by_ours;

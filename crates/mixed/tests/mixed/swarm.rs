@@ -1,11 +1,11 @@
-//! The options of a run: what is drawn once, from its seed, and holds for the whole of it.
+//! The options of a run, drawn once from its seed.
 
 use raft::NodeId;
 use sim::tape::{Site, SiteKind, Tape};
 
 use crate::member::Settings;
 
-/// See the module. Chances are per million.
+/// Probabilities are in parts per million.
 #[derive(Clone, Debug)]
 pub(crate) struct Swarm {
     pub(crate) loss: u64,

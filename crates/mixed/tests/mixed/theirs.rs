@@ -16,8 +16,8 @@ use crate::disk::{Durable, Write};
 use crate::member::{Belief, Member, Output, Settings};
 use crate::translate::{Translator, Wire};
 
-/// More ticks than any run has: raft-rs draws its election timeouts from the thread's random
-/// numbers, which no seed repeats, so its timer is never to run out.
+/// A timeout that never expires. raft-rs draws its own from an unseeded generator, which would make
+/// runs unrepeatable.
 const NEVER_TICKS: usize = 1 << 40;
 
 pub(crate) struct Theirs {
@@ -117,8 +117,8 @@ impl Member for Theirs {
         let elapsed_before = self.node.raft.election_elapsed;
         self.node.step(message).map_err(|error| error.to_string())?;
         self.watch_timer(elapsed_before);
-        // Heartbeats are answered with their context; appends are, too, here, so that an answer
-        // tells the round of what it answers.
+        // Echo the context of appends as well as heartbeats, so that every response carries its
+        // round.
         let said = self.node.raft.msgs.iter_mut().skip(said_before);
         for answer in said {
             let is_answer = is_append
@@ -181,7 +181,7 @@ impl Member for Theirs {
         let mut ready = self.node.ready();
         let mut messages = ready.take_messages();
         let waiting = ready.take_persisted_messages();
-        // What a raft-rs node says to itself is not for the network.
+        // Drop the messages that raft-rs addresses to itself.
         messages.retain(|message| message.to != self.id.0);
         let applied: Vec<eraftpb::Entry> = ready.take_committed_entries();
         let entries = ready.entries().clone();

@@ -1,5 +1,4 @@
-//! The words of raft-rs in ours, and back. What the two mean differently, and what becomes of it
-//! here, is listed at the top of the test program.
+//! Translates messages between raft-rs and our Raft. `main.rs` lists the differences.
 
 use std::collections::BTreeMap;
 
@@ -44,11 +43,11 @@ impl Wire {
 /// The interpreter between the two.
 #[derive(Debug)]
 pub(crate) struct Translator {
-    /// Which of the nodes are raft-rs. Ids up to here are ours, those above are theirs.
+    /// The highest id of our nodes. Higher ids run raft-rs.
     last_of_ours: NodeId,
-    /// Names of reads in raft-rs (bytes), by the number they have with us, less one.
+    /// The raft-rs context of each read number, starting at 1.
     contexts: Vec<Bytes>,
-    /// The way back.
+    /// The inverse of `contexts`.
     numbers: BTreeMap<Bytes, u64>,
     mistake: Mistake,
 }
@@ -67,20 +66,20 @@ impl Translator {
         node <= self.last_of_ours
     }
 
-    /// What one of our nodes is told. `None` if there is nobody to tell.
+    /// Translates a message for our node. Returns `None` if it must be dropped.
     pub(crate) fn for_ours(&mut self, wire: &Wire) -> Result<Option<Envelope>, String> {
         let mut envelope = match wire {
             Wire::Ours(envelope) => return Ok(Some(envelope.clone())),
             Wire::Theirs(message, sender_term) => self.in_our_words(message, *sender_term)?,
         };
         self.mistake.distort_ours(&mut envelope);
-        // A raft-rs follower passes a request for a read index on to its leader in the name of the
-        // one who asked, which by then may be the leader itself.
+        // A raft-rs follower forwards a read in the asker's name, and the asker may have become the
+        // leader.
         let comes_back = envelope.from == envelope.to;
         Ok(Some(envelope).filter(|_| !comes_back))
     }
 
-    /// What a raft-rs node is told.
+    /// Translates a message for a raft-rs node.
     pub(crate) fn for_theirs(&mut self, wire: &Wire) -> eraftpb::Message {
         match wire {
             Wire::Ours(envelope) => {
@@ -92,7 +91,7 @@ impl Translator {
         }
     }
 
-    /// The number we know a raft-rs read by. Never 0, which stands for none.
+    /// Returns our number for a raft-rs read, or 0 for an empty context.
     fn number(&mut self, context: &Bytes) -> u64 {
         if context.is_empty() {
             return 0;
@@ -114,7 +113,7 @@ impl Translator {
             .unwrap_or_default()
     }
 
-    /// The round in the context of an answer: ours came with a message of ours and are 8 bytes.
+    /// Extracts the round from a response's context. Our own rounds are 8 bytes long.
     fn round_of(&mut self, context: &Bytes) -> Round {
         Round(decode_round(context).unwrap_or_else(|| self.number(context)))
     }
@@ -207,8 +206,7 @@ impl Translator {
 
     fn append_response(&mut self, message: &eraftpb::Message) -> Message {
         let term = Term(message.term);
-        // Not marked as an answer to an append of its term: it was said to a leader of the past,
-        // and says only that its term is over.
+        // A response without a round goes to an old leader, and only its term matters.
         let Some(round) = decode_round(&message.context).map(Round) else {
             let round = Round(0);
             return HeartbeatResponse {

@@ -8,7 +8,7 @@ use super::{Packed, Take};
 /// The integers of an intset; `None` where it is damaged.
 pub(super) struct Elements<'a> {
     width: usize,
-    /// `None` behind the last one, and in something that is no intset.
+    /// `None` after the last element or in a malformed intset.
     rest: Option<&'a [u8]>,
     last: Option<i64>,
     is_damaged: bool,

@@ -6,7 +6,7 @@
 
 use super::{Packed, Step, Take, integer_of_24_bits, until_damaged};
 
-/// The byte behind the last element.
+/// The terminator after the last element.
 const END: u8 = 255;
 /// The count of a list that does not say how many elements it has.
 const COUNT_UNKNOWN: u16 = u16::MAX;
@@ -26,7 +26,7 @@ impl<'a> Elements<'a> {
             Some((length, stored)) if u32::from_le_bytes(length) as usize == bytes.len() => {
                 count = u16::from_le_bytes(stored);
             }
-            // What has no end is damaged.
+            // A missing terminator counts as damage.
             _ => rest = &[],
         }
         Elements {

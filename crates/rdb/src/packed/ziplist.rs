@@ -30,7 +30,7 @@ impl<'a> Elements<'a> {
             Some((length, stored)) if length as usize == bytes.len() => {
                 count = u16::from_le_bytes(stored);
             }
-            // What has no end is damaged.
+            // A missing terminator counts as damage.
             _ => rest = &[],
         }
         Elements {

@@ -1,7 +1,8 @@
 //! Zipmaps: small hashes before Redis 2.6.
 //!
-//! A byte with the number of fields, which may be wrong from 254 on; fields and values in turn, each behind its length
-//! (a byte, or 254 and four more), a value also behind the number of bytes that are free behind it; a byte 255.
+//! The first byte is the field count, which is unreliable from 254 on. Fields and values alternate,
+//! each with a length of one byte, or 254 and four more. A value also has a count of the unused
+//! bytes after it. The byte 255 ends the map.
 
 use super::{Packed, Step, Take, until_damaged};
 
