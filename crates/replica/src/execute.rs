@@ -522,6 +522,7 @@ impl<'a> Runner<'a> {
     /// Returns the output to the session. Messages that arrived for this client meanwhile follow
     /// its replies.
     fn leave(&mut self) {
+        let out_start = std::mem::take(&mut self.out_start);
         let Some(client) = self.client.take() else {
             self.out.clear();
             return;
@@ -530,7 +531,7 @@ impl<'a> Runner<'a> {
         if let Some(session) = self.gateway.sessions.find_mut(client) {
             out.append(&mut session.output.buffer);
             session.output.buffer = out;
-            if session.output.buffer.len() > self.out_start {
+            if session.output.buffer.len() > out_start {
                 self.gateway.flush(client);
             }
         }

@@ -178,3 +178,19 @@ fn a_client_that_leaves_in_the_middle_is_not_missed() {
         world.replica(node).client_disconnected(client.id);
     }
 }
+
+#[test]
+fn a_client_that_has_left_may_follow_one_with_unread_replies_in_a_batch() {
+    let mut world = World::ready(1);
+    let (slow, gone) = (world.client(1), world.client(1));
+    world.call(slow, &["SET", "k", "0"]);
+    world.call(gone, &["SET", "k", "0"]);
+    world.node(1).socket_bytes_max = 1;
+    let text = "x".repeat(100);
+    world.send(slow, &[&["ECHO", &text]]);
+    world.send(slow, &[&["INCR", "k"]]);
+    world.send(gone, &[&["INCR", "k"]]);
+    world.replica(1).client_disconnected(gone.id);
+    assert_eq!(show(&world.pipeline_rest(slow, 2)[1]), "1");
+    assert_eq!(world.show(slow, &["GET", "k"]), "2");
+}
