@@ -5,7 +5,7 @@ use crate::judges::samples::Noise;
 use crate::profile::Profile;
 use crate::report::RunOptions;
 
-/// How many runs.
+/// The least number of runs. More follow until each fault was planted often enough, because runs differ in their commands.
 const SEEDS: u64 = 8;
 
 /// A wrong reply.
@@ -106,13 +106,22 @@ fn plant(history: &mut History, fault: Fault, noise: &mut Noise) -> bool {
 fn faults_in_ordinary_runs_have_a_definite_verdict() {
     let mut noise = Noise::new(7);
     let mut planted = [0; FAULTS.len()];
-    for seed in 1..=SEEDS {
+    for seed in 1..=4 * SEEDS {
+        if seed > SEEDS && planted.iter().all(|&count| count > 4) {
+            break;
+        }
         let options = RunOptions {
             keep_history: true,
             duration_us: 20_000_000,
             ..RunOptions::new(seed, Profile::Default)
         };
-        let history = crate::world::run(&options).history.expect("it was kept");
+        let report = crate::world::run(&options);
+        assert!(
+            report.failure.is_none(),
+            "seed {seed}: {:?}",
+            report.failure
+        );
+        let history = report.history.expect("it was kept");
         let verdict = check(&history, Limits::default());
         assert!(matches!(verdict, Verdict::Linearizable(_)), "{verdict:?}");
         for (fault, planted) in FAULTS.into_iter().zip(&mut planted) {
