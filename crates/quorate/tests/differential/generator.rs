@@ -381,7 +381,7 @@ impl Generator {
                 command![
                     self.random.pick(&["SETEX", "PSETEX"]),
                     key,
-                    at_least_thousand(seconds),
+                    outlasting(seconds),
                     value
                 ]
             }
@@ -754,13 +754,13 @@ impl Generator {
     }
 }
 
-/// SETEX with 1 s would end during the test.
-fn at_least_thousand(seconds: Vec<u8>) -> Vec<u8> {
+/// Raises a TTL so that it outlasts the test, even if PSETEX takes it for milliseconds.
+fn outlasting(seconds: Vec<u8>) -> Vec<u8> {
     match std::str::from_utf8(&seconds)
         .ok()
         .and_then(|text| text.parse::<i64>().ok())
     {
-        Some(1..1000) => b"1000".to_vec(),
+        Some(1..1_000_000) => b"1000000".to_vec(),
         _ => seconds,
     }
 }
