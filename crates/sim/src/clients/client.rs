@@ -1,4 +1,4 @@
-//! One client: its connection comes and goes, it acts, waits and gives up.
+//! One client, which connects, sends requests, waits for replies and times out.
 
 mod act;
 mod answer;
@@ -14,24 +14,24 @@ use crate::judges::Violation;
 use crate::report::FaultClass;
 use crate::tape::{Site, SiteKind, Tape};
 
-/// Where a client's choices are on the tape: these are added to the client's number. Each purpose
-/// has a site of its own, so that one choice more or less shifts no others.
+/// The tape sites of a client's choices. They are added to the client's number. Each purpose has a
+/// site of its own, so that one choice more or less shifts no others.
 pub(crate) mod site {
-    /// Of `ClientChoice`: what an act does.
+    /// `ClientChoice` site for the content of an act.
     pub(crate) const ACT: usize = 0;
-    /// Of `ClientChoice`: how many operations an act has.
+    /// `ClientChoice` site for the number of operations in an act.
     pub(crate) const DEPTH: usize = 32;
-    /// Of `ClientChoice`: whether a fault strikes an act.
+    /// `ClientChoice` site for the fault in an act.
     pub(crate) const FAULT: usize = 64;
-    /// Of `ClientChoice`: where to connect.
+    /// `ClientChoice` site for the node to connect to.
     pub(crate) const NODE: usize = 96;
-    /// Of `ClientChoice`: how long a burst is.
+    /// `ClientChoice` site for the length of a burst.
     pub(crate) const BURST: usize = 128;
-    /// Of `ClientChoice`: what kind of client it is.
+    /// `ClientChoice` site for the kind of client.
     pub(crate) const CHARACTER: usize = 160;
-    /// Of `ClientGap`: until the next act.
+    /// `ClientGap` site for the delay before the next act.
     pub(crate) const GAP: usize = 0;
-    /// Of `ClientGap`: until the next try to connect.
+    /// `ClientGap` site for the delay before reconnecting.
     pub(crate) const RECONNECT: usize = 32;
 }
 
@@ -39,12 +39,12 @@ pub(crate) mod site {
 const NEVER: u64 = u64::MAX;
 /// The least time between two tries to connect.
 const RECONNECT_US_MIN: u64 = 2_000;
-/// Acts wait while so many requests are not answered.
+/// A client stops acting while this many requests are unanswered.
 const PENDING_MAX: usize = 48;
 /// How long a final reader tries.
 const READER_TIMEOUT_US: u64 = 10_000_000;
 
-/// What a client is there for.
+/// The purpose of a client.
 #[derive(Debug)]
 pub(crate) enum Role {
     /// It acts.
@@ -75,32 +75,32 @@ enum Link {
 pub(crate) struct Client {
     index: usize,
     role: Role,
-    /// Whether it speaks RESP3.
+    /// True if it speaks RESP3.
     resp3: bool,
-    /// Whether it listens to channels.
+    /// True if it listens to channels.
     subscribes: bool,
-    /// Whether it waits for all replies before it acts again.
+    /// True if it waits for all replies before it acts again.
     closed_loop: bool,
     timeout_us: u64,
     /// The node that it is connected to, or was last.
     node: NodeId,
     link: Link,
-    /// How many connections it had.
+    /// The number of its connections so far.
     session: u32,
     connection: Connection,
     /// The transaction whose watched keys are being read.
     optimistic: Option<Optimistic>,
     /// Tokens made so far.
     tokens: u64,
-    /// When it acts next.
+    /// The time of its next act.
     act_at_us: u64,
-    /// When it does the transaction whose watched keys are read.
+    /// The time to send the transaction, once its watched keys are read.
     finish_at_us: u64,
-    /// When it connects again.
+    /// The time of its next connection attempt.
     reconnect_at_us: u64,
-    /// When it gives up connecting.
+    /// The deadline of the connection attempt.
     connect_deadline_us: u64,
-    /// When it breaks its connection: a fault.
+    /// The time at which a fault breaks its connection.
     cut_at_us: u64,
     /// The first wake-up that is under way.
     wake_at_us: u64,
@@ -155,7 +155,7 @@ impl Client {
         }
     }
 
-    /// Whether it only makes the last reads.
+    /// Returns true if it only makes the last reads.
     pub(crate) fn is_reader(&self) -> bool {
         matches!(self.role, Role::Reader { .. })
     }
@@ -172,7 +172,7 @@ impl Client {
         });
     }
 
-    /// The connection stands: greets, and begins to act.
+    /// Greets the node on a new connection, and begins to act.
     pub(crate) fn connected(&mut self, shared: &mut Shared, scene: &mut Scene<'_>) {
         if self.link != Link::Connecting {
             return;
@@ -186,7 +186,7 @@ impl Client {
             Role::Reader { keys, .. } => std::mem::take(keys),
             _ => Vec::new(),
         };
-        // They were counted when they were bound to be asked.
+        // These reads were already counted when they were planned.
         shared.open -= keys.len();
         if resp3 {
             let mut requests = self.requests(shared, scene);
@@ -211,7 +211,7 @@ impl Client {
         self.requests(shared, scene).subscribe(&command);
     }
 
-    /// Hears no channel, because no quorum could be asked, and asks again.
+    /// Subscribes again after a subscription failed for lack of a quorum.
     pub(crate) fn subscribe_again(&mut self, shared: &mut Shared, scene: &mut Scene<'_>) {
         let is_confirmation = |pending: &Pending| matches!(pending.expect, Expect::Subscribed);
         while self.connection.pending.front().is_some_and(is_confirmation) {
@@ -283,7 +283,7 @@ impl Client {
         }
     }
 
-    /// No more acts.
+    /// Stops further acts.
     pub(crate) fn settle(&mut self) {
         if matches!(self.role, Role::Reader { .. }) {
             return;
@@ -337,12 +337,12 @@ impl Client {
         self.index as u32
     }
 
-    /// Whether messages come as lists, which is what RESP2 has for them.
+    /// Returns true if messages arrive as lists, as they do in RESP2.
     pub(crate) fn listens_by_resp2(&self) -> bool {
         self.subscribes && !self.resp3
     }
 
-    /// What waits for a reply ends by then.
+    /// Returns the deadline of the oldest pending request.
     fn deadline_us(&self) -> u64 {
         self.connection
             .pending
@@ -350,7 +350,7 @@ impl Client {
             .map_or(NEVER, |pending| pending.deadline_us)
     }
 
-    /// Whether the next act has to wait for replies.
+    /// Returns true if the next act has to wait for replies.
     fn is_busy(&self) -> bool {
         let pending = self.connection.pending.len();
         self.optimistic.is_some() || pending >= PENDING_MAX || self.closed_loop && pending > 0
@@ -369,7 +369,7 @@ impl Client {
         }
     }
 
-    /// Sends what was asked.
+    /// Sends the buffered requests.
     fn send(&mut self, scene: &mut Scene<'_>) {
         let bytes = self.connection.take_out();
         if !bytes.is_empty() {
@@ -390,7 +390,7 @@ impl Client {
         self.plan_reconnect(was_up, shared, scene);
     }
 
-    /// Nothing more comes of the connection: what is open on it is of unknown outcome.
+    /// Ends the connection. Its open operations get an unknown outcome.
     fn end_connection(&mut self, shared: &mut Shared, scene: &mut Scene<'_>, why: &str) {
         self.link = Link::Down;
         self.optimistic = None;

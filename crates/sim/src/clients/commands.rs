@@ -1,4 +1,4 @@
-//! What one operation says, command by command.
+//! Generates the commands of an operation.
 
 mod queues;
 mod types;
@@ -15,8 +15,8 @@ use crate::clients::workload::{DatabaseKey, FAMILIES, Family, Workload};
 const PAUSE_US_MAX: u64 = 400_000;
 /// The turns of a script's loop. Each is a step, and some scripts are stopped by the limit of steps, when one is set.
 const SCRIPT_TURNS_MAX: u64 = 5_000;
-/// A script during which a key has a value that nobody may see. The key that no operation concerns shows whether all
-/// replicas have done the same.
+/// A script that gives a key a temporary value, which no client may see. Another key, unused by
+/// operations, shows whether all replicas did the same.
 const SCRIPT: &[u8] = b"
     local value = redis.call('get', KEYS[1])
     redis.call('set', KEYS[1], 'half')
@@ -24,7 +24,7 @@ const SCRIPT: &[u8] = b"
     if value then redis.call('set', KEYS[1], value) else redis.call('del', KEYS[1]) end
     redis.call('set', 'turns', ARGV[1])
     return 1";
-/// How much is in a value of some KB.
+/// The maximum size of a large value.
 const BIG_BYTES_MAX: u64 = 6000;
 
 impl Workload {
@@ -285,7 +285,7 @@ impl<'a> Author<'a> {
         }
         Some(Optimistic {
             reads: self.dice.percent(30),
-            // Time for others to come in between.
+            // The pause lets other clients interfere.
             pause_us: match self.dice.percent(50) {
                 true => self.dice.below(PAUSE_US_MAX),
                 false => 0,
@@ -296,7 +296,7 @@ impl<'a> Author<'a> {
         })
     }
 
-    /// A transaction that comes to nothing.
+    /// Sends a transaction that is discarded or refused.
     fn spoiled(&mut self, requests: &mut Requests<'_>) {
         let commands = self.several(Author::register_or_counter);
         requests.session(&[b"MULTI"], Expect::Ok);
@@ -369,7 +369,7 @@ impl<'a> Author<'a> {
 }
 
 impl Requests<'_> {
-    /// Commands at one moment: one operation.
+    /// Sends commands as a transaction, which is one operation.
     fn transaction(&mut self, commands: Vec<Command>) {
         self.session(&[b"MULTI"], Expect::Ok);
         for command in &commands {

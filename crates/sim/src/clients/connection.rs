@@ -1,5 +1,4 @@
-//! One connection as its client sees it: what was asked and not answered yet, and the bytes of
-//! replies.
+//! The client's side of a connection: pending requests and received bytes.
 
 use std::collections::VecDeque;
 
@@ -11,22 +10,22 @@ use crate::history::{History, Position};
 /// A request that waits for its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pending {
-    /// Which reply is fitting.
+    /// The expected reply.
     pub(crate) expect: Expect,
     /// The operation that ends with the reply, if one does.
     pub(crate) op: Option<usize>,
     /// Where the request ends, in bytes sent on the connection.
     pub(crate) end: u64,
-    /// When the client gives up.
+    /// The deadline for the reply.
     pub(crate) deadline_us: u64,
 }
 
-/// Which reply is fitting.
+/// The reply that a request expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expect {
-    /// What a command replies.
+    /// The result of a command.
     Command,
-    /// The same, of the GET behind a WATCH.
+    /// The result of the GET after a WATCH.
     WatchedGet,
     /// OK: WATCH, unless it is refused.
     Watch,
@@ -36,7 +35,7 @@ pub(crate) enum Expect {
     Queued,
     /// An error: no such command.
     NoSuchCommand,
-    /// EXEC: so many replies, or null if keys are watched.
+    /// EXEC: one reply per command, or null if keys are watched.
     Exec {
         /// The commands in the transaction.
         commands: usize,
@@ -62,7 +61,7 @@ pub(crate) enum Expect {
 /// One connection, from its client's side.
 #[derive(Debug, Default)]
 pub(crate) struct Connection {
-    /// What waits for replies, in order. Deadlines never fall.
+    /// Unanswered requests, in order. Deadlines never fall.
     pub(crate) pending: VecDeque<Pending>,
     /// The selected database.
     pub(crate) db: u8,
@@ -76,12 +75,12 @@ pub(crate) struct Connection {
     consumed: usize,
     /// Bytes of the replies that were taken, since the connection began.
     offset: u64,
-    /// Where replies were made that were not taken yet, by the offset of their first byte, in order.
+    /// The log positions of unread replies, ordered by the offset of each reply's first byte.
     made: VecDeque<(u64, Position)>,
 }
 
 impl Connection {
-    /// Adds bytes that arrived, and what the server says of them.
+    /// Adds received bytes, and the log positions that the server reports for them.
     pub(crate) fn feed(&mut self, bytes: &[u8], made: impl IntoIterator<Item = (u64, Position)>) {
         self.received.extend_from_slice(bytes);
         self.made.extend(made);
@@ -100,7 +99,7 @@ impl Connection {
         Ok(Some((value, start)))
     }
 
-    /// Where the reply at `start` was made, if the server says so.
+    /// Returns the log position of the reply at `start`, if the server reported one.
     ///
     /// # Errors
     /// The offset of a witness at which no reply begins.
@@ -126,8 +125,7 @@ impl Connection {
         self.sent + self.out.len() as u64
     }
 
-    /// Forgets the bytes to be sent behind the first `length` of them. Returns up to where bytes are
-    /// sent.
+    /// Keeps only the first `length` unsent bytes. Returns the connection offset at which they end.
     pub(crate) fn truncate_out(&mut self, length: usize) -> u64 {
         self.out.truncate(length);
         self.end()
@@ -141,24 +139,20 @@ impl Connection {
 
 /// Writes requests onto a connection, and operations into the history.
 pub(crate) struct Requests<'a> {
-    /// The connection.
     pub(crate) connection: &'a mut Connection,
-    /// The history.
     pub(crate) history: &'a mut History,
     /// Operations that have not ended.
     pub(crate) open: &'a mut usize,
-    /// The time.
     pub(crate) now_us: u64,
-    /// When the client gives up.
+    /// The deadline for replies.
     pub(crate) deadline_us: u64,
-    /// The client.
     pub(crate) process: u32,
-    /// The node that it is connected to.
+    /// The node that the client is connected to.
     pub(crate) node: u64,
 }
 
 impl Requests<'_> {
-    /// A command whose reply is no operation's.
+    /// Sends a command that is not recorded as an operation.
     pub(crate) fn session(&mut self, command: &[&[u8]], expect: Expect) {
         encode_request(&mut self.connection.out, command);
         self.push(expect, None);
@@ -169,14 +163,15 @@ impl Requests<'_> {
         self.operation(command, Expect::Command);
     }
 
-    /// The same, for which another reply than usual is fitting.
+    /// Sends a command as an operation that expects a special reply.
     pub(crate) fn operation(&mut self, command: Vec<Vec<u8>>, expect: Expect) {
         self.encode(&command);
         let op = self.invoke(vec![command]);
         self.push(expect, Some(op));
     }
 
-    /// A script, or what concerns scripts. It is no operation: it leaves the keys of operations as they were.
+    /// Sends a script or a related command. It is not an operation, because it leaves the keys of
+    /// operations unchanged.
     pub(crate) fn script(&mut self, command: &[Vec<u8>]) {
         self.encode(command);
         self.push(Expect::Script, None);
@@ -236,8 +231,7 @@ impl Requests<'_> {
         });
     }
 
-    /// The history names keys of another database with the database behind them: the server does
-    /// not get to see that.
+    /// Encodes a command without the database suffix that keys have in the history.
     fn encode(&mut self, command: &[Vec<u8>]) {
         let connection = &mut *self.connection;
         if connection.db == 0 {

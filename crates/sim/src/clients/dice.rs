@@ -6,7 +6,7 @@
 pub(crate) struct Dice(u64);
 
 impl Dice {
-    /// The details that belong to a choice.
+    /// Seeds the generator from a choice.
     pub(crate) fn new(choice: u64) -> Dice {
         Dice(choice.wrapping_mul(0xd6e8_feb8_6659_fd93))
     }
@@ -29,7 +29,7 @@ impl Dice {
         least + self.below(most - least + 1)
     }
 
-    /// True so many times in a hundred.
+    /// Returns true with the given probability.
     pub(crate) fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
@@ -39,7 +39,7 @@ impl Dice {
         values[self.below(values.len() as u64) as usize]
     }
 
-    /// An index, as often as its weight says. At least one weight is not 0.
+    /// Picks an index in proportion to its weight. At least one weight is not 0.
     pub(crate) fn weighted(&mut self, weights: &[u64]) -> usize {
         let mut left = self.below(weights.iter().sum());
         for (index, &weight) in weights.iter().enumerate() {

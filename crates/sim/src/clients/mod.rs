@@ -1,9 +1,8 @@
-//! The clients: they speak RESP with the nodes as any program would, and write down what they
-//! asked and what they were told.
+//! The simulated clients. They speak RESP like any program, and record their requests and replies.
 //!
 //! A client has one connection to one node. It acts at random times: an *act* sends one request, or
-//! a pipeline, in one piece. If a reply does not come in time, or the connection breaks, what
-//! was open on it is of unknown outcome, and the client goes to another node.
+//! a pipeline, in one piece. If a reply does not come in time, or the connection breaks, its open
+//! operations get an unknown outcome, and the client goes to another node.
 //!
 //! # Keys
 //!
@@ -58,7 +57,7 @@ use crate::tape::{Site, SiteKind, Tape};
 /// The property that [`Clients::violation`] is about: every request has its reply, in order.
 pub const PROPERTY: &str = "replies";
 
-/// What a client wants the world to do. Of one client the world carries them out in order.
+/// A client's request to the world. The world carries out each client's actions in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Connect to a node. Answered by [`Clients::connected`] or [`Clients::disconnected`].
@@ -75,7 +74,8 @@ pub enum Action {
         /// The bytes.
         bytes: Vec<u8>,
     },
-    /// Close the connection, or give up connecting. Nothing more of it may reach the client.
+    /// Close the connection, or give up connecting. No further event of this connection may reach
+    /// the client.
     Disconnect {
         /// The client.
         client: usize,
@@ -84,22 +84,22 @@ pub enum Action {
     Wake {
         /// The client.
         client: usize,
-        /// When.
+        /// The time of the call.
         at_us: u64,
     },
 }
 
-/// What the clients see of the world, and where they leave what they do.
+/// The clients' inputs from the world, and their outputs to it.
 pub struct Scene<'a> {
     /// The time.
     pub now_us: u64,
-    /// Where choices come from.
+    /// The source of choices.
     pub tape: &'a mut Tape,
-    /// Where operations are written down.
+    /// The record of operations.
     pub history: &'a mut History,
-    /// Where faults are counted.
+    /// The fault counters.
     pub faults: &'a mut FaultCounts,
-    /// What the world is to do.
+    /// The actions that the world must carry out.
     pub actions: &'a mut Vec<Action>,
     /// Operations that ended in this call.
     pub answered: &'a mut Vec<usize>,
@@ -112,24 +112,24 @@ pub struct Clients {
     shared: Shared,
 }
 
-/// What the clients have in common.
+/// State that all clients share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     workload: Workload,
-    /// How many nodes there are.
+    /// The number of nodes.
     nodes: usize,
     /// No new operations.
     settled: bool,
-    /// Operations that were asked, or are bound to be, and have not ended.
+    /// The number of sent or planned operations that have not ended.
     open: usize,
-    /// Until when load is multiplied.
+    /// The end of the current load burst.
     burst_until_us: u64,
-    /// The first thing that was wrong with the replies themselves.
+    /// The first protocol violation in the replies.
     violation: Option<Violation>,
 }
 
 impl Shared {
-    /// An operation ends.
+    /// Records the end of an operation.
     fn complete(
         &mut self,
         scene: &mut Scene<'_>,
@@ -145,7 +145,7 @@ impl Shared {
 }
 
 impl Clients {
-    /// The clients of a run: how many, what they do, how often.
+    /// Draws the number of clients and their workload.
     pub fn new(profile: Profile, nodes: usize, tape: &mut Tape) -> Clients {
         Clients::with_workload(Workload::draw(profile, tape), nodes, tape)
     }
@@ -171,12 +171,12 @@ impl Clients {
         }
     }
 
-    /// How many there are; those that [`Clients::final_reads`] added are the last.
+    /// Returns the number of clients. Those that [`Clients::final_reads`] added are the last.
     pub fn len(&self) -> usize {
         self.clients.len()
     }
 
-    /// Whether there are none; there always are some.
+    /// Returns true if there are no clients, which never happens.
     pub fn is_empty(&self) -> bool {
         self.clients.is_empty()
     }
@@ -189,7 +189,7 @@ impl Clients {
         }
     }
 
-    /// The time has come that a client asked for. Early and repeated calls do nothing.
+    /// Wakes a client at the time it asked for. Early and repeated calls do nothing.
     pub fn wake(&mut self, client: usize, scene: &mut Scene<'_>) {
         let begins_burst = self.clients[client].wake(&mut self.shared, scene);
         self.clients[client].schedule(scene);
@@ -198,22 +198,22 @@ impl Clients {
         }
     }
 
-    /// The connection asked for stands.
+    /// Tells a client that its connection is established.
     pub fn connected(&mut self, client: usize, scene: &mut Scene<'_>) {
         let client = &mut self.clients[client];
         client.connected(&mut self.shared, scene);
         client.schedule(scene);
     }
 
-    /// The connection was refused, or broke. What was open on it is of unknown outcome.
+    /// The connection was refused, or broke. Its open operations get an unknown outcome.
     pub fn disconnected(&mut self, client: usize, scene: &mut Scene<'_>) {
         let client = &mut self.clients[client];
         client.disconnected(&mut self.shared, scene);
         client.schedule(scene);
     }
 
-    /// Replies arrived, or a part of one, in order, and what the server says of where they were
-    /// made. A witness comes no later than the last byte of its reply.
+    /// Delivers reply bytes in order, with the witnesses of their log positions. A witness comes no
+    /// later than the last byte of its reply.
     pub fn received(
         &mut self,
         client: usize,
@@ -231,7 +231,7 @@ impl Clients {
         self.take(client, bytes, made, scene);
     }
 
-    /// The same, each witness by its offset and what it says.
+    /// Delivers reply bytes, with each witness as an offset and a position.
     fn take(
         &mut self,
         client: usize,
@@ -244,7 +244,7 @@ impl Clients {
         client.schedule(scene);
     }
 
-    /// No new operations from now on. What is open ends by its time limit at the latest.
+    /// Stops new operations. Open ones end by their deadlines.
     pub fn settle(&mut self, scene: &mut Scene<'_>) {
         self.shared.settled = true;
         for client in &mut self.clients {
@@ -253,7 +253,7 @@ impl Clients {
         }
     }
 
-    /// How many operations have not ended.
+    /// Returns the number of open operations.
     pub fn open_operations(&self) -> usize {
         self.shared.open
     }
@@ -281,8 +281,8 @@ impl Clients {
         })
     }
 
-    /// What was wrong with the replies themselves, if anything ever was: bytes that are not RESP, a
-    /// reply that nobody asked for, a reply that its command cannot have.
+    /// Returns the first protocol violation: invalid RESP, an unrequested reply, or a reply that
+    /// does not fit its command.
     pub fn violation(&self) -> Option<Violation> {
         self.shared.violation.clone()
     }

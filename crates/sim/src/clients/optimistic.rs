@@ -6,13 +6,13 @@ use crate::clients::connection::{Expect, Requests};
 /// A transaction that is done only if what it read is still true.
 #[derive(Debug)]
 pub(crate) struct Optimistic {
-    /// Whether it reads what it wrote.
+    /// True if it reads what it wrote.
     pub(super) reads: bool,
     /// How long the client thinks before it goes on.
     pub(crate) pause_us: u64,
     /// The keys that are watched.
     pub(super) keys: Vec<Vec<u8>>,
-    /// What the keys held, as far as it is known.
+    /// The values read from the keys so far.
     pub(super) values: Vec<Option<Vec<u8>>>,
     /// WATCH or a read was refused: the transaction must not be done.
     pub(crate) failed: bool,
@@ -24,12 +24,12 @@ impl Optimistic {
         self.values.push(value);
     }
 
-    /// Whether all keys are read.
+    /// Returns true if all keys are read.
     pub(crate) fn is_read(&self) -> bool {
         self.values.len() == self.keys.len()
     }
 
-    /// The transaction itself.
+    /// Sends the transaction.
     pub(crate) fn finish(self, tokens: &mut u64, requests: &mut Requests<'_>) {
         let mut commands = Vec::with_capacity(3 * self.keys.len());
         let watches = self.keys.len();

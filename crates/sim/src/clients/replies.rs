@@ -1,17 +1,17 @@
-//! What a reply says: a result, a certain no, or a shrug.
+//! Classifies a reply as a result, a definite failure or an unknown outcome.
 
 use resp::Value;
 
 use crate::history::{Outcome, Reply};
 
-/// What an error reply says of its command.
+/// The meaning of an error reply for its command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorKind {
     /// It was executed, and failed.
     Executed,
     /// It certainly took no effect.
     Refused,
-    /// Nobody knows.
+    /// It may or may not have taken effect.
     Uncertain,
     /// No command of the clients is answered like this.
     Unexpected,
@@ -57,8 +57,8 @@ pub fn command_outcome(value: Value) -> Result<Outcome, Value> {
     }
 }
 
-/// The outcome of a transaction: of the reply to EXEC behind so many commands and, before them, watched
-/// keys. If a watched key has changed, it is a single null.
+/// Returns a transaction's outcome from the reply to EXEC. If a watched key has changed, it is a
+/// single null.
 ///
 /// # Errors
 /// The reply, if no transaction of the clients is answered like this.

@@ -1,4 +1,5 @@
-//! What clients ask for: drawn once a run (swarm testing), then act by act.
+//! The clients' workload. Its options are drawn once per run (swarm testing), and its details per
+//! act.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
@@ -65,7 +66,7 @@ pub(crate) struct DatabaseKey {
     db: u8,
     prefix: u8,
     number: u16,
-    /// Of a key of the kind `a` or `l`: how many were there before it.
+    /// The number of predecessors of a key of kind `a` or `l`.
     generation: u16,
 }
 
@@ -128,10 +129,10 @@ struct AppendKey {
     appends: u16,
 }
 
-/// What clients ask for in a run.
+/// The workload of a run.
 #[derive(Debug)]
 pub(crate) struct Workload {
-    /// How many clients there are.
+    /// The number of clients.
     pub(crate) clients: usize,
     /// The mean time between two acts of a client.
     pub(crate) gap_us: u64,
@@ -139,30 +140,30 @@ pub(crate) struct Workload {
     pub(crate) timeout_us: u64,
     /// The mean time until a client connects again.
     pub(crate) reconnect_us: u64,
-    /// Whether clients that give up are a fault of this run.
+    /// True if this run includes client timeouts as a fault.
     pub(crate) allows_timeouts: bool,
-    /// In how many of a million acts the client breaks its connection.
+    /// Acts per million in which the client breaks its connection.
     pub(crate) cuts_per_million: u64,
-    /// With how many of a million acts a burst begins.
+    /// Acts per million that begin a burst.
     pub(crate) bursts_per_million: u64,
-    /// How many clients of 256 listen to channels.
+    /// The share of clients that listen to channels, out of 256.
     pub(crate) listener_share: u64,
     depth_max: u64,
-    /// How many acts of 100 are pipelines.
+    /// The percentage of acts that are pipelines.
     pipelines_percent: u64,
     /// Keys of each kind.
     keys: u64,
-    /// How many operations of 100 take the first key whatever they would have taken.
+    /// The percentage of operations that are redirected to the first key.
     hot_percent: u64,
-    /// How many operations of 100 only read.
+    /// The percentage of operations that only read.
     pub(super) reads_percent: u64,
-    /// How many values of 100 are of some KB.
+    /// The percentage of values that are several KB long.
     pub(super) big_percent: u64,
     /// The databases in use.
     pub(super) databases: &'static [u8],
-    /// How many channels there are.
+    /// The number of channels.
     pub(super) channels: u64,
-    /// How often each of [`FAMILIES`] comes.
+    /// The weight of each of [`FAMILIES`].
     pub(super) weights: [u64; FAMILIES.len()],
     /// The number of further clients, which send blocking commands.
     pub(crate) consumers: usize,
@@ -304,7 +305,7 @@ impl Workload {
         }
     }
 
-    /// How many operations an act has, by a choice below 65,536.
+    /// Maps a choice below 65,536 to the number of operations in an act.
     pub(crate) fn depth(&self, choice: u64) -> u64 {
         let is_pipeline = (choice * 100) >> 16 >= 100 - self.pipelines_percent;
         match is_pipeline {
@@ -350,7 +351,7 @@ impl Workload {
         self.numbered(prefix, db, number)
     }
 
-    /// How many pairs of keys there are.
+    /// Returns the number of key pairs.
     pub(super) fn pairs(&self) -> u64 {
         self.keys.div_ceil(2)
     }

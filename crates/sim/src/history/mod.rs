@@ -1,4 +1,4 @@
-//! What clients asked and what they were told: the record that the checkers judge.
+//! The record of client requests and replies that the checkers judge.
 //!
 //! The file form is JSON lines, one event a line, in the order in which the events happened; times are
 //! microseconds of one clock.
@@ -20,7 +20,7 @@
 //! - `message`: a message came to a listener, without `op`: see [`Delivery`] for its fields `process`,
 //!   `node`, `session`, `channel` and `message`. Only checkers of channels look at it.
 //!
-//! An operation without a second event is as one with `info`. A process has at most one connection at a
+//! An operation without a second event counts as `info`. A process has at most one connection at a
 //! time, but may have several operations under way on it (a pipeline).
 //!
 //! Arguments and replies that are not UTF-8 are written as `{"hex": "00ff"}`. Fields that are not named
@@ -76,7 +76,7 @@ impl Reply {
     }
 }
 
-/// What became of an operation.
+/// The outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// Not answered yet; at the end of a history the same as [`Outcome::Unknown`].
@@ -85,7 +85,7 @@ pub enum Outcome {
     Done(Vec<Reply>),
     /// It certainly took no effect.
     Failed(String),
-    /// Nobody knows.
+    /// It may or may not have taken effect.
     Unknown(String),
 }
 
@@ -106,19 +106,20 @@ pub struct Operation {
     pub process: u32,
     /// The node that it asked.
     pub node: u64,
-    /// When it asked.
+    /// The time of the request.
     pub invoked_us: u64,
-    /// When it was answered, or gave up.
+    /// The time at which the client got the reply or gave up.
     pub completed_us: Option<u64>,
     /// One command, or the commands of a transaction. The first argument of each is its name.
     pub commands: Vec<Vec<Vec<u8>>>,
-    /// What became of it.
+    /// The outcome.
     pub outcome: Outcome,
-    /// Where it was executed: the server says so, or the log does if the outcome is unknown.
+    /// The log position of its execution. The server reports it; for an unknown outcome it comes
+    /// from the log.
     pub position: Option<Position>,
 }
 
-/// What happened to an operation, in order of time.
+/// The start or end of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HistoryEvent {
     /// It was asked.
@@ -130,14 +131,14 @@ pub enum HistoryEvent {
 /// A message that came to a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
-    /// When it came.
+    /// The arrival time.
     pub time_us: u64,
     /// The listener.
     pub process: u32,
     /// The node that it listened at.
     pub node: u64,
-    /// Which connection of the listener: they are counted from 1. It listens to all of its channels
-    /// from when it begins until it ends.
+    /// The number of the listener's connection, from 1. A connection listens to all its channels
+    /// for its whole life.
     pub session: u32,
     /// The channel.
     pub channel: Vec<u8>,
@@ -152,12 +153,12 @@ pub struct History {
     pub operations: Vec<Operation>,
     /// Their events in order: the order of events at the same time matters.
     pub events: Vec<HistoryEvent>,
-    /// What came to listeners, in order of time.
+    /// The messages that listeners received, in order of time.
     pub deliveries: Vec<Delivery>,
 }
 
 impl History {
-    /// A process asks. Returns the operation's number.
+    /// Records a request. Returns the operation's number.
     pub fn invoke(
         &mut self,
         now_us: u64,
@@ -179,7 +180,7 @@ impl History {
         op
     }
 
-    /// An operation ends.
+    /// Records the end of an operation.
     pub fn complete(
         &mut self,
         now_us: u64,

@@ -1,4 +1,4 @@
-//! A history from JSON lines: what is wrong with a file is said with its line and column.
+//! Reads a history from JSON lines. Errors name the line and column.
 
 use std::io::{self, BufRead};
 
@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use crate::history::{Delivery, History, Outcome, Position, Reply};
 
-/// Why a file is not a history.
+/// An error in reading a history.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum HistoryError {
@@ -16,7 +16,7 @@ pub enum HistoryError {
     Read {
         /// The line, from 1.
         line: usize,
-        /// What the system says.
+        /// The I/O error.
         source: io::Error,
     },
     /// A line is not JSON.
@@ -28,22 +28,22 @@ pub enum HistoryError {
         line: usize,
         /// The byte of the line, from 1.
         column: usize,
-        /// What the parser says.
+        /// The parser's message.
         reason: String,
     },
-    /// A line is JSON, but not an event that can stand there.
+    /// A line is JSON, but not a valid event at this point.
     #[error("line {line}, column {column}: {problem}")]
     Event {
         /// The line, from 1.
         line: usize,
         /// The byte of the line, from 1: where the field begins, if it is one field that is wrong.
         column: usize,
-        /// What is wrong with it.
+        /// The defect.
         problem: HistoryProblem,
     },
 }
 
-/// What is wrong with an event.
+/// A defect in an event.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum HistoryProblem {
@@ -53,12 +53,12 @@ pub enum HistoryProblem {
     /// A field is missing.
     #[error("the field \"{0}\" is missing")]
     Missing(&'static str),
-    /// A field holds something else than it should.
+    /// A field has an invalid value.
     #[error("\"{field}\" must be {expected}")]
     Unfit {
         /// The field.
         field: &'static str,
-        /// What belongs there.
+        /// A description of the valid values.
         expected: &'static str,
     },
     /// The kind of event is not known.
@@ -100,9 +100,9 @@ pub enum HistoryProblem {
     ReplyCount {
         /// The operation.
         op: u64,
-        /// How many commands.
+        /// The number of commands.
         commands: usize,
-        /// How many replies.
+        /// The number of replies.
         replies: usize,
     },
 }
@@ -255,7 +255,7 @@ impl Reader {
     }
 }
 
-/// What the parser says, without the place: that is said otherwise.
+/// Returns the parser's message without the position, which is reported separately.
 fn reason_of(error: &serde_json::Error) -> String {
     let text = error.to_string();
     match text.rfind(" at line ") {
@@ -264,7 +264,7 @@ fn reason_of(error: &serde_json::Error) -> String {
     }
 }
 
-/// Where a field begins in its line.
+/// Returns the column at which a field begins.
 fn column_of(line: &[u8], field: Option<&'static str>) -> usize {
     let Some(field) = field else {
         return 1;

@@ -1,4 +1,4 @@
-//! Messages on channels: heard once, in the order of the log, without a hole.
+//! Listeners receive channel messages once, in log order and without gaps.
 //!
 //! A PUBLISH is an entry of the log, and every node hands it to its listeners when it applies
 //! the entry. So what a connection hears on a channel is a piece of the log's sequence of messages on
@@ -34,7 +34,7 @@ pub fn check(history: &History) -> Result<(), Violation> {
         return Ok(());
     }
     let mut messages = Messages::new();
-    // Those that were certainly published, by channel, in the order of the log.
+    // The messages that were certainly published, by channel, in the order of the log.
     let mut sequences: BTreeMap<&[u8], Vec<(Position, &[u8])>> = BTreeMap::new();
     for operation in &history.operations {
         let Some((channel, message)) = publish(operation) else {
@@ -54,7 +54,7 @@ pub fn check(history: &History) -> Result<(), Violation> {
     for sequence in sequences.values_mut() {
         sequence.sort_unstable();
     }
-    // What each connection heard last on each channel, and all that it heard.
+    // Each connection's last message per channel, and all its messages.
     let mut last: HashMap<(u32, u32, &[u8]), Position> = HashMap::new();
     let mut heard: HashSet<(u32, u32, &[u8], &[u8])> = HashSet::new();
     for delivery in &history.deliveries {
@@ -89,7 +89,7 @@ fn publish(operation: &Operation) -> Option<(&[u8], &[u8])> {
     }
 }
 
-/// A message that is heard was sent. Returns its place in the log, if it is known.
+/// Checks that a received message was sent. Returns its place in the log, if it is known.
 fn sent(delivery: &Delivery, messages: &Messages<'_>) -> Result<Option<Position>, Violation> {
     let key = (&delivery.channel[..], &delivery.message[..]);
     match messages.get(&key) {
@@ -105,7 +105,7 @@ fn sent(delivery: &Delivery, messages: &Messages<'_>) -> Result<Option<Position>
     }
 }
 
-/// A message comes behind the one before, and none of those between them is left out.
+/// Checks that a message follows the previous one in the log, without a gap.
 fn follows(
     delivery: &Delivery,
     before: Position,

@@ -1,4 +1,4 @@
-//! Operations in words, for those who read what a judge found.
+//! Formats operations for violation reports.
 
 use crate::history::{History, Outcome, Reply};
 use crate::judges::Violation;
@@ -9,7 +9,7 @@ const SHOWN_BYTES_MAX: usize = 60;
 /// A violation, and the operations that show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evidence {
-    /// In words.
+    /// The description.
     pub violation: Violation,
     /// Their numbers in the history, sorted.
     pub operations: Vec<usize>,
@@ -66,7 +66,7 @@ pub fn asked(commands: &[Vec<Vec<u8>>]) -> String {
     }
 }
 
-/// What came of an operation.
+/// Formats an operation's outcome.
 pub fn told(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Open => "no reply".to_owned(),
@@ -97,7 +97,7 @@ fn reply(reply_: &Reply) -> String {
     }
 }
 
-/// A word, in quotes if it is no plain one.
+/// Formats a word, in quotes unless it is plain.
 fn word_of(word: &[u8]) -> String {
     let is_plain = |byte: &u8| byte.is_ascii_graphic() && *byte != b'"';
     let text = String::from_utf8_lossy(word);
@@ -108,7 +108,7 @@ fn word_of(word: &[u8]) -> String {
     cut(&text)
 }
 
-/// The beginning and the end of a long text: both tell something of a list.
+/// Shortens a long text to its start and end, because both matter in a list.
 fn cut(text: &str) -> String {
     let length = text.chars().count();
     if length <= SHOWN_BYTES_MAX {

@@ -1,4 +1,4 @@
-//! Facts that did not happen, for the judges' own tests.
+//! Fabricated facts for the judges' own tests.
 
 use bytes::Bytes;
 use raft::{
@@ -14,7 +14,7 @@ use crate::judges::{Fact, Judge, Shadow, View, Violation};
 pub(super) struct MadeUp<J> {
     pub(super) judge: J,
     pub(super) shadow: Shadow,
-    /// Steps show this one, unless another is given.
+    /// The replica that steps show by default.
     replica: Replica,
     outcome: Result<(), Violation>,
 }
@@ -25,7 +25,7 @@ impl<J: Judge> MadeUp<J> {
         MadeUp::with_room(nodes, nodes, judge)
     }
 
-    /// The same, and so many nodes in all that there may be later.
+    /// Starts `first` nodes, with room for `nodes` in total.
     pub(super) fn with_room(first: usize, nodes: usize, judge: J) -> MadeUp<J> {
         let mut made_up = MadeUp {
             judge,
@@ -47,7 +47,7 @@ impl<J: Judge> MadeUp<J> {
         }
     }
 
-    /// A node ends, and starts on this.
+    /// Restarts a node from these records.
     pub(super) fn restart(&mut self, node: u64, recovered: &[Record], view: View) {
         let node = NodeId(node);
         self.show(&Fact::Ended { node });
@@ -114,12 +114,12 @@ impl<J: Judge> MadeUp<J> {
         });
     }
 
-    /// Asserts that no fact was found to break the property.
+    /// Asserts that the judge found no violation.
     pub(super) fn is_well(&self) {
         assert_eq!(self.outcome, Ok(()));
     }
 
-    /// Asserts that the property was found to be broken, as told.
+    /// Asserts that the judge found a violation with this detail.
     pub(super) fn fired(&self, detail: &str) {
         let violation = self.outcome.as_ref().expect_err("nothing was noticed");
         assert_eq!(violation.property, self.judge.property());
@@ -148,7 +148,7 @@ pub(super) fn leader(term: u64, last: u64, commit: u64) -> View {
     }
 }
 
-/// An entry of which all is decided by these.
+/// Returns an entry that depends only on the arguments.
 pub(super) fn entry(term: u64, index: u64, payload: &'static str) -> Record {
     Record::entry(
         1,
@@ -178,7 +178,7 @@ pub(super) fn conf(voters: &[u64], learners: &[u64]) -> ConfState {
     }
 }
 
-/// The passage from one set of voters to another.
+/// Returns the joint configuration between two sets of voters.
 pub(super) fn joint(from: &[u64], to: &[u64]) -> ConfState {
     let outgoing = conf(from, &[]).voters;
     let voters = conf(to, &[]).voters;
@@ -223,7 +223,7 @@ pub(super) fn replica() -> Replica {
     };
     Replica::new(config, raft::Recovered::default(), None, Now::default()).expect("it is valid")
 }
-/// The same, after it has elected itself and applied the first entry of its log.
+/// Returns a single replica that has elected itself and applied its first entry.
 pub(super) fn replica_that_has_applied() -> Replica {
     let mut replica = replica();
     let mut output = Output::default();

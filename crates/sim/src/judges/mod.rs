@@ -1,4 +1,4 @@
-//! Those who judge a run, and what they are shown.
+//! The judges of a run, and the facts that they see.
 //!
 //! The world shows every [`Fact`] to every judge as it happens. A judge keeps what it needs to
 //! remember and returns a [`Violation`] when its property is broken. It never looks into the world and
@@ -38,7 +38,7 @@ pub use crate::judges::shadow::Shadow;
 pub struct Violation {
     /// The property: the name of the judge that saw it.
     pub property: &'static str,
-    /// What was seen, with the values, in a line or two.
+    /// A line or two that describe the violation, with its values.
     pub detail: String,
 }
 
@@ -48,16 +48,16 @@ impl fmt::Display for Violation {
     }
 }
 
-/// What Raft on a node says of itself: a copy of a few words, made after each step.
+/// A small copy of a node's Raft state, taken after each step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct View {
-    /// What it is.
+    /// Its role.
     pub role: Role,
     /// Its term.
     pub term: Term,
     /// Its vote in that term.
     pub vote: Option<NodeId>,
-    /// Whom it follows.
+    /// The leader that it follows.
     pub leader: Option<NodeId>,
     /// Its commit index.
     pub commit: LogIndex,
@@ -70,7 +70,7 @@ pub struct View {
 }
 
 impl View {
-    /// What a replica says of itself.
+    /// Returns a replica's current view.
     pub fn of(replica: &Replica) -> View {
         let raft = replica.raft();
         View {
@@ -91,9 +91,9 @@ impl View {
 pub enum Fact<'a> {
     /// The run begins.
     Begin {
-        /// How many nodes there may be in the end.
+        /// The maximum number of nodes.
         nodes: usize,
-        /// How many there are now, with the lowest ids, all of them voters.
+        /// The number of initial nodes. They have the lowest ids, and are all voters.
         first: usize,
     },
     /// A process started on what its disk held.
@@ -106,9 +106,9 @@ pub enum Fact<'a> {
         /// crate read back, not what Raft made of it. Hard state records are in it as well, and
         /// the base before all entries.
         recovered: &'a [Record],
-        /// What the snapshot ends with that it started from.
+        /// The last entry of the snapshot that it started from.
         snapshot: Option<EntryId>,
-        /// What the fresh replica says of itself.
+        /// The new replica's view.
         view: View,
     },
     /// A node's disk was harmed: bits were flipped, writes that it confirmed were lost or misdirected, it
@@ -143,10 +143,9 @@ pub enum Fact<'a> {
         real_us: u64,
         /// The time of each node's wall clock, by node.
         walls_us: &'a [u64],
-        /// How much faster or slower than real time a node's clocks run at most, in a million.
+        /// The maximum drift of a node's clocks from real time, in parts per million.
         drift_ppm: u64,
-        /// How slow messages have been at most, beyond what is usual: by as much, a node may be wrong about the clocks
-        /// of others.
+        /// The greatest extra message delay so far. A node may misjudge other clocks by this much.
         slow_us: u64,
     },
     /// A write was handed to the disk.
@@ -167,16 +166,16 @@ pub enum Fact<'a> {
     SnapshotDurable {
         /// The node.
         node: NodeId,
-        /// What it ends with.
+        /// The snapshot's last entry.
         last: EntryId,
-        /// Whether it came from another node.
+        /// True if it came from another node.
         is_received: bool,
     },
     /// Older snapshots are about to be removed.
     SnapshotsRemoved {
         /// The node.
         node: NodeId,
-        /// Those that end before this index.
+        /// Snapshots that end before this index are removed.
         below: LogIndex,
     },
     /// The newest snapshot of a node turned out to be damaged or gone: another of the same position may
@@ -194,14 +193,14 @@ pub enum Fact<'a> {
         /// See [`Replica::state_hash`].
         hash: u64,
     },
-    /// A message of an election reached a running node: a request for a vote, for what a vote would be,
-    /// or the answer to one. Only in runs in which members come and go.
+    /// A vote or pre-vote message reached a running node. Only runs with membership changes report
+    /// this.
     Received {
         /// The sender.
         from: NodeId,
         /// The receiver.
         to: NodeId,
-        /// What it says.
+        /// The message.
         message: &'a raft::Message,
     },
     /// A message left a node.
@@ -210,14 +209,14 @@ pub enum Fact<'a> {
         from: NodeId,
         /// The receiver.
         to: NodeId,
-        /// What it says.
+        /// The message.
         message: &'a PeerMessage,
     },
     /// A node was given one input, and drained. Comes after the other facts of the step.
     Stepped {
         /// The node.
         node: NodeId,
-        /// What it says of itself now.
+        /// Its view after the step.
         view: View,
         /// The replica, for judges that look deeper at times.
         replica: &'a Replica,
@@ -248,7 +247,7 @@ pub enum Fact<'a> {
 }
 
 impl Fact<'_> {
-    /// The node of which it is a fact.
+    /// Returns the node that the fact concerns.
     pub fn node(&self) -> Option<NodeId> {
         match *self {
             Fact::Begin { .. } | Fact::Clocks { .. } | Fact::Answered { .. } => None,
@@ -272,7 +271,7 @@ impl Fact<'_> {
     }
 }
 
-/// One who judges a property.
+/// A checker of one property.
 pub trait Judge {
     /// The property's name.
     fn property(&self) -> &'static str;
@@ -284,7 +283,7 @@ pub trait Judge {
     fn see(&mut self, fact: &Fact<'_>, shadow: &Shadow) -> Result<(), Violation>;
 }
 
-/// That a judge's property is broken. The detail is made only then.
+/// Returns a violation of the judge's property. The detail is built only on this path.
 fn violation(judge: &dyn Judge, detail: impl FnOnce() -> String) -> Result<(), Violation> {
     Err(Violation {
         property: judge.property(),

@@ -28,8 +28,9 @@ use crate::judges::members::Members;
 use crate::judges::one_history::OneHistory;
 use crate::judges::{Fact, Judge, Shadow, Violation};
 
-/// Every judge of single steps. Each fact is shown only to those whom its kind concerns, and a step that
-/// changes nothing in a node's view to hardly any: most facts are messages and such steps.
+/// All judges of single steps. A fact goes only to the judges that need its kind, and few see a
+/// step that leaves the view unchanged. This saves time, because most facts are messages and such
+/// steps.
 #[derive(Debug, Default)]
 pub struct Judges {
     bounded: Bounded,
@@ -117,7 +118,7 @@ impl Judges {
         }
     }
 
-    /// A step has changed what a node says of itself.
+    /// Checks a step that changed a node's view.
     fn changed(&mut self, fact: &Fact<'_>, shadow: &Shadow) -> Result<(), Violation> {
         self.term_monotonic.see(fact, shadow)?;
         self.one_vote_per_term.see(fact, shadow)?;
@@ -145,7 +146,8 @@ impl Judges {
         self.commit_on_quorum.see(fact, shadow)
     }
 
-    /// The run is over, all is quiet, all clients are answered, and these nodes run.
+    /// Checks the running nodes at the end of the run, when all is quiet and all clients are
+    /// answered.
     ///
     /// # Errors
     /// If a property is broken.

@@ -1,5 +1,5 @@
-//! Histories for the tests of the checkers: a server of a few lines, clients that use it, and mistakes
-//! made in what they saw afterwards.
+//! Generates histories for the checkers' tests: a tiny server, its clients, and faults injected
+//! afterwards.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ impl Noise {
     }
 }
 
-/// What clients do.
+/// The clients' workload.
 #[derive(Clone, Copy)]
 pub(crate) struct Plan {
     pub(crate) clients: u64,
@@ -43,11 +43,11 @@ pub(crate) struct Plan {
     pub(crate) depth: usize,
     pub(crate) unknown_percent: u64,
     pub(crate) failed_percent: u64,
-    /// Which kinds: `r` registers, `c` registers by all commands, `n` counters that go up, `m` both ways,
-    /// `a` lists, `A` transactions on lists, `x` transactions on registers and counters, `w` watched
-    /// keys, `t` expiry.
+    /// The kinds of operations: `r` registers, `c` registers by all commands, `n` counters that go
+    /// up, `m` both ways, `a` lists, `A` transactions on lists, `x` transactions on registers and
+    /// counters, `w` watched keys, `t` expiry.
     pub(crate) kinds: &'static [u8],
-    /// The mean time between two things that happen.
+    /// The mean time between events.
     pub(crate) gap_us: u64,
 }
 
@@ -197,7 +197,7 @@ impl Server {
 struct Author {
     keys: u64,
     token: u64,
-    /// By process: what it read last of which key of the kind `w`.
+    /// The last `w` key that each process read, with its value.
     read: BTreeMap<u64, (Vec<u8>, Option<Vec<u8>>)>,
 }
 
@@ -263,7 +263,7 @@ impl Author {
     }
 }
 
-/// What is under way.
+/// An operation in progress.
 struct Open {
     op: usize,
     process: u64,
@@ -336,7 +336,7 @@ pub(crate) fn generate(seed: u64, plan: Plan) -> History {
     history
 }
 
-/// Lets something happen to an open operation.
+/// Advances an open operation.
 #[expect(clippy::too_many_arguments, reason = "it is a part of one function")]
 fn advance(
     noise: &mut Noise,

@@ -1,5 +1,5 @@
-//! What the facts so far add up to: each node's log as it was handed to its disk, how much of it is
-//! durable, and the ledger of what was committed. Judges share it.
+//! The state derived from the facts so far: each node's log as it was handed to its disk, how much
+//! of it is durable, and the ledger of what was committed. Judges share it.
 //!
 //! It believes no replica: logs come from the records that were handed to the disk, durability from
 //! what the disk confirmed. Only the commit index is taken from what Raft says, and judged.
@@ -23,9 +23,9 @@ use crate::judges::{Fact, View};
 #[derive(Debug, Default)]
 pub struct Shadow {
     nodes: Vec<NodeShadow>,
-    /// The configuration that the first members are born with.
+    /// The initial configuration of the first members.
     born: ConfState,
-    /// That of the others, until a snapshot or their log says more.
+    /// The configuration of other nodes, until a snapshot or their log supplies one.
     nobody: ConfState,
     /// Every configuration that stood in any log, by the term of its entry.
     ever: Vec<(Term, LogIndex, ConfState)>,
@@ -44,7 +44,7 @@ pub struct Shadow {
 /// One node, as the facts show it.
 #[derive(Debug, Default)]
 pub struct NodeShadow {
-    /// Whether its process runs.
+    /// True if its process runs.
     pub up: bool,
     /// How often it was started.
     pub incarnation: u64,
@@ -53,41 +53,40 @@ pub struct NodeShadow {
     pub log: Vec<Held>,
     /// The configurations in it.
     pub confs: Confs,
-    /// The position of the latest one after the step before the last.
+    /// The index of its latest configuration before its last step.
     pub conf_before: LogIndex,
-    /// The same, after its last step.
+    /// The index of its latest configuration after its last step.
     conf_seen: LogIndex,
-    /// Whether configurations came or went in its last step.
+    /// True if its last step added or dropped a configuration.
     pub conf_changed: bool,
-    /// The same, of the step that is being taken.
+    /// True if the current step has added or dropped a configuration.
     conf_is_changing: bool,
-    /// Behind this entry its log begins, really, as it was handed to its disk; zero if it is whole.
+    /// The entry after which its real log begins, as handed to its disk. Zero if the log is whole.
     pub base: EntryId,
-    /// Its snapshots that are durable: what each ends with, the oldest first.
+    /// The last entries of its durable snapshots, oldest first.
     pub snapshots: Vec<EntryId>,
-    /// Those that came from other nodes in this life.
+    /// The snapshots received from other nodes since its start.
     received: Vec<EntryId>,
     /// Its state comes from a snapshot, which names the members.
     has_loaded: bool,
-    /// The one it started from.
+    /// The snapshot that it started from.
     pub started_from: Option<EntryId>,
     /// The latest hard state that was handed to its disk.
     pub handed: HardState,
-    /// What its disk has confirmed to hold.
+    /// The confirmed contents of its disk.
     pub durable: Disk,
-    /// Up to here its disk is known to hold the same as `log`, and no truncation that would change
-    /// that is on its way.
+    /// Its disk matches `log` up to this index, and no pending truncation will change that.
     pub settled: LogIndex,
-    /// What it said of itself after its last step, or at its start.
+    /// Its view after its last step, or at its start.
     pub view: Option<View>,
-    /// What it said of itself before its last step; `None` until the first step of a life.
+    /// Its view before its last step. `None` until the first step after a start.
     pub before: Option<View>,
-    /// Whether its last step changed its view.
+    /// True if its last step changed its view.
     pub changed: bool,
     /// The lowest entry that its last write dropped from its log.
     pub dropped: Option<(LogIndex, Mark)>,
-    /// Its disk was harmed at some time: what it finds when it starts may be anything. What a disk lost
-    /// may come to light much later, as when the kernel's copy hides it until the power fails.
+    /// Its disk was damaged at some time, so a start may find anything. A loss may show much later:
+    /// the kernel's cache can hide it until the power fails.
     pub damaged: bool,
     /// Its disk as it was when it was started last.
     pub last_life: LastLife,
@@ -165,7 +164,7 @@ impl Shadow {
         skipped.any(|&(by, applied, last)| by == node && applied < index && index <= last)
     }
 
-    /// What was committed.
+    /// Returns the committed entries.
     pub fn ledger(&self) -> &Ledger {
         &self.ledger
     }
@@ -197,12 +196,12 @@ impl Shadow {
         committed.unwrap_or((LogIndex(0), &self.born))
     }
 
-    /// Whether a node is one of the first members.
+    /// Returns true if a node is one of the first members.
     pub fn is_first(&self, node: NodeId) -> bool {
         self.born.contains(node)
     }
 
-    /// Whether the members ever changed.
+    /// Returns true if the members ever changed.
     pub fn members_changed(&self) -> bool {
         !self.ever.is_empty()
     }
@@ -282,7 +281,8 @@ impl Shadow {
         if let Some(last) = snapshot
             && !snapshots.contains(&last)
         {
-            // It had its name when the node died, and nobody was told. The start makes it durable.
+            // The snapshot had its final name when the node died, but was not reported. The start
+            // makes it durable.
             snapshots.push(last);
             snapshots.sort_by_key(|held| held.index);
         }
@@ -311,8 +311,8 @@ impl Shadow {
         self.commit(node, &view);
     }
 
-    /// The log that a node begins with when its snapshot ends with `last`: if the log on its disk does
-    /// not hold that, a crash has interrupted an installation, which the start finishes.
+    /// Adjusts a starting node's log to a snapshot that ends with `last`. If the log lacks that
+    /// entry, a crash interrupted an installation, which the start finishes.
     fn begin_with_snapshot(&mut self, node: NodeId, last: EntryId, log: &mut Vec<Held>) {
         if !self.ledger.contains(last) {
             self.contradiction.get_or_insert_with(|| {
@@ -429,7 +429,7 @@ impl Shadow {
         }
     }
 
-    /// What this node commits is committed, if it is the first to do so.
+    /// Adds to the ledger the entries that this node is the first to commit.
     fn commit(&mut self, node: NodeId, view: &View) {
         let known = self.ledger.last().0 as usize;
         let log = &self.nodes[place(node)].log;
@@ -451,17 +451,17 @@ impl NodeShadow {
         at(&self.log, index)
     }
 
-    /// Whether its disk is known to hold an entry, for good.
+    /// Returns true if its disk is known to hold an entry, for good.
     pub fn holds_durably(&self, index: LogIndex, mark: Mark) -> bool {
         index <= self.settled && at(&self.durable.log, index) == Some(&mark)
     }
 
-    /// Whether its disk has confirmed all that was handed to it.
+    /// Returns true if its disk has confirmed all that was handed to it.
     pub fn is_idle(&self) -> bool {
         self.queue.is_idle()
     }
 
-    /// Drops an index and all behind it.
+    /// Drops the entries from `index` on.
     fn cut(&mut self, index: LogIndex) {
         if let Some(mark) = self.held(index).map(Held::mark) {
             let lowest = self.dropped.get_or_insert((index, mark));
@@ -481,7 +481,7 @@ fn place(node: NodeId) -> usize {
     node.0 as usize - 1
 }
 
-/// What a record does to a log; `None` for what cannot be read.
+/// Returns a record's effect on the log, or `None` if it is unreadable.
 fn change(record: &Record) -> Option<Change> {
     Some(match record.kind {
         RecordKind::Entry => Change::Entry(LogIndex(record.index)),

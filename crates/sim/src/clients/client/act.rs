@@ -1,4 +1,4 @@
-//! One act of a client: what it asks, and whether it leaves in the middle.
+//! One act of a client: its requests, and the faults that interrupt them.
 
 use crate::clients::client::{Client, NEVER, Role, site};
 use crate::clients::connection::{Expect, Requests};
@@ -79,7 +79,7 @@ impl Client {
         false
     }
 
-    /// What was not sent to its end certainly has no effect.
+    /// Fails the requests that were not sent completely, because they cannot take effect.
     fn fail_unsent(&mut self, sent: u64, shared: &mut Shared, scene: &mut Scene<'_>) {
         while let Some(&pending) = self.connection.pending.back() {
             if pending.end <= sent {
@@ -120,7 +120,7 @@ impl Client {
         self.tokens = tokens;
     }
 
-    /// The watched keys are read: the transaction itself, or the end of it.
+    /// Sends or abandons the transaction once its watched keys are read.
     pub(super) fn finish_optimistic(&mut self, shared: &mut Shared, scene: &mut Scene<'_>) {
         self.finish_at_us = NEVER;
         let Some(optimistic) = self.optimistic.take() else {

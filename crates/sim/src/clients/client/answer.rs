@@ -1,4 +1,4 @@
-//! A reply meets its request.
+//! Matches replies to requests.
 
 use resp::Value;
 
@@ -44,7 +44,7 @@ impl Client {
         Ok(())
     }
 
-    /// Takes out what is no reply but a message on a channel.
+    /// Records the value if it is a channel message, and returns it otherwise.
     fn deliver(&mut self, value: Value, scene: &mut Scene<'_>) -> Result<Option<Value>, String> {
         let parts = match value {
             Value::Push(parts) => parts,
@@ -67,7 +67,7 @@ impl Client {
         Ok(Some(Value::Array(parts)))
     }
 
-    /// What a reply says of its request. An outcome that is no operation's is not looked at.
+    /// Returns the outcome that a reply implies. It is ignored if the request is not an operation.
     fn outcome(&mut self, pending: Pending, value: Value) -> Result<Outcome, String> {
         let nothing = Outcome::Open;
         let expect = pending.expect;
@@ -141,7 +141,7 @@ impl Client {
     }
 }
 
-/// Whether an error says that nothing was done, or may have been.
+/// Returns true if an error reports a refusal or an uncertain outcome.
 fn says_no(text: &[u8]) -> bool {
     matches!(error_kind(text), ErrorKind::Refused | ErrorKind::Uncertain)
 }

@@ -1,4 +1,4 @@
-//! The clients against a node that is made up.
+//! Tests the clients against a fake node.
 
 mod node;
 
@@ -33,10 +33,10 @@ struct Stage {
     history: History,
     faults: FaultCounts,
     clients: Clients,
-    /// What is to come, by time, number, and connection.
+    /// Future events, by time, number, and connection.
     events: BTreeMap<(u64, u64), (u64, Event)>,
     events_made: u64,
-    /// By client, the number of its connection: what comes from an older one is lost.
+    /// Each client's connection number. Events of older connections are dropped.
     connections: BTreeMap<usize, u64>,
     answered: Vec<usize>,
 }
@@ -164,7 +164,7 @@ impl Stage {
         }
     }
 
-    /// Replies arrive in two pieces, what is said of them with the first.
+    /// Delivers replies in two pieces. Their positions come with the first.
     fn reply(&mut self, client: usize, replies: Replies) {
         let Replies { mut bytes, made } = replies;
         let rest = bytes.split_off(bytes.len() / 2);
@@ -186,7 +186,7 @@ fn is_transaction(operation: &Operation) -> bool {
     operation.commands.len() > 1
 }
 
-/// What the node was told to do, without what the history says of watched keys.
+/// Returns an operation's commands without the history's WATCH entries.
 fn told(operation: &Operation) -> &[Vec<Vec<u8>>] {
     let commands = &operation.commands[..];
     let watches = commands.iter().take_while(|command| command[0] == b"WATCH");

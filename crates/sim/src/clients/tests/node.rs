@@ -1,4 +1,4 @@
-//! A node that is made up: it does at once what it is told, and knows just enough commands.
+//! A fake node. It executes requests at once, and knows just enough commands.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::history::Position;
 
 pub(super) type Command = Vec<Vec<u8>>;
 
-/// What the node does with requests.
+/// The node's way of handling requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Manner {
     /// Does what it is told.
@@ -31,7 +31,7 @@ pub(super) struct Session {
     queue: Option<Vec<Command>>,
     is_refused: bool,
     listens: bool,
-    /// What is watched, and how often it had been changed.
+    /// The watched keys, with their change counts at the time of WATCH.
     watches: Vec<(Vec<u8>, u64)>,
     input: Vec<u8>,
     parser: RequestParser,
@@ -45,7 +45,7 @@ pub(super) struct Node {
     values: BTreeMap<Vec<u8>, Vec<u8>>,
     /// How often each key was changed.
     changes: BTreeMap<Vec<u8>, u64>,
-    /// What was executed, in order: one command, or those of a transaction. Keys carry their
+    /// The executed operations, in order: one command, or those of a transaction. Keys carry their
     /// database.
     pub(super) executed: Vec<Vec<Command>>,
     pub(super) sessions: BTreeMap<usize, Session>,

@@ -1,6 +1,6 @@
-//! Nobody raises the term without having asked first whether he can win (thesis, section 9.6): a node
-//! asks for votes only after a quorum, itself included, has said that it would grant them. A node that
-//! was told to take over need not ask.
+//! A node checks that it can win before it raises the term (thesis, section 9.6). It asks for votes
+//! only after a quorum, itself included, has said that it would grant them. A node that was told to
+//! take over need not ask.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,8 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Campaign {
-    /// By node, the latest term in which others would elect it, and who would.
+    /// For each node, the latest term in which it was granted pre-votes, and the nodes that granted
+    /// them.
     willing: BTreeMap<NodeId, (Term, BTreeSet<NodeId>)>,
 }
 
@@ -81,7 +82,7 @@ impl Judge for Campaign {
                 }
                 _ => Ok(()),
             },
-            // One whose disk has forgotten its term may come to an earlier one again.
+            // A node whose disk lost its term may repeat an earlier term.
             Fact::Started { node, .. } if shadow.node(node).last_life.damaged => {
                 self.willing.remove(&node);
                 Ok(())

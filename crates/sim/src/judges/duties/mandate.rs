@@ -1,7 +1,7 @@
-//! A leader has its office, and its knowledge of the followers, from answers of its own term: a quorum has
-//! voted for it in that term, and no follower holds more, in its books, than that follower has accepted
-//! in that term (paper, sections 5.2 and 5.3). An answer to an earlier term says nothing: the vote
-//! was for that term, and the entries may have been replaced since.
+//! A leader relies only on responses from its own term. A quorum voted for it in that term, and no
+//! match index exceeds what the follower accepted in that term (paper, sections 5.2 and 5.3). An
+//! answer to an earlier term proves nothing: the vote was for that term, and the entries may have
+//! been replaced since.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +11,13 @@ use replica::PeerMessage;
 use crate::judges::shadow::is_quorum;
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 
-/// Every so many steps a leader's books are looked at. What is wrong in them stays there for long.
+/// Steps between checks of a leader's match indexes. A wrong one stays wrong for a long time.
 const PERIOD_STEPS: u64 = 8;
 
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Mandate {
-    /// By candidate, the latest term in which anybody has voted for it, and who.
+    /// For each candidate, the latest term in which it got votes, and the voters.
     votes: BTreeMap<NodeId, (Term, BTreeSet<NodeId>)>,
     /// By follower and leader, the latest term in which it has accepted entries, and up to where.
     accepted: BTreeMap<(NodeId, NodeId), (Term, LogIndex)>,
@@ -117,7 +117,7 @@ impl Judge for Mandate {
                     self.books(node, view.term, &replica.raft().status().peers)?;
                 }
             }
-            // One whose disk has forgotten its term may come to an earlier one again.
+            // A node whose disk lost its term may repeat an earlier term.
             Fact::Started { node, .. } if shadow.node(node).last_life.damaged => {
                 self.votes.remove(&node);
                 self.accepted.retain(|&(_, leader), _| leader != node);

@@ -1,7 +1,7 @@
-//! What the algorithm owes beyond safety: nobody disturbs a leader without need, nobody leads or commits
-//! on the word of an earlier term, and a leader that cannot do its office lays it down. Breaking these
-//! loses no data at once. It makes a cluster that flaps, hangs, grows without bound, or is one
-//! crash away from losing data, which other judges notice late or never.
+//! Raft's duties beyond safety. No node disturbs a leader needlessly, or leads or commits on
+//! responses from an earlier term. A leader that cannot work steps down. Breaking these loses no
+//! data at once. It makes a cluster that flaps, hangs, grows without bound, or is one crash away
+//! from losing data, which other judges notice late or never.
 
 pub mod campaign;
 pub mod mandate;

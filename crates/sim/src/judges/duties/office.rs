@@ -1,11 +1,11 @@
-//! A leader that cannot do its office lays it down, and does not take more than it can hold:
+//! A leader steps down if it cannot work, and limits the proposals it accepts:
 //!
 //! - it has heard from a quorum within the shortest election timeout (CheckQuorum: thesis, section
 //!   6.2), or others would wait for it in vain;
 //! - its disk completes writes (hashicorp raft issue 503), unless it is alone;
-//! - what it took and nobody has committed is bounded, except for a single proposal.
+//! - its uncommitted entries are bounded, except for a single proposal.
 //!
-//! These last, so looking at some steps is enough.
+//! Violations persist, so sampling some steps is enough.
 
 use buggify::Point;
 use raft::{Config, NodeId, Role, Status};
@@ -13,10 +13,10 @@ use raft::{Config, NodeId, Role, Status};
 use crate::judges::shadow::is_quorum;
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// Every so many steps are looked at.
+/// Steps between checks.
 const PERIOD_STEPS: u64 = 16;
 
-/// How many of its longest election timeouts a leader may wait for its disk.
+/// The limit on a leader's wait for its disk, in longest election timeouts.
 const DISK_TIMEOUTS_MAX: u32 = 2;
 
 /// See the module.

@@ -1,12 +1,12 @@
-//! Nodes that stop do not hand leadership round. Each would lead for some milliseconds, in a term of its own,
-//! and take no proposals while it hands over again.
+//! Stopping nodes do not pass leadership among themselves. Each would lead for some milliseconds,
+//! in a term of its own, and take no proposals while it hands over again.
 
 use raft::{Role, Term};
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// Terms that nodes which stop may lead one after the other: the word that a node stops may be late, and a
-/// leader that does not get it is obeyed when it asks again.
+/// The limit on consecutive terms led by stopping nodes. A shutdown notice may be late, and a
+/// leader that misses it is obeyed when it asks again.
 const TERMS_MAX: u32 = 2;
 
 /// See the module.

@@ -32,7 +32,7 @@ impl Transfer {
         let last = LogIndex(leader.log.len() as u64);
         let mark = leader.held(last).map(Held::mark);
         let holds_all = mark.is_none_or(|mark| target.holds_durably(last, mark));
-        // One that has gone on to a later term, or lost its disk, may have dropped it since.
+        // A target that reached a later term, or lost its disk, may have dropped the entry since.
         let has_gone_on = target.view.is_none_or(|view| view.term > term);
         if holds_all || has_gone_on || target.damaged || target.last_life.damaged || !target.up {
             return Ok(());
@@ -67,7 +67,7 @@ impl Transfer {
             last: view.last.index,
         };
         let before = self.under_way.insert(node, now);
-        // A transfer with fewer ticks is another one.
+        // Fewer ticks mean that a new transfer has begun.
         match before.filter(|before| before.term == now.term && before.ticks <= now.ticks) {
             Some(before) if before.last < now.last => violation(self, || {
                 let (old, new) = (before.last, now.last);

@@ -1,6 +1,6 @@
-//! What waits is bounded by what was configured: entries under way to followers, entries that are not
-//! committed, entries in memory, reads that wait, messages that wait for the disk. Looked at every
-//! [`INTERVAL`] steps.
+//! Every queue stays within its configured limit: entries under way to followers, entries that are
+//! not committed, entries in memory, reads that wait, messages that wait for the disk. The judge
+//! checks every [`INTERVAL`] steps.
 
 use raft::{Entry, PeerStatus, Status};
 use replica::{Config, Metrics};
@@ -27,7 +27,7 @@ const HELD_MESSAGES_MAX: usize = 4096;
 #[derive(Debug, Default)]
 pub struct Bounded {}
 
-/// Something that waits, how much of it, and how much may.
+/// A queue's name, size and limit.
 type Measure = (&'static str, usize, usize);
 
 fn measures(
@@ -41,7 +41,7 @@ fn measures(
     let entry_max = config.entry_bytes_max.max(config.batch_bytes_max) * 2 + Entry::OVERHEAD_BYTES;
     let unapplied_max = config.unapplied_bytes_max;
     let most = |of: fn(&PeerStatus) -> usize| status.peers.iter().map(of).max().unwrap_or(0);
-    // What is not durable is kept in memory beyond the bound.
+    // Entries that are not durable stay in memory, even beyond the limit.
     let durable = (status.durable.0 as usize).min(node.log.len());
     let unwritten = node.log[durable..].iter();
     let unwritten: usize = unwritten

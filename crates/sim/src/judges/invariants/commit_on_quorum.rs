@@ -1,8 +1,8 @@
-//! What is committed is durable on a quorum (paper, sections 5.3 and 5.4.2), and a leader commits by
-//! counting only entries of its own term (section 5.4.2, figure 8). Checked when an index is
-//! committed by anybody for the first time: of the last such entry, and by Log Matching for all
-//! before it. A node whose disk was damaged is counted: it may have given its word before, and the world
-//! harms no more disks than a quorum can do without.
+//! Committed entries are durable on a quorum (paper, sections 5.3 and 5.4.2), and a leader commits
+//! by counting only entries of its own term (section 5.4.2, figure 8). The judge checks the last
+//! newly committed entry; Log Matching covers the earlier ones. A node whose disk was damaged is
+//! counted: it may have acknowledged the entry earlier, and the world harms no more disks than a
+//! quorum can do without.
 //!
 //! The quorum is one of the configuration by which the leader counted: the latest in its log, committed
 //! or not, and both halves of a joint one (thesis, sections 4.1 and 4.3). Learners do not count, nor
@@ -50,7 +50,7 @@ impl CommitOnQuorum {
         })
     }
 
-    /// Whether these nodes are a quorum of the configuration by which an entry was counted.
+    /// Returns true if these nodes are a quorum of the configuration by which an entry was counted.
     fn is_counted(
         &self,
         node: NodeId,
@@ -68,7 +68,8 @@ impl CommitOnQuorum {
             return counts(shadow.conf_at(node, of.conf_before))
                 || later.any(|(_, conf)| counts(conf));
         }
-        // It was told so, by one that did not live to be seen. Its log may have been lost with it.
+        // The node learned the commit from a leader that died unobserved. That leader's log may be
+        // lost too.
         let term = of.view.map_or_else(Default::default, |view| view.term);
         let behind = of.confs.at(last).map_or(LogIndex(0), |(index, _)| index);
         counts(shadow.conf_at(node, last)) || shadow.confs_ever(behind, term).any(counts)

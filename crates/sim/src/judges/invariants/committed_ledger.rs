@@ -1,6 +1,7 @@
-//! What is committed stays committed, and is the same on every node (State Machine Safety: paper, section
-//! 5.4.3 and figure 3). The first node to commit an index fixes its entry; whoever commits the index
-//! later must have that entry there. Applied entries are among the committed ones (`indexes`).
+//! Committed entries stay committed, and are the same on every node (State Machine Safety: paper,
+//! section 5.4.3 and figure 3). The first node to commit an index fixes its entry; whoever commits
+//! the index later must have that entry there. Applied entries are among the committed ones
+//! (`indexes`).
 
 use raft::{LogIndex, NodeId};
 

@@ -1,6 +1,6 @@
-//! Nobody truncates its log at or below its commit index, nor drops an entry that is committed without
-//! its knowing so yet (paper, section 5.3: only conflicting entries are deleted, and a committed entry
-//! never conflicts; akka-entity-replication issue 151).
+//! No node truncates its log at or below its commit index, or drops an entry that is committed
+//! elsewhere (paper, section 5.3: only conflicting entries are deleted, and a committed entry never
+//! conflicts; akka-entity-replication issue 151).
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 

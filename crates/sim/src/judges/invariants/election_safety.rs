@@ -7,8 +7,8 @@ use replica::PeerMessage;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module. Who leads is seen in what nodes say of themselves, and in messages that only a
-/// leader may send.
+/// See the module. Leaders are identified by their views, and by messages that only a leader may
+/// send.
 #[derive(Debug, Default)]
 pub struct ElectionSafety {
     leaders: BTreeMap<Term, NodeId>,

@@ -1,6 +1,7 @@
-//! Each batch takes effect exactly once, however often it stands in the log (thesis, section 6.3, with a
-//! session per gateway instead of one per client). A model of its own replays the ledger: a batch is
-//! admitted if it is the next of its gateway's incarnation, or the first of a newer one. Held to it are
+//! Each batch takes effect exactly once, however often it stands in the log (thesis, section 6.3,
+//! with a session per gateway instead of one per client). An independent model replays the ledger:
+//! a batch is admitted if it is the next of its gateway's incarnation, or the first of a newer one.
+//! The judge checks these against the model:
 //!
 //! - names: two batches of one name in the log are the same batch;
 //! - replicas: each has admitted as many of its own batches as the model has, and applied each entry once;
@@ -22,9 +23,9 @@ pub const INTERVAL: u64 = 61;
 /// See the module.
 #[derive(Debug, Default)]
 pub struct ExactlyOnce {
-    /// By index of the ledger: who made the batch, if the entry is a batch that was admitted.
+    /// For each ledger index, the gateway of the batch, if the entry is an admitted batch.
     admitted: Vec<Option<NodeId>>,
-    /// By gateway, the incarnation that its last admitted batch was of.
+    /// For each gateway, the incarnation of its last admitted batch.
     latest: BTreeMap<NodeId, u64>,
     /// By gateway and incarnation, where its batches were admitted, in order of their sequence from 1.
     batches: BTreeMap<(NodeId, u64), Vec<LogIndex>>,
@@ -54,7 +55,7 @@ fn name(payload: &Bytes) -> Option<Name> {
 }
 
 impl ExactlyOnce {
-    /// Replays what was committed since.
+    /// Replays the newly committed entries.
     fn replay(&mut self, shadow: &Shadow) -> Result<(), Violation> {
         let known = self.admitted.len();
         for committed in &shadow.ledger().entries()[known..] {
@@ -118,7 +119,7 @@ impl ExactlyOnce {
     /// An operation was answered as executed in an entry.
     fn answer(&mut self, op: usize, index: LogIndex, gateway: NodeId) -> Result<(), Violation> {
         match at(&self.admitted, index) {
-            // The one who committed it may have died before it was seen to.
+            // The node that committed it may have died before the judges saw the commit.
             None if index.0 > 0 => {
                 self.early.push((op, index, gateway));
                 Ok(())
@@ -150,7 +151,7 @@ impl ExactlyOnce {
         let applied = LogIndex(metrics.applied_index);
         let batches = self.batches.get(&(node, incarnation));
         let admitted = batches.map_or(0, |at| at.partition_point(|index| *index <= applied));
-        // What snapshots stood for was applied by others.
+        // Other nodes applied the batches that snapshots cover.
         let batches = metrics.batches_applied + metrics.batches_by_snapshot;
         let entries = metrics.entries_applied + metrics.entries_by_snapshot;
         if (batches, entries) == (admitted as u64, applied.0) {
@@ -164,7 +165,7 @@ impl ExactlyOnce {
         })
     }
 
-    /// The run is over, and these nodes run.
+    /// Checks the running nodes at the end of the run.
     ///
     /// # Errors
     /// If one has counted otherwise than the model, or something was answered that nobody committed.
@@ -175,7 +176,7 @@ impl ExactlyOnce {
                 format!("operation {op} was executed by {node} in entry {index}, never committed")
             });
         }
-        // An entry counts from its beginning on, and a long script may be within one.
+        // An entry is counted when it starts, and a long script may still be running in it.
         for replica in replicas.iter().filter(|replica| !replica.is_busy()) {
             let node = replica.config().node;
             let incarnation = shadow.node(node).incarnation;

@@ -1,6 +1,6 @@
-//! Positions make sense: while a process lives, what it has committed and applied does not grow less;
-//! applied <= committed <= last, and durable <= last; the log has no gap, and is the one that was handed
-//! to the disk (paper, figure 2).
+//! Log indexes are consistent: the commit and applied indexes never decrease while a process lives;
+//! applied <= committed <= last, and durable <= last; the log has no gap, and is the one that was
+//! handed to the disk (paper, figure 2).
 
 use raft::{NodeId, Term};
 

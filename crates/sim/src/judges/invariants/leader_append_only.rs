@@ -9,8 +9,8 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 /// See the module.
 #[derive(Debug, Default)]
 pub struct LeaderAppendOnly {
-    /// The lowest entry that each node has dropped in the step under way. Whether it led before and
-    /// after the step shows at its end.
+    /// The lowest entry that each node has dropped in the step under way. Only the end of the step
+    /// shows whether the node led throughout.
     dropped: BTreeMap<NodeId, LogIndex>,
 }
 

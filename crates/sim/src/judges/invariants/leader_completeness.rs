@@ -1,6 +1,6 @@
-//! What is committed in a term is in the log of every leader of a later term (Leader Completeness: paper,
-//! section 5.4.3 and figure 3). Checked when a node becomes leader: of the last such entry, and by Log
-//! Matching for all before it.
+//! An entry committed in a term is in the log of every leader of a later term (Leader Completeness:
+//! paper, section 5.4.3 and figure 3). The judge checks the last such entry when a node becomes
+//! leader; Log Matching covers the earlier ones.
 
 use raft::{LogIndex, NodeId, Role};
 
@@ -13,8 +13,8 @@ pub struct LeaderCompleteness {}
 
 impl LeaderCompleteness {
     fn check(&self, node: NodeId, view: &View, shadow: &Shadow) -> Result<(), Violation> {
-        // One that learns late that it has won leads in a term that others have left, and need not
-        // have what was committed since.
+        // A node that learns of its win late leads an outdated term. It need not have entries
+        // committed since.
         let entries = shadow.ledger().entries();
         let before = entries.partition_point(|entry| entry.in_term < view.term);
         let last = LogIndex(before as u64);

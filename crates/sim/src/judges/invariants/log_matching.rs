@@ -1,6 +1,6 @@
-//! Two entries with the same index and term are the same entry, and the logs before them are equal (Log
-//! Matching: paper, section 5.3 and figure 3). Checked as the proof does it: of each (index, term)
-//! there is one content, and one term of the entry before it; the rest follows by induction.
+//! Two entries with the same index and term are the same entry, and the logs before them are equal
+//! (Log Matching: paper, section 5.3 and figure 3). The check follows the proof: each (index, term)
+//! has one content and one preceding term; the rest follows by induction.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 pub struct LogMatching {
     /// By index, the entry that was seen there first: mostly the only one.
     first: Vec<Known>,
-    /// Those of other terms.
+    /// The entries of other terms.
     others: BTreeMap<EntryId, Known>,
 }
 
@@ -39,7 +39,7 @@ impl LogMatching {
             .iter()
             .filter(|record| record.kind == RecordKind::Entry);
         for index in entries.map(|record| LogIndex(record.index)) {
-            // Not there if a later record of the same write dropped it.
+            // The entry is missing if a later record of the same write dropped it.
             if let Some(held) = shadow.held(index) {
                 let previous = shadow.held(index.previous());
                 let found = Known {
@@ -116,7 +116,7 @@ impl Judge for LogMatching {
             Fact::Handed { node, write } => {
                 self.records(node, &write.records, shadow.node(node), false)
             }
-            // Also of a damaged disk: what it holds may be old, but it is never made up.
+            // Damaged disks are checked too: their entries may be old, but are never invented.
             Fact::Started {
                 node, recovered, ..
             } => self.records(node, recovered, shadow.node(node), true),

@@ -1,8 +1,8 @@
-//! What must hold at every step: one file a property.
+//! Invariants that hold at every step, one per file.
 //!
 //! Changes of members have judges of their own ([`members`](crate::judges::members)). There are no
-//! leases, so nothing is said of them. That keys expire alike on all replicas is part of `state_hash`: the hash has each key's due time
-//! and the time of the log in it.
+//! leases, so nothing is said of them. `state_hash` checks that keys expire alike on all replicas:
+//! the hash has each key's due time and the time of the log in it.
 
 pub mod bounded;
 pub mod commit_on_quorum;

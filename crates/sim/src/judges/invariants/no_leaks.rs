@@ -1,6 +1,7 @@
-//! When a run is over and all is quiet, nothing is left waiting: no read, no batch, no message for a disk
-//! that has nothing to write, no entry that is not committed although there is none behind the commit
-//! index. What is left then would be left for ever (raft pull request 31, hashicorp raft issue 612).
+//! When a run is over and all is quiet, nothing is left waiting: no read, no batch, no message for
+//! a disk that has nothing to write, no entry that is not committed although there is none behind
+//! the commit index. Anything left then would stay for ever (raft pull request 31, hashicorp raft
+//! issue 612).
 
 use raft::Status;
 use replica::{Metrics, Replica};
@@ -12,7 +13,7 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 pub struct NoLeaks {}
 
 impl NoLeaks {
-    /// The run is over, all clients are answered, and these nodes run.
+    /// Checks the running nodes at the end of the run, after all clients are answered.
     ///
     /// # Errors
     /// If something is left on one of them.
@@ -24,9 +25,8 @@ impl NoLeaks {
     }
 }
 
-/// What still waits on a node, if anything does. Once the cluster is whole and idle it must go away by
-/// itself: a gateway hands a batch over again when its patience ends, even if the client that it is for
-/// is long gone.
+/// Describes any work still pending on a node. It must drain once the cluster is whole and idle: a
+/// gateway resends a batch after its timeout, even if the client is long gone.
 pub fn left_over(replica: &Replica, shadow: &Shadow) -> Option<String> {
     let status = replica.raft().status();
     if let Some(gateway) = replica.waiting_gateways().next() {
@@ -53,7 +53,8 @@ fn waiting(status: &Status, metrics: &Metrics, held: usize) -> Option<String> {
     } else {
         0
     };
-    // A follower may have asked again for what was on its way to it: that is answered in a moment.
+    // A follower may have repeated a request whose answer was in flight. The repeat is answered
+    // shortly.
     let reads = status.reads_waiting.saturating_sub(2 * status.peers.len());
     let waiting = [
         ("reads in Raft", reads as u64),

@@ -11,7 +11,7 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 /// See the module.
 #[derive(Debug, Default)]
 pub struct OneVotePerTerm {
-    /// Whom a node has given its vote in a term.
+    /// Each node's vote in each term.
     votes: BTreeMap<(NodeId, Term), NodeId>,
 }
 

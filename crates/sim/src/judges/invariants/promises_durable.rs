@@ -31,8 +31,8 @@ impl PromisesDurable {
                 format!("{from} sends {message} while only {durable:?} is durable")
             });
         }
-        // Of an earlier term than the durable one it has waited for the disk longer than the node
-        // stayed in its term. What it claims was durable in that term, and cannot be undone.
+        // A message older than the durable term waited for the disk until the node left its term.
+        // Its claim was durable in that term, and cannot be undone.
         if term < durable.term {
             return Ok(());
         }
@@ -67,7 +67,7 @@ impl PromisesDurable {
     ) -> Result<(), Violation> {
         let has_left = node.handed.term > term;
         let is_durable = if has_left {
-            // The log that it speaks of may be cut by now, on its way to the disk.
+            // A pending write may have truncated the log since the message was made.
             index.0 <= node.durable.log.len() as u64
         } else {
             index <= node.settled

@@ -1,8 +1,8 @@
-//! Nobody is shown a state from before something that anybody had been told when he asked (thesis,
-//! section 6.4). By the positions that servers give: an operation is executed no earlier in the log than
-//! any operation that was acknowledged before it was invoked; a write, strictly later.
+//! No client sees a state older than any reply given before its request (thesis, section 6.4). By
+//! the positions that servers give: an operation is executed no earlier in the log than any
+//! operation that was acknowledged before it was invoked; a write, strictly later.
 //!
-//! It takes the servers' word for the positions. Whether the replies fit them is checked at the end.
+//! This judge trusts the reported positions. The replies are checked against them at the end.
 
 use crate::history::{History, HistoryEvent, Outcome, Position};
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};

@@ -2,7 +2,7 @@
 //! follow from the records (paper, figure 2: "persistent state") and the newest snapshot; it follows
 //! nobody, has applied what the snapshot contains, and its incarnation is a new one.
 //!
-//! If the log does not hold what the snapshot ends with, an installation was interrupted: the log is
+//! If the log does not hold the snapshot's last entry, an installation was interrupted: the log is
 //! begun behind the snapshot, and nothing counts as durable that was not committed.
 
 use raft::{EntryId, NodeId, Role};

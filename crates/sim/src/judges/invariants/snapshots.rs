@@ -1,7 +1,7 @@
-//! A snapshot meets the log, whatever happens: it stands for committed entries that its node has
-//! applied; no log begins behind what a durable snapshot does not contain; a start uses the newest one
-//! that was durable; and none is removed before a newer one is durable (paper, section 7; hashicorp raft
-//! issue 43, openraft pull requests 559 and 561).
+//! Snapshots and the log always fit together. A snapshot covers committed entries that its node has
+//! applied. A durable snapshot covers all entries before the log's start. A restart uses the newest
+//! durable snapshot, and none is removed before a newer one is durable (paper, section 7; hashicorp
+//! raft issue 43, openraft pull requests 559 and 561).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +42,7 @@ impl Snapshots {
             });
         }
         let before = self.taken.insert(node, last.index);
-        // One that turned out to be damaged is written once more, be there a newer position or not.
+        // A damaged snapshot is rewritten, even at the same position.
         let is_again = self.lost.remove(&node) && before == Some(last.index);
         if before.is_some_and(|before| before >= last.index) && !is_again {
             return violation(self, || {
@@ -52,7 +52,7 @@ impl Snapshots {
         Ok(())
     }
 
-    /// A log is to begin behind this entry.
+    /// Checks that a log may begin after this entry.
     fn base(&self, node: NodeId, base: LogIndex, shadow: &Shadow) -> Result<(), Violation> {
         let newest = newest(node, shadow);
         if newest >= base {

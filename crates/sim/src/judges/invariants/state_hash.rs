@@ -14,7 +14,7 @@ use replica::Replica;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// How many entries may pass without a hash.
+/// The maximum number of entries between hashes.
 pub const INTERVAL: u64 = 64;
 
 /// Hashes kept. Replicas that start anew apply the whole log again, and are compared to the old ones.
@@ -42,7 +42,7 @@ impl StateHash {
         })
     }
 
-    /// The run is over: all are compared, wherever they are.
+    /// Compares all replicas at the end of the run, at whatever index they have applied.
     ///
     /// # Errors
     /// If two that have applied the same entries differ.
@@ -74,7 +74,7 @@ impl Judge for StateHash {
             .node(node)
             .before
             .map_or(LogIndex(0), |before| before.applied);
-        // Within a command the state is that of no entry.
+        // In the middle of a command, the state matches no entry.
         if view.applied == before || replica.is_busy() {
             return Ok(());
         }

@@ -56,7 +56,7 @@ impl Judge for TermMonotonic {
                 message: PeerMessage::Raft(message),
                 ..
             } => {
-                // One that waited for the disk may be of a term that was left meanwhile.
+                // A message that waited for the disk may carry an outdated term.
                 if let Some(term) = claimed_term(message) {
                     let claimed = &mut self.claimed[place(from)];
                     *claimed = term.max(*claimed);
@@ -67,8 +67,7 @@ impl Judge for TermMonotonic {
                 let before = shadow.node(node).before;
                 self.check(node, view.term, before.map(|before| before.term))
             }
-            // What it was in without having told anybody, or the disk's having confirmed it, may be
-            // lost.
+            // A term may be lost if the node never announced it and the disk never confirmed it.
             Fact::Started { node, view, .. } => {
                 let life = &shadow.node(node).last_life;
                 if life.damaged {

@@ -5,7 +5,7 @@
 //! log's time has moved on by as much as real time has. The judge compares all pairs of committed entries and needs
 //! no keys: the extremes of the entries so far stand for all of them.
 //!
-//! # What may differ
+//! # Tolerances
 //! - The leader steers the log's time by one part in a hundred.
 //! - A node that has just started is told the log's time, and knows it as exactly as the messages were fast.
 //! - When all processes that knew the log's time have ended, only the wall clocks tell how long they were down. If
@@ -23,13 +23,13 @@ use wal::RecordKind;
 
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 
-/// How much the log's time may gain or lose on real time while it is steered, in a million.
+/// The maximum rate at which steering moves the log's time against real time, in parts per million.
 const STEERED_PPM: i64 = 10_000;
 
 /// See the module.
 const DRIFT_PPM_MAX: u64 = 1_000;
 
-/// By how much the length of a time to live may be off besides, if no link is slow.
+/// The additional error allowed in a time to live, if no link is slow.
 const OFF_US_MAX: i64 = 50_000;
 
 /// A wall clock that is off by less is right.
@@ -52,7 +52,7 @@ pub struct TimeToLive {
     judged_ahead_us: i64,
     /// `None` until an entry with commands was judged.
     extremes: Option<Extremes>,
-    /// By how much the length of a time to live may be off beyond what steering does.
+    /// The error allowed in a time to live, beyond steering.
     off_us_max: i64,
     /// The clocks of a majority have been wrong at some time: the log's time may have followed them.
     was_misled: bool,
@@ -84,12 +84,12 @@ struct Made {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Start {
     number: u64,
-    /// It could know from the voters' clocks how late it was.
+    /// The voters' clocks were enough to tell the right time.
     could_know: bool,
 }
 
-/// How far the log's time was ahead of real time at the entries so far, at least and at most: less what it may gain, and
-/// with what it may lose, from the beginning of the run on.
+/// The least and greatest lead of the log's time over real time so far. They are adjusted by the
+/// gain and loss allowed since the run began.
 #[derive(Clone, Copy, Debug)]
 struct Extremes {
     lowest_us: i64,
@@ -120,7 +120,7 @@ fn is_right((low_us, high_us): (i64, i64)) -> bool {
 }
 
 impl TimeToLive {
-    /// An entry was handed to a disk for the first time: to that of its leader.
+    /// Records an entry when its leader first hands it to the disk.
     fn note(&mut self, index: LogIndex, term: Term, voters: &BTreeSet<NodeId>) {
         let known = self.made.get(&index).map(|made| made.term);
         if index > self.judged && known.is_none_or(|known| known < term) {
@@ -154,7 +154,7 @@ impl TimeToLive {
         }
     }
 
-    /// Time passes.
+    /// Updates the allowed drift as time passes.
     fn drift(&mut self, passed_us: i64, voters: &BTreeSet<NodeId>) {
         let sorted_us = self.clocks.sorted_us(voters);
         let all_us = sorted_us.first().copied().zip(sorted_us.last().copied());
@@ -180,7 +180,8 @@ impl TimeToLive {
         Ok(())
     }
 
-    /// Judges an entry. One without commands may have an earlier time: nobody sees keys by it.
+    /// Judges an entry. An entry without commands may have an earlier time, because no client sees
+    /// keys at that time.
     fn judge(&mut self, made: &Made, ahead_us: i64, has_commands: bool) -> Result<(), Violation> {
         let index = self.judged;
         if made.start != self.judged_start {

@@ -1,6 +1,5 @@
-//! Recovery drops no record whose sync has returned, and makes none up: what it finds is what the disk
-//! had confirmed, and of what was handed over behind that, any number of records from the first on. And
-//! it does not refuse what it should accept.
+//! Recovery drops no synced record, and invents none. It finds all confirmed records, followed by
+//! any prefix of the unconfirmed ones. It never refuses a valid log.
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
@@ -76,7 +75,7 @@ mod tests {
         for kept in 3..=5 {
             let mut made_up = made_up();
             made_up.restart(1, &all[..kept], view(1, kept as u64 - 1, 0));
-            // What it found is confirmed from now on.
+            // The recovered records now count as confirmed.
             made_up.restart(1, &all[..kept], view(1, kept as u64 - 1, 0));
             made_up.is_well();
         }

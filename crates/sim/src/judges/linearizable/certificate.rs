@@ -1,8 +1,9 @@
 //! The order that the servers' positions propose, checked in one walk.
 //!
-//! A history may say where in the log an operation was executed ([`Position`]). Nobody has to believe that: the order
-//! counts only if it respects real time and the model gives every reply by it. Then the history is linearizable, whoever
-//! proposed the order. If the order fails, nothing is proven, and the search decides.
+//! A history may say where in the log an operation was executed ([`Position`]). The checker does
+//! not trust this: the order counts only if it respects real time and the model gives every reply
+//! by it. Then the history is linearizable, whoever proposed the order. If the order fails, nothing
+//! is proven, and the search decides.
 
 use std::collections::BTreeMap;
 

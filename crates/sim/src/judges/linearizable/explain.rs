@@ -1,20 +1,21 @@
-//! From "no order explains this history" to the few operations that show it.
+//! Reduces a non-linearizable history to the few operations that show the violation.
 
 use crate::history::{History, Outcome};
 use crate::judges::linearizable::problem::{Event, Fate, Problem, Shape};
 use crate::judges::linearizable::search::{End, search};
 use crate::judges::model::parse::Keys;
 
-/// How many steps one attempt to make the problem smaller may take. Making it smaller is a courtesy.
+/// The step limit for one attempt to shrink the problem. Shrinking is optional.
 const ATTEMPT_STEPS_MAX: u64 = 30_000;
-/// How many steps all attempts may take.
+/// The step limit for all attempts together.
 const STEPS_MAX: u64 = 300_000;
 
 /// The operations that show a violation.
 pub(crate) struct Core {
-    /// Those that no order explains together: their numbers in the history, in order of their calls.
+    /// The operations that no order explains together: their numbers in the history, in order of
+    /// their calls.
     pub(crate) conflicting: Vec<usize>,
-    /// Others that wrote what those saw.
+    /// The operations that wrote the values which the conflicting ones saw.
     pub(crate) suppliers: Vec<usize>,
     /// Values that they saw and that no operation can have written.
     pub(crate) unexplained: Vec<Vec<u8>>,
@@ -22,8 +23,8 @@ pub(crate) struct Core {
     pub(crate) slots: Vec<u32>,
 }
 
-/// Reduces a problem that has no solution. Everything that is taken away is taken away soundly: what
-/// stays has no solution either, whatever became of the others.
+/// Reduces a problem that has no solution. Each reduction is sound: the rest has no solution
+/// either, whatever the removed operations did.
 pub(crate) fn reduce(problem: &Problem, program_order: bool) -> Problem {
     let mut reducer = Reducer {
         program_order,
@@ -56,7 +57,7 @@ impl Reducer {
         matches!(end, End::None(_))
     }
 
-    /// Cuts off what came after it was clear.
+    /// Drops the events after the violation became certain.
     fn cut(&mut self, problem: &Problem) -> Problem {
         let (mut without, mut with) = (0, problem.events.len());
         while with - without > 1 {
@@ -69,8 +70,7 @@ impl Reducer {
         prefix(problem, with)
     }
 
-    /// Forgets the replies of `size` operations after the other, where the rest has no solution
-    /// without them.
+    /// Forgets the replies of `size` operations at a time, if the rest still has no solution.
     fn weaken(&mut self, mut problem: Problem, size: usize) -> Problem {
         let mut known: Vec<usize> = known_items(&problem);
         let mut start = 0;
@@ -97,7 +97,7 @@ fn known_items(problem: &Problem) -> Vec<usize> {
     items.filter(|&item| problem.items[item].known).collect()
 }
 
-/// What was known after so many events.
+/// Returns the problem as it was after the first `events` events.
 fn prefix(problem: &Problem, events: usize) -> Problem {
     let mut fates = vec![Fate::Drop; problem.items.len()];
     for event in &problem.events[..events] {

@@ -1,4 +1,4 @@
-//! Whether a history is linearizable, judged from what clients asked and were told, and nothing else.
+//! Checks that a history is linearizable, using only the clients' requests and replies.
 //!
 //! Every operation that was answered must seem to take effect at one moment between its call and its
 //! return; one that failed, never; one of unknown outcome, at any moment after its call or never
@@ -42,10 +42,10 @@ use crate::judges::model::{Expect, Kind};
 /// The name of the property.
 pub const PROPERTY: &str = "linearizable";
 
-/// How many operations a violation names in its text.
+/// The maximum number of operations that a violation names.
 const NAMED_MAX: usize = 6;
 
-/// How far the check goes.
+/// The limits of the check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Steps of the search for keys that are judged together: one operation tried in one situation. About
@@ -67,7 +67,7 @@ impl Default for Limits {
     }
 }
 
-/// What was judged.
+/// Statistics of the check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Operations that were answered.
@@ -90,33 +90,33 @@ pub struct Counts {
     pub steps: u64,
 }
 
-/// What the check found.
+/// The result of the check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// There is an order that explains everything.
     Linearizable(Counts),
-    /// There is none.
+    /// No order explains the history.
     Violation {
-        /// In words.
+        /// The description.
         violation: Violation,
         /// The operations that show it, and those that wrote what they saw: their numbers in the history.
         operations: Vec<usize>,
-        /// What was judged until then.
+        /// Statistics up to the violation.
         counts: Counts,
     },
-    /// None was found to be missing, but not all keys were judged.
+    /// No violation was found, but some keys were not judged.
     Inconclusive {
         /// How many sets of keys were not judged.
         partitions: u64,
-        /// Which, and why: for people.
+        /// Readable descriptions of these sets, with the reasons.
         reasons: Vec<String>,
-        /// What was judged.
+        /// Statistics of the check.
         counts: Counts,
     },
 }
 
 impl Verdict {
-    /// What was judged.
+    /// Returns the statistics of the check.
     pub fn counts(&self) -> Counts {
         match self {
             Verdict::Linearizable(counts)
@@ -292,7 +292,7 @@ impl Check<'_> {
         }
         let is_tied = problem.slots > 1;
         if is_tied {
-            // Most of what is wrong shows in one key, and is easier to find and to read there.
+            // Most violations show in a single key, where they are easier to find and read.
             for slot in 0..problem.slots {
                 self.judge(&problem.projected(slot as u32), &names[slot..=slot])?;
             }
@@ -384,7 +384,7 @@ fn leave_out_queues(items: &mut [Option<Item>]) -> u64 {
     queues.len() as u64
 }
 
-/// Which keys are tied together (union-find).
+/// The groups of keys that transactions tie together (union-find).
 struct Ties {
     parents: Vec<u32>,
 }

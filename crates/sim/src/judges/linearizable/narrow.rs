@@ -1,8 +1,8 @@
 //! Narrower bounds for the moments of operations, found without a search.
 //!
-//! An operation takes effect between its call and its return. What others saw says more: whoever read a value comes after
-//! its write and before the next one. [`narrow`] draws such conclusions until there are no more. An operation without any
-//! moment left proves that there is no order.
+//! An operation takes effect between its call and its return. Replies narrow this: the read of a
+//! value comes after its write and before the next one. [`narrow`] draws such conclusions until
+//! there are no more. An operation without any moment left proves that there is no order.
 //!
 //! Only values that a key holds once count ([`Shape::comes_once`]). Everyone who wrote, saw or replaced such a value belongs to its
 //! *period*, and the periods of a key do not overlap (Gibbons and Korach, "Testing shared memories", 1997).
@@ -14,7 +14,7 @@ use crate::judges::linearizable::problem::{Event, Item, Problem, Shape};
 use crate::judges::linearizable::unknown;
 use crate::judges::model::{Contents, Expect, Kind};
 
-/// How often the conclusions are drawn anew from those before. More would be sound, too.
+/// The maximum number of narrowing passes. More would be sound, too.
 const PASSES_MAX: usize = 50;
 
 /// An operation takes effect after one event and before another: places in the problem's events.
@@ -91,7 +91,8 @@ fn with_bounds(slots: usize, items: Vec<Item>, bounds: &[Bounds]) -> Problem {
 
 /// The operations on a key that took effect, by what they say of its values.
 enum Key {
-    /// Its values have one order. Each group comes before the next; within a group any order is right.
+    /// The key's values have a fixed order. Each group comes before the next; within a group any
+    /// order is right.
     Ranked(Vec<Vec<usize>>),
     /// Its values come in any order.
     Periods(Vec<Period>),
@@ -251,7 +252,7 @@ fn tighten_order(groups: &[Vec<usize>], bounds: &mut [Bounds]) {
 
 /// If any operation of one period must come before any of another, all of them must.
 fn tighten_periods(periods: &[Period], bounds: &mut [Bounds]) {
-    // Of each: by when its first operation is over, and after what its last one comes.
+    // For each period: the latest end of its first operation, and the earliest start of its last.
     let ends = |period: &Period| {
         let first = period.members().map(|item| bounds[item].before).min();
         let last = period.members().map(|item| bounds[item].after).max();
@@ -262,7 +263,8 @@ fn tighten_periods(periods: &[Period], bounds: &mut [Bounds]) {
     by_first.sort_unstable_by_key(|&it| ends[it].0);
     let mut by_last: Vec<usize> = (0..periods.len()).collect();
     by_last.sort_unstable_by_key(|&it| Reverse(ends[it].1));
-    // Of the periods so far in these orders: the two latest, and the two earliest. Two, because a period is no bound for itself.
+    // Tracks the two latest and the two earliest periods so far in these orders. It takes two,
+    // because a period cannot bound itself.
     let latest = two_greatest(by_first.iter().map(|&it| (ends[it].1, it)));
     let earliest = two_greatest(by_last.iter().map(|&it| (Reverse(ends[it].0), it)));
     for (place, period) in periods.iter().enumerate() {

@@ -10,20 +10,20 @@ use crate::judges::model::{Condition, Expect, Kind, Step, integer};
 pub(crate) struct Item {
     /// Its number in the history.
     pub(crate) op: usize,
-    /// Who asked.
+    /// The client.
     pub(crate) process: u32,
-    /// What it does. The keys are numbered within the problem.
+    /// Its steps. The keys are numbered within the problem.
     pub(crate) steps: Vec<Step>,
     /// It was answered: it took effect between its call and its return. Otherwise it may take effect
     /// at any time after its call, or never.
     pub(crate) known: bool,
     /// It takes effect in the order in which its process asked.
     pub(crate) is_ordered: bool,
-    /// Where a server says that it took effect. Not believed: see `search`.
+    /// The position that a server reports. It is not trusted: see `search`.
     pub(crate) hint: Option<Position>,
 }
 
-/// What happens to an item, in order of time.
+/// The call or return of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
     Call(usize),
@@ -33,7 +33,7 @@ pub(crate) enum Event {
 /// Operations on some keys. All keys are absent at the start.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Problem {
-    /// How many keys.
+    /// The number of keys.
     pub(crate) slots: usize,
     /// The operations, in order of their calls.
     pub(crate) items: Vec<Item>,
@@ -41,14 +41,14 @@ pub(crate) struct Problem {
     pub(crate) events: Vec<Event>,
 }
 
-/// What becomes of an item in a smaller problem.
+/// The treatment of an item in a smaller problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     /// It stays as it is.
     Keep,
-    /// Its reply is forgotten, and that it was answered.
+    /// Its outcome becomes unknown.
     Weaken,
-    /// It is left out: only sound for one that is not called yet, or was forgotten and only reads.
+    /// It is left out. This is sound only if it is not called yet, or is a read of unknown outcome.
     Drop,
 }
 
@@ -76,8 +76,8 @@ impl Item {
         slots
     }
 
-    /// What a key held when the operation began, if its replies tell: by the first that does so before
-    /// the operation itself changes the key.
+    /// Returns a key's value before the operation. The first reply that reveals it counts, unless
+    /// the operation has already changed the key.
     pub(crate) fn demanded(&self, slot: u32, shape: &Shape) -> Option<Option<Vec<u8>>> {
         for step in self.steps.iter().filter(|step| step.key == slot) {
             let value = shape.demanded(step);
@@ -88,7 +88,7 @@ impl Item {
         None
     }
 
-    /// The same, but nobody knows what became of it. `None` if it can have no effect.
+    /// Returns a copy with an unknown outcome. `None` if it can have no effect.
     fn weakened(&self) -> Option<Item> {
         if self.is_pure() {
             return None;
@@ -115,8 +115,7 @@ impl Problem {
         steps.any(|step| matches!(step.kind, Kind::Typed(_)))
     }
 
-    /// A problem with fewer demands. A solution of this problem is one of that too, so if that one
-    /// has none, then nor has this.
+    /// Returns a problem with fewer constraints. If it has no solution, neither has this one.
     pub(crate) fn relaxed(&self, fates: &[Fate]) -> Problem {
         let mut places = vec![None; self.items.len()];
         let mut items = Vec::new();
@@ -144,7 +143,7 @@ impl Problem {
         }
     }
 
-    /// What it says of one key. If the problem has a solution then this has one.
+    /// Restricts the problem to one key. If the problem has a solution, so has the result.
     pub(crate) fn projected(&self, slot: u32) -> Problem {
         let mut places = vec![None; self.items.len()];
         let mut items = Vec::new();
@@ -182,8 +181,8 @@ impl Problem {
     }
 }
 
-/// How the contents of a key come and go, as far as its operations tell before any search. It decides
-/// which shortcuts are sound.
+/// The pattern in which a key's value changes, derived from its operations before the search. It
+/// decides which shortcuts are sound.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     /// Only appended to and read: everything that it ever held is a prefix of the longest value that
@@ -196,22 +195,22 @@ pub(crate) enum Shape {
     },
     /// Only counted up (or only down) and read: no value comes twice.
     Counter {
-        /// Down.
+        /// True if it counts down.
         is_down: bool,
     },
     /// Only whole values are written. Those here are written by one operation: they come once.
     Register {
         /// The values.
         once: Vec<Vec<u8>>,
-        /// Whether nobody asks for less than the whole value: a write whose value nobody read can be
-        /// left out.
+        /// True if every read asks for the whole value. A write that nobody read can then be left
+        /// out.
         exact: bool,
     },
     /// Anything.
     Other,
 }
 
-/// What kinds of steps a key sees.
+/// The kinds of steps on a key.
 #[derive(Default)]
 struct Census {
     appends: bool,
@@ -240,12 +239,12 @@ impl Shape {
         all.into_iter().map(Census::shape).collect()
     }
 
-    /// Whether a value that was left never comes back.
+    /// Returns true if a replaced value never comes back.
     pub(crate) fn is_monotone(&self) -> bool {
         matches!(self, Shape::Appends { .. } | Shape::Counter { .. })
     }
 
-    /// Whether this value never comes back when it was left.
+    /// Returns true if this value never comes back once replaced.
     pub(crate) fn comes_once(&self, value: Option<&[u8]>) -> bool {
         match (self, value) {
             (Shape::Appends { .. } | Shape::Counter { .. }, _) => true,
@@ -264,7 +263,7 @@ impl Shape {
         }
     }
 
-    /// How far a key of one direction was before and after an item: a length, or what was counted.
+    /// Returns the length or count of a monotone key before and after an item.
     pub(crate) fn ranks(&self, item: &Item, slot: u32) -> Option<(i64, i64)> {
         let before = item.demanded(slot, self)?;
         let steps = item.steps.iter().filter(|step| step.key == slot);
@@ -290,7 +289,7 @@ impl Shape {
         }
     }
 
-    /// What the key held just before the step, if its reply tells.
+    /// Returns the key's value just before the step, if the reply reveals it.
     pub(crate) fn demanded(&self, step: &Step) -> Option<Option<Vec<u8>>> {
         let Expect::Reply(crate::history::Reply::Integer(after)) = &step.expect else {
             return step.demands();
@@ -306,7 +305,7 @@ impl Shape {
     }
 }
 
-/// Where in a value its tokens begin. Empty if it can be made of what was appended in more than one way.
+/// Returns the offset of each token in a value. The result is empty if the split is ambiguous.
 fn places(value: &[u8], mut appended: Vec<Vec<u8>>) -> BTreeMap<Vec<u8>, usize> {
     let is_token =
         |token: &Vec<u8>| token.iter().position(|it| *it == b',') == Some(token.len() - 1);
@@ -365,7 +364,8 @@ impl Census {
         {
             self.longest = value;
         }
-        // What takes keys away, and what is only known in sum.
+        // Finds steps that delete a key or change its expiry, and steps whose replies are known
+        // only as a sum.
         let takes_away = matches!(
             step.kind,
             Kind::Del | Kind::GetDel | Kind::Expire | Kind::Persist

@@ -11,18 +11,18 @@
 //! differs only in having used fewer of them. Equal unknown operations are used in order of their calls.
 //!
 //! Four rules cut the search without changing its result.
-//! - Before an operation takes effect only those are tried that have to do with it: that touch its keys, or
-//!   keys of such, or come before such in their process. Others can as well come after it.
+//! - Only related operations are tried before an operation. They touch its keys or those of a
+//!   related one, or precede a related one in their process. The others can as well come after it.
 //! - A pure read takes effect as soon as its reply fits: it changes nothing for the others.
-//! - A value that can come only once ([`Shape`]) is not left before everyone who saw it has taken effect,
-//!   those who ask only later included.
+//! - A value that can come only once ([`Shape`]) stays until all operations that saw it have taken
+//!   effect, including those called later.
 //! - On a key whose values come only once, the write that saw the present value takes effect as soon as
 //!   it is the last who saw it: no other write can come first.
 //!
-//! In practice an unknown operation took effect where nothing else explains what was seen, and two at a
-//! time are rare; and servers may have said in which order they executed the others. So the search first
-//! tries only that, then without the servers' word, then one unknown operation at a time anywhere, then any
-//! number: an order found is an order, only "there is none" needs the last.
+//! In practice an unknown operation is needed only where nothing else explains a reply, and rarely
+//! two at a time. Servers may also have reported the order of the others. The search first assumes
+//! all this, then ignores the reported order. Next it allows one unknown operation at a time
+//! anywhere, then any number. Any pass can find an order; only the last can prove that none exists.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -46,34 +46,34 @@ pub(crate) enum End {
 /// No item, lock, bit, word or state.
 const NONE: u32 = u32::MAX;
 
-/// How many known operations may be open at once.
+/// The maximum number of known operations open at once.
 const OPEN_MAX: u32 = u128::BITS;
 
-/// How many situations that differ only in the unknown operations that they used are kept by a search
-/// that does not try everything.
+/// A partial search keeps at most this many situations that differ only in the unknown operations
+/// used.
 const LAZY_KEPT_MAX: usize = 4;
 
 /// A situation that is possible at some moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Situation {
-    /// Which of the open known operations have taken effect.
+    /// The open known operations that have taken effect.
     known: u128,
-    /// How many of each class of unknown operations have: a number in `Sets`.
+    /// The unknown operations that have taken effect, as a number in `Sets`.
     unknown: u32,
-    /// What the keys hold: a number in `States`.
+    /// The contents of the keys, as a number in `States`.
     state: u32,
 }
 
-/// Who saw a value that comes only once.
+/// The operations that saw a value that comes only once.
 #[derive(Clone, Copy, Default)]
 struct Lock {
     /// How many of them have not returned.
     left: u32,
-    /// The bits of those who are open.
+    /// The bits of the open ones.
     open: u128,
 }
 
-/// What can matter when an item is to take effect.
+/// The operations and keys that can affect an item.
 struct Involved {
     mask: u128,
     open: Vec<usize>,
@@ -88,14 +88,14 @@ struct Class {
     called: u32,
 }
 
-/// Which of the possible orders are tried.
+/// The limits on the orders that a pass tries.
 #[derive(Clone, Copy)]
 struct Effort {
     /// Known operations take effect in the order that the servers say.
     is_hinted: bool,
     /// Unknown operations are not used as long as something is possible without.
     is_lazy: bool,
-    /// How many of them may take effect between two returns.
+    /// The maximum number of unknown operations that may take effect between two returns.
     gap_max: u32,
 }
 
@@ -104,7 +104,8 @@ struct Search<'a> {
     shapes: Vec<Shape>,
     states: States,
     sets: Sets,
-    /// Of items on one key, by item and word: the word after, or `NONE` if the replies do not fit.
+    /// Caches the next word by item and word, for items on one key. `NONE` if the replies do not
+    /// fit.
     moves: Fast<(u32, u32), u32>,
     /// By slot and value.
     lock_of: Fast<(u32, u32), u32>,
@@ -129,7 +130,7 @@ struct Search<'a> {
     open: Vec<usize>,
     has_expiry: bool,
     effort: Effort,
-    /// Whether this kept the search from something.
+    /// True if the effort limits excluded a choice.
     was_narrow: bool,
     steps: u64,
     steps_max: u64,
@@ -245,7 +246,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Puts equal unknown operations into classes. Those that nobody can ever have noticed have none.
+    /// Puts equal unknown operations into classes. Unobservable operations get no class.
     fn find_classes(&mut self) {
         let mut numbers = HashMap::new();
         for (place, item) in self.problem.items.iter().enumerate() {
@@ -264,8 +265,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether an unknown operation wrote a value that nobody saw, to a key of which nobody asks for
-    /// less than the whole value: an order with it is one without it too.
+    /// Returns true if an unknown operation wrote an unseen value to a key that is only read whole.
+    /// A valid order stays valid without it.
     fn is_unnoticed(&self, place: usize) -> bool {
         let [step] = self.problem.items[place].steps.as_slice() else {
             return false;
@@ -395,10 +396,12 @@ impl<'a> Search<'a> {
         done: &mut Vec<Situation>,
     ) {
         let involved = self.involved(item);
-        // Those that used fewer unknown operations first: they make others needless.
+        // Situations that used fewer unknown operations come first, because they make others
+        // redundant.
         waiting.sort_by_key(|it| self.sets.used(it.unknown));
         let base = waiting.first().map_or(0, |it| self.sets.used(it.unknown));
-        // By how many they used beyond the base. With each, how many it may have used at last.
+        // Situations grouped by the number of unknown operations used beyond the base, each with
+        // its limit.
         let mut levels: VecDeque<Vec<(Situation, u32)>> = VecDeque::new();
         for situation in waiting {
             let used = self.sets.used(situation.unknown);
@@ -453,7 +456,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether a situation was met already that differs only in having used fewer unknown operations.
+    /// Returns true if a situation was met already that differs only in having used fewer unknown
+    /// operations.
     fn is_needless(
         &mut self,
         situation: Situation,
@@ -471,8 +475,8 @@ impl<'a> Search<'a> {
         is_needless
     }
 
-    /// What can matter for an item: operations that touch its keys, those that come before such in their
-    /// processes, those that touch the keys of these, and so on.
+    /// Returns the operations that can affect an item: those that touch its keys, their
+    /// predecessors in their processes, and so on transitively.
     fn involved(&mut self, item: usize) -> Involved {
         let mut involved = Involved {
             mask: self.masks[item],
@@ -514,7 +518,7 @@ impl<'a> Search<'a> {
     fn involve_classes(&mut self, involved: &mut Involved) -> bool {
         self.steps += self.classes.len() as u64 / 8;
         let (before, mask) = (involved.classes.len(), involved.mask);
-        // They are sorted, so one walk finds who is there already.
+        // The classes are sorted, so one pass finds those already present.
         let mut there = std::mem::take(&mut involved.classes).into_iter().peekable();
         for (class, Class { item, called }) in (0..).zip(&self.classes) {
             let is_there = there.next_if_eq(&class).is_some();
@@ -617,8 +621,8 @@ impl<'a> Search<'a> {
         next.push(to);
     }
 
-    /// Lets those take effect that lose nothing by it: pure reads that fit, and writes that must be
-    /// the next.
+    /// Applies the operations that rule out no order: pure reads that fit, and writes that must
+    /// come next.
     fn settle(&mut self, situation: &mut Situation) {
         let mut place = 0;
         while place < self.open.len() {
@@ -644,7 +648,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether a known item is open, has not taken effect, and the one before it in its process has.
+    /// Returns true if a known item is open, has not taken effect, and the one before it in its
+    /// process has.
     fn is_enabled(&self, situation: Situation, item: usize) -> bool {
         if situation.known >> self.bits[item] & 1 == 1 {
             return false;
@@ -657,7 +662,8 @@ impl<'a> Search<'a> {
         bit == NONE || situation.known >> bit & 1 == 1
     }
 
-    /// Whether everyone has taken effect who saw the values that the item takes away.
+    /// Returns true if all operations that saw the values which the item replaces have taken
+    /// effect.
     fn may_leave(&self, from: Situation, state: u32, mover: usize) -> bool {
         self.slots[mover].iter().all(|&slot| {
             let lock = self.lock(from.state, slot);
@@ -673,7 +679,7 @@ impl<'a> Search<'a> {
         self.lock_of.get(&(slot, value)).copied().unwrap_or(NONE)
     }
 
-    /// Whether nobody but the mover still has to see the value of a lock.
+    /// Returns true if nobody but the mover still has to see the value of a lock.
     fn is_last(&self, from: Situation, lock: u32, mover: Option<usize>) -> bool {
         let Lock { left, open } = self.locks[lock as usize];
         let waiting = left - (from.known & open).count_ones();
@@ -681,7 +687,7 @@ impl<'a> Search<'a> {
         waiting == u32::from(is_one)
     }
 
-    /// Whether no other write can come before this one on any key that it writes.
+    /// Returns true if no other write can come before this one on any key that it writes.
     fn is_forced(&self, from: Situation, state: u32, item: usize) -> bool {
         self.slots[item].iter().all(|&slot| {
             if !self.states.differ(from.state, state, slot as usize) {

@@ -1,4 +1,4 @@
-//! Numbers for what the search meets again and again: values, states, sets of unknown operations.
+//! Interns the values, states and sets of unknown operations that the search meets repeatedly.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -6,7 +6,7 @@ use std::hash::{BuildHasherDefault, Hasher};
 use crate::judges::model::Contents;
 use crate::judges::model::typed::Collection;
 
-/// A map with a hash that is fast and always the same. Nobody walks through it.
+/// A map with a fast, deterministic hash. It is never iterated.
 pub(crate) type Fast<K, V> = HashMap<K, V, BuildHasherDefault<FastHasher>>;
 
 /// Multiply and rotate, as the compiler's own tables do it (FxHash). The keys come from a history that
@@ -58,7 +58,7 @@ impl Hasher for FastHasher {
 /// The number of "no value".
 const ABSENT: u32 = 0;
 
-/// What the keys hold, numbered. State 0: nothing.
+/// The interned contents of all keys. In state 0, every key is absent.
 pub(crate) struct States {
     slots: usize,
     /// By number. The first is "no value".
@@ -85,7 +85,7 @@ impl States {
         }
     }
 
-    /// The number of a value, which is new if need be.
+    /// Returns the number of a value, and assigns one if needed.
     pub(crate) fn value_number(&mut self, value: Option<&[u8]>) -> u32 {
         let Some(value) = value else {
             return ABSENT;
@@ -99,7 +99,7 @@ impl States {
         number
     }
 
-    /// The number of a value that has one.
+    /// Returns the number of a value, if it has one.
     pub(crate) fn known_value(&self, value: &[u8]) -> Option<u32> {
         self.value_numbers.get(value).copied()
     }
@@ -114,7 +114,7 @@ impl States {
         self.word(state, slot) / 2
     }
 
-    /// What a slot holds.
+    /// Returns the contents of a slot.
     pub(crate) fn contents(&self, state: u32, slot: usize) -> Contents {
         let word = self.word(state, slot);
         Contents {
@@ -123,7 +123,7 @@ impl States {
         }
     }
 
-    /// Whether the values of a slot differ.
+    /// Returns true if the values of a slot differ.
     pub(crate) fn differ(&self, one: u32, other: u32, slot: usize) -> bool {
         self.value(one, slot) != self.value(other, slot)
     }
@@ -185,7 +185,7 @@ impl States {
 /// Classes in order, with how many of each.
 type UsedCounts = Box<[(u32, u32)]>;
 
-/// How many of each class of unknown operations were used, numbered. Set 0: none.
+/// Interned counts of the unknown operations used from each class. Set 0 is empty.
 pub(crate) struct Sets {
     /// By number: how many of each class, and of all.
     sets: Vec<(UsedCounts, u32)>,
@@ -205,12 +205,12 @@ impl Sets {
         }
     }
 
-    /// How many operations a set has.
+    /// Returns the number of operations in a set.
     pub(crate) fn used(&self, set: u32) -> u32 {
         self.sets[set as usize].1
     }
 
-    /// How many of a class it has.
+    /// Returns the number of operations of a class in a set.
     pub(crate) fn count(&self, set: u32, class: u32) -> u32 {
         let set = &self.sets[set as usize].0;
         match set.binary_search_by_key(&class, |&(class, _)| class) {
@@ -241,7 +241,7 @@ impl Sets {
         number
     }
 
-    /// Whether one set has no more of any class than another.
+    /// Returns true if one set has no more of any class than another.
     pub(crate) fn is_within(&self, one: u32, other: u32) -> bool {
         if one == other || one == 0 {
             return true;

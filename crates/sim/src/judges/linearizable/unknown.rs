@@ -104,7 +104,8 @@ pub(crate) fn simplify(items: &mut [Item], shapes: &[Shape]) {
 }
 
 impl Item {
-    /// An unknown operation took effect. When is not bound to the order of its process: its connection may have been lost.
+    /// Marks an unknown operation as effective. Its process's order does not bind it, because its
+    /// connection may have been lost.
     fn take_effect(&mut self, shapes: &[Shape]) {
         self.known = true;
         self.is_ordered = false;

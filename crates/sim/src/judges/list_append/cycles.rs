@@ -1,10 +1,10 @@
-//! Cycles in who comes before whom.
+//! Finds cycles in the dependency graph of transactions.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::history::{History, HistoryEvent, Outcome};
 
-/// Why one comes before another.
+/// The reason why one transaction precedes another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Relation {
     /// It appended right before.
@@ -34,14 +34,14 @@ pub(crate) struct Edge {
     /// The operation in the history.
     pub(crate) from: usize,
     pub(crate) relation: Relation,
-    /// What shows it: key and token.
+    /// The key and token that prove the edge.
     pub(crate) text: String,
 }
 
 /// A cycle of operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cycle {
-    /// What it is called.
+    /// The name of the anomaly.
     pub(crate) name: &'static str,
     pub(crate) edges: Vec<Edge>,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Cycle {
 pub(crate) struct Graph {
     /// By transaction: its number in the history.
     ops: Vec<usize>,
-    /// By node: to whom, why, and which text. Transactions come first, then moments.
+    /// Each node's edges: target, relation and text. Transactions come first, then moments.
     edges: Vec<Vec<(usize, Relation, usize)>>,
     texts: Vec<String>,
 }
@@ -75,7 +75,7 @@ impl Graph {
         }
     }
 
-    /// Adds what the order of the events says. What was not answered has no end.
+    /// Adds the real-time edges. An unanswered operation has no end.
     pub(crate) fn add_real_time(&mut self, history: &History) {
         let nodes: BTreeMap<usize, usize> = self
             .ops
@@ -229,7 +229,7 @@ impl Graph {
 
     /// The shortest cycle of some relations.
     fn shortest(&self, name: &'static str, relations: &[Relation]) -> Option<Cycle> {
-        /// From how many nodes of a component a shortest cycle is looked for.
+        /// The maximum number of start nodes per component in the search for a shortest cycle.
         const STARTS_MAX: usize = 200;
         let mut best: Option<Cycle> = None;
         for component in self.components(relations) {
@@ -278,7 +278,7 @@ impl Graph {
     }
 }
 
-/// The worst cycle that there is: those that need the fewest kinds of relations first.
+/// Returns the worst cycle. Cycles with fewer kinds of relations are worse.
 pub(crate) fn find(graph: &Graph) -> Option<Cycle> {
     use Relation::{Rt, Rw, Wr, Ww};
     if graph.components(&[Ww, Wr, Rw, Rt]).is_empty() {

@@ -1,4 +1,4 @@
-//! What transactions appended and saw, and what is wrong with it at first sight.
+//! Collects the appends and reads of transactions, and finds the anomalies that need no graph.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ pub(crate) struct Token {
 /// A key that is only appended to.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct List {
-    /// The key, for people.
+    /// The key's display name.
     pub(crate) name: String,
     /// All tokens that were seen, in order.
     pub(crate) tokens: Vec<Token>,
@@ -28,7 +28,7 @@ pub(crate) struct List {
     pub(crate) unseen: Vec<Token>,
 }
 
-/// What a transaction saw of a list.
+/// A transaction's read of a list.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Read {
     /// The list.
@@ -42,7 +42,7 @@ pub(crate) struct Read {
 pub(crate) struct Transaction {
     /// Its number in the history.
     pub(crate) op: usize,
-    /// What it saw.
+    /// Its reads.
     pub(crate) reads: Vec<Read>,
 }
 
@@ -64,7 +64,7 @@ struct Entry {
 struct Source {
     /// The operation in the history.
     op: usize,
-    /// Which of its appends to this list it is, from 0, and how many there are.
+    /// The index of this append among the operation's appends to the list, and their count.
     nth: usize,
     count: usize,
 }
@@ -141,7 +141,7 @@ impl Reader<'_> {
         let mut spoiled = BTreeSet::new();
         let mut appended: BTreeMap<u32, BTreeMap<Vec<u8>, Source>> = BTreeMap::new();
         for (op, operation) in self.history.operations.iter().enumerate() {
-            // What a failed operation would have appended is of interest too.
+            // The tokens of failed operations matter too.
             let is_failed = matches!(operation.outcome, Outcome::Failed(_));
             let unknown = Operation {
                 outcome: Outcome::Open,
@@ -364,8 +364,8 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// How many tokens there were after an append, by the length that it replied. `None` if nobody saw
-    /// the list that long.
+    /// Returns the number of tokens after an append, by the length that it replied. `None` if
+    /// nobody saw the list that long.
     fn place(
         &self,
         op: usize,
@@ -457,7 +457,7 @@ fn appends(steps: &[Step], key: u32) -> impl Iterator<Item = &Vec<u8>> {
     })
 }
 
-/// Something and a comma.
+/// Returns true for some bytes followed by a comma.
 fn is_token(token: &[u8]) -> bool {
     token.len() > 1 && token.iter().position(|&byte| byte == b',') == Some(token.len() - 1)
 }

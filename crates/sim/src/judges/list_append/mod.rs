@@ -1,9 +1,9 @@
-//! Whether transactions on lists are strictly serializable, by the cycles in what they saw.
+//! Checks that transactions on lists are strictly serializable, by searching for dependency cycles.
 //!
-//! A list is a key that is only appended to, by tokens that end in a comma and are all different, and
-//! read as a whole. So every read shows in which order all tokens came that it contains, and from all reads
-//! follows who must come before whom (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from
-//! Experimental Observations", 2020):
+//! A list is a key that is only appended to, by tokens that end in a comma and are all different,
+//! and read as a whole. So every read shows the order of its tokens, and the reads together order
+//! the transactions (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental
+//! Observations", 2020):
 //!
 //! - `ww`: both appended to a key, one right after the other.
 //! - `wr`: one saw what the other appended last.
@@ -12,12 +12,13 @@
 //!
 //! A Redis list counts too, if RPUSH adds one new element at a time and `LRANGE 0 -1` reads it.
 //!
-//! A cycle means that no order of the transactions explains what they saw. Its name is that of Adya's
-//! theses (1999): G0 of `ww` only; G1c with `wr`; G-single with one `rw`; G2 with several. What can be
-//! said without a graph is said first: tokens that nobody appended, that failed (G1a), from the middle of
-//! a transaction (G1b), that come twice, in two orders, or not at all though they were acknowledged.
+//! A cycle means that no order of the transactions explains what they saw. Its name is that of
+//! Adya's theses (1999): G0 of `ww` only; G1c with `wr`; G-single with one `rw`; G2 with several.
+//! Anomalies that need no graph are reported first: tokens that nobody appended, that failed (G1a),
+//! from the middle of a transaction (G1b), that come twice, in two orders, or not at all though
+//! they were acknowledged.
 //!
-//! Other than `linearizable` this has no search: its time is linear in the history, transactions of
+//! Unlike `linearizable`, this has no search: its time is linear in the history, transactions of
 //! any number of keys included.
 
 mod cycles;
@@ -34,7 +35,7 @@ use crate::judges::list_append::lists::Lists;
 /// The name of the property.
 pub const PROPERTY: &str = "list-append";
 
-/// What was judged.
+/// Statistics of the check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ListStats {
     /// Lists.
@@ -77,10 +78,10 @@ pub fn judge(history: &History) -> Result<ListStats, Evidence> {
     }
 }
 
-/// Who comes before whom.
+/// Builds the dependency graph.
 fn graph(history: &History, lists: &Lists) -> Result<Graph, Evidence> {
     let mut graph = Graph::new(lists.transactions.iter().map(|it| it.op));
-    // By list and number of tokens: who saw so many.
+    // The readers of each list at each length.
     let lengths = lists.lists.iter().map(|list| list.tokens.len() + 1);
     let mut readers: Vec<Vec<Vec<usize>>> = lengths.map(|count| vec![Vec::new(); count]).collect();
     for (place, transaction) in lists.transactions.iter().enumerate() {
@@ -104,7 +105,7 @@ fn graph(history: &History, lists: &Lists) -> Result<Graph, Evidence> {
                 add(reader, token.writer, Relation::Rw, &token.text);
             }
         }
-        // Acknowledged and never seen: they came after all that was.
+        // Acknowledged tokens that were never seen come after all seen tokens.
         for token in &list.unseen {
             if let Some(last) = list.tokens.last() {
                 add(last.writer, token.writer, Relation::Ww, &token.text);

@@ -2,7 +2,7 @@ use super::*;
 use crate::judges::linearizable::{self, Limits, Verdict};
 use crate::judges::samples::{Noise, Plan, generate, history};
 
-/// What is found in a history, and whether the other checker finds that there is something too.
+/// Returns the anomaly in a history, and cross-checks with the other checker.
 fn found(lines: &[&str]) -> Option<String> {
     let history = history(lines);
     let verdict = linearizable::check(&history, Limits::default());

@@ -1,7 +1,7 @@
-//! Who may stand is for the candidate's configuration to say, not for the voter's: a voter may not have
-//! heard yet that it is one (paper, section 6; thesis, section 4.2.2; etcd pull request 10998). So a node
-//! refuses its vote only because it has given it to another, because somebody leads that term, or because
-//! its log is better; and says that it would refuse it only for its log, or its term.
+//! The candidate's configuration decides who may stand, because a voter may not yet know that it is
+//! a voter (paper, section 6; thesis, section 4.2.2; etcd pull request 10998). So a node refuses
+//! its vote only because it has given it to another, because somebody leads that term, or because
+//! its log is better. It refuses a pre-vote only because of its log or its term.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +10,12 @@ use replica::PeerMessage;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module. A refusal answers one of the requests that reached the voter since its last step. If
-/// none did, or its disk has completed a write meanwhile, it may have waited for that, and nobody can say
-/// what it answers.
+/// See the module. A refusal answers one of the requests that reached the voter since its last
+/// step. If none did, or its disk has completed a write meanwhile, the refusal may have waited for
+/// the disk, and its request is unknown.
 #[derive(Debug, Default)]
 pub struct Ballot {
-    /// By voter, what it was asked since its last step, and by whom.
+    /// The requests that each voter received since its last step, with their senders.
     asked: BTreeMap<NodeId, Vec<(NodeId, Message)>>,
     /// The voters whose disk has completed a write since their last step.
     may_have_waited: BTreeSet<NodeId>,
@@ -73,7 +73,7 @@ impl Ballot {
         })
     }
 
-    /// Whether a voter has a reason to refuse this request.
+    /// Returns true if a voter has a reason to refuse this request.
     fn may_refuse(&self, voter: &Voter, candidate: NodeId, message: &Message) -> bool {
         match message {
             Message::RequestPreVote(request) => {
@@ -144,7 +144,7 @@ mod tests {
         Session,
     };
 
-    /// Node 2, in term 3, has voted for this one and holds entry 1 of term 1.
+    /// Node 2, in term 3, has voted for `vote` and holds entry 1 of term 1.
     fn made_up(vote: Option<u64>) -> MadeUp<Ballot> {
         let mut made_up = MadeUp::new(3, Ballot::default());
         made_up.hand(2, 1, &[state(3, vote, 0), entry(1, 1, "a")]);
@@ -211,7 +211,7 @@ mod tests {
         made_up.send(2, 1, refusal);
         made_up.is_well();
         made_up.step(2, view(3, 1, 0));
-        // What it was asked before, it has answered.
+        // It has already answered the earlier requests.
         ask(&mut made_up, sound(4));
         made_up.send(2, 1, refusal);
         made_up.fired("would refuse n1 its vote");

@@ -1,7 +1,7 @@
-//! Who is elected takes the office: a candidate that has the votes of a quorum leads, its own durable vote
-//! counted wherever it is a voter, in the old half of a joint configuration as well (paper, sections 5.2
-//! and 6; etcd raft forgot the old half). The same holds for the question before it (thesis, section
-//! 9.6). Otherwise a cluster whose only possible leader is being replaced would never have one.
+//! A candidate with the votes of a quorum becomes leader. Its own durable vote counts wherever it
+//! is a voter, in the old half of a joint configuration as well (paper, sections 5.2 and 6; etcd
+//! raft forgot the old half). The same holds for pre-votes (thesis, section 9.6). Otherwise a
+//! cluster whose only possible leader is being replaced would never have one.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +14,13 @@ use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Elected {
-    /// By who stands, the latest term of which votes have reached it, and whether each has granted.
+    /// The vote responses that each candidate received, for the latest term only.
     votes: BTreeMap<NodeId, Answers>,
-    /// The same, of what votes would be, since it asked last.
+    /// The pre-vote responses that each candidate received since its last request.
     pre_votes: BTreeMap<NodeId, Answers>,
 }
 
-/// The answers to a candidate in a term. Who has granted once has granted.
+/// The answers to a candidate in a term. A grant is final.
 #[derive(Debug, Default)]
 struct Answers {
     term: Term,
@@ -51,7 +51,7 @@ impl Elected {
                 answers.take(from, response.term, response.granted);
             }
             Message::RequestPreVoteResponse(response) => {
-                // A refusal names the term that the voter is in; it is one of the same question.
+                // A refusal carries the voter's term, but belongs to the same pre-vote.
                 let answers = self.pre_votes.entry(to).or_default();
                 let term = match response.granted {
                     true => response.term,
@@ -97,7 +97,7 @@ impl Judge for Elected {
     fn see(&mut self, fact: &Fact<'_>, shadow: &Shadow) -> Result<(), Violation> {
         match fact {
             Fact::Received { from, to, message } => self.received(*from, *to, message),
-            // It asks anew: what was answered before does not count any more.
+            // A new request invalidates the earlier answers.
             Fact::Sent {
                 from,
                 message: PeerMessage::Raft(Message::RequestPreVote(request)),

@@ -1,6 +1,6 @@
-//! A leader sends to every member, by the latest configuration in its log and by all that may still hold:
-//! one that a change removes goes on being sent to until the change is committed, for until then the
-//! cluster may need it (thesis, sections 4.1 and 4.2.2; cockroachdb issue 42251).
+//! A leader replicates to the members of its latest configuration, and of all that may still apply.
+//! A removed member gets messages until its removal is committed, because the cluster may need it
+//! until then (thesis, sections 4.1 and 4.2.2; cockroachdb issue 42251).
 
 use std::collections::BTreeSet;
 
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
     use crate::judges::made_up::{MadeUp, conf, conf_entry, entry, leader};
 
-    /// Learner 4 is removed by entry 3; the leader sends to these.
+    /// Entry 3 removes learner 4, and the leader sends to `peers`.
     fn removed(commit: u64, peers: &[u64]) -> Result<(), Violation> {
         let mut made_up = MadeUp::with_room(3, 4, Escort::default());
         let records = [

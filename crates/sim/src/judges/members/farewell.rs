@@ -1,5 +1,5 @@
-//! Nobody is sent away who belongs: a node stops because it was removed only if a committed entry has
-//! removed it (thesis, section 4.2.2).
+//! A node stops as a removed member only if a committed entry has removed it (thesis, section
+//! 4.2.2).
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 

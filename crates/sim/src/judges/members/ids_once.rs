@@ -1,6 +1,6 @@
-//! An id is given to one node, for ever: a member that was removed never belongs again. One that came
-//! back under its old id with an empty disk would have forgotten what it promised (openraft issue 2002,
-//! swarmkit issue 1815).
+//! An id is never reused: a removed member never rejoins. A node that came back under its old id
+//! with an empty disk would have forgotten what it promised (openraft issue 2002, swarmkit issue
+//! 1815).
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,11 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 /// See the module.
 #[derive(Debug, Default)]
 pub struct IdsOnce {
-    /// Committed configurations that were looked at.
+    /// The number of committed configurations checked.
     seen: usize,
-    /// Members by the last of them.
+    /// The members of the last configuration checked.
     members: BTreeSet<NodeId>,
-    /// Members of earlier ones that are none any more.
+    /// Former members.
     gone: BTreeSet<NodeId>,
 }
 

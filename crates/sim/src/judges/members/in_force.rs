@@ -1,6 +1,6 @@
-//! A node goes by the latest configuration in its log, committed or not (paper, section 6; thesis,
-//! section 4.1): not by one that was truncated, nor by one from before a snapshot that it has
-//! installed (openraft issue 1808). The log is what was handed to its disk.
+//! A node uses the latest configuration in its log, committed or not (paper, section 6; thesis,
+//! section 4.1). It never uses a truncated one, or one from before a snapshot that it has installed
+//! (openraft issue 1808). The log is what was handed to its disk.
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 

@@ -1,6 +1,7 @@
-//! Changes of members are made in the order that keeps any two quorums in touch, and for the good of the
-//! cluster: one file a property. How votes and commits are counted meanwhile is judged where they are
-//! ([`commit_on_quorum`](crate::judges::invariants::commit_on_quorum), [`duties`](crate::judges::duties)).
+//! Judges of membership changes, one property per file. Changes must keep quorums overlapping and
+//! the cluster available. Other judges check how votes and commits are counted during a change
+//! ([`commit_on_quorum`](crate::judges::invariants::commit_on_quorum),
+//! [`duties`](crate::judges::duties)).
 
 pub mod ballot;
 pub mod elected;

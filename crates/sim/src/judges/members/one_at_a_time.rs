@@ -1,7 +1,7 @@
 //! Changes of members do not overlap: a leader begins one only when the configuration before it is
-//! committed (thesis, section 4.1), and when an entry of its own term is, so that it knows of all that
-//! others have begun (Ongaro's correction of 2015 to section 4.1: two leaders' changes could otherwise
-//! have majorities that share nobody).
+//! committed (thesis, section 4.1). An entry of its own term must be committed too, so that it
+//! knows every change that others began (Ongaro's correction of 2015 to section 4.1: two leaders'
+//! changes could otherwise have disjoint majorities).
 
 use raft::{LogIndex, NodeId, Role};
 

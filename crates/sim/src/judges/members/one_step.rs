@@ -1,8 +1,9 @@
-//! Each configuration is one step from the one before it in the log, so that their quorums overlap: one
-//! voter more or less (thesis, section 4.1), or into a joint configuration whose old half is what there
-//! was, or out of one to its new half (paper, section 6; thesis, section 4.3). A voter was a learner
-//! before, and is one again before it goes: it must not vote before it has the log (thesis, section
-//! 4.2.1), and goes on receiving it until the others can do without it (cockroachdb issue 42251).
+//! Each configuration is one step from the one before it in the log, so that their quorums overlap:
+//! one voter more or less (thesis, section 4.1), or into a joint configuration whose old half is
+//! the previous voter set, or out of one to its new half (paper, section 6; thesis, section 4.3). A
+//! voter was a learner before, and is one again before it goes: it must not vote before it has the
+//! log (thesis, section 4.2.1), and goes on receiving it until the others can do without it
+//! (cockroachdb issue 42251).
 
 use raft::{ConfState, NodeId};
 
@@ -12,7 +13,7 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 #[derive(Debug, Default)]
 pub struct OneStep {}
 
-/// What is wrong with one configuration after another, if anything is.
+/// Returns the reason why `next` may not follow `before`, if any.
 fn wrong(before: &ConfState, next: &ConfState) -> Option<&'static str> {
     let vanishes = |voter: &NodeId| !next.contains(*voter);
     let is_new = |voter: &&NodeId| !before.is_voter(**voter);

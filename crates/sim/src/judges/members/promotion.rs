@@ -1,6 +1,5 @@
-//! A node gets a vote only when it can use it: when its leader has heard from it lately, and it lacks few
-//! entries (thesis, section 4.2.1). Otherwise the cluster may need a node that is not there, and stand
-//! still.
+//! A learner is promoted only when its leader has heard from it lately, and it lacks few entries
+//! (thesis, section 4.2.1). Otherwise the cluster may need an absent node, and stall.
 
 use raft::{Config, LogIndex, NodeId, Role, Status};
 
@@ -11,7 +10,7 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 pub struct Promotion {}
 
 impl Promotion {
-    /// `id` has got a vote by the leader's entry at `index`.
+    /// Checks the promotion of `id` by the leader's entry at `index`.
     fn promoted(
         &self,
         id: NodeId,
@@ -20,7 +19,7 @@ impl Promotion {
         config: &Config,
     ) -> Result<(), Violation> {
         let peer = status.peers.iter().find(|peer| peer.id == id);
-        // The turn in which the change was begun may have let some time pass, and brought news.
+        // The turn that began the change may also have advanced time and delivered messages.
         let patience = 2 * config.election_timeout_ticks_min;
         let most = config.promotion_lag_max;
         let is_fit = peer.is_some_and(|peer| {

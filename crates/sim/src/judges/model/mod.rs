@@ -13,7 +13,7 @@ pub(crate) mod typed;
 use crate::history::Reply;
 use crate::judges::model::typed::{Collection, Typed};
 
-/// When a SET takes effect.
+/// The condition under which a SET takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Condition {
     /// Always.
@@ -24,7 +24,7 @@ pub(crate) enum Condition {
     Present,
 }
 
-/// What a command does to a key's expiry.
+/// A command's effect on a key's expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Expiry {
     /// Takes it away.
@@ -50,7 +50,7 @@ pub(crate) enum Kind {
     Set {
         value: Vec<u8>,
         condition: Condition,
-        /// Replies what was there before.
+        /// The reply is the previous value.
         get: bool,
         expiry: Expiry,
     },
@@ -71,7 +71,7 @@ pub(crate) enum Kind {
     Blocking,
 }
 
-/// A command on one key, and what was replied to it.
+/// A command on one key, with its reply.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Step {
     /// The number of the key.
@@ -80,12 +80,12 @@ pub(crate) struct Step {
     pub(crate) expect: Expect,
 }
 
-/// What was replied to a step.
+/// The recorded reply to a step.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Expect {
-    /// Nobody knows.
+    /// The reply is unknown.
     Any,
-    /// This.
+    /// Exactly this reply.
     Reply(Reply),
     /// A part of a sum that a later step replies (DEL of several keys).
     Part,
@@ -93,14 +93,14 @@ pub(crate) enum Expect {
     Total(i64),
 }
 
-/// The error of a number that is none.
+/// The error for a value that is not an integer.
 pub(crate) const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
 /// The error of a number that grows too large.
 pub(crate) const OVERFLOW: &str = "ERR increment or decrement would overflow";
 /// The error of a command on a key of another type.
 pub(crate) const WRONG_TYPE: &str = "WRONGTYPE";
 
-/// What a key holds.
+/// The contents of a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Contents {
     /// The value, if it is a string.
@@ -127,7 +127,7 @@ impl Contents {
 }
 
 impl Kind {
-    /// Whether it never changes anything.
+    /// Returns true if it never changes anything.
     pub(crate) fn is_read(&self) -> bool {
         matches!(
             self,
@@ -141,7 +141,7 @@ impl Kind {
         )
     }
 
-    /// Whether it may set an expiry.
+    /// Returns true if it may set an expiry.
     pub(crate) fn sets_expiry(&self) -> bool {
         match self {
             Kind::Set { expiry, .. } | Kind::GetEx(expiry) => *expiry == Expiry::Set,
@@ -253,7 +253,7 @@ impl Step {
         }
     }
 
-    /// Whether its reply says that it changed nothing.
+    /// Returns true if its reply says that it changed nothing.
     pub(crate) fn is_pure(&self) -> bool {
         if self.kind.is_read() {
             return true;
@@ -298,7 +298,7 @@ impl Step {
         Some(Contents::string(value))
     }
 
-    /// What the key held just before, if the reply tells: `Some(None)` is "nothing".
+    /// Returns the key's value before the step, if the reply reveals it. `Some(None)` means absent.
     pub(crate) fn demands(&self) -> Option<Option<Vec<u8>>> {
         let Expect::Reply(reply) = &self.expect else {
             return None;
@@ -390,7 +390,7 @@ fn add(contents: &mut Contents, amount: i64) -> Reply {
     }
 }
 
-/// A number in the only form that counts as one: no sign but a minus, no zeros before it.
+/// Parses an integer in canonical form: no plus sign and no leading zeros.
 pub(crate) fn integer(value: &[u8]) -> Option<i64> {
     let number: i64 = std::str::from_utf8(value).ok()?.parse().ok()?;
     (number.to_string().as_bytes() == value).then_some(number)

@@ -1,4 +1,4 @@
-//! From the commands of a history to steps of the model.
+//! Translates the commands of a history into steps of the model.
 
 use std::collections::HashMap;
 
@@ -83,7 +83,7 @@ impl Keys {
         number
     }
 
-    /// A key's name for people.
+    /// Formats a key's name.
     pub(crate) fn shown(&self, number: u32) -> String {
         let (database, name) = &self.names[number as usize];
         let name = String::from_utf8_lossy(name);
@@ -94,7 +94,7 @@ impl Keys {
     }
 }
 
-/// A command that the model does not know. What it names may be keys.
+/// A command that the model does not know. Its arguments may be keys.
 pub(crate) struct Unmodelled;
 
 /// The steps of an operation. Empty if nothing in it can be judged or have an effect.
@@ -128,7 +128,7 @@ pub(crate) fn steps(operation: &Operation, keys: &mut Keys) -> Result<Vec<Step>,
         let reply = match replies {
             None => None,
             Some(replies) => match known_error(&replies[place]) {
-                // An error that has nothing to do with what the key holds: no effect, no news.
+                // The error is unrelated to the key's contents, so it changes and reveals nothing.
                 Some(None) => continue,
                 Some(Some(error)) => Some(Reply::Error(error)),
                 None => Some(replies[place].clone()),
@@ -166,7 +166,7 @@ fn watched(
     Some(())
 }
 
-/// `None` if it is no error, `Some(None)` if it is one that the model does not tell.
+/// Returns `None` if the reply is not an error, and `Some(None)` for an error outside the model.
 fn known_error(reply: &Reply) -> Option<Option<String>> {
     let Reply::Error(text) = reply else {
         return None;

@@ -1,5 +1,5 @@
-//! Configurations as judges see them: read from the entries that were handed over and from nothing that
-//! a replica says, and counted by code that is not Raft's.
+//! The judges' view of configurations. They come only from entries handed to the disk, and quorums
+//! are counted without Raft's code.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub struct Confs {
 }
 
 impl Confs {
-    /// Those of a log that begins with index 1.
+    /// Collects the configurations of a log that begins at index 1.
     pub(super) fn of(log: &[Held]) -> Confs {
         let mut confs = Confs::default();
         for (index, held) in (1..).map(LogIndex).zip(log) {
@@ -27,7 +27,7 @@ impl Confs {
         confs
     }
 
-    /// The entry at an index is appended. What cannot be read is passed over: nodes must stop at it.
+    /// Records an appended entry. An unreadable one is skipped, because nodes must stop at it.
     pub(super) fn take(&mut self, index: LogIndex, held: &Held) {
         if held.tag == EntryKind::Membership as u8
             && let Ok(change) = ConfChange::decode(&held.payload)
@@ -43,7 +43,7 @@ impl Confs {
             .extend(other.found.iter().filter(is_between).cloned());
     }
 
-    /// An index and all behind it are dropped. Returns whether a configuration was among them.
+    /// Drops the entries from `index` on. Returns true if they included a configuration.
     pub(super) fn cut(&mut self, index: LogIndex) -> bool {
         let before = self.found.len();
         while self.found.last().is_some_and(|(at, _)| *at >= index) {
@@ -52,35 +52,35 @@ impl Confs {
         self.found.len() < before
     }
 
-    /// How many there are.
+    /// Returns the number of configurations.
     pub fn count(&self) -> usize {
         self.found.len()
     }
 
-    /// All, oldest first, with the positions of their entries.
+    /// Returns all configurations with their indexes, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (LogIndex, &ConfState)> {
         self.found.iter().map(|(index, conf)| (*index, &**conf))
     }
 
-    /// The latest up to an index; nothing if no entry up to there brings one.
+    /// Returns the latest configuration at or before `index`, if any.
     pub fn at(&self, index: LogIndex) -> Option<(LogIndex, &ConfState)> {
         self.iter().rev().find(|(at, _)| *at <= index)
     }
 
-    /// The position of the latest; 0 if there is none.
+    /// Returns the index of the latest configuration, or 0 if there is none.
     pub fn latest_index(&self) -> LogIndex {
         self.found.last().map_or(LogIndex(0), |(index, _)| *index)
     }
 
-    /// The one before a position; nothing if there is none.
+    /// Returns the latest configuration before `index`, if any.
     pub fn before(&self, index: LogIndex) -> Option<&ConfState> {
         let before = LogIndex(index.0.checked_sub(1)?);
         self.at(before).map(|(_, conf)| conf)
     }
 }
 
-/// Whether those that `holds` names are a quorum: more than half of the voters, and in a joint
-/// configuration more than half of each of its two sets (paper, section 6).
+/// Returns true if the nodes that satisfy `holds` form a quorum: more than half of the voters, and
+/// in a joint configuration more than half of each of its two sets (paper, section 6).
 pub fn is_quorum(conf: &ConfState, holds: impl Fn(NodeId) -> bool) -> bool {
     let is_majority = |voters: &BTreeSet<NodeId>| {
         2 * voters.iter().filter(|voter| holds(**voter)).count() > voters.len()

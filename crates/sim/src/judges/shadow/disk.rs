@@ -1,4 +1,4 @@
-//! What a disk holds for certain, and what it was asked to write beyond that.
+//! A disk's confirmed contents and its pending writes.
 
 use std::collections::VecDeque;
 
@@ -12,22 +12,22 @@ use crate::judges::shadow::ledger::Ledger;
 pub struct Disk {
     /// From index 1 on: entries that a base stands for are there as they were committed.
     pub log: Vec<Mark>,
-    /// Behind this entry the log begins, really; zero if it is whole.
+    /// The entry after which the real log begins. Zero if the log is whole.
     pub base: EntryId,
-    /// The latest.
+    /// The latest hard state.
     pub state: HardState,
 }
 
-/// What a record does.
+/// The effect of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     /// Replaces the hard state.
     State(HardState),
-    /// Drops this index and all behind it.
+    /// Drops the entries from this index on.
     Truncate(LogIndex),
     /// Adds an entry.
     Entry(LogIndex),
-    /// The log begins behind this entry. If it does not hold it, it ends there as well.
+    /// The log begins after this entry. A log that lacks the entry becomes empty.
     Base(EntryId),
 }
 
@@ -46,10 +46,9 @@ pub(super) struct Queue {
 struct Queued {
     id: WriteId,
     changes: usize,
-    /// The log stands on the disk up to here when this write is done: less than it wrote if the log
-    /// was cut since.
+    /// The end of the log on disk once this write completes. A later truncation lowers it.
     log_end: LogIndex,
-    /// Whether a confirmation means that it was synced: nothing waits for what is not.
+    /// True if the write is synced before it is confirmed. Nothing waits for an unsynced write.
     sync: bool,
 }
 
@@ -58,9 +57,9 @@ struct Queued {
 pub struct LastLife {
     /// The incarnation that wrote to it; 0 before the first start.
     pub incarnation: u64,
-    /// Whether it was harmed: then what it should hold says nothing about what it does.
+    /// True if the disk was damaged, so it may hold anything.
     pub damaged: bool,
-    /// What it had confirmed to hold.
+    /// Its confirmed contents.
     pub durable: Disk,
     pub(super) queue: Queue,
 }
@@ -74,8 +73,8 @@ impl Disk {
         })
     }
 
-    /// The hard state that a node takes from it: entries of a later term than that of the hard state
-    /// show that the node was in that term, and that it had told nobody of a vote in it.
+    /// Returns the hard state that a node recovers. Entries of a later term than the stored one
+    /// show that the node reached that term, but announced no vote in it.
     pub fn promise(&self) -> HardState {
         let last = self.last();
         if last.term <= self.state.term {
@@ -106,7 +105,7 @@ impl Disk {
         }
     }
 
-    /// Whether an entry is in the log, or the base stands for it.
+    /// Returns true if an entry is in the log, or the base stands for it.
     pub fn holds(&self, id: EntryId) -> bool {
         at(&self.log, id.index).is_some_and(|mark| mark.term == id.term)
     }
@@ -142,8 +141,8 @@ impl Queue {
         }
     }
 
-    /// The disk confirms a write and all before it. What was not synced goes on waiting for a later
-    /// sync, which covers it. Returns how far the log stands on the disk with it.
+    /// Confirms a write and all earlier ones. Unsynced writes keep waiting for a later sync, which
+    /// covers them. Returns the resulting end of the log on disk.
     pub(super) fn persisted(
         &mut self,
         write: WriteId,
@@ -170,8 +169,8 @@ impl LastLife {
         self.queue.changes.len()
     }
 
-    /// Whether a disk that went through this life may hold `found`: all that was confirmed, and of
-    /// what was handed over behind that, any number of records from the first on.
+    /// Returns true if the disk may hold `found` after this life: all confirmed records, followed
+    /// by any prefix of the unconfirmed ones.
     pub fn may_leave(&self, found: &Disk, ledger: &Ledger) -> bool {
         let mut disk = self.durable.clone();
         let agreement = |disk: &Disk| {

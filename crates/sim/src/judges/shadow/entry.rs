@@ -22,7 +22,7 @@ pub struct Held {
     pub payload: Bytes,
 }
 
-/// What tells entries at the same index apart.
+/// A fingerprint that distinguishes entries at the same index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Mark {
     /// The term of the leader that made it.
@@ -69,7 +69,7 @@ impl Held {
         EntryKind::try_from(self.tag).ok()
     }
 
-    /// What tells it apart.
+    /// Returns the entry's fingerprint.
     pub fn mark(&self) -> Mark {
         Mark {
             term: self.term,
@@ -78,7 +78,7 @@ impl Held {
     }
 }
 
-/// What stands at an index of a log that begins with index 1.
+/// Returns the element at `index` of a log that begins at index 1.
 pub fn at<T>(log: &[T], index: LogIndex) -> Option<&T> {
     log.get(usize::try_from(index.0.checked_sub(1)?).ok()?)
 }

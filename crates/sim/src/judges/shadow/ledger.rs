@@ -1,4 +1,4 @@
-//! What was committed: one log that every node's log must begin with.
+//! The committed log, with which every node's log must begin.
 
 use raft::{EntryId, LogIndex, NodeId, Term};
 
@@ -17,11 +17,11 @@ pub struct Ledger {
 pub struct Committed {
     /// The entry.
     pub held: Held,
-    /// Who was the first to say that it is committed.
+    /// The first node that reported it as committed.
     pub by: NodeId,
     /// The term that node was in.
     pub in_term: Term,
-    /// At which step of the run.
+    /// The step of the run in which that happened.
     pub step: u64,
 }
 
@@ -41,7 +41,7 @@ impl Ledger {
         &self.confs
     }
 
-    /// Whether this entry was committed.
+    /// Returns true if this entry was committed.
     pub fn contains(&self, id: EntryId) -> bool {
         self.entry(id.index)
             .is_some_and(|entry| entry.held.term == id.term)
@@ -53,7 +53,7 @@ impl Ledger {
         entries.map(|entry| entry.held.clone())
     }
 
-    /// What tells the entries up to an index apart from others, from index 1 on.
+    /// Returns the fingerprints of the entries from 1 to `to`.
     pub(super) fn marks(&self, to: LogIndex) -> impl Iterator<Item = Mark> + '_ {
         let entries = self.entries.iter().take(to.0 as usize);
         entries.map(|entry| entry.held.mark())

@@ -1,5 +1,5 @@
-//! What listeners hear: all subscribers get the messages of the log in its order, and a connection
-//! misses none between two that it got.
+//! All subscribers get the messages of the log in its order, and a connection misses none between
+//! two that it got.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::judges::witness::violation;
 /// All messages that were published, in the order of the log.
 #[derive(Debug, Default)]
 pub(super) struct Published<'a> {
-    /// How many there are.
+    /// The number of messages.
     count: u64,
     /// By channel.
     channels: BTreeMap<&'a [u8], Channel<'a>>,
@@ -20,7 +20,7 @@ pub(super) struct Published<'a> {
 /// The messages of one channel. They carry tokens that are used once.
 #[derive(Debug, Default)]
 struct Channel<'a> {
-    /// By message, its number in the channel and its number of all.
+    /// Each message's number within the channel, and across all channels.
     messages: BTreeMap<&'a [u8], (u64, u64)>,
 }
 
@@ -38,14 +38,14 @@ impl<'a> Published<'a> {
     }
 }
 
-/// What one connection heard last: of all channels, and of each.
+/// The last message that a connection received, overall and per channel.
 #[derive(Debug, Default)]
 struct Heard<'a> {
     any: Option<u64>,
     channels: BTreeMap<&'a [u8], u64>,
 }
 
-/// Checks what came to each connection. Returns how many messages that were.
+/// Checks the messages that each connection received. Returns their number.
 pub(super) fn check(history: &History, published: &Published<'_>) -> Result<u64, Violation> {
     let mut connections: BTreeMap<(u32, u32), Heard<'_>> = BTreeMap::new();
     for delivery in &history.deliveries {

@@ -1,4 +1,4 @@
-//! The committed log as the checker reads it: which batches take effect, and what is in them.
+//! Reads the committed log, and finds the batches that take effect and their records.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::judges::witness::violation;
 /// A committed entry, before it is read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Raw<'a> {
-    /// Whether it is a batch: others only carry the time.
+    /// True for a batch. Other entries only carry the time.
     pub(super) is_batch: bool,
     /// Its time.
     pub(super) time_ms: u64,
@@ -27,18 +27,19 @@ pub(super) struct Raw<'a> {
 pub(super) struct Entry<'a> {
     /// Its time.
     pub(super) time_ms: u64,
-    /// The gateway whose batch it is, if it is a batch that takes effect.
+    /// The gateway that made the batch, if this is a batch that takes effect.
     pub(super) gateway: Option<NodeId>,
     /// The run of that gateway.
     pub(super) incarnation: u64,
-    /// What takes effect, in order: none if the batch was applied before, or comes too early.
+    /// The records that take effect, in order: none if the batch was applied before, or comes too
+    /// early.
     pub(super) records: Vec<Record<'a>>,
 }
 
 /// One write or transaction that takes effect.
 #[derive(Debug, Default)]
 pub(super) struct Record<'a> {
-    /// What WATCH saw (database, key, version), if it is a transaction.
+    /// The watched keys (database, key, version), if it is a transaction.
     pub(super) watches: Option<Vec<(u8, &'a [u8], u64)>>,
     /// Its writes.
     pub(super) calls: Vec<Call<'a>>,
@@ -50,8 +51,8 @@ pub(super) struct Record<'a> {
 
 /// Reads the log from its first entry on.
 ///
-/// Exactly once is decided here anew: per gateway the last batch that took effect is remembered, and
-/// only the next one, or the first one of a later life, takes effect.
+/// The checker deduplicates batches independently. It remembers each gateway's last effective
+/// batch. Only the next one, or the first of a later incarnation, takes effect.
 pub(super) fn read<'a>(
     raw: impl IntoIterator<Item = Raw<'a>>,
 ) -> Result<Vec<Entry<'a>>, Violation> {

@@ -1,12 +1,11 @@
-//! The witness checker: with the places in the log that servers tell of their replies, a history is
-//! judged in O(n log n).
+//! The witness checker. It judges a history in O(n log n), using the log positions that servers
+//! report for their replies.
 //!
-//! A simulator's replicas say of every reply at which entry of the log it was made
-//! ([`replica::Witness`]), and the judges know what was committed. So nothing has to be searched: the
-//! log is replayed through a small model that owes nothing to the product's code, and at each
-//! place the replies made there must be the model's. The places themselves must agree with
-//! what clients saw. Nobody's word is taken for it that a place is right: a wrong one shows in the
-//! replies, in the commands that stand there or in the order of time.
+//! Simulated replicas report the log entry at which each reply was made ([`replica::Witness`]), and
+//! the judges know the committed log. So no search is needed. The checker replays the log through a
+//! small model, independent of the product, and compares the replies at each position. The
+//! positions must also agree with what clients saw. They are not trusted: a wrong one shows in the
+//! replies, in the commands at that position or in the order of time.
 //!
 //! | property | file |
 //! |---|---|
@@ -36,7 +35,7 @@ use crate::history::{History, Position};
 use crate::judges::witness::ledger::Raw;
 use crate::judges::{Shadow, Violation};
 
-/// What was checked.
+/// Statistics of the check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WitnessStats {
     /// Operations of the history.

@@ -10,9 +10,9 @@ use crate::judges::witness::keyspace::{Call, Kind};
 pub(super) struct Moment {
     /// The entry.
     pub(super) index: u64,
-    /// The record of it.
+    /// The record within the entry.
     pub(super) order: u32,
-    /// Whether it was that record itself.
+    /// True for the record itself, false for a read before it.
     pub(super) is_write: bool,
 }
 
@@ -39,35 +39,35 @@ pub(super) struct Watch<'a> {
     pub(super) db: u8,
     /// The key.
     pub(super) key: &'a [u8],
-    /// What it held when it was read behind the WATCH.
+    /// The value that the client read after WATCH.
     pub(super) value: Option<&'a [u8]>,
 }
 
-/// What an operation was told.
+/// The answer to an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Told<'a> {
     /// These replies, one for each call.
     Replies(&'a [Reply]),
-    /// That a watched key had changed.
+    /// A watched key had changed.
     Aborted,
-    /// Nothing, or that it failed.
+    /// No reply, or a failure.
     Nothing,
 }
 
-/// An operation, its commands read.
+/// An operation with its commands parsed.
 #[derive(Debug)]
 pub(super) struct Asked<'a> {
     /// Its number in the history.
     pub(super) op: usize,
     /// The operation.
     pub(super) operation: &'a Operation,
-    /// What it watches.
+    /// Its watched keys.
     pub(super) watches: Vec<Watch<'a>>,
     /// Its commands that concern keys or channels.
     pub(super) calls: Vec<Call<'a>>,
-    /// Whether one of them goes into the log.
+    /// True if one of them goes into the log.
     pub(super) is_write: bool,
-    /// Where it was executed, if that is known.
+    /// The moment of its execution, if known.
     pub(super) moment: Option<Moment>,
 }
 
@@ -107,7 +107,7 @@ impl<'a> Asked<'a> {
         self.calls.iter().filter(|call| call.kind == Kind::Write)
     }
 
-    /// What it was told.
+    /// Returns its answer.
     pub(super) fn told(&self) -> Told<'a> {
         match &self.operation.outcome {
             Outcome::Done(replies) => match &replies[..] {

@@ -1,5 +1,5 @@
-//! Linearizability's order of real time, on positions: what was answered before something else was
-//! asked stands before it in the log (Herlihy and Wing 1990); and the order of a connection.
+//! Checks log positions against real time and against each connection's order. An operation
+//! answered before another was sent precedes it in the log (Herlihy and Wing 1990).
 
 use std::collections::BTreeMap;
 

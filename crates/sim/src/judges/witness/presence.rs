@@ -1,7 +1,7 @@
-//! What failed is not in the log, and nothing is in it twice.
+//! The log holds no failed operation, and no operation twice.
 //!
-//! The replay has found every acknowledged operation at its own place. What is left in the log is of
-//! those that nobody knows the outcome of: each may be in it once.
+//! The replay has found every acknowledged operation at its own place. The remaining records belong
+//! to operations of unknown outcome, each of which may appear once.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,12 +12,11 @@ use crate::judges::witness::ledger::{Entry, Record};
 use crate::judges::witness::operations::{Asked, Moment};
 use crate::judges::witness::violation;
 
-/// Judges the records that no answered operation tells of. As writes carry values that are used
-/// once, an operation is in the log once or not; of increments there are at most as many as were
-/// answered, and unknown ones beside.
+/// Checks the records that no answered operation claims. Written values are unique, so an operation
+/// appears at most once. Increments may not outnumber the answered and unknown ones together.
 ///
-/// Returns where operations of unknown outcome took effect, each by its number. Of equal ones that asked the same node
-/// the first that was asked comes first.
+/// Returns the numbers and positions of the unknown operations that took effect. Equal operations
+/// sent to the same node are matched in request order.
 pub(super) fn unwitnessed(
     asked: &[Asked<'_>],
     entries: &[Entry<'_>],
@@ -62,7 +61,7 @@ fn signature(asked: &Asked<'_>) -> Vec<u8> {
     signature
 }
 
-/// A record is one more than there may be: finds out of what.
+/// Describes a surplus record, and looks for the operation that caused it.
 fn wrong(asked: &[Asked<'_>], record: &Record<'_>, moment: Moment, sought: &[u8]) -> Violation {
     let calls: Vec<String> = record.calls.iter().map(ToString::to_string).collect();
     let calls = calls.join("; ");

@@ -1,4 +1,4 @@
-//! The log replayed through the model, and every reply compared.
+//! Replays the log through the model, and compares every reply.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ use crate::judges::witness::scans::Scans;
 use crate::judges::witness::waits::Waits;
 use crate::judges::witness::{WitnessStats, violation};
 
-/// What the replay found.
+/// The result of the replay.
 #[derive(Debug, Default)]
 pub(super) struct Replayed<'a> {
     /// All messages.
     pub(super) published: Published<'a>,
-    /// Records that no answered operation tells of, and whether their watched keys were unchanged.
+    /// Records that no answered operation claims, and whether their watched keys were unchanged.
     pub(super) unwitnessed: BTreeMap<Moment, bool>,
     /// The clients that waited.
     pub(super) waits: Waits<'a>,
@@ -206,7 +206,7 @@ impl<'a, 'b> Replay<'a, 'b> {
             if clock == Clock::Log {
                 is_gateway(this, entry)?;
             }
-            // What a transaction of reads watches is not in the log: an abort cannot be judged.
+            // The log lacks the watches of a read-only transaction, so an abort cannot be judged.
             match this.told() {
                 Told::Replies([reply, ..]) if this.is_write => {
                     let began = self.found.waits.answered(this, reply)?;
@@ -220,7 +220,7 @@ impl<'a, 'b> Replay<'a, 'b> {
         Ok(())
     }
 
-    /// A record and the operation whose it is.
+    /// Checks a record against its operation.
     fn record(
         &mut self,
         record: &Record<'_>,
@@ -243,7 +243,7 @@ impl<'a, 'b> Replay<'a, 'b> {
         }
     }
 
-    /// Whether a transaction was right to take place, or to be given up.
+    /// Checks that a transaction was right to run or abort.
     fn watched(&self, record: &Record<'_>, this: &Asked<'_>, holds: bool) -> Result<(), Violation> {
         let wrong = |what: &str| Err(violation("wrong watch", format!("{this} {what}")));
         let logged = record.watches.as_deref().unwrap_or_default();
@@ -276,7 +276,7 @@ impl<'a, 'b> Replay<'a, 'b> {
         }
     }
 
-    /// Whether the watched keys of a record have the versions that WATCH saw.
+    /// Returns true if the watched keys of a record have the versions that WATCH saw.
     fn holds(&self, record: &Record<'_>) -> bool {
         let mut watches = record.watches.iter().flatten();
         watches.all(|(db, key, version)| self.model.version(*db, key) == *version)
@@ -337,7 +337,7 @@ impl<'a> Record<'a> {
     }
 }
 
-/// A batch is executed with replies by the gateway that made it and by nobody else.
+/// Only the gateway that made a batch produces its replies.
 fn is_gateway(this: &Asked<'_>, entry: &Entry<'_>) -> Result<(), Violation> {
     match entry.gateway {
         Some(gateway) if gateway.0 == this.operation.node => Ok(()),

@@ -1,4 +1,4 @@
-//! Waiting clients, as the log says that they must be served.
+//! Derives from the log how waiting clients must be served.
 //!
 //! After each record, the oldest wait that can take something does so, until none can. Popped elements are set aside until
 //! the client's node takes them or gives them up by a note in the log.

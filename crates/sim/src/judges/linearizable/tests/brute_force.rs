@@ -4,7 +4,8 @@ use super::*;
 use crate::history::{Operation, Position};
 use crate::judges::samples::{Command, Noise, Server, command};
 
-/// Whether any order explains the history: every order of every choice of unknown operations is tried.
+/// Returns true if any order explains the history: every order of every choice of unknown
+/// operations is tried.
 fn brute_force(history: &History) -> bool {
     let mut ends = vec![usize::MAX; history.operations.len()];
     let mut starts = vec![0; history.operations.len()];
@@ -19,7 +20,7 @@ fn brute_force(history: &History) -> bool {
     let left: Vec<usize> = (0..operations.len())
         .filter(|&op| !matches!(operations[op].outcome, Outcome::Failed(_)))
         .collect();
-    // Whether `first` must come before `second`.
+    // True if `first` must come before `second`.
     let precedes = |first: usize, second: usize| {
         known(&operations[first])
             && (ends[first] < starts[second]
@@ -117,7 +118,7 @@ fn tiny(noise: &mut Noise) -> History {
     history
 }
 
-/// Sometimes the history says where an operation was executed: nothing that one may believe.
+/// Sometimes returns a position, which the checker must not trust.
 fn position(noise: &mut Noise) -> Option<Position> {
     noise.percent(60).then(|| Position {
         index: noise.below(4),

@@ -1,4 +1,4 @@
-//! Mistakes that are certainly mistakes, made in what clients of a good server saw: all are caught.
+//! Injects definite faults into the histories of a correct server. The checker must catch them all.
 
 use super::*;
 use crate::history::Operation;

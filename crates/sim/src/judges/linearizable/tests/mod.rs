@@ -176,7 +176,7 @@ fn positions_give_the_order_without_a_search() {
         check(&history, limits)
     };
     assert!(matches!(judge([2, 1, 3, 4]), Verdict::Linearizable(_)));
-    // These do not explain the read. That proves nothing.
+    // These positions do not explain the read, which proves nothing.
     let verdict = judge([1, 2, 3, 4]);
     assert!(
         matches!(verdict, Verdict::Inconclusive { .. }),
@@ -200,7 +200,7 @@ fn a_search_that_is_given_up_is_not_passed() {
         matches!(verdict, Verdict::Inconclusive { partitions: 1, .. }),
         "{verdict:?}"
     );
-    // Nor is what the model does not know.
+    // Commands that the model does not know are not judged either.
     let lines = ["1 10 20 SET k a => OK", "1 30 40 SETRANGE k 0 b => 1"];
     let verdict = check(&history(&lines), Limits::default());
     assert!(

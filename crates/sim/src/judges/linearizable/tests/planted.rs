@@ -1,4 +1,5 @@
-//! Faults made in what the clients of ordinary runs saw. Each has a definite verdict, with the places in the log and without.
+//! Plants faults in the histories of ordinary runs. Each has a definite verdict, with or without
+//! log positions.
 
 use super::*;
 use crate::judges::samples::Noise;

@@ -1,11 +1,11 @@
-//! One command as it is compared: the same whether a history or the log tells of it.
+//! A common form for commands from the history and from the log, so that they can be compared.
 
 use replica::inspect::LoggedCommand;
 
 use crate::judges::model::blocking;
 use crate::judges::model::typed::Typed;
 
-/// What a command does.
+/// The kind of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::judges::witness) enum Kind {
     /// Reads keys.
@@ -18,7 +18,7 @@ pub(in crate::judges::witness) enum Kind {
     Other,
 }
 
-/// Which arguments are keys.
+/// The arguments that are keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Keys {
     None,
@@ -63,13 +63,13 @@ const COMMANDS: [(&str, Kind, Keys); 29] = [
 /// A command with its database, its name in upper case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::judges::witness) struct Call<'a> {
-    /// What it does.
+    /// Its kind.
     pub(in crate::judges::witness) kind: Kind,
     /// The database; 0 if it has no keys.
     pub(in crate::judges::witness) db: u8,
     /// Its name.
     pub(in crate::judges::witness) name: &'static str,
-    /// What follows the name.
+    /// The arguments after the name.
     pub(in crate::judges::witness) args: Vec<&'a [u8]>,
 }
 
@@ -132,7 +132,7 @@ impl<'a> Call<'a> {
         (call, keys)
     }
 
-    /// Appends bytes that no other call appends.
+    /// Appends a signature that identifies this call.
     pub(in crate::judges::witness) fn sign(&self, out: &mut Vec<u8>) {
         out.push(self.db);
         out.push(self.args.len() as u8);

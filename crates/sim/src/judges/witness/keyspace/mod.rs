@@ -18,7 +18,7 @@ pub(super) use crate::judges::witness::keyspace::call::{Call, Kind};
 /// the model has to make the same numbers.
 const VERSION_OPERATION_BITS: u32 = 20;
 
-/// How many databases there are.
+/// The number of databases.
 const DATABASES: usize = 16;
 
 /// The reply that a call must have.
@@ -35,7 +35,7 @@ impl Expected {
         Expected::Exactly(Reply::Integer(value))
     }
 
-    /// Whether a reply is as it must be.
+    /// Returns true if a reply is as it must be.
     pub(super) fn admits(&self, reply: &Reply) -> bool {
         match (self, reply) {
             (Expected::Exactly(expected), _) => expected == reply,
@@ -57,7 +57,7 @@ impl fmt::Display for Expected {
     }
 }
 
-/// A reply as people read it.
+/// Formats a reply.
 pub(super) fn show(reply: &Reply) -> String {
     match reply {
         Reply::Text(text) => format!("\"{}\"", text.escape_ascii()),
@@ -71,7 +71,7 @@ pub(super) fn show(reply: &Reply) -> String {
     }
 }
 
-/// Which time a read was served at.
+/// The clock by which a read was served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Clock {
     /// The log's.

@@ -119,7 +119,7 @@ impl Effects for NoListeners {
     }
 }
 
-/// What the product replies to a command.
+/// Returns the product's reply to a command.
 fn by_product(store: &mut Store, line: &str) -> Reply {
     let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
     let spec = kv::lookup(args[0]).expect("a command");

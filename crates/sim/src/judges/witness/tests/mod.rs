@@ -1,4 +1,4 @@
-//! Made-up runs: a good one passes, and with each thing that may be wrong with it, it does not.
+//! Fabricated runs: a correct one passes, and each kind of fault makes it fail.
 
 mod random;
 mod types;
@@ -96,7 +96,7 @@ impl Story {
         index
     }
 
-    /// A read after all there is.
+    /// Reads at the end of the log.
     fn read(&mut self, client: u32, line: &str, reply: &str) {
         let op = self.ask(client, line);
         self.answer(op, reply, (self.log.len() as u64, Moment::AFTER_ENTRY));
@@ -182,7 +182,7 @@ fn good() -> Story {
     story.answer(one, "OK", (index, 0));
     story.answer(second, "2", (index, 1));
     story.answer(between, "\"2\"", (index, 2));
-    // What nobody knows of: one is in the log, one is not; one fails.
+    // Of two unknown operations, only one is in the log. A third operation fails.
     let lost = story.ask(3, "SET r2 x");
     let found = story.ask(3, "INCR n1");
     let failed = story.ask(3, "SET r2 y");
@@ -409,7 +409,7 @@ fn a_watch_decides_as_the_versions_in_the_log_say() {
     watched(&mut story, now - 1, "nil");
     story.read(1, "GET r1", "c");
     story.passes();
-    // And is not believed if it decided otherwise.
+    // The opposite decision is a violation.
     let mut story = good();
     watched(&mut story, now, "nil");
     story.breaks("wrong watch", "given up although");

@@ -16,7 +16,7 @@ struct Run {
     random: u64,
 }
 
-/// What a client is at.
+/// The state of a client.
 #[derive(Clone)]
 enum State {
     Idle,
@@ -106,7 +106,7 @@ impl Run {
         }
     }
 
-    /// An answered operation whose line begins so, at random.
+    /// Picks a random answered operation whose line begins with `start`.
     fn answered(&mut self, start: &str) -> Option<usize> {
         let found: Vec<usize> = (0..self.lines.len())
             .filter(|&op| self.lines[op].starts_with(start))
@@ -179,7 +179,7 @@ impl Run {
                 let Some(op) = failed else { return false };
                 let line = self.lines[op].clone();
                 self.story.log(1, &[&line]);
-                // An increment may have been another's.
+                // The increment may belong to another operation.
                 return !line.starts_with("INCR");
             }
             "wrong increment" => {
