@@ -257,7 +257,7 @@ fn a_node_that_restarts_without_a_quorum_knows_the_users() {
         (1..=3).for_each(|id| world.crash(id));
         world.start(ann.node);
         let lines = [
-            ("PING", NOAUTH),
+            ("INFO", NOAUTH),
             ("AUTH ann hunter2", "OK"),
             ("PING", "PONG"),
             ("INFO", "-NOPERM"),
@@ -275,7 +275,7 @@ fn a_node_that_missed_a_new_password_is_not_open_when_it_returns() {
     world.start(ann.node);
     world.run_ms(50);
     let early = world.client(ann.node);
-    world.send(early, &[&["PING"]]);
+    world.send(early, &[&["INFO"]]);
     assert!(healed(&mut world, early, 1)[0].starts_with(NOAUTH));
 }
 

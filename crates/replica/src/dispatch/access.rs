@@ -76,7 +76,13 @@ impl Node<'_> {
             .and_then(|user| user.check(spec, args).err());
         let (round, connected_us) = (session.login.round, session.connected_us);
         let is_local = matches!(spec.handler, Handler::Session);
-        let is_exposed = is_local && !self.gateway.access.rounds.is_confirmed(round);
+        // A wait here would add to the deadline of the reads and writes behind it. PING reveals
+        // nothing, and a transaction is checked again when it runs.
+        let is_harmless = spec.name == "ping"
+            || spec.acl.contains(kv::AclCategories::TRANSACTION)
+            || session.multi.is_some();
+        let is_exposed =
+            is_local && !is_harmless && !self.gateway.access.rounds.is_confirmed(round);
         let is_admin = spec.flags.contains(CommandFlags::ADMIN) && spec.name != "members";
         let needs_current = denial.is_some()
             || (is_admin && (is_exposed || spec.container == "acl"))
@@ -88,7 +94,7 @@ impl Node<'_> {
             && self.is_catching_up()
             && self.gateway.now.mono_us < connected_us + PATIENCE_US
         {
-            // PING, INFO and the like wait only briefly: they show how far the node is.
+            // INFO and the like wait only briefly: they show how far the node is.
             self.note_waiting(client);
             return Break(Taken::No);
         }
