@@ -15,14 +15,14 @@ const SHOWN_MAX: usize = 40;
 /// How wide the column of commands may be.
 const ASKED_WIDTH_MAX: usize = 64;
 
-/// What came of a check.
+/// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checked {
     /// Everything was judged, and nothing is wrong.
     Passed,
     /// A property is broken.
     Violation,
-    /// The file is no history.
+    /// The file is not a history.
     Unreadable,
     /// Nothing wrong was found, but not everything was judged.
     Inconclusive,

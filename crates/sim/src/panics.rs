@@ -1,4 +1,4 @@
-//! Panics inside a run are results, not accidents: the report says what and where, and nothing is
+//! Captures panics inside a run. The report gives their message and location, and nothing is
 //! printed.
 
 use std::cell::{Cell, RefCell};
@@ -38,7 +38,7 @@ pub fn install() {
     }));
 }
 
-/// Where in the code the last panic of this thread was, if the hook saw it. Forgets it.
+/// Takes the location of this thread's last panic, if the hook saw it.
 pub fn take_place() -> Option<String> {
     PLACE.take()
 }

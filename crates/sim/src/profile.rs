@@ -1,4 +1,4 @@
-//! What may go wrong in a run.
+//! Profiles, which select the faults of a run.
 
 use crate::report::FaultClass;
 
@@ -52,7 +52,7 @@ impl Profile {
         }
     }
 
-    /// Whether faults of a class may be on.
+    /// Returns true if faults of a class may be on.
     pub fn allows(self, class: FaultClass) -> bool {
         use FaultClass as F;
         let is_network = class <= F::SlowLink || class == F::FailedTransfer;
@@ -66,7 +66,7 @@ impl Profile {
         let is_members = class.is_of_members();
         match self {
             Profile::Default => true,
-            // Nobody can say how many may go where any number of disks is lost.
+            // No removal of members is known to be safe if any number of disks may be lost.
             Profile::Ruin => !is_members && class <= F::DeadPromoted,
             Profile::Calm => false,
             Profile::Network => is_network || is_members || class == F::Buggify,

@@ -1,4 +1,4 @@
-//! What a run is asked to do, and what comes of it.
+//! The options and the report of a run.
 
 use std::collections::HashSet;
 
@@ -9,14 +9,14 @@ use crate::judges::Violation;
 use crate::profile::Profile;
 use crate::tape::Choice;
 
-/// What a run is asked to do.
+/// The options of a run.
 #[derive(Clone, Debug)]
 pub struct RunOptions {
     /// The seed: with the options below it decides everything.
     pub seed: u64,
-    /// What may go wrong.
+    /// The faults allowed.
     pub profile: Profile,
-    /// A mistake to make, to see whether it is noticed.
+    /// A deliberate bug that the judges should detect.
     pub canary: Option<Canary>,
     /// How long the run takes, in simulated time.
     pub duration_us: u64,
@@ -24,14 +24,14 @@ pub struct RunOptions {
     pub only: Option<HashSet<Choice>>,
     /// Note the choices that are not benign.
     pub record: bool,
-    /// Keep what happened, for people to read.
+    /// Keep a readable trace.
     pub trace: bool,
     /// Keep the history of all clients.
     pub keep_history: bool,
 }
 
 impl RunOptions {
-    /// How long a run takes if nothing else is said.
+    /// The default duration of a run.
     pub const DURATION_US: u64 = 120_000_000;
 
     /// A plain run of a seed.
@@ -49,7 +49,7 @@ impl RunOptions {
     }
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug, Default)]
 pub struct RunReport {
     /// The seed.
@@ -76,11 +76,11 @@ pub struct RunReport {
     pub installs: u64,
     /// Changes of members that were committed, those that leave a joint configuration included.
     pub changes: u64,
-    /// What went wrong, if anything.
+    /// The failure, if any.
     pub failure: Option<Failure>,
     /// The choices that were not benign, if they were recorded.
     pub choices: Vec<Choice>,
-    /// What happened, if it was kept.
+    /// The trace, if it was kept.
     pub trace: Vec<TraceEvent>,
     /// The history of all clients, if it was kept.
     pub history: Option<crate::history::History>,
@@ -265,24 +265,24 @@ impl Default for FaultCounts {
 }
 
 impl FaultClass {
-    /// Whether it changes the members, or happens only while they change.
+    /// Returns true if it changes the members, or happens only while they change.
     pub fn is_of_members(self) -> bool {
         (FaultClass::NodeAdded..=FaultClass::DeadPromoted).contains(&self)
     }
 }
 
 impl FaultCounts {
-    /// Counts one.
+    /// Counts one fault.
     pub fn add(&mut self, class: FaultClass) {
         self.0[class as usize] += 1;
     }
 
-    /// How many of a class.
+    /// Returns the count for a class.
     pub fn of(&self, class: FaultClass) -> u64 {
         self.0[class as usize]
     }
 
-    /// How many of all classes.
+    /// Returns the sum over all classes.
     pub fn total(&self) -> u64 {
         self.0.iter().sum()
     }
@@ -295,21 +295,21 @@ impl FaultCounts {
     }
 }
 
-/// Something worth showing to people.
+/// An event in the readable trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceEvent {
     /// The number of the event of the run in which it happened.
     pub step: u64,
-    /// When.
+    /// The simulated time.
     pub at_us: u64,
-    /// What.
+    /// The event's kind and details.
     pub kind: TraceKind,
 }
 
-/// What happened.
+/// The kinds of trace events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TraceKind {
-    /// A message left, and what the network will do with it.
+    /// A message was sent.
     Sent {
         /// The sender.
         from: NodeId,
@@ -317,7 +317,7 @@ pub enum TraceKind {
         to: NodeId,
         /// When it will arrive; `None` if it is lost.
         arrives_us: Option<u64>,
-        /// What it says.
+        /// A summary of the message.
         text: String,
     },
     /// A message arrived.
@@ -326,16 +326,16 @@ pub enum TraceKind {
         from: NodeId,
         /// The receiver.
         to: NodeId,
-        /// What it says.
+        /// A summary of the message.
         text: String,
     },
     /// A node's role or term changed.
     Role {
         /// The node.
         node: NodeId,
-        /// What it is now.
+        /// The new role.
         role: Role,
-        /// In which term.
+        /// The current term.
         term: u64,
     },
     /// A process started.
@@ -349,14 +349,14 @@ pub enum TraceKind {
     Ended {
         /// The node.
         node: NodeId,
-        /// Why.
+        /// The reason.
         text: String,
     },
     /// A write became durable.
     Persisted {
         /// The node.
         node: NodeId,
-        /// What it was.
+        /// A summary of the write.
         text: String,
     },
     /// A fault was injected.
@@ -365,7 +365,7 @@ pub enum TraceKind {
         class: FaultClass,
         /// The nodes it strikes.
         nodes: Vec<NodeId>,
-        /// What it does.
+        /// A description of the fault.
         text: String,
     },
     /// A client asked or was answered.
@@ -374,12 +374,12 @@ pub enum TraceKind {
         client: usize,
         /// The node it talks to.
         node: NodeId,
-        /// What.
+        /// The request or reply.
         text: String,
     },
     /// The run entered another phase.
     Phase {
-        /// Which.
+        /// A description of the phase.
         text: String,
     },
 }

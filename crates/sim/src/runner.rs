@@ -22,21 +22,21 @@ pub struct Plan {
     pub first_seed: u64,
     /// How many seeds; `None`: until time is up.
     pub seeds: Option<u64>,
-    /// After how long no more seeds are begun; `None`: when all seeds are done.
+    /// The time after which no seed is started. `None`: no time limit.
     pub limit: Option<Duration>,
     /// How many run at once.
     pub jobs: usize,
     /// How many seeds of a hundred run twice, to see whether both runs agree.
     pub twice_percent: u64,
-    /// Whether to go on after a seed that fails.
+    /// Continue after a failing seed.
     pub keep_going: bool,
-    /// How each seed is run; its seed does not count.
+    /// The options of each run. The seed is ignored.
     pub template: RunOptions,
-    /// How often the totals are told.
+    /// The interval between progress reports.
     pub tell_every: Duration,
 }
 
-/// What came of all seeds so far.
+/// Totals over all finished seeds.
 #[derive(Clone, Debug, Default)]
 pub struct Totals {
     /// Seeds that are done.
@@ -70,22 +70,22 @@ pub struct Totals {
 pub struct FailingSeed {
     /// How it was run.
     pub options: RunOptions,
-    /// What went wrong.
+    /// The run's failure.
     pub failure: Failure,
 }
 
-/// What came of a plan.
+/// The result of a plan.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
     /// The totals.
     pub totals: Totals,
     /// The seeds that failed, by number.
     pub failing: Vec<FailingSeed>,
-    /// Whether it was told to stop before it was through.
+    /// True if the plan was stopped early.
     pub is_interrupted: bool,
 }
 
-/// What the caller hears while it goes on.
+/// A progress report to the caller.
 #[derive(Debug)]
 pub enum News<'a> {
     /// Some time passed.
@@ -94,7 +94,7 @@ pub enum News<'a> {
     Failing(&'a FailingSeed),
 }
 
-/// Runs the seeds of a plan. `run` makes one run; `stop`, once true, begins no more.
+/// Runs the seeds of a plan. `run` makes one run; no run starts once `stop` is true.
 pub fn run_all<F>(
     plan: &Plan,
     run: &F,
@@ -163,7 +163,7 @@ pub fn fresh_base() -> u64 {
     short(RandomState::new().build_hasher().finish())
 }
 
-/// A base for seeds that belongs to a text: each commit has its own.
+/// Derives a seed base from a text, so that each commit has its own.
 pub fn base_of(text: &str) -> u64 {
     let mut hasher = SipHasher13::new();
     hasher.write(text.trim().as_bytes());
@@ -175,7 +175,7 @@ fn short(bits: u64) -> u64 {
     bits % 10_000_000_000_000
 }
 
-/// A run that cannot take the program down: a panic of the simulator itself is a failure, too.
+/// Runs a seed, and reports a panic of the simulator itself as a failure.
 pub fn guarded<F>(run: &F, options: &RunOptions) -> RunReport
 where
     F: Fn(&RunOptions) -> RunReport + Sync,
@@ -201,7 +201,7 @@ where
     })
 }
 
-/// What came of one seed.
+/// The result of one seed.
 struct Done {
     options: RunOptions,
     report: RunReport,
@@ -222,7 +222,7 @@ where
         if report.failure.is_none() {
             report.failure = difference(&report, &again);
         }
-        // The second run is no new ground, so its time counts for nothing as well.
+        // The second run covers nothing new, so its time is not counted either.
         busy = started.elapsed().min(busy);
     }
     Done {
@@ -233,14 +233,14 @@ where
     }
 }
 
-/// A number below 100 that a seed has for ever.
+/// Maps a seed to a fixed number below 100.
 fn lot(seed: u64) -> u64 {
     let mut hasher = SipHasher13::new();
     hasher.write_u64(seed);
     hasher.finish() % 100
 }
 
-/// What is not the same in two runs of a seed, as a failure.
+/// Reports a difference between two runs of a seed as a failure.
 pub fn difference(first: &RunReport, second: &RunReport) -> Option<Failure> {
     let figures = |report: &RunReport| {
         [

@@ -26,12 +26,12 @@ pub struct Settings {
     pub budget: Duration,
     /// How many candidates are tried at once.
     pub jobs: usize,
-    /// Whether a run that breaks another property will do as well.
+    /// Accept a run that breaks a different property.
     pub any_property: bool,
 }
 
-/// No run is made shorter than this: what can fail by itself needs no time at all, and the number would
-/// only puzzle people.
+/// The minimum duration. Some failures need no time at all, and a smaller number would confuse
+/// readers.
 const SHORTEST_US: u64 = 1000;
 
 /// How large a failing run is.
@@ -45,10 +45,10 @@ pub struct Size {
     pub duration_us: u64,
 }
 
-/// How far it is.
+/// The progress of shrinking.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
-    /// What is being tried.
+    /// The current stage.
     pub stage: &'static str,
     /// The smallest so far.
     pub size: Size,
@@ -56,12 +56,12 @@ pub struct Progress {
     pub tried: u64,
 }
 
-/// What came of it.
+/// The result of shrinking.
 #[derive(Debug)]
 pub struct Shrunk {
     /// How to repeat the small run.
     pub options: RunOptions,
-    /// What comes of it: it fails.
+    /// The report of the small, failing run.
     pub report: RunReport,
     /// The size of the run that was given.
     pub before: Size,
@@ -69,7 +69,7 @@ pub struct Shrunk {
     pub after: Size,
     /// Runs made.
     pub tried: u64,
-    /// Whether no single choice can be left out any more. False if time ran out.
+    /// True if no single choice can be left out any more. False if time ran out.
     pub is_minimal: bool,
 }
 
@@ -147,10 +147,10 @@ struct Shrinker<'a, F> {
     progress: &'a mut (dyn FnMut(Progress) + Sync),
 }
 
-/// By which key choices are taken together.
+/// The key that groups choices.
 type Key = fn(usize, &Choice) -> (u32, u32);
 
-/// What is left out together, stage by stage.
+/// The grouping of choices in each stage.
 const STAGES: &[(&str, Key)] = &[
     ("kinds of choices", |_, choice| {
         (u32::from(choice.site.kind as u8), 0)
@@ -229,7 +229,7 @@ where
                 .collect();
             self.accept(options, report);
             has_changed = true;
-            // Go on behind what was tried: the groups before it that are still there.
+            // Continue after the groups that were tried and kept.
             let groups = self.groups(key);
             passed = groups
                 .iter()
@@ -306,7 +306,8 @@ where
         best.into_inner().ok().flatten()
     }
 
-    /// Whether a candidate breaks the property, and is not larger than the run that we have.
+    /// Returns true if a candidate breaks the property, and is not larger than the run that we
+    /// have.
     fn is_wanted(&self, report: &RunReport) -> bool {
         report.failure.as_ref().is_some_and(|failure| {
             self.settings.any_property || failure.violation.property == self.property
@@ -315,7 +316,7 @@ where
     }
 
     fn accept(&mut self, options: RunOptions, report: RunReport) {
-        // What is no longer reached, or is benign by now, goes as well. The order stays.
+        // Also drop choices that are now unreached or benign. Keep the order.
         let made: HashSet<Choice> = report.choices.iter().copied().collect();
         self.choices.retain(|choice| made.contains(choice));
         self.options = options;

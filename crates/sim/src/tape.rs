@@ -21,27 +21,27 @@ pub enum SiteKind {
     Swarm = 0,
     /// When the next fault comes. Of: fault class.
     FaultGap = 1,
-    /// What a fault does: whom it strikes, how hard, how long. Of: fault class.
+    /// A fault's target, strength and duration. Of: fault class.
     Fault = 2,
-    /// Whether a packet is lost, doubled, corrupted. Of: link.
+    /// The loss, duplication or corruption of a packet. Of: link.
     PacketFate = 3,
     /// How long a packet travels. Of: link.
     PacketDelay = 4,
     /// How long the disk takes. Of: node.
     DiskDelay = 5,
-    /// What the disk does wrong. Of: node.
+    /// A disk's misbehaviour. Of: node.
     DiskFault = 6,
     /// When a process starts again, and how it ended. Of: node.
     Process = 7,
     /// When a client acts next. Of: client.
     ClientGap = 8,
-    /// What a client does next. Of: client.
+    /// A client's next action. Of: client.
     ClientChoice = 9,
     /// How long bytes travel between a client and its gateway. Of: client.
     ClientDelay = 10,
-    /// Whether a point of `buggify` fires. Of: point.
+    /// The firing of a `buggify` point. Of: point.
     Buggify = 11,
-    /// What the liveness phase heals, and what it freezes.
+    /// The nodes that the liveness phase heals or freezes.
     Liveness = 12,
     /// Seeds handed to code under test: election timeouts and the like. Of: node.
     Seed = 13,
@@ -56,7 +56,7 @@ pub enum SiteKind {
 pub struct Site {
     /// The kind of decision.
     pub kind: SiteKind,
-    /// What it is about; less than [`Site::OF_MAX`].
+    /// The subject of the decision; less than [`Site::OF_MAX`].
     pub of: u16,
 }
 
@@ -81,9 +81,9 @@ impl Site {
 /// A choice that was made: the site, and how many were made there before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Choice {
-    /// Where.
+    /// The site of the choice.
     pub site: Site,
-    /// Which one there.
+    /// The number of earlier choices at that site.
     pub nth: u32,
 }
 
@@ -108,7 +108,7 @@ impl Tape {
         }
     }
 
-    /// The same, and notes which choices were not benign.
+    /// Creates a tape that records its non-benign choices.
     pub fn record(seed: u64) -> Tape {
         Tape {
             recorded: Some(Vec::new()),
@@ -116,7 +116,7 @@ impl Tape {
         }
     }
 
-    /// The choices of a seed as far as they are in `kept`; benign otherwise. Records too.
+    /// Creates a recording tape that makes only the choices in `kept`. All others are benign.
     pub fn only(seed: u64, kept: HashSet<Choice>) -> Tape {
         Tape {
             kept: Some(kept),
@@ -162,7 +162,7 @@ impl Tape {
         least + self.below(site, most.saturating_sub(least) + 1)
     }
 
-    /// True so many times in a million. False is benign.
+    /// Returns true with the given chance per million. False is benign.
     pub fn chance(&mut self, site: Site, per_million: u64) -> bool {
         // The highest values are the hits, so that 0 never is one.
         self.below(site, 1_000_000) >= 1_000_000 - per_million.min(999_999)

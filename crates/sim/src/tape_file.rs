@@ -57,7 +57,7 @@ const KINDS: &[(SiteKind, &str)] = &[
 pub struct TapeFile {
     /// The seed that all choices are drawn from.
     pub seed: u64,
-    /// What might go wrong.
+    /// The faults allowed.
     pub profile: Profile,
     /// How long the run takes, in simulated time.
     pub duration_us: u64,
@@ -81,7 +81,7 @@ pub enum TapeFileError {
     /// It comes from a later version of this program.
     #[error("line 1: tape version {0}; this program reads up to {VERSION}")]
     Version(String),
-    /// A header that must be there is not.
+    /// A required header is missing.
     #[error("the header {0:?} is missing")]
     Missing(&'static str),
     /// A line that cannot be read.
@@ -89,15 +89,15 @@ pub enum TapeFileError {
     Line {
         /// Its number, from 1.
         line: usize,
-        /// What is wrong with it.
+        /// The problem with the line.
         reason: String,
     },
     /// There are fewer or more choices than the header says: the file was cut or edited.
     #[error("the header says {announced} choices, there are {found}: is the file whole?")]
     Count {
-        /// What the header says.
+        /// The count in the header.
         announced: usize,
-        /// What there is.
+        /// The actual count.
         found: usize,
     },
 }
@@ -121,7 +121,7 @@ impl TapeFile {
         }
     }
 
-    /// What to ask of the world to repeat the run.
+    /// Returns the options that repeat the run.
     pub fn options(&self) -> RunOptions {
         RunOptions {
             canary: self.canary,
@@ -194,7 +194,7 @@ impl TapeFile {
     }
 }
 
-/// What the lines before the choices say.
+/// The headers that precede the choices.
 #[derive(Default)]
 struct Headers {
     seed: Option<u64>,

@@ -1,9 +1,9 @@
-//! Whether the judges notice: each canary is made, seed after seed, until a run fails.
+//! Tests the judges: runs seed after seed with each canary until a run fails.
 //!
-//! A canary counts as caught by a seed if the run fails with it and does not fail without it. How many
-//! seeds that takes is measured from several starts, far from each other, because one start may be
-//! lucky; what is told is the first and the median. A canary that no seed of the first start catches
-//! is not looked for from the others.
+//! A canary counts as caught by a seed if the run fails with it and does not fail without it. How
+//! many seeds that takes is measured from several starts, far from each other, because one start
+//! may be lucky; the report gives the first and the median. A canary that no seed of the first
+//! start catches is not tried from the others.
 
 pub mod table;
 
@@ -20,7 +20,7 @@ use crate::judges::Violation;
 use crate::report::{RunOptions, RunReport};
 use crate::runner;
 
-/// How far the starts are from each other: further than seeds are looked at from one.
+/// The distance between starts. It exceeds the number of seeds tried from each.
 const START_DISTANCE: u64 = 1_000_000;
 
 /// Seeds in which a canary must be noticed.
@@ -35,22 +35,22 @@ const QUICK_SEEDS_MAX: u64 = 200;
 /// How the canaries are looked for.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Which.
+    /// The canaries to test.
     pub canaries: Vec<Canary>,
-    /// From how many starts.
+    /// The number of starts.
     pub starts: usize,
     /// The first seed of the first start.
     pub first_seed: u64,
-    /// At most so many seeds from each start.
+    /// At most this many seeds from each start.
     pub seeds_max: u64,
     /// How many runs are made at once.
     pub jobs: usize,
-    /// How each run is made; its seed and its canary do not count.
+    /// The options of each run. The seed and the canary are ignored.
     pub template: RunOptions,
 }
 
 impl Plan {
-    /// All that can be noticed in the world, as often as it takes to tell a median.
+    /// Tests every canary that the world can expose, with enough starts for a median.
     pub fn full(jobs: usize, template: RunOptions) -> Plan {
         let is_sought = |canary: &&Canary| !table::WITHOUT_WORLD.contains(canary);
         Plan {
@@ -78,13 +78,13 @@ impl Plan {
 /// A canary that was looked for.
 #[derive(Clone, Debug)]
 pub struct Sought {
-    /// Which.
+    /// The canary.
     pub canary: Canary,
-    /// What came of it from each start that was taken, in their order.
+    /// The result from each start, in order.
     pub hunts: Vec<Hunt>,
 }
 
-/// What came of looking for a canary from one start.
+/// The result of testing a canary from one start.
 #[derive(Clone, Debug)]
 pub struct Hunt {
     /// Seeds that were run with the canary.
@@ -99,19 +99,19 @@ pub struct Hunt {
     pub busy: Duration,
 }
 
-/// A run that noticed.
+/// A run that detected the canary.
 #[derive(Clone, Debug)]
 pub struct Catch {
     /// Its seed.
     pub seed: u64,
-    /// What it noticed.
+    /// The violation found.
     pub violation: Violation,
     /// When, in simulated time.
     pub at_us: u64,
 }
 
 impl Sought {
-    /// Whether it was caught from every start.
+    /// Returns true if it was caught from every start.
     pub fn is_caught(&self) -> bool {
         !self.hunts.is_empty() && self.hunts.iter().all(|hunt| hunt.catch.is_some())
     }
@@ -135,7 +135,7 @@ impl Sought {
     }
 }
 
-/// Looks for the canaries of a plan. `run` makes one run; `stop`, once true, begins no more. `tell`
+/// Looks for the canaries of a plan. `run` makes one run; no run starts once `stop` is true. `tell`
 /// hears of each hunt as it ends.
 pub fn run<F>(
     plan: &Plan,
@@ -154,7 +154,7 @@ where
             hunts: Vec::new(),
         })
         .collect();
-    // The first start of all of them comes first: that is the news.
+    // Run every canary's first start first, because those results matter most.
     let firsts = (0..sought.len()).map(|place| (place, 0));
     let queue = Mutex::new(firsts.collect::<VecDeque<_>>());
     let work = |done: Sender<(usize, usize, Hunt)>| {

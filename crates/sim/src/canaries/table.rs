@@ -1,4 +1,4 @@
-//! What came of looking for the canaries, as a table for a terminal or a document.
+//! Formats canary results as a table for a terminal or a document.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -12,9 +12,9 @@ use crate::canaries::{Hunt, Sought};
 ///
 /// - `LateAnswerOfOldSession` needs a member that is removed and comes back under its id within one term.
 ///   The replica never gives an id a second time.
-/// - `InstallKeepsConflictingLog` and `BaseKeepsOtherTail` need a snapshot for a node whose log is longer and
-///   contradicts it. What a leader alone can append before it steps down is soon shorter than what the
-///   others have committed and cut.
+/// - `InstallKeepsConflictingLog` and `BaseKeepsOtherTail` need a snapshot for a node whose log is
+///   longer and contradicts it. An isolated leader appends little before it steps down, so the
+///   others soon commit and compact past its log.
 pub const WITHOUT_WORLD: &[Canary] = &[
     Canary::LateAnswerOfOldSession,
     Canary::InstallKeepsConflictingLog,

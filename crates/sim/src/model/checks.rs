@@ -1,7 +1,8 @@
-//! What must hold in every state (paper, figure 3; thesis, section 6.4), and what a message may claim.
+//! Invariants of every state (paper, figure 3; thesis, section 6.4), and checks of messages'
+//! claims.
 //!
-//! The judges of whole runs check the same properties of facts that go by. Here they are checked of
-//! states, with as little memory of the past as possible: whatever is remembered multiplies the states.
+//! The judges check the same properties on a stream of facts. This module checks states. It
+//! remembers as little as possible, because history multiplies the states.
 
 use std::collections::HashMap;
 
@@ -32,7 +33,7 @@ pub(super) struct Committed {
     by: u8,
 }
 
-/// The ledgers there are: what has been committed, in order.
+/// All known ledgers. A ledger lists committed entries in order.
 #[derive(Debug)]
 pub(super) struct Ledgers {
     ledgers: Vec<Vec<Committed>>,
@@ -77,7 +78,7 @@ impl Ledgers {
     }
 }
 
-/// What is on the disk of a node, counted from 0, before the search.
+/// Returns a node's initial disk. Nodes count from 0.
 pub(super) fn disk_at_start(start: Start, node: usize) -> Disk {
     let Start::Logs {
         term,
@@ -178,7 +179,7 @@ pub(super) fn remember(
     state_machine_safety(memory, ledgers, node, id)
 }
 
-/// Checks what can be seen of a state alone.
+/// Checks the properties that depend on one state alone.
 ///
 /// # Errors
 /// If it does not hold.
@@ -227,8 +228,8 @@ fn log_matching(nodes: [&Facts; NODES], changed: u8) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Nobody commits another entry where one is committed (section 5.4.3); and only a leader is the
-/// first to.
+/// No node commits a different entry at a committed index (section 5.4.3). Only a leader commits an
+/// entry first.
 fn state_machine_safety(
     memory: &mut Memory,
     ledgers: &mut Ledgers,
@@ -267,7 +268,7 @@ fn state_machine_safety(
     Ok(())
 }
 
-/// What is committed is on the disks of a majority, and stays there.
+/// Committed entries are on a majority of disks, and stay there.
 fn durable_quorum(ledger: &[Committed], nodes: [&Facts; NODES]) -> Result<(), Violation> {
     for (place, known) in ledger.iter().enumerate() {
         let has_it = |node: &&&Facts| node.disk.get(place) == Some(&known.item);

@@ -7,7 +7,7 @@
 //! and timers that may expire at any moment. A [`Scope`] says how much of each there is, and
 //! [`explore`] tries every order of it, breadth first.
 //!
-//! What keeps this small:
+//! Four things keep the search small:
 //!
 //! - A state of the group is three numbers for its nodes, the messages under way, and what must not
 //!   be forgotten. The production code runs once for each pair of a node's state and an input.
@@ -17,8 +17,8 @@
 //!   scope allows, some are dropped, in every possible way.
 //! - A delivery that changes nothing is the same as a loss.
 //!
-//! What it cannot see: what takes longer than a scope lasts, and time itself, as timeouts are inputs
-//! here. The simulator is there for both.
+//! The search cannot see behaviour beyond a scope, or timing, because timeouts are inputs. The
+//! simulator covers both.
 
 mod checks;
 mod node;

@@ -31,7 +31,7 @@ pub(super) enum Input {
     Propose(u8),
     /// A read, by its number.
     Read(u8),
-    /// Leadership is to go to a node.
+    /// Leadership is transferred to a node.
     Transfer(u8),
     /// A change of the members, about this node ([`change_about`]).
     Change(u8),
@@ -41,12 +41,12 @@ pub(super) enum Input {
     Snapshot,
     /// A snapshot of another node has arrived and is durable, by its number.
     Install(u16),
-    /// The process dies and starts again. So many writes reached the disk without the node's being
-    /// told, and of the next one a part.
+    /// The process restarts. `written` writes reached the disk unreported, along with a part of the
+    /// next.
     Crash { written: u8, torn: Torn },
 }
 
-/// What a crash leaves of a write.
+/// The part of a write that survives a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Torn {
     /// Nothing.
@@ -57,7 +57,7 @@ pub(super) enum Torn {
     Log,
 }
 
-/// What is on a disk.
+/// The contents of a disk.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Disk {
     pub(super) hard_state: HardState,
@@ -154,7 +154,7 @@ fn conf_of(entry: &Entry) -> Option<ConfState> {
     ConfChange::decode(payload).ok().map(|change| change.conf)
 }
 
-/// What a snapshot stands for that has the effects of these entries.
+/// Returns the metadata of a snapshot that covers these entries.
 fn meta_of(snapshot: &[Entry]) -> Option<SnapshotMeta> {
     let last = snapshot.last()?.id;
     let conf = snapshot.iter().rev().find_map(conf_of);
@@ -166,7 +166,7 @@ fn meta_of(snapshot: &[Entry]) -> Option<SnapshotMeta> {
 }
 
 /// The change of members that can be made about a node. There are always two voters or three, so
-/// that a majority of the voters is one of the nodes.
+/// that a majority of the voters is also a majority of the nodes.
 fn change_about(id: NodeId, conf: &ConfState) -> Option<MembershipChange> {
     Some(match conf.learners.first() {
         None => MembershipChange::Demote(id),
@@ -189,7 +189,7 @@ struct Write {
     messages: Vec<Envelope>,
 }
 
-/// See the module.
+/// A production replica and its disk.
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub(super) raft: Raft,
@@ -199,7 +199,7 @@ pub(super) struct Node {
     starts: u8,
 }
 
-/// What came of an input.
+/// The result of an input.
 #[derive(Clone, Debug)]
 pub(super) struct Reaction {
     pub(super) node: Node,
@@ -233,7 +233,7 @@ impl Node {
         })
     }
 
-    /// The log with all that is under way to the disk: what the replica holds.
+    /// Returns the replica's log, including pending writes.
     pub(super) fn log(&self) -> Vec<Entry> {
         let mut disk = self.disk.clone();
         for write in &self.writes {
@@ -279,7 +279,7 @@ impl Node {
         ways
     }
 
-    /// Feeds all that decides the node's future.
+    /// Hashes all state that affects the node's future.
     pub(super) fn fingerprint(&self, resets: bool, hasher: &mut impl Hasher) {
         self.raft.fingerprint(resets, hasher);
         self.disk.hash(hasher);
@@ -355,7 +355,7 @@ impl Reaction {
             Input::Campaign => raft.campaign(),
             Input::Timeout => return self.time_out(),
             Input::Beat => raft.tick(),
-            // What a node answers that cannot take a proposal or a read is of no interest here.
+            // A refused proposal or read does not matter here.
             Input::Propose(number) => {
                 let _ = raft.propose(EntryKind::Batch, Bytes::from(vec![number]), 0);
             }
@@ -409,8 +409,8 @@ impl Reaction {
         }
     }
 
-    /// Campaigns as a node does that was told to take over: without pre-votes, and with votes that
-    /// nobody refuses for a leader's sake.
+    /// Campaigns as in a leadership transfer: without pre-votes, and voters do not refuse because
+    /// of a live leader.
     fn time_out(&mut self) -> Result<(), String> {
         let raft = &mut self.node.raft;
         let id = raft.config().id;
@@ -531,16 +531,16 @@ impl Item {
     }
 }
 
-/// What the search looks at in a node.
+/// The node properties that the search inspects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Facts {
     pub(super) role: Role,
     pub(super) term: u8,
     pub(super) vote: u8,
-    /// Whom it follows, itself included; 0 for nobody.
+    /// The node's leader, possibly itself; 0 for none.
     pub(super) leader: u8,
     pub(super) commit: u8,
-    /// The log with all that is under way to the disk.
+    /// The log, including pending writes.
     pub(super) log: Vec<Item>,
     /// The log on the disk.
     pub(super) disk: Vec<Item>,
@@ -576,7 +576,7 @@ impl Facts {
         }
     }
 
-    /// Whether term and vote are on the disk as they are in memory.
+    /// Returns true if term and vote are on the disk as they are in memory.
     pub(super) fn promise_is_durable(&self) -> bool {
         (self.term, self.vote) == (self.disk_term, self.disk_vote)
     }

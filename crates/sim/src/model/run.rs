@@ -1,4 +1,4 @@
-//! Searches for people: progress while one is under way, a table at the end.
+//! Runs searches, printing progress and a final table.
 
 use std::io::{self, Write};
 use std::time::Instant;
@@ -6,10 +6,10 @@ use std::time::Instant;
 use crate::model::scope::Scope;
 use crate::model::search::{Explored, Limits, Progress, explore_telling};
 
-/// How often progress is told, in states.
+/// The number of states between progress lines.
 const STATES_PER_LINE: usize = 2_000_000;
 
-/// What came of a search of several scopes.
+/// The result of searching several scopes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// All of them were seen completely, and nothing is broken.
@@ -34,7 +34,7 @@ pub fn run(scopes: &[Scope], limits: Limits, out: &mut dyn Write) -> io::Result<
         let explored = explore_telling(scope, limits, &mut |progress| {
             if progress.states >= told + STATES_PER_LINE {
                 told = progress.states;
-                // What cannot be told is no reason to stop.
+                // A failure to print does not stop the search.
                 let _ = tell(progress, began.elapsed().as_secs_f64(), out);
             }
             true

@@ -1,6 +1,6 @@
-//! Scopes: how much may happen in a search, so that all of it can be seen.
+//! Scopes, which bound a search so that it can be exhaustive.
 
-/// What the nodes start from.
+/// The initial state of the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
     /// Three empty disks. The first to campaign is node 1: the nodes are alike until then.
@@ -8,7 +8,7 @@ pub enum Start {
     /// Node 1 leads term 1, its first entry is committed everywhere, and nothing is under way.
     Led,
     /// These logs on the disks of the three nodes, as the terms of their entries. Each node is in
-    /// `term`, and the first `committed` entries are.
+    /// `term`, and the first `committed` entries are committed.
     Logs {
         /// The term of all three.
         term: u8,
@@ -31,14 +31,14 @@ pub enum Elections {
     PreVote,
 }
 
-/// What may happen in a search. Every order of what may happen is tried.
+/// The events allowed in a search. Every order of them is tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Scope {
     /// Its name on a command line.
     pub name: &'static str,
-    /// What it is good for, in a line.
+    /// Its purpose, in one line.
     pub about: &'static str,
-    /// What the nodes start from.
+    /// The initial state of the nodes.
     pub start: Start,
     /// How elections come about.
     pub elections: Elections,
@@ -65,7 +65,8 @@ pub struct Scope {
     pub resets: u8,
     /// Snapshots taken in all, each of what its node has applied; its log is cut right behind it.
     pub snapshots: u8,
-    /// Snapshots installed in all: that of any node, on any other that it is news for, at any time.
+    /// Snapshots installed in all. Any node's snapshot may reach any node that is behind it, at any
+    /// time.
     pub installs: u8,
     /// Messages under way at once, at most [`Scope::MESSAGES_MAX`]. When there are more, some are lost:
     /// every choice of them is tried.
@@ -74,9 +75,9 @@ pub struct Scope {
     pub writes_max: u8,
     /// An append carries one entry.
     pub single_entry_appends: bool,
-    /// Whether each message is held against the disk of its sender, as it is after the input that
-    /// sent it. (So disks that write at once show no lie.) Without it only what comes of a lie is
-    /// noticed.
+    /// Checks each message against its sender's disk after the input that sent it. Disks that write
+    /// at once therefore show no false claim. Without this check, only the consequences of a false
+    /// claim are detected.
     pub check_claims: bool,
 }
 

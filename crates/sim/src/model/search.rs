@@ -26,7 +26,7 @@ impl Limits {
     };
 }
 
-/// What a search has seen.
+/// The result of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explored {
     /// The name of the scope.
@@ -41,9 +41,9 @@ pub struct Explored {
     pub node_states: usize,
     /// How often the production code ran: once for each node state and input.
     pub reactions: usize,
-    /// Whether every state of the scope was seen.
+    /// True if every state of the scope was seen.
     pub complete: bool,
-    /// What was reached: a search that never sees a commit proves little.
+    /// The search's coverage: a search that never sees a commit proves little.
     pub reached: Reached,
     /// The first property that broke, if one did.
     pub violation: Option<Found>,
@@ -75,7 +75,7 @@ pub struct Found {
     pub trace: Vec<String>,
 }
 
-/// What a search tells while it is under way, after each step outward from the start.
+/// A progress report, made after each level of depth.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
     /// Steps from the start that have been looked at.
@@ -88,7 +88,7 @@ pub struct Progress {
     pub transitions: u64,
 }
 
-/// A hasher for what is a hash already.
+/// A hasher for keys that are already hashes.
 #[derive(Debug, Default)]
 struct AsItIs(u64);
 

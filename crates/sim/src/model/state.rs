@@ -28,19 +28,19 @@ pub(super) struct WaitingRead {
     pub(super) floor: u8,
 }
 
-/// What happened and left no trace in any node, but must not be contradicted.
+/// Past events that no node records, but that later states must not contradict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Memory {
-    /// Who has led each term; 0 for nobody.
+    /// The leader of each term; 0 for none.
     pub(super) leaders: [u8; TERMS],
-    /// For each term and node, whom its messages gave its vote; 0 for nobody.
+    /// The vote that each node sent in each term; 0 for none.
     pub(super) votes: [[u8; NODES]; TERMS],
-    /// What is committed.
+    /// The committed entries.
     pub(super) ledger: Ledger,
     pub(super) reads: [WaitingRead; READS],
 }
 
-/// What has happened, of what is limited.
+/// Counts of the events that the scope limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Spent {
     pub(super) timeouts: u8,
@@ -78,7 +78,7 @@ impl Spent {
     }
 }
 
-/// See the module.
+/// The state of the whole group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct State {
     pub(super) nodes: [u32; NODES],
@@ -95,7 +95,7 @@ pub(super) struct Step {
     pub(super) input: Input,
     /// The message stays under way: it will be delivered again.
     pub(super) again: bool,
-    /// If more messages are under way then than may be: which of the ways to lose some, from 1 on.
+    /// Selects which messages are lost if too many are in flight. Counts from 1.
     pub(super) lost: u16,
 }
 
@@ -122,7 +122,8 @@ impl Step {
 }
 
 impl State {
-    /// A hash of all there is. The bytes are gathered by hand: this is where a search spends its time.
+    /// Hashes the whole state. The bytes are gathered by hand: this is where a search spends its
+    /// time.
     pub(super) fn fingerprint(&self) -> u64 {
         let State {
             nodes,
@@ -185,7 +186,7 @@ pub(super) struct Group {
     pub(super) tables: Tables,
     pub(super) ledgers: Ledgers,
     scope: Scope,
-    /// Messages under way after a step, gathered here again and again.
+    /// A reused buffer for the messages in flight after a step.
     network: Vec<MessageId>,
 }
 
@@ -241,7 +242,7 @@ impl Group {
         Ok(state)
     }
 
-    /// Checks what can be seen of a state alone, after a step has led to it.
+    /// Checks the state that a step has produced.
     pub(super) fn check(&self, state: &State, step: Step) -> Result<(), Broken> {
         let facts = self.facts(state);
         checks::state(&state.memory, &self.ledgers, facts, step.node)
@@ -312,7 +313,7 @@ impl Group {
         Ok(())
     }
 
-    /// What may happen to a node, besides messages.
+    /// Lists a node's possible inputs, apart from messages.
     fn inputs(&self, state: &State, id: u8, steps: &mut Vec<Step>) {
         let Scope {
             timeouts,
@@ -381,8 +382,8 @@ impl Group {
         }
     }
 
-    /// The snapshots that may arrive at a node. Whether their owner leads and was asked is not looked at:
-    /// a snapshot may be late, and come from one that leads no more.
+    /// The snapshots that may arrive at a node. The owner need not lead or have been asked, because
+    /// a late snapshot may come from a former leader.
     fn installs(&mut self, state: &State, id: u8, steps: &mut Vec<Step>) {
         if state.spent.installs >= self.scope.installs {
             return;
@@ -396,7 +397,7 @@ impl Group {
         }
     }
 
-    /// Takes one step. There are several states behind it if messages must be lost.
+    /// Takes one step. It has several successor states if messages must be lost.
     pub(super) fn take(
         &mut self,
         state: &State,
@@ -418,7 +419,7 @@ impl Group {
         }
         let is_delivery = matches!(step.input, Input::Deliver(_));
         if is_delivery && outcome.node == from && outcome.sent.is_empty() {
-            // To lose the message is the same.
+            // This is equivalent to losing the message.
             return Ok(());
         }
         let mut state_next = *state;
@@ -463,7 +464,7 @@ impl Group {
         &self.scope
     }
 
-    /// Whether a read was served by a step that was taken.
+    /// Returns true if a read was served by a step that was taken.
     pub(super) fn serves(&mut self, before: &State, step: Step) -> bool {
         let outcome = self.tables.react(before.node(step.node), step.input);
         !self.tables.outcome(outcome).served.is_empty()

@@ -52,7 +52,7 @@ impl Hasher for Mix {
 /// The number of a message under way.
 pub(super) type MessageId = u16;
 
-/// What the search looks at in a message.
+/// The message properties that the search inspects.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MessageFacts {
     pub(super) from: u8,
@@ -61,7 +61,7 @@ pub(super) struct MessageFacts {
     pub(super) says: Says,
 }
 
-/// What a message claims, as far as its sender's disk must know of it.
+/// A message's claim, which its sender's disk must support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Says {
     /// "I have voted for the receiver."
@@ -101,7 +101,7 @@ impl MessageFacts {
     }
 }
 
-/// What a node does with an input.
+/// A node's reaction to an input.
 #[derive(Clone, Debug)]
 pub(super) struct Outcome {
     /// The node as it is then.
@@ -112,7 +112,7 @@ pub(super) struct Outcome {
     pub(super) broken: Option<String>,
 }
 
-/// See the module.
+/// Numbered node states and messages, and cached reactions.
 #[derive(Debug)]
 pub(super) struct Tables {
     scope: Scope,
@@ -208,7 +208,7 @@ impl Tables {
         u16::try_from(number).expect("a scope with fewer snapshots")
     }
 
-    /// What the node does with the input.
+    /// Returns the node's reaction to the input.
     pub(super) fn react(&mut self, node: u32, input: Input) -> u32 {
         if let Some(&known) = self.reactions.get(&(node, input)) {
             return known;
@@ -228,7 +228,7 @@ impl Tables {
             .into_iter()
             .map(|envelope| self.number_message(envelope))
             .collect();
-        // A replica that has stopped is in no state worth a number.
+        // A stopped replica's state gets no number.
         let next = match &reaction.broken {
             Some(_) => node,
             None => self.number(reaction.node),

@@ -81,8 +81,8 @@ fn a_search_is_the_same_each_time() {
     assert_eq!(explore(scope, Limits::NONE), explore(scope, Limits::NONE));
 }
 
-/// Searches with a mistake in the production code. What a message claims is not looked at, so that
-/// it is the consequence that is found.
+/// Searches with a mistake in the production code. Claims are not checked, so that the search finds
+/// the mistake's consequence.
 fn caught(canary: Canary, mut scope: Scope) -> Found {
     scope.check_claims = false;
     let _armed = buggify::arm(Some(canary), &[], Box::new(|_| false));

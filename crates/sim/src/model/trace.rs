@@ -1,11 +1,11 @@
-//! A way through the states, in words.
+//! Describes a path through the states.
 
 use raft::{EntryId, NodeId};
 
 use crate::model::node::{Facts, Input, Item, Torn};
 use crate::model::state::{Group, Step};
 
-/// Takes the steps again, and tells each with what came of it. The last one breaks a property.
+/// Replays the steps and describes each result. The last one breaks a property.
 pub(super) fn of(group: &mut Group, steps: &[Step]) -> Vec<String> {
     let mut lines = Vec::new();
     let Ok(mut state) = group.start() else {

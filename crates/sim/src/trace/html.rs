@@ -72,7 +72,7 @@ fn data(options: &RunOptions, report: &RunReport, commit: &str) -> String {
     )
 }
 
-/// Texts, each once: a trace says the same things many times.
+/// Interned strings, because a trace repeats many texts.
 #[derive(Default)]
 struct Strings {
     list: Vec<String>,
@@ -91,7 +91,7 @@ impl Strings {
     }
 }
 
-/// An event a row: step, time, kind, and what `page/model.js` says of each kind.
+/// Writes one row per event: step, time, kind, and the fields that `page/model.js` describes.
 fn events(trace: &[TraceEvent], strings: &mut Strings) -> String {
     let mut out = String::from("[");
     for (position, event) in trace.iter().enumerate() {
@@ -156,7 +156,7 @@ fn node_bits(nodes: &[NodeId]) -> u64 {
         .fold(0, |bits, node| bits | 1 << (node.0 - 1))
 }
 
-/// An operation a row: process, node, from, to (-1: never), outcome, what was asked, what was told.
+/// Writes one row per operation: process, node, from, to (-1: never), outcome, request, reply.
 fn operations(history: &History, strings: &mut Strings) -> String {
     let mut out = String::from("[");
     for (position, operation) in history.operations.iter().enumerate() {

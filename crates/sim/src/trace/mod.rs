@@ -1,4 +1,4 @@
-//! What happened in a run, shown to people: as text, and as a picture.
+//! Renders a run's trace as text or as a picture.
 
 pub mod html;
 pub mod text;

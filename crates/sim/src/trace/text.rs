@@ -69,7 +69,7 @@ pub fn seconds(at_us: u64) -> String {
     format!("{}.{:06}s", at_us / 1_000_000, at_us % 1_000_000)
 }
 
-/// What an event says, in words.
+/// Describes an event in words.
 pub fn describe(event: &TraceEvent) -> String {
     match &event.kind {
         TraceKind::Sent {
@@ -114,7 +114,7 @@ fn delay(delay_us: u64) -> String {
     }
 }
 
-/// What the columns show from now on.
+/// Updates the columns after an event.
 fn update(lanes: &mut [char], kind: &TraceKind) {
     let (node, sign) = match kind {
         TraceKind::Started { node, .. } => (node, '|'),

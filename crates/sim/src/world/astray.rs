@@ -1,8 +1,8 @@
 //! Nodes on the wrong data directory: a disk that is lost, not mounted or an old copy, or a directory of another node.
 //!
-//! Their operators start them all the same, by any of the commands that there are. Such a node is outside of the
-//! cluster until its members let it in: judges are shown nothing of it but whether it answers clients
-//! ([`one_history`](crate::judges::one_history)), and no client hears what it says.
+//! Operators start these nodes anyway, with any start command. Such a node is outside the cluster
+//! until the members admit it. The judges see only whether it answers clients
+//! ([`one_history`](crate::judges::one_history)), and no client receives its replies.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,7 +22,7 @@ use crate::world::node::{CLUSTER, DATA_DIR, Down, Process};
 
 /// A node on the wrong data directory.
 pub(super) struct Astray {
-    /// The plan of its command, should it have no data.
+    /// The founding plan that the node follows if it has no data.
     pub(super) plan: Plan,
     /// Its own data directory, which its operator will find again.
     pub(super) right: Option<MemVfs>,
@@ -54,7 +54,7 @@ impl World {
         self.lead_astray(class, node, None);
     }
 
-    /// The first strike copies a node's disk. One in a later start of the node brings the copy back.
+    /// The first strike copies a node's disk. Another strike, after a restart, restores the copy.
     pub(super) fn inject_old_disk(&mut self) {
         let class = FaultClass::OldDisk;
         let node = self.pick_node(class);
@@ -110,7 +110,7 @@ impl World {
         })
     }
 
-    /// A node goes on with another data directory. `right` is its own one, if that is not lost.
+    /// Moves a node to another data directory. `right` is its own one, if that is not lost.
     fn lead_astray(&mut self, class: FaultClass, node: usize, right: Option<MemVfs>) {
         let commands = [Command::Usual, Command::Usual, Command::Both, Command::Join];
         let command = commands[self.below(class, commands.len())];
@@ -186,7 +186,7 @@ impl World {
         }
     }
 
-    /// Notes which members that have met a node it can reach, now that it is on the wrong directory.
+    /// Records the members that know this node and that it can reach from the wrong directory.
     pub(super) fn note_reach(&mut self, node: usize) {
         let now_us = self.now_us;
         let Some(mut astray) = self.nodes[node].astray.take() else {

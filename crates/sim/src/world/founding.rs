@@ -1,7 +1,7 @@
-//! Nodes without data: what they ask the others before they serve anybody.
+//! Nodes without data, which query their peers before they serve clients.
 //!
-//! The decisions are `replica::founding`'s, as on a server. Here is the way of its questions: to whoever listens at
-//! an address, if the network lets them through.
+//! `replica::founding` decides, as on a server. This module delivers its questions to the node at
+//! each address, if the network allows.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,13 +19,13 @@ use crate::world::node::{CLUSTER, DATA_DIR, Down, Node, first_address};
 use crate::world::operator::Request;
 use crate::world::queue::Event;
 
-/// How often a node that asks looks what to do next.
+/// The polling interval of a node without data.
 const POLL_US: u64 = 50_000;
 
 /// The command by which an operator starts a node that may have no data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Command {
-    /// The same as ever: with the list of the first members, or alone with a peer port.
+    /// The usual command: with the list of the first members, or alone with a peer port.
     Usual,
     /// With `--join`.
     Join,
@@ -62,7 +62,7 @@ impl Node {
         }
     }
 
-    /// Its answer to a node without data.
+    /// Returns this node's answer to a node without data.
     fn answer(&self) -> Option<Answer> {
         if let Some(founding) = &self.asking {
             return Some(founding.answer());
@@ -130,7 +130,7 @@ impl World {
         place.asking.as_mut().filter(|_| place.life == life)
     }
 
-    /// A node without data looks what to do.
+    /// Polls a node without data for its next action.
     pub(super) fn asks(&mut self, node: usize, life: u32) {
         let now_us = self.now_us;
         let Some(founding) = self.asking(node, life) else {
@@ -156,7 +156,7 @@ impl World {
         }
     }
 
-    /// A question of a node without data has arrived at an address, or not.
+    /// Handles the arrival or loss of a question from a node without data.
     pub(super) fn question(&mut self, node: usize, life: u32, address: &str) {
         let now_us = self.now_us;
         let listens = |place: &Node| {
@@ -197,7 +197,8 @@ impl World {
             Decision::Enter(place) if place.node == self.nodes[node].id => {
                 self.enter(node, Some(place.members));
             }
-            // Another id was given to whoever comes to its address: that node has a place of its own here.
+            // The cluster gave this address another id, which the world simulates as a separate
+            // node.
             Decision::Enter(_) => self.nodes[node].down = Down::Refused,
             Decision::Join => {
                 self.nodes[node].down = Down::Refused;

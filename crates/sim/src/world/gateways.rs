@@ -1,6 +1,6 @@
 //! Connections between clients and the nodes that are their gateways.
 //!
-//! Bytes arrive in order, after a while. What was under way when the gateway's process died is lost.
+//! Bytes arrive in order, after a delay. Bytes in flight are lost if the gateway's process dies.
 
 use replica::{ClientId, ClientInfo, Output, Witness};
 
@@ -22,13 +22,13 @@ pub(super) struct Connection {
     /// When the last bytes arrive, each way: later ones do not overtake them.
     to_gateway_us: u64,
     to_client_us: u64,
-    /// What the gateway does not want to read yet.
+    /// Bytes that the gateway is not ready to read.
     backlog: Vec<u8>,
-    /// Of replies that wait in the session's output.
+    /// Witnesses of the replies that wait in the session's output.
     witnesses: Vec<Witness>,
-    /// The client does not read before.
+    /// The client does not read before this time.
     pub(super) reads_from_us: u64,
-    /// It is to be disconnected when its output is written.
+    /// The connection closes once its output is written.
     is_closing: bool,
 }
 
@@ -110,7 +110,7 @@ impl World {
         *last_us
     }
 
-    /// When a paused gateway goes on; nothing if it is awake or gone.
+    /// Returns the time at which a paused gateway resumes, or `None` if it is awake or down.
     fn paused_until(&self, client: usize) -> Option<u64> {
         let until_us = self.nodes[self.connections[client].node].paused_until_us;
         (until_us > self.now_us).then_some(until_us)
@@ -164,7 +164,7 @@ impl World {
         self.feed(client, session);
     }
 
-    /// Hands the replica what a client has sent, if it wants it.
+    /// Passes a client's bytes to the replica, if the replica accepts input.
     fn feed(&mut self, client: usize, session: ClientId) {
         let node = self.connections[client].node;
         let is_awake = self.nodes[node].is_awake(self.now_us);
@@ -172,7 +172,7 @@ impl World {
             return;
         };
         if !is_awake {
-            // The pause's end feeds it.
+            // The bytes are fed when the pause ends.
             return;
         }
         if self.connections[client].backlog.is_empty()
@@ -205,15 +205,15 @@ impl World {
         }
     }
 
-    /// The client whose connection a session of a node is: nobody's, if the client has left and the
-    /// node has yet to hear of it.
+    /// Returns the client of a session, or `None` if the client has left and the node does not know
+    /// yet.
     fn client_at(&self, node: usize, session: ClientId) -> Option<usize> {
         let client = self.nodes[node].client_of(session)?;
         let connection = &self.connections[client];
         (connection.node == node && connection.session == Some(session)).then_some(client)
     }
 
-    /// What a turn of a node does for its clients.
+    /// Carries out the client outputs of a node's turn.
     pub(super) fn carry_out_for_clients(&mut self, node: usize, output: &mut Output) {
         for witness in output.witnesses.drain(..) {
             if let Some(client) = self.client_at(node, witness.client) {
@@ -240,7 +240,7 @@ impl World {
         }
     }
 
-    /// Sends a client what waits for it.
+    /// Sends a client its pending replies.
     fn flush(&mut self, client: usize, session: ClientId) {
         let connection = &self.connections[client];
         let (node, epoch) = (connection.node, connection.epoch);
@@ -316,7 +316,7 @@ impl World {
             return;
         };
         self.flush(client, session);
-        // What was written makes room for more of its requests.
+        // Flushing the replies makes room for more requests.
         self.input(node, |_, _| {});
     }
 

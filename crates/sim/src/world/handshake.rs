@@ -1,7 +1,8 @@
-//! Two nodes meet: what each says of itself, what the other makes of it, and what follows.
+//! The handshake between two nodes, and its consequences.
 //!
-//! The rules are `replica::admission`, as on a server. Here is what the server's shell does around them: it
-//! remembers a run before it lets a node in, and stops a node that a member refuses for good.
+//! `replica::admission` holds the rules, as on a server. This module plays the server's shell. It
+//! stores a peer's run before admitting the peer, and stops a node that a member refuses
+//! permanently.
 
 use raft::{ClusterId, NodeId};
 use replica::admission::{
@@ -47,7 +48,7 @@ impl Node {
         self.process.as_ref()?.known_peers.run(theirs.node.0)
     }
 
-    /// The members, as its process was told last.
+    /// Returns the members last reported to the process.
     fn member_list(&self) -> MemberList {
         let membership = self.process.as_ref().map(|process| &process.membership);
         membership.map_or_else(MemberList::default, |known| MemberList {
@@ -69,8 +70,8 @@ impl Node {
 }
 
 impl World {
-    /// Two nodes that can reach each other: each that dials greets the other one. One handshake is enough, since
-    /// a node that was let in is dialled back.
+    /// Runs a handshake from each of the two nodes that dials the other. One handshake is enough,
+    /// since a node that was let in is dialled back.
     pub(super) fn meet(&mut self, one: usize, other: usize) {
         for (dialler, acceptor) in [(one, other), (other, one)] {
             let Some(expected) = self.nodes[dialler].expects_at(&self.nodes[acceptor]) else {
@@ -92,7 +93,7 @@ impl World {
         let (Some(hello), Some(welcome)) = (asks.hello(expected), answers.hello(asks.id)) else {
             return false;
         };
-        // A connection that spoke for the dialler has ended with its process.
+        // The dialler's previous connection ended with its process.
         let known = answers.known_run(&hello);
         let judged = judge_hello(&welcome, &answers.member_list(), known, None, &hello);
         if let Err(denial) = judged.and_then(|run| self.remember(acceptor, run)) {
@@ -109,7 +110,7 @@ impl World {
         true
     }
 
-    /// A node remembers a run of another one before it lets that in.
+    /// Stores a peer's run before the node admits the peer.
     fn remember(&mut self, node: usize, run: Option<PeerRun>) -> Result<(), Denial> {
         let (Some(run), Some(process)) = (run, &mut self.nodes[node].process) else {
             return Ok(());
@@ -128,7 +129,7 @@ impl World {
         })
     }
 
-    /// A node does not accept another, which is told.
+    /// Refuses a peer and notifies it.
     fn denied(&mut self, node: usize, other: usize, ours: &Hello, denial: Denial) {
         self.heed(other, &denial.answer(ours));
         if let Denial::Stop(refused) = denial {

@@ -1,5 +1,4 @@
-//! Members that come and go: whom a node dials, where machines for new members come from, and the end of
-//! nodes that were removed.
+//! Membership changes: dialling members, starting new machines, and stopping removed nodes.
 //!
 //! A node dials the members that it knows, at the addresses that it knows. A node that learns that it was
 //! removed, from its own log or from a member that refuses it, marks its data directory and stops for good.
@@ -16,19 +15,19 @@ use crate::world::node::{Down, Node};
 use crate::world::queue::Event;
 
 impl Node {
-    /// Whether it has a machine, and may run on it again.
+    /// Returns true if the node has a machine and may run again.
     pub(super) fn is_present(&self) -> bool {
         !matches!(self.down, Down::Unborn | Down::Removed)
     }
 
-    /// What its process was told of the members last.
+    /// Returns the membership last reported to the process.
     fn membership(&self) -> Option<&Membership> {
         self.process.as_ref().map(|process| &process.membership)
     }
 }
 
 impl World {
-    /// Whether a node dials another.
+    /// Returns true if a node dials another.
     pub(super) fn dials(&self, node: usize, peer: usize) -> bool {
         self.nodes[node].expects_at(&self.nodes[peer]).is_some()
     }
@@ -100,7 +99,7 @@ impl World {
         }
     }
 
-    /// What a node that joins is told: the members and their addresses, its own included.
+    /// Returns the charter of a joining node: the members and their addresses, its own included.
     fn charter_of(&self, node: usize) -> Option<BTreeMap<NodeId, String>> {
         let id = self.nodes[node].id;
         let known = self.nodes.iter().filter_map(Node::membership);
@@ -109,7 +108,8 @@ impl World {
         telling.next().map(|known| known.members.clone())
     }
 
-    /// The configurations that may hold: the latest that is committed, and those behind it in any log.
+    /// Returns the configurations that may be in effect: the latest committed one, and later ones
+    /// in any log.
     pub(super) fn confs_in_effect(&self) -> Vec<&ConfState> {
         let (index, committed) = self.shadow.conf_committed();
         let mut confs = vec![committed];

@@ -1,8 +1,8 @@
 //! The world in one thread: nodes that run the production code, and everything outside of them.
 //!
-//! Simulated is only what lies outside the process: the network, the disk below the file seam, the
-//! clocks, the clients, and the shell's threads as an event heap over virtual time. `replica`, `raft`,
-//! `kv` and `wal` are the code that a server runs.
+//! The world simulates only what lies outside the process: the network, the disk below the file
+//! seam, the clocks, the clients, and the shell's threads as an event heap over virtual time.
+//! `replica`, `raft`, `kv` and `wal` are the code that a server runs.
 //!
 //! A run has two phases. In the *safety phase* faults strike, clients work, and every step is judged.
 //! In the *liveness phase* a random quorum is healed, the rest is frozen as failed, and progress is
@@ -15,14 +15,14 @@
 //! | `node`, `process` | disks, clocks, processes, and the disk thread |
 //! | `snapshots`, `transfers` | snapshots of nodes, written, sent and installed |
 //! | `network`, `peers`, `handshake` | packets, connections, and what nodes say when they meet |
-//! | `members` | whom a node dials while members come and go, and the end of removed nodes |
+//! | `members` | dialling during membership changes, and stopping removed nodes |
 //! | `founding` | nodes without data, and what they ask the others |
 //! | `astray` | nodes on the wrong data directory |
 //! | `operator` | the people who change the members |
 //! | `gateways` | connections of clients |
 //! | `nemesis` | faults, and their ends |
 //! | `phases`, `reign`, `order` | healing, and what must follow |
-//! | `watch` | what judges and people are shown |
+//! | `watch` | facts for the judges, and the trace |
 
 mod astray;
 mod founding;
@@ -61,7 +61,7 @@ use crate::world::queue::{Event, Queue};
 use crate::world::swarm::Swarm;
 use crate::world::transfers::Transfer;
 
-/// Everything.
+/// The whole state of a simulated run.
 struct World {
     options: RunOptions,
     swarm: Swarm,
@@ -75,7 +75,7 @@ struct World {
     transfers: Vec<Option<Transfer>>,
     operator: Operator,
     clients: Clients,
-    /// By client.
+    /// Indexed by client.
     connections: Vec<Connection>,
     history: History,
     shadow: Shadow,
@@ -84,7 +84,7 @@ struct World {
     trace: Vec<TraceEvent>,
     /// Faults that last, by number, until they are undone.
     faults: Vec<Option<Undo>>,
-    /// No new faults.
+    /// Set once fault injection has stopped.
     is_healing: bool,
     failure: Option<Failure>,
     // Kept so that a step does not allocate them anew.
@@ -131,8 +131,8 @@ fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     }
 }
 
-/// Whether points of `buggify` fire: asked from the depths of the production code, where the world
-/// is not at hand, so it has a tape of its own. The sites are disjoint.
+/// Decides which `buggify` points fire. Production code asks without access to the world, so this
+/// has its own tape. The two tapes use disjoint sites.
 #[derive(Debug, Default)]
 struct Decisions {
     tape: Option<Tape>,
@@ -209,7 +209,7 @@ impl World {
         }
     }
 
-    /// The whole run.
+    /// Runs all phases.
     fn live(&mut self) {
         self.begin();
         self.run_until(self.options.duration_us);
@@ -340,7 +340,7 @@ impl World {
         }
     }
 
-    /// Sums up.
+    /// Builds the run's report.
     fn finish(mut self, decisions: Decisions) -> RunReport {
         for _ in 0..decisions.fired {
             self.report.faults.add(FaultClass::Buggify);
@@ -350,7 +350,8 @@ impl World {
         self.report.operations = self.history.operations.len() as u64;
         self.report.changes = self.shadow.ledger().confs().count() as u64;
         if let Some(mut failure) = self.failure.take() {
-            // Not when it broke: the node that was stepped then was not in its place.
+            // The nodes are described only now, because the stepped node was out of its slot at the
+            // failure.
             failure.nodes = self.describe_nodes();
             self.report.failure = Some(failure);
         }

@@ -1,10 +1,10 @@
-//! The one who breaks things: every so often it looks at each class of faults that is on in this run,
-//! and the tape says whether it strikes, whom, and for how long.
+//! Fault injection. The nemesis periodically visits each enabled fault class. The tape decides
+//! whether a fault strikes, where, and for how long.
 //!
-//! Damage to what a disk holds durably is placed by an *atlas*: only so many nodes may have it that a
-//! quorum keeps every committed entry. In [`Profile::Ruin`] detectable damage strikes anybody; the
-//! demand is then that nodes stop and never lie. Damage is placed below the last sync but one: what
-//! a disk loses at the very end of the log, nobody can tell from a write that never arrived.
+//! An *atlas* limits damage to durable data, so that a quorum keeps every committed entry. In
+//! [`Profile::Ruin`], detectable damage may strike any node; nodes must then stop and never lie.
+//! Damage lies before the second-to-last sync, because a loss at the log's end looks like a write
+//! that never arrived.
 
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ use crate::world::operator::Request;
 use crate::world::queue::Event;
 use crate::world::swarm::NEMESIS_PERIOD_US;
 
-/// How a fault that lasts is ended.
+/// The action that ends a lasting fault.
 #[derive(Clone, Debug)]
 pub(super) enum Undo {
     /// These links get through again.
@@ -42,13 +42,13 @@ pub(super) enum Undo {
     Thaw(usize),
     /// A clock that has jumped is put right.
     Jump { node: usize, jump_ms: i64 },
-    /// No fault ends: a process of a storm is killed.
+    /// A delayed action: a process of a storm is killed.
     Kill(usize),
-    /// No fault ends: an operator asks for something.
+    /// A delayed action: an operator asks for something.
     Ask(FaultClass, Request),
     /// A node is started on its own data directory again.
     Mount(usize),
-    /// No fault ends: the power fails, be a process running or not.
+    /// A delayed action: the power fails, even if no process is running.
     Power(usize),
 }
 
@@ -317,7 +317,7 @@ impl World {
     }
 
     fn cut(&mut self, class: FaultClass, links: Vec<(usize, usize)>) {
-        // One cut on top of the other soon leaves nothing that could go wrong.
+        // Stacked cuts soon stop all progress, leaving nothing to test.
         if self.network.is_any_cut() && self.below(class, 4) < 3 {
             return;
         }
@@ -351,7 +351,7 @@ impl World {
                 0 => {
                     self.kill(node, Crash::Process);
                     if self.below(class, 2) == 0 {
-                        // Before the next process has made durable what this one has not.
+                        // The power fails before the next process syncs this one's unsynced writes.
                         let after_us = self.lasts_us(class, 1_000, 500_000);
                         self.undo_later(after_us, Undo::Power(node));
                     }
@@ -399,7 +399,7 @@ impl World {
         self.restart_later(node);
     }
 
-    /// What a failing power leaves of what was not synced.
+    /// Chooses which unsynced data survives a power failure.
     pub(super) fn power_failure(&mut self, node: usize) -> Crash {
         let site = Site::new(SiteKind::DiskFault, node);
         [Crash::LoseUnsynced, Crash::Torn][self.tape.below(site, 2) as usize]
@@ -432,7 +432,7 @@ impl World {
         }
     }
 
-    /// Whether this node may lose what its disk holds durably.
+    /// Returns true if this node may lose what its disk holds durably.
     pub(super) fn may_lose(&self, node: usize) -> bool {
         if self.swarm.churns {
             return self.is_survivable(Some(node), None);
@@ -562,7 +562,7 @@ impl World {
         }
         let jump_ms = [500, -500, 30_000, -30_000, 3_600_000, -3_600_000][self.below(class, 6)];
         self.nodes[node].clock.offset_ms += jump_ms;
-        // Somebody puts it right, sooner or later.
+        // The clock is corrected eventually.
         let mean_us = [1_000_000, 10_000_000, 60_000_000][self.below(class, 3)];
         let lasts_us = self.lasts_us(class, 100_000, mean_us);
         self.struck(class, &[node], || {
@@ -608,7 +608,8 @@ impl World {
         }
     }
 
-    /// The power of a machine fails. One on which no process runs loses what the last one did not sync.
+    /// Cuts a machine's power. If no process runs, the machine loses the last process's unsynced
+    /// writes.
     fn power_fails(&mut self, node: usize) {
         if self.is_healing {
             return;
@@ -646,7 +647,7 @@ impl World {
         }
     }
 
-    /// Ends everything that disturbs, except what disks have lost.
+    /// Ends all faults. Lost disk data stays lost.
     pub(super) fn heal(&mut self) {
         self.is_healing = true;
         if self.swarm.churns {
@@ -667,7 +668,7 @@ impl World {
             place.vfs.clear_faults();
             let life = place.life;
             if place.process.is_some() {
-                // What waited for the end of a pause, or for a disk that hung, need not wait longer.
+                // Resume the work that waited for a pause or a hung disk.
                 self.queue
                     .push(self.now_us, Event::DiskStart { node, life });
                 self.queue.push(self.now_us, Event::DiskEnd { node, life });

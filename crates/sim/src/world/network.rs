@@ -30,13 +30,13 @@ pub(super) struct Packet {
 pub(super) struct Link {
     /// How many faults cut it at present.
     pub(super) cuts: u32,
-    /// Everything waits until then.
+    /// Packets are held until this time.
     pub(super) clogged_until_us: u64,
     /// Added to each packet's time.
     pub(super) slow_us: u64,
     /// When the last packet arrives: later ones do not overtake it.
     pub(super) last_arrival_us: u64,
-    /// Raft's messages of some time ago.
+    /// Earlier Raft messages, kept for replay.
     pub(super) old: VecDeque<PeerMessage>,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct Pair {
     pub(super) epoch: u32,
 }
 
-/// See the module.
+/// The links and connections between all nodes.
 #[derive(Debug)]
 pub(super) struct Network {
     nodes: usize,
@@ -68,8 +68,8 @@ pub(super) struct Network {
     pairs: Vec<Pair>,
     packets: Vec<Option<Packet>>,
     free: Vec<u32>,
-    /// The most by which a link was ever slower than usual, or that a node has waited for its first answer about the
-    /// log's time.
+    /// The largest extra delay of any link, or the longest wait for a first answer about the log's
+    /// time.
     pub(super) slowest_us: u64,
 }
 
@@ -110,7 +110,7 @@ impl Network {
         (pair / self.nodes, pair % self.nodes)
     }
 
-    /// Whether anything gets through in this direction.
+    /// Returns true if the link is cut in this direction.
     pub(super) fn is_cut(&self, from: usize, to: usize) -> bool {
         self.links[self.link_index(from, to)].cuts > 0
     }
@@ -121,12 +121,12 @@ impl Network {
         arrivals.max().unwrap_or(0)
     }
 
-    /// Whether any link is cut.
+    /// Returns true if any link is cut.
     pub(super) fn is_any_cut(&self) -> bool {
         self.links.iter().any(|link| link.cuts > 0)
     }
 
-    /// Puts a packet under way; the number finds it again.
+    /// Stores a packet in flight and returns its number.
     pub(super) fn put(&mut self, packet: Packet) -> u32 {
         match self.free.pop() {
             Some(place) => {

@@ -29,7 +29,7 @@ const WALL_START_MS: u64 = 1_700_000_000_000;
 /// A node's clocks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Clock {
-    /// How much faster than true time it runs, in a million.
+    /// The drift from true time, in parts per million. Positive is faster.
     pub(super) drift_ppm: i64,
     /// How far the wall clock is off.
     pub(super) offset_ms: i64,
@@ -38,7 +38,7 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    /// What the clocks show at a true time.
+    /// Returns the clock readings at a true time.
     pub(super) fn at(&self, now_us: u64) -> Now {
         let rate = 1_000_000_i64 + self.drift_ppm;
         let mono_us = 1_000_000 + (now_us as i128 * rate as i128 / 1_000_000) as u64;
@@ -52,7 +52,7 @@ impl Clock {
         }
     }
 
-    /// How long a local duration takes in true time.
+    /// Converts a local duration to true time.
     pub(super) fn true_us(&self, local_us: u64) -> u64 {
         let rate = 1_000_000_i64 + self.drift_ppm;
         (local_us as i128 * 1_000_000 / rate as i128) as u64
@@ -76,7 +76,6 @@ pub(super) enum Down {
     Removed,
 }
 
-/// A node.
 pub(super) struct Node {
     pub(super) id: NodeId,
     pub(super) vfs: MemVfs,
@@ -85,9 +84,8 @@ pub(super) struct Node {
     /// Counts the runs of its process.
     pub(super) life: u32,
     pub(super) down: Down,
-    /// Where its peers reach it.
     pub(super) peer_addr: String,
-    /// What it was told when it joined: the members and their addresses. Nothing for first members.
+    /// The members and addresses that the node received when it joined. `None` for first members.
     pub(super) charter: Option<BTreeMap<NodeId, String>>,
     /// It has no data, and asks the others before it serves anybody.
     pub(super) asking: Option<Founding>,
@@ -100,21 +98,21 @@ pub(super) struct Node {
     pub(super) is_retired: bool,
     /// It runs on an old copy of its disk, and peers have seen this start of it.
     pub(super) rolled_back: Option<u64>,
-    /// Its disk has lost or changed what was durable: it is one of those that the atlas counts.
+    /// The disk has lost or changed durable data, so the atlas counts this node.
     pub(super) is_damaged: bool,
-    /// It stands still until then.
+    /// The process is paused until this time.
     pub(super) paused_until_us: u64,
     /// Nothing becomes durable until then.
     pub(super) hung_until_us: u64,
     /// Added to each disk operation.
     pub(super) slow_disk_us: u64,
-    /// The process ends after handing out so many more things.
+    /// The process crashes after this many more outputs.
     pub(super) crash_at_output: Option<u32>,
-    /// The power fails after so many disk operations when the next snapshot gets its name.
+    /// The power fails after this many disk operations when the next snapshot gets its name.
     pub(super) crash_in_snapshot: Option<u64>,
     /// The clients connected here, by the slot of their session.
     pub(super) sessions: Vec<Option<(ClientId, usize)>>,
-    /// What people were last told of its role and term.
+    /// The role and term last written to the trace.
     pub(super) shown_role: Option<(Role, Term)>,
     /// A copy of its disk as it was some time ago.
     pub(super) old_disk: Option<OldDisk>,
@@ -124,18 +122,18 @@ pub(super) struct Node {
 pub(super) struct Process {
     pub(super) replica: Replica,
     pub(super) output: Output,
-    /// Who belongs to the cluster, as the replica told last.
+    /// The membership that the replica last reported.
     pub(super) membership: Membership,
     pub(super) dir: DataDir,
     pub(super) known_peers: KnownPeers,
-    /// What it tells its peers of itself.
+    /// The run that the process announces to its peers.
     pub(super) run: PeerRun,
     pub(super) wal: Wal,
     pub(super) snapshots: Snapshots,
-    /// Handed over and not taken by the disk.
+    /// Writes that the disk has not started.
     pub(super) writes: VecDeque<Write>,
     pub(super) reads: Vec<ReadEntries>,
-    /// Taken by the disk; and whether they must be synced.
+    /// Writes that the disk has started, and whether they need a sync.
     pub(super) under_way: Option<UnderWay>,
     /// The disk was told to begin.
     pub(super) disk_scheduled: bool,
@@ -149,29 +147,29 @@ pub(super) struct Process {
     pub(super) is_to_prepare: bool,
     /// The local time of the next tick.
     pub(super) next_tick_us: u64,
-    /// When its next tick comes: one that was planned for another time does not count.
+    /// The time of the next tick. Ticks scheduled for other times are ignored.
     pub(super) tick_due_us: u64,
-    /// It serves no client before.
+    /// The process serves no client before this time.
     pub(super) serves_from_us: u64,
-    /// It was asked to stop, and ends at the latest then.
+    /// The deadline of a requested stop.
     pub(super) stops_at_us: Option<u64>,
     /// Its replica knows the log's time.
     pub(super) knows_time: bool,
 }
 
-/// What the disk is doing.
+/// The disk's current work.
 #[derive(Debug)]
 pub(super) struct UnderWay {
     pub(super) last: Option<raft::WriteId>,
     pub(super) sync: bool,
 }
 
-/// What a start found on the disk.
+/// The state recovered from disk at startup.
 pub(super) struct Found {
     pub(super) records: Vec<Record>,
-    /// What the snapshot ends with that it started from.
+    /// The last entry of the snapshot loaded at startup.
     pub(super) snapshot: Option<EntryId>,
-    /// The hash of the state that was in it.
+    /// The hash of that snapshot's state.
     pub(super) state: Option<(LogIndex, u64)>,
 }
 
@@ -180,7 +178,7 @@ pub(super) struct Found {
 pub(super) enum StartFailure {
     /// The disk failed: it may work at the next attempt.
     Disk(String),
-    /// What is on the disk is damaged, missing or of another node: it will not run on it.
+    /// The node refuses to run, because its data is damaged, missing or another node's.
     Refused(String),
 }
 
@@ -243,7 +241,7 @@ impl Node {
                 records.push(Record::base(GROUP, term, index, 0));
             }
             records.extend(group.state.clone().map(|state| Record::state(GROUP, state)));
-            // It may give less at once than it is asked for.
+            // A read may return fewer entries than requested.
             let mut next = group.first;
             while next <= group.last.1 {
                 let read = wal.read(GROUP, next, group.last.1, usize::MAX)?;
@@ -315,7 +313,8 @@ impl Node {
         })
     }
 
-    /// The id under which its process runs: another one than its own if it was started as something else.
+    /// Returns the id of the process. It differs from the node's id if the node was started under
+    /// another identity.
     fn process_id(&self) -> NodeId {
         let astray = self.astray.as_ref().filter(|_| self.charter.is_none());
         astray.map_or(self.id, |astray| astray.plan.node)
@@ -358,19 +357,19 @@ impl Node {
         }
     }
 
-    /// Whether it runs on an old copy of its disk and nobody can tell any more: it counts more starts than
-    /// its peers have seen.
+    /// Returns true if it runs on an old copy of its disk and nobody can tell any more: it counts
+    /// more starts than its peers have seen.
     pub(super) fn is_forgotten(&self) -> bool {
         let run = self.process.as_ref().map(|process| process.run.incarnation);
         self.rolled_back.is_some_and(|seen| run > Some(seen))
     }
 
-    /// Whether it runs and is not paused.
+    /// Returns true if it runs and is not paused.
     pub(super) fn is_awake(&self, now_us: u64) -> bool {
         self.process.is_some() && self.paused_until_us <= now_us
     }
 
-    /// Which client a session is.
+    /// Returns the client of a session.
     pub(super) fn client_of(&self, session: ClientId) -> Option<usize> {
         match self.sessions.get(session.slot()) {
             Some(&Some((id, client))) if id == session => Some(client),
@@ -378,7 +377,6 @@ impl Node {
         }
     }
 
-    /// Remembers which client a session is.
     pub(super) fn note_session(&mut self, session: ClientId, client: usize) {
         let slot = session.slot();
         if self.sessions.len() <= slot {
@@ -387,7 +385,6 @@ impl Node {
         self.sessions[slot] = Some((session, client));
     }
 
-    /// Forgets a session.
     pub(super) fn forget_session(&mut self, session: ClientId) {
         if let Some(place) = self.sessions.get_mut(session.slot())
             && place.is_some_and(|(id, _)| id == session)
@@ -397,7 +394,7 @@ impl Node {
     }
 }
 
-/// Where one of the first members is reached.
+/// Returns the peer address of a first member.
 pub(super) fn first_address(id: NodeId) -> String {
     format!("127.0.0.1:{}", 8000 + id.0)
 }

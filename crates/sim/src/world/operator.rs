@@ -1,9 +1,9 @@
 //! The people who change the members: they add, promote, demote, remove and replace nodes and move the
 //! leadership, by the commands that a server has for it, at whichever node believes that it leads.
 //!
-//! They ask for anything, sensible or not; refusing is the product's to do. Only one thing they do not ask
-//! for, the atlas' rule for disks: what is lost for good stays a minority of every configuration that may
-//! hold, also when all that was asked for comes about.
+//! Operators send any request, sensible or not, and the product must refuse the bad ones. They obey
+//! only the atlas's rule: permanently lost nodes stay a minority of every possible configuration,
+//! even if all requests succeed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,12 @@ use crate::world::World;
 use crate::world::nemesis::Undo;
 use crate::world::node::Down;
 
-/// What the operators have asked for.
+/// The operators' requests.
 #[derive(Debug, Default)]
 pub(super) struct Operator {
     /// Not answered yet.
     asked: Vec<Asked>,
-    /// How often each node was asked to be made no voter, without its being known that nothing came of it.
+    /// For each node, the number of requests to remove its vote that are not known to have failed.
     leaving: BTreeMap<NodeId, u32>,
     /// Machines that were offered: each has an address of its own.
     machines: u64,
@@ -45,23 +45,23 @@ pub(super) enum Request {
         peer_addr: Option<String>,
         /// It gets no vote for now.
         is_learner: bool,
-        /// In whose place it comes.
+        /// The member that it replaces.
         replaces: Option<NodeId>,
-        /// The id that it is to have, if not the next one.
+        /// The requested id, if not the next free one.
         id: Option<NodeId>,
     },
-    /// A learner is to vote.
+    /// Promotes a learner.
     Promote(NodeId),
-    /// A voter is to be a learner, even if then no failure can be borne.
+    /// Demotes a voter. The flag forces this even if the cluster then tolerates no failure.
     Demote(NodeId, bool),
-    /// A member is to go, even if then no failure can be borne.
+    /// Removes a member. The flag forces this even if the cluster then tolerates no failure.
     Remove(NodeId, bool),
-    /// Another is to lead.
+    /// Transfers leadership.
     Transfer(NodeId),
 }
 
 impl Request {
-    /// Whose vote it takes.
+    /// Returns the node that loses its vote.
     fn leaver(&self) -> Option<NodeId> {
         match *self {
             Request::Demote(id, _) | Request::Remove(id, _) => Some(id),
@@ -81,7 +81,7 @@ impl Request {
             } => {
                 let own = || format!("127.0.0.1:{}", 9_000 + machine);
                 let address = peer_addr.clone().unwrap_or_else(own);
-                // Every other machine asks for itself, and says what its program knows.
+                // Every second machine asks to join by itself, and reports its feature level.
                 let joins = (machine.is_multiple_of(2) || replaces.is_some()) && id.is_none();
                 let mut words = match joins {
                     true => format!("JOIN {address} {machine:x}"),
@@ -126,7 +126,7 @@ fn encode(words: &[String]) -> Vec<u8> {
 }
 
 impl Operator {
-    /// Whether this session of a node is one of the operators'.
+    /// Returns true if this session of a node is one of the operators'.
     pub(super) fn has(&self, node: usize, session: ClientId) -> bool {
         let mut asked = self.asked.iter();
         asked.any(|it| (it.node, it.session) == (node, session))
@@ -138,7 +138,7 @@ impl Operator {
 }
 
 impl World {
-    /// The operators do something.
+    /// Performs an operator action of this class.
     pub(super) fn operate(&mut self, class: FaultClass) {
         use FaultClass as F;
         let Some(leader) = self.pick_leader(class) else {
@@ -166,13 +166,13 @@ impl World {
             F::IslandAsked => self.ask_island(leader),
             F::DeadPromoted => self.promote_dead(leader),
             F::RemovedReturns => self.restart_removed(leader),
-            // Placed where one begins.
+            // Injected when a joint configuration begins.
             F::KilledInJoint => {}
             _ => self.ask_for(class, class, leader),
         }
     }
 
-    /// One who believes that it leads.
+    /// Picks a node that believes it leads.
     fn pick_leader(&mut self, class: FaultClass) -> Option<usize> {
         let leads = |&node: &usize| {
             let process = self.nodes[node].process.as_ref();
@@ -230,7 +230,7 @@ impl World {
         }
     }
 
-    /// Sends a command to a node, unless it could make what is lost for good a majority.
+    /// Sends a command to a node, unless it could make permanently lost nodes a majority.
     fn ask(&mut self, class: FaultClass, node: usize, request: Request) {
         let leaver = request.leaver();
         if !self.is_survivable(None, leaver) {
@@ -247,7 +247,7 @@ impl World {
             None => (self.swarm.places - self.swarm.nodes) / 2,
             Some(_) => 0,
         };
-        // An id that was used before needs no place: it is to be refused.
+        // A reused id needs no slot, because the leader must refuse it.
         let needs_place = matches!(request, Request::Add { id: None, .. });
         if needs_place && process.membership.ids_used_below as usize + kept > self.swarm.places {
             return;
@@ -309,15 +309,15 @@ impl World {
         }
     }
 
-    /// A process has ended: nobody knows what became of what was asked of it.
+    /// Forgets the requests to a process that has ended. Their outcome is unknown.
     pub(super) fn forget_asked(&mut self, node: usize) {
         let life = self.nodes[node].life;
         let is_over = |it: &Asked| it.node == node && it.life != life;
         self.operator.asked.retain(|it| !is_over(it));
     }
 
-    /// Whether what is lost for good stays a minority of every configuration that may hold, if this node's
-    /// disk is lost as well, or this voter loses its vote.
+    /// Returns true if permanently lost nodes stay a minority of every possible configuration, even
+    /// after this disk or this vote is lost.
     pub(super) fn is_survivable(&self, lost: Option<usize>, leaver: Option<NodeId>) -> bool {
         if lost.is_some() && self.missing_founder().is_some() {
             // Founders wait for each other, and this one would never answer again.
@@ -380,7 +380,7 @@ impl World {
         self.undo_later(wait_us, Undo::Ask(class, request));
     }
 
-    /// What was to be asked later is asked now, of whoever leads now.
+    /// Sends a delayed request to the current leader.
     pub(super) fn ask_now(&mut self, class: FaultClass, request: Request) {
         if self.is_healing {
             return;
@@ -413,7 +413,7 @@ impl World {
         }
     }
 
-    /// A learner dies, and is to be promoted nevertheless: at once, and when its silence is noticed.
+    /// Kills a learner and requests its promotion twice: at once, and after its silence is noticed.
     fn promote_dead(&mut self, leader: usize) {
         let class = FaultClass::DeadPromoted;
         let Some(process) = &self.nodes[leader].process else {
@@ -435,8 +435,8 @@ impl World {
         }
     }
 
-    /// A node that stopped because it was removed is started again: it must refuse. Or another is to be
-    /// added under its id: the leader must refuse.
+    /// Restarts a removed node, which must refuse to run. Or adds a node under its id, which the
+    /// leader must refuse.
     fn restart_removed(&mut self, leader: usize) {
         let class = FaultClass::RemovedReturns;
         let is_removed = |&node: &usize| self.nodes[node].down == Down::Removed;

@@ -1,5 +1,5 @@
-//! After the healing, members that come and go must come to rest: changes that were begun are finished or
-//! given up, joint configurations are left, learners catch up, and whoever was removed stops.
+//! After the healing, the membership must settle: changes that were begun are finished or given up,
+//! joint configurations are left, learners catch up, and removed nodes stop.
 
 use std::collections::BTreeSet;
 
@@ -9,12 +9,11 @@ use crate::tape::{Site, SiteKind};
 use crate::world::World;
 use crate::world::node::Down;
 
-/// How often patience is renewed while something still moves.
+/// The maximum number of deadline extensions while there is progress.
 const ROUNDS: usize = 300;
 
 impl World {
-    /// Of the nodes whose disks are whole, those that stay: at random, but a quorum of every configuration
-    /// that may hold.
+    /// Picks random nodes with intact disks that form a quorum of every possible configuration.
     pub(super) fn choose_members(&mut self, mut whole: Vec<usize>) -> Vec<usize> {
         let site = Site::new(SiteKind::Liveness, 1);
         for _ in 0..self.tape.below(site, whole.len().max(1) as u64) {
@@ -33,8 +32,8 @@ impl World {
         whole
     }
 
-    /// Whether those that stay are no quorum any more. Until a leader notices that the others are silent, they
-    /// count as there, and may be given a vote that they were to have.
+    /// Returns true if the healed nodes no longer form a quorum. A leader may still promote a
+    /// frozen node until it notices that node's silence.
     pub(super) fn is_outgrown(&mut self, core: &[usize]) -> bool {
         self.wait_for(self.swarm.election_timeout_max_us(), |_| false);
         let stays = |id: raft::NodeId| core.contains(&(id.0 as usize - 1));
@@ -42,14 +41,14 @@ impl World {
         self.failure.is_none() && !confs.all(|conf| is_quorum(conf, stays))
     }
 
-    /// New members get their machines, or never.
+    /// Gives new members their last chance to get a machine.
     pub(super) fn bear_the_last(&mut self) {
         let site = Site::new(SiteKind::Liveness, 2);
         let is_born = self.tape.below(site, 2) == 0;
         self.bear(|_| is_born);
     }
 
-    /// Those of the healed nodes that are members.
+    /// Returns the healed nodes that are members.
     pub(super) fn members_of(&self, healed: &[usize]) -> Vec<usize> {
         let (_, conf) = self.shadow.conf_committed();
         let is_member = |node: &usize| conf.contains(self.nodes[*node].id);
@@ -58,10 +57,10 @@ impl World {
 
     /// Waits until the members have come to rest. Returns those that run.
     ///
-    /// Where a point has leaders resign all the time, each new one is handed all over again what gateways
-    /// wait for, and a follower that the quorum needs and that another point sends entries in fours may
-    /// never catch up with a log that grows. If it was still sent entries at the end, that is no verdict,
-    /// and nothing is returned.
+    /// A `buggify` point may make leaders resign constantly, so gateways keep resending and the log
+    /// grows. If another point limits appends to four entries, a follower needed for the quorum may
+    /// never catch up. If it was still receiving entries at the end, there is no verdict and
+    /// nothing is returned.
     pub(super) fn demand_order(
         &mut self,
         patience_us: u64,
@@ -104,7 +103,7 @@ impl World {
         Some(self.members_of(healed))
     }
 
-    /// A number that rises while something comes about.
+    /// Returns a counter that rises with progress.
     fn moved(&self, healed: &[usize]) -> u64 {
         let nodes = healed.iter();
         let nodes = nodes.filter_map(|&node| self.nodes[node].process.as_ref());
@@ -117,7 +116,7 @@ impl World {
         known.sum::<u64>() + self.snapshot_bytes_arrived() + stopped.count() as u64
     }
 
-    /// What keeps the members from rest.
+    /// Returns the reason why the membership has not settled.
     fn missing_order(&self, healed: &[usize]) -> Option<String> {
         let (index, conf) = self.shadow.conf_committed();
         if conf.is_joint() {
@@ -134,7 +133,7 @@ impl World {
                 return Some(format!("n{} has {has}", node + 1));
             }
         }
-        // One that knows none of those who are left cannot learn that it is none of them.
+        // A node that knows no remaining member cannot learn of its removal.
         let knows_any = |node: usize| members.iter().any(|&member| self.dials(node, member));
         let stranger = healed.iter().copied().find(|&node| {
             let runs = self.nodes[node].process.is_some() && self.nodes[node].down == Down::No;

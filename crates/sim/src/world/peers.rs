@@ -1,4 +1,4 @@
-//! Nodes among each other: connecting, and packets.
+//! Connects nodes and delivers their packets.
 
 use raft::{Message, NodeId};
 use replica::{Disconnect, PeerMessage};
@@ -17,7 +17,7 @@ const CONNECT_PERIOD_US: u64 = 100_000;
 /// How long a node waits in silence before it gives a connection up.
 const LOST_AFTER_US: u64 = 3_000_000;
 
-/// What becomes of a packet.
+/// The network's treatment of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     Arrives,
@@ -74,7 +74,7 @@ impl World {
                 self.looked_for(peer, &hello);
             }
         }
-        // Whoever dials a node whose process is gone is refused.
+        // Dialling a node without a process is refused.
         for (node, peer) in [(one, other), (other, one)] {
             let is_refused = self.nodes[peer].process.is_none();
             let is_told = is_refused && self.dials(node, peer);
@@ -86,13 +86,13 @@ impl World {
         }
     }
 
-    /// A connection ends. Whoever lives learns of it: soon if the other's answer gets through, after
-    /// a long silence if not.
+    /// Ends a connection. A running node notices soon if its peer's answer gets through, or
+    /// otherwise after a timeout.
     pub(super) fn break_connection(&mut self, one: usize, other: usize, reason: Disconnect) {
         self.break_connection_with(one, other, [reason, reason]);
     }
 
-    /// The same; each end sees another reason.
+    /// Ends a connection, with a separate reason for each end.
     pub(super) fn break_connection_with(
         &mut self,
         one: usize,
@@ -254,7 +254,8 @@ impl World {
         });
     }
 
-    /// A node that does not know the log's time takes it over as exactly as the answer was quick.
+    /// A node that lacks the log's time adopts it from an answer. The answer's delay bounds the
+    /// error.
     fn note_first_clocks(&mut self, node: usize, message: &PeerMessage) {
         let place = &self.nodes[node];
         let is_first = place.process.as_ref().is_some_and(|it| !it.knows_time);

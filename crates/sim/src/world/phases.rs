@@ -1,5 +1,5 @@
-//! The end of a run: a random quorum is healed, the rest is frozen as failed, and everything that was
-//! promised must come about. If it does not, what is missing is named.
+//! The end of a run: a random quorum is healed, the rest is frozen as failed, and the cluster must
+//! make the promised progress. A failure names the unmet condition.
 
 use buggify::Point;
 use replica::Replica;
@@ -19,19 +19,19 @@ use crate::world::watch::operation_text;
 /// How long operations of clients may take to end once nothing is wrong, beside their own timeouts.
 const SETTLE_US: u64 = 20_000_000;
 
-/// How far the search for an order of the operations on a key goes; beyond it, it is given up and
+/// The step limit of the linearizability search for one key. Longer searches are abandoned and
 /// counted.
 const SEARCH_STEPS_MAX: u64 = 60_000;
 
-/// How often patience is renewed while a node catches up. Each time, something must have arrived; a
-/// point that withholds the hint of a rejection and one that sends entries in fours make thousands of
-/// messages of it.
+/// The maximum number of deadline extensions while a node catches up. Each requires progress.
+/// Catching up takes thousands of messages if points withhold rejection hints and limit appends to
+/// four entries.
 const CATCH_UP_ROUNDS: usize = 300;
 
-/// What a segment begins with: header and carry.
+/// Bytes at the start of a segment: header and carry.
 const SEGMENT_BEGIN_BYTES: u64 = 1024;
 
-/// How often the world looks whether what it waits for has come.
+/// The polling interval for an awaited condition.
 const LOOK_US: u64 = 20_000;
 
 impl World {
@@ -76,8 +76,9 @@ impl World {
         };
         self.demand_equality(patience_us, &core);
         self.demand(patience_us, |world| world.missing_calm(&core));
-        // A gateway's patience is at most sixteen of the longest election timeouts, or eight seconds. Until
-        // what it could not get into the log is there, it may still believe that a disk is full.
+        // A gateway's patience is at most sixteen of the longest election timeouts, or eight
+        // seconds. Until its refused batches reach the log, it may still believe that a disk is
+        // full.
         let resend_us = 16 * self.swarm.election_timeout_max_us() + SETTLE_US;
         self.demand(resend_us, |world| world.missing_quiet(&core));
         self.demand_equality(patience_us, &core);
@@ -145,8 +146,8 @@ impl World {
         whole
     }
 
-    /// All may look well while packets from before the healing are still late: a leader that hears
-    /// nothing meanwhile steps down for it, and whoever asks right then is refused rightly.
+    /// Waits for packets delayed before the healing. Until they arrive, a leader may hear nothing
+    /// and step down, and requests may rightly be refused.
     fn wait_out_old_packets(&mut self) {
         let late_us = self.network.last_arrival_us().saturating_sub(self.now_us);
         self.wait_for(late_us + 2 * self.swarm.election_timeout_max_us(), |_| {
@@ -154,8 +155,8 @@ impl World {
         });
     }
 
-    /// Whatever was asked now that all is well had to be served: writes, too. Not where points make
-    /// leaders restless or refuse writes.
+    /// Checks that all requests after the healing were served, including writes. Does not apply if
+    /// points make leaders resign or refuse writes.
     fn demand_service(&mut self) {
         let may_refuse = self.swarm.points.contains(&Point::ForwardRefusedFull);
         if let Some(operation) = self.clients.final_failure(&self.history)
@@ -171,8 +172,8 @@ impl World {
         }
     }
 
-    /// Logs are cut behind snapshots: a disk holds no more of the log than what was configured makes
-    /// necessary. Not where a point begins segments without need, nor where a snapshot has just failed.
+    /// Checks that compaction keeps each log within its configured size. Does not apply if a point
+    /// starts segments early, or if a snapshot has just failed.
     fn demand_room(&mut self, core: &[usize]) {
         if self.swarm.points.contains(&Point::SegmentFullEarly) || self.failure.is_some() {
             return;
@@ -219,7 +220,7 @@ impl World {
         });
     }
 
-    /// Waits until nothing is missing, and fails the run if something still is after so long.
+    /// Waits until a condition holds. Fails the run after `patience_us`.
     pub(super) fn demand(&mut self, patience_us: u64, missing: impl Fn(&World) -> Option<String>) {
         self.wait_for(patience_us, |world| missing(world).is_none());
         if self.failure.is_none()
@@ -232,10 +233,11 @@ impl World {
         }
     }
 
-    /// Waits until the nodes have applied the same. Many entries may be missing, a link slow, and a
-    /// point may have them sent one by one: as long as they come, there is patience.
+    /// Waits until the nodes have applied the same entries. Many entries may be missing, a link
+    /// slow, and a point may have them sent one by one. So the deadline is extended while entries
+    /// arrive.
     pub(super) fn demand_equality(&mut self, patience_us: u64, core: &[usize]) {
-        // What a follower holds already moves nothing but the leader's knowledge of it.
+        // Entries that a follower already holds advance only the leader's view of it.
         let arrived = |world: &World| -> u64 {
             let nodes = core
                 .iter()
@@ -321,7 +323,7 @@ impl World {
         None
     }
 
-    /// What still waits on a node, although nobody waits for it.
+    /// Describes work still pending on a node although no client waits for it.
     fn missing_quiet(&self, core: &[usize]) -> Option<String> {
         let processes = core
             .iter()

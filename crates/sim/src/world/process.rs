@@ -1,4 +1,4 @@
-//! What a node's process does: starts, ticks, ends turns, uses its disk, dies.
+//! The life of a node's process: start, ticks, turns, disk work and death.
 //!
 //! The reactor and the disk thread of the server are two chains of events here. The disk takes all
 //! writes that wait at once (group commit), works for a while, and reports; a crash in between finds
@@ -16,7 +16,7 @@ use crate::world::World;
 use crate::world::node::{Down, Found, GROUP, Process, StartFailure, UnderWay};
 use crate::world::queue::Event;
 
-/// As many ticks as the server makes up for at once when it was late.
+/// The most missed ticks that one turn makes up for, as on the server.
 const TICKS_PER_TURN_MAX: u64 = 2;
 
 /// How long a node that was asked to stop may take.
@@ -26,7 +26,7 @@ const STOP_TIMEOUT_US: u64 = 2_000_000;
 const SPACE_POLL_US: u64 = 250_000;
 
 impl World {
-    /// The process of a node, if this life of it still lasts.
+    /// Returns the node's process if it is still in this life.
     pub(super) fn process(&mut self, node: usize, life: u32) -> Option<&mut Process> {
         let node = &mut self.nodes[node];
         if node.life == life {
@@ -36,7 +36,7 @@ impl World {
         }
     }
 
-    /// Gives a running process an input, and sees to it that it ends a turn.
+    /// Gives a running process an input and schedules the end of its turn.
     pub(super) fn input(&mut self, node: usize, act: impl FnOnce(&mut Replica, replica::Now)) {
         let now = self.nodes[node].clock.at(self.now_us);
         let Some(process) = &mut self.nodes[node].process else {
@@ -84,8 +84,8 @@ impl World {
         place.sessions.clear();
         match place.start(&self.swarm, now_us, &mut self.tape) {
             Ok(_) if place.is_forgotten() => {
-                // Started so often on an old copy, and met by nobody, that it seems to be a later run.
-                // The promise does not cover that.
+                // The node restarted on an old copy so often, unseen by peers, that it looks like a
+                // later run. The guarantee does not cover this.
                 place.process = None;
                 place.vfs.crash(Crash::Process);
                 place.down = Down::Refused;
@@ -141,8 +141,8 @@ impl World {
         }
     }
 
-    /// A node does not run on what its disk holds. That is right if the disk was damaged, and a bug if
-    /// not.
+    /// Handles a node's refusal to run on its data. That is right if the disk was damaged, and a
+    /// bug if not.
     pub(super) fn refused(&mut self, node: usize, text: String) {
         let place = &mut self.nodes[node];
         place.down = Down::Refused;
@@ -247,7 +247,7 @@ impl World {
         }
     }
 
-    /// Ends a turn of a node: what it wants done is done.
+    /// Ends a node's turn and carries out its outputs.
     fn turn(&mut self, node: usize) {
         let now = self.nodes[node].clock.at(self.now_us);
         let Some(process) = &mut self.nodes[node].process else {
@@ -285,7 +285,7 @@ impl World {
         }
     }
 
-    /// The replica said that it cannot go on. Only a node whose disk lost its word may say so.
+    /// Handles a replica's fatal error. This is legitimate only if its disk lost durable data.
     fn gave_up(&mut self, node: usize, reason: &str) {
         self.crash(node, Crash::Process, reason);
         self.refused(node, reason.to_owned());
@@ -389,7 +389,7 @@ impl World {
         self.queue.push(at_us, Event::DiskStart { node, life });
     }
 
-    /// The disk takes all that waits.
+    /// Starts all pending writes.
     pub(super) fn disk_starts(&mut self, node: usize, life: u32) {
         let resumes_us = self.nodes[node]
             .hung_until_us
@@ -424,7 +424,7 @@ impl World {
             .push(self.now_us + takes_us, Event::DiskEnd { node, life });
     }
 
-    /// The disk has done what it took.
+    /// Completes the disk's current work.
     pub(super) fn disk_ends(&mut self, node: usize, life: u32) {
         let resumes_us = self.nodes[node]
             .hung_until_us
@@ -499,7 +499,7 @@ impl World {
         Ok(())
     }
 
-    /// Makes room for what comes, and says when there is none.
+    /// Prepares space for future writes, and reports a full disk.
     fn prepare(&mut self, node: usize, life: u32) -> Result<(), WalError> {
         let Some(process) = self.process(node, life) else {
             return Ok(());
@@ -596,8 +596,8 @@ impl World {
     }
 }
 
-/// Appends what waits, as far as there is space. Returns whether something is held back for lack of
-/// it.
+/// Appends pending writes while there is space. Returns true if any are held back for lack of
+/// space.
 fn append_all(
     process: &mut Process,
     last: &mut Option<WriteId>,

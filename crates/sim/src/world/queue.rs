@@ -1,4 +1,4 @@
-//! The event heap: what will happen, and when.
+//! The heap of scheduled events.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -6,10 +6,10 @@ use std::collections::BinaryHeap;
 use raft::SendSnapshot;
 use replica::{Disconnect, Witness};
 
-/// Something that will happen. Nodes and clients are indices from 0.
+/// A scheduled event. Nodes and clients are indices from 0.
 ///
-/// A `life` numbers the runs of a node's process, an `epoch` those of a connection: what was meant for
-/// one that is gone finds another number and does nothing.
+/// A `life` numbers the runs of a node's process, an `epoch` those of a connection. An event with
+/// an outdated number is ignored.
 #[derive(Debug)]
 pub(super) enum Event {
     /// A node's timer.
@@ -18,9 +18,9 @@ pub(super) enum Event {
     Turn { node: usize, life: u32 },
     /// A packet arrives. The number finds it in the network.
     Arrive { packet: u32 },
-    /// A node's disk takes what waits.
+    /// A node's disk starts its pending writes.
     DiskStart { node: usize, life: u32 },
-    /// A node's disk has done what it took.
+    /// A node's disk completes its current work.
     DiskEnd { node: usize, life: u32 },
     /// A node's snapshot thread does the next step.
     Snapshot { node: usize, life: u32 },
@@ -32,7 +32,7 @@ pub(super) enum Event {
     },
     /// A transfer of a snapshot takes its next step.
     Transfer { transfer: u32 },
-    /// A node without data looks what to do.
+    /// A node without data polls for its next action.
     Ask { node: usize, life: u32 },
     /// A question of a node without data arrives at a peer address.
     Question {
@@ -57,7 +57,7 @@ pub(super) enum Event {
     Undo { fault: u32 },
     /// A client's connection request arrives at its gateway.
     ClientConnect { client: usize, epoch: u32 },
-    /// A client learns that its connection stands.
+    /// A client learns that its connection is established.
     ClientUp { client: usize, epoch: u32 },
     /// Bytes of a client arrive at its gateway.
     ClientBytes {
@@ -120,7 +120,7 @@ impl PartialEq for Scheduled {
 
 impl Eq for Scheduled {}
 
-/// See the module.
+/// Scheduled events, ordered by time.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     heap: BinaryHeap<Reverse<Scheduled>>,

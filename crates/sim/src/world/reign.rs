@@ -1,5 +1,5 @@
-//! Leaders when all is well: nobody deposes them without need, and whoever has got ahead of them finds its
-//! way back.
+//! Checks of a healthy cluster: leaders are not deposed needlessly, and a node with a higher term
+//! rejoins.
 
 use buggify::Point;
 use raft::{NodeId, Term, TimeoutNow};
@@ -10,8 +10,8 @@ use crate::judges::shadow::is_quorum;
 use crate::world::World;
 
 impl World {
-    /// Whether leaders stay unless something is wrong: no point has leaders resign or nodes stand, and
-    /// delays are much shorter than an election timeout.
+    /// Returns true if leaders stay unless something is wrong: no point has leaders resign or nodes
+    /// campaign, and delays are much shorter than an election timeout.
     pub(super) fn leaders_stay(&self) -> bool {
         let restless = [Point::ResignUnasked, Point::CampaignUnasked];
         let is_restless = restless
@@ -48,7 +48,7 @@ impl World {
         }
     }
 
-    /// Who leads in which term, and one who follows. Nothing if a property broke.
+    /// Returns the leader, its term and one follower, or `None` if a property broke.
     fn reign(&self, core: &[usize]) -> Option<(NodeId, Term, usize)> {
         let view = self.views(core).ok()?[0];
         let leader = view.leader.filter(|_| self.failure.is_none())?;
@@ -61,9 +61,9 @@ impl World {
         Some((leader, view.term, follower))
     }
 
-    /// A node stands because it was told to, and nobody hears it: it has got ahead of the leader's term.
-    /// As votes are ignored under a live leader, it must learn of the leader, and the leader of it, by
-    /// other means (etcd pull request 5468).
+    /// Makes an isolated node campaign, so that its term passes the leader's. As votes are ignored
+    /// under a live leader, it must learn of the leader, and the leader of it, by other means (etcd
+    /// pull request 5468).
     pub(super) fn demand_rejoin(&mut self, patience_us: u64, core: &[usize]) {
         let Some((leader, term, node)) = self.reign(core) else {
             return;

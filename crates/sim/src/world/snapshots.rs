@@ -1,4 +1,4 @@
-//! A node's snapshots: what its snapshot thread does, as a chain of events.
+//! A node's snapshot thread, simulated as a chain of events.
 //!
 //! A snapshot is written in steps: the file is begun, each block is added, the file is made durable
 //! under its name. Anything may happen between two steps, and the power may fail within one.
@@ -17,7 +17,7 @@ use crate::world::World;
 use crate::world::node::{CLUSTER, DATA_DIR, GROUP, StartFailure};
 use crate::world::queue::Event;
 
-/// What a process keeps of its snapshots.
+/// The snapshot state of a process.
 pub(super) struct Snapshots {
     pub(super) directory: Directory,
     pub(super) checked: CheckedFiles,
@@ -32,16 +32,15 @@ struct Writing {
     writer: Option<Writer>,
 }
 
-/// What a start found.
+/// The snapshots found at startup.
 pub(super) struct Opened {
     pub(super) snapshots: Snapshots,
     pub(super) loaded: Option<LoadedSnapshot>,
 }
 
 impl Snapshots {
-    /// Opens a node's snapshots, and loads the one that it starts from, if its log, which begins behind
-    /// `base` (term and index), goes on there. On a disk that was never damaged, none is passed over.
-    /// The log ends with entry `log_last`.
+    /// Opens a node's snapshots and loads one that the log continues. The log begins after `base`
+    /// (term and index) and ends at `log_last`. No snapshot is skipped on an undamaged disk.
     pub(super) fn open(
         vfs: std::sync::Arc<dyn Vfs>,
         is_damaged: bool,
@@ -208,7 +207,7 @@ impl World {
         });
     }
 
-    /// The state of the node was written to a snapshot, or taken from one: what it replaces goes.
+    /// Removes the snapshots that a newly written or loaded one replaces.
     pub(super) fn remove_replaced_snapshots(&mut self, node: usize, by: EntryId) {
         let Some(process) = &self.nodes[node].process else {
             return;
@@ -223,13 +222,13 @@ impl World {
             term: by.term.0,
             index: by.index.0,
         };
-        // What cannot be removed now is removed with the next.
+        // A failed removal is retried with the next snapshot.
         if directory.remove_replaced(by).is_err() {
             self.crashed_in_file(node);
         }
     }
 
-    /// Whether the power failed while a file of a snapshot was worked on: the process is gone then.
+    /// Returns true if a power failure ended the process during work on a snapshot file.
     pub(super) fn crashed_in_file(&mut self, node: usize) -> bool {
         if self.nodes[node].vfs.halted_in().is_none() {
             return false;

@@ -14,27 +14,27 @@ use crate::world::peers::Fate;
 pub(super) struct Swarm {
     /// The first members.
     pub(super) nodes: usize,
-    /// Whether members come and go.
+    /// True if members come and go.
     pub(super) churns: bool,
     /// The first members found the cluster by asking each other. Else it is there from the beginning.
     pub(super) founds: bool,
-    /// How many nodes there may be in the end, one after the other.
+    /// The maximum number of nodes over the whole run.
     pub(super) places: usize,
     /// The chance, in a million for each round of the nemesis, that a new member's machine is started.
     pub(super) birth_ppm: u64,
     /// How long a packet travels at least.
     pub(super) latency_us: u64,
-    /// The mean of what is added to it.
+    /// The mean extra packet delay.
     pub(super) jitter_us: u64,
-    /// Whether Raft's messages may overtake each other.
+    /// True if Raft's messages may overtake each other.
     pub(super) reorders: bool,
-    /// What may become of a packet, and how often in a million.
+    /// Possible packet fates, with their rates per million.
     pub(super) fates: Vec<(Fate, FaultClass, u64)>,
     /// How long a client's bytes travel.
     pub(super) client_latency_us: u64,
     /// How long a sync takes at least.
     pub(super) disk_us: u64,
-    /// The mean of what is added to it.
+    /// The mean extra sync time.
     pub(super) disk_jitter_us: u64,
     /// How long a node gathers inputs before it ends a turn.
     pub(super) turn_us: u64,
@@ -61,7 +61,7 @@ pub(super) struct Swarm {
     pub(super) points: Vec<Point>,
 }
 
-/// The most nodes there are.
+/// The maximum number of nodes in a run.
 const PLACES_MAX: usize = 12;
 
 /// How often the nemesis looks for something to break.
@@ -131,7 +131,7 @@ impl Swarm {
                 swarm.rates[index] = 1_000_000_u64.checked_div(rounds).unwrap_or(0);
                 swarm.rates[index] *= u64::from(churns);
             } else if profile.allows(class) {
-                // One in so many rounds of the nemesis; 0 is never.
+                // One in this many rounds of the nemesis; 0 is never.
                 let rounds = gap * pick(64 + index, &[0, 0, 0, 10, 30, 100, 300]);
                 swarm.rates[index] = 1_000_000_u64.checked_div(rounds).unwrap_or(0);
             }
@@ -178,7 +178,7 @@ impl Swarm {
         swarm
     }
 
-    /// Whether faults of a class are on in this run.
+    /// Returns true if faults of a class are on in this run.
     pub(super) fn is_on(&self, class: FaultClass) -> bool {
         self.rates[class as usize] > 0
     }

@@ -1,9 +1,9 @@
 //! Snapshots on their way to followers that are too far behind, as chains of events.
 //!
-//! A transfer has a connection of its own. It offers a file, sends it piece by piece from where the
-//! receiver stands, and ends when the receiver has loaded, kept and installed it. A cut, the end of a
-//! process or a fault breaks it at any step; the next one goes on where it stood. Which file is sent and
-//! what the receiver makes of it is decided by `snapshot`, as on a server.
+//! A transfer has a connection of its own. It offers a file, sends it piece by piece from the
+//! receiver's offset, and ends when the receiver has loaded, kept and installed it. A cut, the end
+//! of a process or a fault breaks it at any step; the next one resumes there. The `snapshot` crate
+//! chooses the file and the receiver's answer, as on a server.
 
 use raft::{EntryId, LogIndex, NodeId, SendSnapshot, Term};
 use replica::{LoadedSnapshot, SnapshotLoader};
@@ -41,7 +41,7 @@ enum Stage {
     Sending(Box<Receiver>),
     /// All pieces have arrived: the receiver loads the file.
     Whole(Received),
-    /// The receiver puts the state of the file in the place of its own.
+    /// The receiver replaces its state with the file's.
     Loaded(Box<LoadedSnapshot>),
     /// The sender learns how it ended.
     Ended(Outcome),
@@ -66,7 +66,7 @@ impl World {
         let is_same = |transfer: &Transfer| (transfer.from, transfer.to) == (from, to);
         let mut under_way = self.transfers.iter().flatten();
         if under_way.any(|transfer| is_same(transfer) && transfer.lives == lives) {
-            // That one will say how it ended.
+            // The running transfer will report its outcome.
             return;
         }
         match self.choose_source(from, request.least) {
@@ -135,7 +135,7 @@ impl World {
         Err(reason)
     }
 
-    /// A node's newest file is of no use.
+    /// Requests a new snapshot, because the node's newest file is unusable.
     fn take_another_snapshot(&mut self, node: usize) {
         let id = self.nodes[node].id;
         self.see(&Fact::SnapshotLost { node: id });
@@ -299,7 +299,7 @@ impl World {
         Ok(Stage::Loaded(Box::new(loaded)))
     }
 
-    /// The state of the file takes the place of the receiver's.
+    /// Replaces the receiver's state with the file's.
     fn install(&mut self, to: usize, loaded: LoadedSnapshot) -> Result<Stage, String> {
         let last = loaded.meta.last;
         let mut hash = None;
@@ -344,8 +344,7 @@ impl World {
         });
     }
 
-    /// Bytes of snapshots that have arrived, of transfers under way: whoever waits sees that something
-    /// comes.
+    /// Returns the bytes received by running transfers, as a measure of progress.
     pub(super) fn snapshot_bytes_arrived(&self) -> u64 {
         let under_way = self.transfers.iter().flatten();
         let bytes = under_way.map(|transfer| match &transfer.stage {

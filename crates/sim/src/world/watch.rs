@@ -1,4 +1,4 @@
-//! What judges and people are shown, and the fingerprint of a run.
+//! Facts for the judges, the trace, and the fingerprint of a run.
 
 use raft::{NodeId, Role};
 use replica::PeerMessage;
@@ -32,7 +32,7 @@ impl World {
         });
     }
 
-    /// Shows the judges what the clocks show.
+    /// Reports the clock readings to the judges.
     pub(super) fn show_clocks(&mut self) {
         let clocks = || self.nodes.iter().map(|node| node.clock);
         let walls_us: Vec<u64> = clocks()
@@ -102,7 +102,7 @@ impl World {
         }
     }
 
-    /// Keeps something for people to read, if anybody wants to.
+    /// Records a trace event if tracing is on.
     pub(super) fn show(&mut self, kind: impl FnOnce() -> TraceKind) {
         if self.options.trace {
             if self.trace.len() == TRACE_EVENTS_MAX {
@@ -191,7 +191,7 @@ fn name(node: Option<NodeId>) -> String {
     node.map_or_else(|| "nobody".to_owned(), |node| node.to_string())
 }
 
-/// An operation and what became of it, in a line.
+/// Formats an operation and its outcome as one line.
 pub(super) fn operation_text(operation: &Operation) -> String {
     let commands: Vec<String> = operation
         .commands
