@@ -35,11 +35,16 @@ const OFF_US_MAX: i64 = 50_000;
 /// A wall clock that is off by less is right.
 const RIGHT_US_MAX: i64 = 20_000;
 
+/// A leader may still go by a reading of another clock that is this old.
+const READING_AGE_US_MAX: i64 = 3_000_000;
+
 /// See the module.
 #[derive(Debug, Default)]
 pub struct TimeToLive {
     /// The clocks of all nodes, as they are now.
     clocks: Clocks,
+    /// The last time at which each node's wall clock was wrong.
+    wrong_at_us: BTreeMap<NodeId, i64>,
     /// Entries that are not judged yet, as their leaders made them.
     made: BTreeMap<LogIndex, Made>,
     /// Nodes that know the log's time.
@@ -138,15 +143,14 @@ impl TimeToLive {
     /// A leader knows the log's time for the first time since it was started. Entries of its term go by what it has found
     /// out, those of this step included.
     fn found_out(&mut self, view: View, voters: &BTreeSet<NodeId>, knows_all: bool) {
-        let sorted_us = self.clocks.sorted_us(voters);
-        let all_us = sorted_us.first().copied().zip(sorted_us.last().copied());
-        let decisive_us = match knows_all {
-            true => self.clocks.median_us(voters),
-            false => all_us.unwrap_or_default(),
-        };
+        let wrong_at_us = voters
+            .iter()
+            .filter_map(|voter| self.wrong_at_us.get(voter));
+        let is_recent = |at_us: &&i64| self.clocks.real_us - **at_us < READING_AGE_US_MAX;
+        let wrong_count = wrong_at_us.filter(is_recent).count();
         self.start = Start {
             number: self.start.number + 1,
-            could_know: is_right(decisive_us),
+            could_know: wrong_count == 0 || (knows_all && 2 * wrong_count < voters.len()),
         };
         let of_term = |made: &&mut Made| made.term == view.term;
         for made in self.made.values_mut().filter(of_term) {
@@ -255,6 +259,11 @@ impl Judge for TimeToLive {
                     ahead_us: ahead_us.collect(),
                     drift_too_much: drift_ppm > DRIFT_PPM_MAX,
                 };
+                for (node, &ahead_us) in (1..).map(NodeId).zip(&self.clocks.ahead_us) {
+                    if !is_right((ahead_us, ahead_us)) {
+                        self.wrong_at_us.insert(node, real_us);
+                    }
+                }
                 self.off_us_max = OFF_US_MAX + slow_us as i64;
                 let voters = &shadow.conf_committed().1.voters;
                 self.was_misled |= !is_right(self.clocks.median_us(voters));
