@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(
             refused(meet).as_deref(),
             Some(
-                "ERR CLUSTER MEET is not supported: members are named by \"quorate serve --cluster\" on every node"
+                "ERR CLUSTER MEET is not supported: start the new node with \"quorate serve --join\""
             )
         );
         assert_eq!(refused(lookup(b"get").expect("a command")), None);

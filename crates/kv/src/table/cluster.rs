@@ -108,7 +108,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "O(1)",
                     "node-id",
                 )
-                .refused("members are named by \"quorate serve --cluster\" on every node"),
+                .refused("use \"quorate remove-node\""),
             subcommand(711, "cluster", "getkeysinslot", 4)
                 .in_group(Group::Cluster, "3.0.0")
                 .flags(&[STALE])
@@ -153,7 +153,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "O(1)",
                     "ip port [cluster_bus_port]",
                 )
-                .refused("members are named by \"quorate serve --cluster\" on every node"),
+                .refused("start the new node with \"quorate serve --join\""),
             subcommand(717, "cluster", "myid", 2)
                 .in_group(Group::Cluster, "3.0.0")
                 .flags(&[STALE])

@@ -341,7 +341,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         )
         .refused(
             "keys cannot be sent to another server from here; read them with SCAN \
-             and GET",
+             and DUMP",
         ),
     command(230, "dump", 2)
         .level(2)
