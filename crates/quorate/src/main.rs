@@ -57,7 +57,7 @@ enum Command {
     /// Run a whole cluster on this machine, to try things out.
     Dev(dev::DevArguments),
     /// Talk to a cluster: a prompt, commands from a pipe, or one command.
-    Cli(cli::CliArguments),
+    Cli(Box<cli::CliArguments>),
     /// Show if a cluster serves, its nodes, and its problems.
     Status(status::StatusArguments),
     /// Ask the node of this machine if it is ready, for health checks.
