@@ -218,7 +218,7 @@ fn every_row_is_complete() {
 /// Any subcommand that a refusal recommends must exist.
 #[test]
 fn refusals_name_only_commands_of_the_program_that_exist() {
-    const PROGRAM: [&str; 5] = ["serve", "dev", "cli", "status", "wal"];
+    const PROGRAM: [&str; 6] = ["serve", "dev", "cli", "status", "wal", "remove-node"];
     for spec in everything() {
         for named in spec.refusal.unwrap_or_default().split("\"quorate ").skip(1) {
             let subcommand = named.split([' ', '"']).next().unwrap_or_default();
