@@ -14,7 +14,7 @@ use super::apply::NUMBERS_USED;
 
 impl Replica {
     /// Asks for a snapshot of the present state, for a backup or because an older one turned out to
-    /// be damaged. It comes in the next [`Output::snapshot`], unless one is under way already.
+    /// be damaged. It comes in the next [`crate::Output::snapshot`], unless one is under way already.
     pub fn request_snapshot(&mut self, now: Now) {
         self.set_now(now);
         self.group.compaction.request();
