@@ -85,11 +85,11 @@ impl JoinArguments {
 
     /// Queries the configured nodes. The second result is true if this node must join.
     fn ask_others(&self, config: &Config) -> Result<(Prepared, bool), Failure> {
-        let wishes = server::Wishes {
+        let options = server::StartOptions {
             may_join: self.join.is_some(),
             is_new_cluster: self.new_cluster,
         };
-        match server::prepare(config, wishes) {
+        match server::prepare(config, options) {
             Ok(server::Start::Join) => Ok((Prepared::Serve, true)),
             Ok(server::Start::Stop) => Ok((Prepared::Stop, false)),
             Ok(_) => Ok((Prepared::Serve, false)),

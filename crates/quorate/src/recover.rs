@@ -11,7 +11,7 @@ use std::{
 
 use clap::Args;
 use raft::{EntryId, LogIndex};
-use server::Remains;
+use server::SurvivingData;
 
 use crate::failure::Failure;
 
@@ -44,9 +44,9 @@ pub(crate) struct RecoverArguments {
 
 /// Chooses a node, says what may be lost, asks, and makes the new cluster.
 pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
-    let remains = look_at_all(arguments)?;
-    let lasts: Vec<EntryId> = remains.iter().map(Remains::last).collect();
-    let remains = &remains[choice(&lasts)];
+    let survivor = look_at_all(arguments)?;
+    let lasts: Vec<EntryId> = survivor.iter().map(SurvivingData::last).collect();
+    let survivor = &survivor[choice(&lasts)];
     match lasts.len() {
         1 => eprintln!(
             "If data of other nodes is left, name it too, by a --data-dir for each: the node whose last \
@@ -54,7 +54,7 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
         ),
         _ => eprintln!(
             "Node {} is taken: its last entry has the highest term, and of those the highest index.",
-            remains.node()
+            survivor.node()
         ),
     }
     eprintln!(
@@ -62,18 +62,18 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
          {}\n\
          Nodes of the old cluster will never be let into the new one: stop them, and let them join with \
          new directories.",
-        doubtful(remains.last().index, remains.committed()),
+        doubtful(survivor.last().index, survivor.committed()),
     );
     if !arguments.yes && !is_confirmed()? {
         return Err(Failure::usage("nothing was done"));
     }
-    let cluster = remains.found_cluster(&arguments.to);
+    let cluster = survivor.found_cluster(&arguments.to);
     let cluster = cluster.map_err(Failure::running)?;
     writeln!(
         std::io::stdout(),
         "cluster {cluster:016x} of node {} alone is in {}; start it with --data-dir {}, and let others \
          --join it",
-        remains.node(),
+        survivor.node(),
         arguments.to.display(),
         arguments.to.display()
     )?;
@@ -81,33 +81,33 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
 }
 
 /// Opens each data directory and prints its log position.
-fn look_at_all(arguments: &RecoverArguments) -> Result<Vec<Remains>, Failure> {
-    let mut all: Vec<Remains> = Vec::new();
+fn look_at_all(arguments: &RecoverArguments) -> Result<Vec<SurvivingData>, Failure> {
+    let mut all: Vec<SurvivingData> = Vec::new();
     for path in &arguments.data_dir {
-        let remains = Remains::of(path, &arguments.cluster_name).map_err(Failure::usage)?;
+        let survivor = SurvivingData::of(path, &arguments.cluster_name).map_err(Failure::usage)?;
         if let Some(first) = all.first()
-            && first.cluster() != remains.cluster()
+            && first.cluster() != survivor.cluster()
         {
             return Err(Failure::usage(format!(
                 "{}: belongs to cluster {:016x}, and {} to cluster {:016x}: name directories of one",
                 path.display(),
-                remains.cluster(),
+                survivor.cluster(),
                 arguments.data_dir[0].display(),
                 first.cluster()
             )));
         }
-        let last = remains.last();
+        let last = survivor.last();
         eprintln!(
             "{}: node {} of cluster {:016x} has entries up to {}, the last one of term {}, and knew those \
              up to {} to be committed.",
             path.display(),
-            remains.node(),
-            remains.cluster(),
+            survivor.node(),
+            survivor.cluster(),
             last.index,
             last.term,
-            remains.committed()
+            survivor.committed()
         );
-        all.push(remains);
+        all.push(survivor);
     }
     Ok(all)
 }
@@ -222,7 +222,7 @@ mod tests {
         assert!(!to.exists());
         arguments.data_dir.remove(1);
         run(&arguments).expect("made");
-        let made = Remains::of(&to, "quorate").expect("a node");
+        let made = SurvivingData::of(&to, "quorate").expect("a node");
         assert_eq!(made.node(), 2);
         assert_eq!(made.last().index, LogIndex(3), "and who belongs");
     }

@@ -30,12 +30,12 @@ pub const BACKUP_PIECE_BYTES_MAX: usize = 1 << 20;
 pub struct BackupRequest {
     /// The client, which has one request at a time.
     pub client: ClientId,
-    pub wish: BackupWish,
+    pub step: BackupStep,
 }
 
 /// The operation of a [`BackupRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BackupWish {
+pub enum BackupStep {
     /// Selects the newest file for this client, and describes it.
     Begin,
     /// Reads part of the selected file. The result is short at the end of the file.
@@ -137,8 +137,8 @@ impl Backups {
 pub(crate) fn begin(node: &mut Node, deferred: Deferred) {
     let (backups, client) = (&mut node.gateway.backups, deferred.client);
     match parse(&deferred.args()) {
-        Ok(wish) => {
-            backups.requests.push(BackupRequest { client, wish });
+        Ok(step) => {
+            backups.requests.push(BackupRequest { client, step });
             backups.waiting.insert(client, deferred);
         }
         Err(text) => node.gateway.answer(deferred, |out| out.error(text)),
@@ -161,16 +161,16 @@ impl Replica {
 }
 
 /// `QUORATE BACKUP BEGIN | READ offset count`
-fn parse(args: &[&[u8]]) -> Result<BackupWish, String> {
+fn parse(args: &[&[u8]]) -> Result<BackupStep, String> {
     let number = |arg: &[u8]| std::str::from_utf8(arg).ok()?.parse::<u64>().ok();
     match &args[2..] {
-        [name] if name.eq_ignore_ascii_case(b"begin") => Ok(BackupWish::Begin),
+        [name] if name.eq_ignore_ascii_case(b"begin") => Ok(BackupStep::Begin),
         [name, offset, count] if name.eq_ignore_ascii_case(b"read") => {
             let (Some(offset), Some(count)) = (number(offset), number(count)) else {
                 return Err("ERR value is not an integer or out of range".to_owned());
             };
             let count = usize::try_from(count).unwrap_or(usize::MAX);
-            Ok(BackupWish::Read {
+            Ok(BackupStep::Read {
                 offset,
                 count: count.min(BACKUP_PIECE_BYTES_MAX),
             })
@@ -262,8 +262,8 @@ mod tests {
     #[test]
     fn requests_are_read_and_what_makes_no_sense_is_refused() {
         let parse = |line: &str| parse(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
-        assert_eq!(parse("QUORATE BACKUP BEGIN"), Ok(BackupWish::Begin));
-        let read = |offset, count| Ok(BackupWish::Read { offset, count });
+        assert_eq!(parse("QUORATE BACKUP BEGIN"), Ok(BackupStep::Begin));
+        let read = |offset, count| Ok(BackupStep::Read { offset, count });
         assert_eq!(parse("QUORATE BACKUP read 5 10"), read(5, 10));
         let much = format!("QUORATE BACKUP READ {0} {0}", u64::MAX);
         assert_eq!(parse(&much), read(u64::MAX, BACKUP_PIECE_BYTES_MAX));

@@ -64,7 +64,7 @@ impl FeatureLevels {
 
     /// Returns the first level of a new cluster: the newest that is not above `max`. A `max` of 0
     /// means no limit.
-    pub(crate) fn at_birth(self, max: u32) -> u32 {
+    pub(crate) fn first_level(self, max: u32) -> u32 {
         let max = limit(max).max(self.least);
         self.newest.min(max)
     }
@@ -233,7 +233,10 @@ mod tests {
         );
         let older = levels.check(1).expect_err("too old").to_string();
         assert!(older.contains("needs 2"), "{older}");
-        assert_eq!([0, 1, 2, 9].map(|max| levels.at_birth(max)), [3, 2, 2, 3]);
+        assert_eq!(
+            [0, 1, 2, 9].map(|max| levels.first_level(max)),
+            [3, 2, 2, 3]
+        );
     }
 
     #[test]

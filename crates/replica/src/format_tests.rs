@@ -17,7 +17,7 @@ use crate::encoding::push_command;
 use crate::features;
 use crate::head::Head;
 use crate::machine::LastBatch;
-use crate::membership::{Enrolled, Roster, Wish};
+use crate::membership::{Intent, Roster, RosterEntry};
 use crate::session::Watch;
 
 const FIXTURE: &str = include_str!("../tests/fixtures/encodings-1.txt");
@@ -41,17 +41,17 @@ fn conf() -> ConfState {
 }
 
 fn roster() -> Roster {
-    let enrolled = |peer_addr: &str, token, wish| Enrolled {
+    let enrolled = |peer_addr: &str, token, intent| RosterEntry {
         peer_addr: peer_addr.to_owned(),
         token,
-        wish,
+        intent,
     };
     Roster {
         members: BTreeMap::from([
-            (NodeId(1), enrolled("a:1", 0, Wish::Stay)),
-            (NodeId(2), enrolled("b:2", 0, Wish::Leave)),
-            (NodeId(8), enrolled("h:8", 77, Wish::Vote)),
-            (NodeId(9), enrolled("i:9", 78, Wish::Replace(NodeId(2)))),
+            (NodeId(1), enrolled("a:1", 0, Intent::Stay)),
+            (NodeId(2), enrolled("b:2", 0, Intent::Leave)),
+            (NodeId(8), enrolled("h:8", 77, Intent::Vote)),
+            (NodeId(9), enrolled("i:9", 78, Intent::Replace(NodeId(2)))),
         ]),
         next_id: 10,
     }

@@ -115,7 +115,7 @@ mod watchers;
 mod witness;
 
 pub use backup::{
-    BACKUP_PIECE_BYTES_MAX, BackupAnswer, BackupRequest, BackupWish, HeadSummary, adopt, summary,
+    BACKUP_PIECE_BYTES_MAX, BackupAnswer, BackupRequest, BackupStep, HeadSummary, adopt, summary,
 };
 pub use cluster_settings::ClusterSetting;
 pub use config::{

@@ -147,8 +147,8 @@ impl Machine {
             hasher.write_u64(last.sequence);
         }
         hasher.write(&self.roster.encode());
-        let of_birth = self.bootstrap.as_ref();
-        if of_birth.is_some_and(|record| record.feature_level != self.feature_level()) {
+        let bootstrap = self.bootstrap.as_ref();
+        if bootstrap.is_some_and(|record| record.feature_level != self.feature_level()) {
             // The release before hashes nothing here, and is never at a raised level.
             hasher.write_u32(self.feature_level());
         }

@@ -9,9 +9,9 @@
 //! cannot return as a voter that has forgotten its votes (openraft issue 2002, swarmkit issue
 //! 1815).
 //!
-//! # Wishes
+//! # Intents
 //! Some changes take several entries: a new node must catch up before it votes, and a voter is
-//! demoted before its removal. The roster stores the remaining step as a *wish*, so that any leader
+//! demoted before its removal. The roster stores the remaining step as an *intent*, so that any leader
 //! can continue it.
 
 use std::collections::BTreeMap;
@@ -32,25 +32,25 @@ pub(crate) const ADDRESS_BYTES_MAX: usize = 256;
 pub(crate) struct Roster {
     /// The configuration's members. It may include former ones, because the entry that leaves a
     /// joint configuration has no roster.
-    pub(crate) members: BTreeMap<NodeId, Enrolled>,
+    pub(crate) members: BTreeMap<NodeId, RosterEntry>,
     /// The least id that was never given to a node. It never falls.
     pub(crate) next_id: u64,
 }
 
 /// One member's entry in the roster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Enrolled {
+pub(crate) struct RosterEntry {
     /// The peer address, as `host:port`.
     pub(crate) peer_addr: String,
     /// The token of the member's join request, so that a retry gets the same id. 0 for a founder or
     /// a member added by an operator.
     pub(crate) token: u64,
-    pub(crate) wish: Wish,
+    pub(crate) intent: Intent,
 }
 
 /// A pending change of a member, which the leader carries out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Wish {
+pub(crate) enum Intent {
     /// No change.
     #[default]
     Stay,
@@ -78,12 +78,12 @@ pub(crate) enum RosterError {
 impl Roster {
     /// The roster of a cluster's first members.
     pub(crate) fn of_first(members: impl IntoIterator<Item = (NodeId, String)>) -> Roster {
-        let members: BTreeMap<NodeId, Enrolled> = members
+        let members: BTreeMap<NodeId, RosterEntry> = members
             .into_iter()
             .map(|(id, peer_addr)| {
-                let enrolled = Enrolled {
+                let enrolled = RosterEntry {
                     peer_addr,
-                    ..Enrolled::default()
+                    ..RosterEntry::default()
                 };
                 (id, enrolled)
             })
@@ -117,32 +117,32 @@ impl Roster {
     pub(crate) fn replacement_of(&self, old: NodeId) -> Option<NodeId> {
         let mut members = self.members.iter();
         members
-            .find(|(_, enrolled)| enrolled.wish == Wish::Replace(old))
+            .find(|(_, enrolled)| enrolled.intent == Intent::Replace(old))
             .map(|(id, _)| *id)
     }
 
-    pub(crate) fn wish(&self, id: NodeId) -> Wish {
+    pub(crate) fn intent(&self, id: NodeId) -> Intent {
         let enrolled = self.members.get(&id);
-        enrolled.map_or(Wish::Stay, |enrolled| enrolled.wish)
+        enrolled.map_or(Intent::Stay, |enrolled| enrolled.intent)
     }
 
-    /// `u8 version | u64 next id | u32 count | (u64 id, u64 token, u8 wish, u64 whom it replaces,
+    /// `u8 version | u64 next id | u32 count | (u64 id, u64 token, u8 intent, u64 replaced node,
     /// u32 length, peer address)*`, little-endian.
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = vec![VERSION];
         out.extend_from_slice(&self.next_id.to_le_bytes());
         out.extend_from_slice(&(self.members.len() as u32).to_le_bytes());
         for (id, enrolled) in &self.members {
-            let (wish, whom) = match enrolled.wish {
-                Wish::Stay => (0, 0),
-                Wish::Vote => (1, 0),
-                Wish::Replace(whom) => (2, whom.0),
-                Wish::Leave => (3, 0),
+            let (intent, replaced) = match enrolled.intent {
+                Intent::Stay => (0, 0),
+                Intent::Vote => (1, 0),
+                Intent::Replace(replaced) => (2, replaced.0),
+                Intent::Leave => (3, 0),
             };
             out.extend_from_slice(&id.0.to_le_bytes());
             out.extend_from_slice(&enrolled.token.to_le_bytes());
-            out.push(wish);
-            out.extend_from_slice(&whom.to_le_bytes());
+            out.push(intent);
+            out.extend_from_slice(&replaced.to_le_bytes());
             out.extend_from_slice(&(enrolled.peer_addr.len() as u32).to_le_bytes());
             out.extend_from_slice(enrolled.peer_addr.as_bytes());
         }
@@ -163,18 +163,18 @@ impl Roster {
             let id = NodeId(reader.u64()?);
             let token = reader.u64()?;
             let at = reader.position();
-            let wish = match (reader.u8()?, reader.u64()?) {
-                (0, _) => Wish::Stay,
-                (1, _) => Wish::Vote,
-                (2, whom) => Wish::Replace(NodeId(whom)),
-                (3, _) => Wish::Leave,
+            let intent = match (reader.u8()?, reader.u64()?) {
+                (0, _) => Intent::Stay,
+                (1, _) => Intent::Vote,
+                (2, replaced) => Intent::Replace(NodeId(replaced)),
+                (3, _) => Intent::Leave,
                 _ => return Err(MalformedCommand { at }.into()),
             };
             let peer_addr = String::from_utf8_lossy(reader.prefixed()?).into_owned();
-            let enrolled = Enrolled {
+            let enrolled = RosterEntry {
                 peer_addr,
                 token,
-                wish,
+                intent,
             };
             members.insert(id, enrolled);
         }
@@ -244,20 +244,20 @@ mod tests {
     use super::*;
 
     fn roster() -> Roster {
-        let member = |peer_addr: &str, token, wish| Enrolled {
+        let member = |peer_addr: &str, token, intent| RosterEntry {
             peer_addr: peer_addr.into(),
             token,
-            wish,
+            intent,
         };
         Roster {
             members: BTreeMap::from([
-                (NodeId(1), member("127.0.0.1:8001", 0, Wish::Stay)),
+                (NodeId(1), member("127.0.0.1:8001", 0, Intent::Stay)),
                 (
                     NodeId(4),
-                    member("node-4:8004", 9, Wish::Replace(NodeId(2))),
+                    member("node-4:8004", 9, Intent::Replace(NodeId(2))),
                 ),
-                (NodeId(5), member("[::1]:8005", u64::MAX, Wish::Vote)),
-                (NodeId(7), member("", 1, Wish::Leave)),
+                (NodeId(5), member("[::1]:8005", u64::MAX, Intent::Vote)),
+                (NodeId(7), member("", 1, Intent::Leave)),
             ]),
             next_id: 12,
         }

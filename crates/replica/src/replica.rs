@@ -115,7 +115,7 @@ impl Replica {
             .propose_time(self.gateway.pause_in_force().is_some());
         self.group.refresh_members();
         self.group.tick_disks();
-        self.group.pursue_wishes();
+        self.group.advance_intents();
         self.group
             .raise_level(self.gateway.settings.feature_level_max);
         self.tick_changes();

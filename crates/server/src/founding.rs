@@ -6,7 +6,7 @@
 //!
 //! Nothing is written before the decision. A node that stops here leaves its data directory as it was.
 
-mod talk;
+mod connection;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -21,7 +21,7 @@ use replica::founding::{Answer, Decision, Founding, Place, Plan};
 use tracing::{info, warn};
 use wal::{Charter, DataDirError};
 
-use self::talk::Talk;
+use self::connection::Connection;
 use crate::config::Config;
 use crate::error::ServeError;
 use crate::identity::{draw_token, read_charter, write_charter};
@@ -59,7 +59,7 @@ pub enum Start {
 
 /// The operator's flags for a node without data, beside its configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Wishes {
+pub struct StartOptions {
     /// It may join a cluster that does not know it yet.
     pub may_join: bool,
     /// Founders that do not answer are gone for good.
@@ -71,7 +71,7 @@ pub struct Wishes {
 ///
 /// # Errors
 /// If the node must not start: a port is taken, or its data is missing.
-pub fn prepare(config: &Config, wishes: Wishes) -> Result<Start, ServeError> {
+pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeError> {
     logging::init(config);
     check_ports(config)?;
     if !config.serves_peers() {
@@ -94,7 +94,7 @@ pub fn prepare(config: &Config, wishes: Wishes) -> Result<Start, ServeError> {
     supervisor::ready("asking the other nodes about the cluster");
     let (sender, events) = channel();
     let shell = Shell {
-        founding: Founding::new(plan(config, wishes), 0),
+        founding: Founding::new(plan(config, options), 0),
         started: Instant::now(),
         question: question(config)?,
         tls,
@@ -153,7 +153,7 @@ fn enter(config: &Config, place: Place) -> Result<(), ServeError> {
     Ok(write_charter(&config.data_dir, &charter)?)
 }
 
-fn plan(config: &Config, wishes: Wishes) -> Plan {
+fn plan(config: &Config, options: StartOptions) -> Plan {
     let founders = match config.cluster.is_empty() {
         true => BTreeMap::from([(NodeId(config.node_id), config.reached_at().to_string())]),
         false => config
@@ -167,8 +167,8 @@ fn plan(config: &Config, wishes: Wishes) -> Plan {
         cluster_name: config.cluster_name.clone(),
         founders,
         peer_addr: config.reached_at().to_string(),
-        may_join: wishes.may_join,
-        is_forced: wishes.is_new_cluster,
+        may_join: options.may_join,
+        is_forced: options.is_new_cluster,
     }
 }
 
@@ -262,7 +262,8 @@ impl Shell {
             (self.sender.clone(), self.question.clone(), self.tls.clone());
         thread::spawn(move || {
             let client = tls.as_ref().map(|tls| &tls.client);
-            let answer = Talk::dial(&address, client).and_then(|mut talk| talk.ask(question));
+            let answer = Connection::dial(&address, client)
+                .and_then(|mut connection| connection.ask(question));
             let answer = answer.map_err(|error| {
                 crate::tls::failure_reason(&error).unwrap_or_else(|| error.to_string())
             });
@@ -281,13 +282,14 @@ impl Shell {
                 let (sender, answer) = (self.sender.clone(), self.founding.answer());
                 let tls = self.tls.as_ref().map(|tls| Arc::clone(&tls.server));
                 thread::spawn(move || {
-                    let hello = Talk::accept(socket, tls.as_ref()).and_then(|mut talk| {
-                        let hello = talk.hear()?;
-                        if hello.purpose == Purpose::Question {
-                            talk.send(&Greeting::Answer(answer))?;
-                        }
-                        Ok(hello)
-                    });
+                    let hello =
+                        Connection::accept(socket, tls.as_ref()).and_then(|mut connection| {
+                            let hello = connection.hear()?;
+                            if hello.purpose == Purpose::Question {
+                                connection.send(&Greeting::Answer(answer))?;
+                            }
+                            Ok(hello)
+                        });
                     let _ = sender.send(Event::Visited(hello.ok()));
                 });
             }

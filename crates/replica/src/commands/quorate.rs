@@ -8,7 +8,7 @@ use crate::deferred::Deferred;
 use crate::features::FeatureLevels;
 use crate::gateway::GroupRequest;
 use crate::group::{Group, Member};
-use crate::membership::{ADDRESS_BYTES_MAX, Wish, is_address};
+use crate::membership::{ADDRESS_BYTES_MAX, Intent, is_address};
 use crate::node::Node;
 
 use super::reply::{SYNTAX, integer, is, key};
@@ -294,16 +294,16 @@ fn write_member(node: &Node, id: NodeId, member: &Member, out: &mut Encoder<'_>)
     );
     number(out, "matched", matched);
     number(out, "feature-level", member.feature_level.into());
-    word(out, "intent", &intent(member.wish));
+    word(out, "intent", &describe_intent(member.intent));
 }
 
 /// Describes the pending change of a member.
-pub(super) fn intent(wish: Wish) -> String {
-    match wish {
-        Wish::Stay => String::new(),
-        Wish::Vote => "votes when it has caught up".to_owned(),
-        Wish::Replace(old) => format!("replaces node {} when it has caught up", old.0),
-        Wish::Leave => "is being removed".to_owned(),
+pub(super) fn describe_intent(intent: Intent) -> String {
+    match intent {
+        Intent::Stay => String::new(),
+        Intent::Vote => "votes when it has caught up".to_owned(),
+        Intent::Replace(old) => format!("replaces node {} when it has caught up", old.0),
+        Intent::Leave => "is being removed".to_owned(),
     }
 }
 
@@ -397,7 +397,7 @@ mod tests {
         let mut node = TestNode::of(2);
         let client = node.connect();
         let second = node.group.members.get_mut(&NodeId(2)).expect("a member");
-        (second.votes, second.wish) = (false, Wish::Replace(NodeId(9)));
+        (second.votes, second.intent) = (false, Intent::Replace(NodeId(9)));
         let reply = node.reply(client, "QUORATE MEMBERS");
         for part in [
             "10.0.0.2:8000",

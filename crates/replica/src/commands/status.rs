@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::replica::Replica;
 
 use super::info::{self, Fields};
-use super::quorate::intent;
+use super::quorate::describe_intent;
 
 impl Replica {
     /// Sets the fields of `INFO status` that only the shell knows, such as the free disk space.
@@ -45,7 +45,7 @@ pub(super) fn section(node: &Node, fields: &mut Fields) {
             format_args!(
                 "peer={},client={client},matched={matched},intent={}",
                 member.peer_addr,
-                intent(member.wish)
+                describe_intent(member.intent)
             ),
         );
     }

@@ -8,7 +8,7 @@ use resp::{Encoder, Protocol};
 use crate::config::{ClientId, ClientInfo, Config, NodeInfo, Now};
 use crate::gateway::Gateway;
 use crate::group::{Consensus, Group, Member};
-use crate::membership::Wish;
+use crate::membership::Intent;
 use crate::node::Node;
 use crate::session::Session;
 
@@ -41,7 +41,7 @@ impl TestNode {
             connected: true,
             stopping: None,
             votes: true,
-            wish: Wish::Stay,
+            intent: Intent::Stay,
             is_alive: true,
             matched: 7,
             quiet_ms: 0,

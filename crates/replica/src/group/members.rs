@@ -3,7 +3,7 @@
 use raft::{LogIndex, NodeId, Raft, Role, Term};
 
 use crate::config::PeerInfo;
-use crate::membership::Wish;
+use crate::membership::Intent;
 use crate::message::Stopping;
 
 use super::Group;
@@ -28,7 +28,7 @@ pub(crate) struct Member {
     /// True for a voter, false for a learner.
     pub(crate) votes: bool,
     /// The pending change of its role.
-    pub(crate) wish: Wish,
+    pub(crate) intent: Intent,
     /// True if the leader has heard from it recently. Always true on other nodes.
     pub(crate) is_alive: bool,
     /// The last index known to be in its log (on the leader; 0 elsewhere).

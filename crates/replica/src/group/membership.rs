@@ -1,9 +1,9 @@
 //! Tracks the members as the log names them, and tells the shell about them.
 //!
-//! The leader checks and proposes changes in [`requests`], and continues unfinished ones in [`wishes`].
+//! The leader checks and proposes changes in [`requests`], and continues unfinished ones in [`intents`].
 
+mod intents;
 mod requests;
-mod wishes;
 
 use std::collections::BTreeMap;
 
@@ -209,7 +209,7 @@ impl Group {
         self.log_clock.keep(|id| ids.contains(&id));
         for id in ids {
             let peer_addr = self.address_of(id);
-            let wish = self.roster().wish(id);
+            let intent = self.roster().intent(id);
             if !self.members.contains_key(&id) {
                 let member = self.new_member(id);
                 self.members.insert(id, member);
@@ -219,7 +219,7 @@ impl Group {
             };
             member.peer_addr = peer_addr;
             member.votes = conf.is_voter(id);
-            member.wish = wish;
+            member.intent = intent;
         }
     }
 

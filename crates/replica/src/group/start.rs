@@ -9,7 +9,7 @@ use crate::bootstrap::Bootstrap;
 use crate::config::Config;
 use crate::features::FeatureLevelError;
 use crate::group::Member;
-use crate::membership::Wish;
+use crate::membership::Intent;
 
 /// Bytes of entries under way to one follower.
 const INFLIGHT_BYTES_MAX: usize = 8 << 20;
@@ -22,7 +22,7 @@ pub(super) fn raft_config(config: &Config) -> raft::Config {
             .max(1)
     };
     let bootstrap = Bootstrap {
-        feature_level: config.feature_levels.at_birth(config.feature_level_max),
+        feature_level: config.feature_levels.first_level(config.feature_level_max),
         secret: config.cluster_secret,
         members: config
             .members
@@ -82,7 +82,7 @@ pub(super) fn members(config: &Config) -> BTreeMap<NodeId, Member> {
             connected: is_self,
             stopping: None,
             votes: !config.is_joined,
-            wish: Wish::Stay,
+            intent: Intent::Stay,
             is_alive: true,
             matched: 0,
             quiet_ms: 0,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use replica::{BackupAnswer, BackupRequest, BackupWish, ClientId};
+use replica::{BackupAnswer, BackupRequest, BackupStep, ClientId};
 use snapshot::{Directory, SnapshotError, Source, identify};
 
 use super::{Completion, Outbox};
@@ -39,10 +39,10 @@ impl Reading {
     pub(super) fn serve(&mut self, requests: &Receiver<BackupRequest>) {
         loop {
             match requests.recv_timeout(IDLE_MAX) {
-                Ok(BackupRequest { client, wish }) => {
-                    let answer = match wish {
-                        BackupWish::Begin => self.begin(client),
-                        BackupWish::Read { offset, count } => self.read(client, offset, count),
+                Ok(BackupRequest { client, step }) => {
+                    let answer = match step {
+                        BackupStep::Begin => self.begin(client),
+                        BackupStep::Read { offset, count } => self.read(client, offset, count),
                     };
                     self.outbox.complete(Completion::Backup { client, answer });
                 }

@@ -5,9 +5,9 @@ use raft::{EntryId, MembershipChange, NodeId};
 
 use crate::commands::quorate::{Request, not_leader, unknown_id};
 use crate::group::Group;
-use crate::membership::{Enrolled, Roster, Wish};
+use crate::membership::{Intent, Roster, RosterEntry};
 
-use super::wishes::{next_change, set_wish, wish_to_vote};
+use super::intents::{intent_to_vote, next_change, set_intent};
 
 /// The most by which a requested id may exceed the next free one.
 const ID_LEAP_MAX: u64 = 1000;
@@ -127,16 +127,16 @@ impl Group {
         {
             return self.add_known(id, *is_join, *token);
         }
-        let wish = match (replaces, is_learner) {
+        let intent = match (replaces, is_learner) {
             (Some(old), _) => self.take_place(*old, &mut roster)?,
-            (None, true) => Wish::Stay,
-            (None, false) => Wish::Vote,
+            (None, true) => Intent::Stay,
+            (None, false) => Intent::Vote,
         };
         let id = new_id(*id, roster.next_id)?;
-        let enrolled = Enrolled {
+        let enrolled = RosterEntry {
             peer_addr: peer_addr.clone(),
             token: *token,
-            wish,
+            intent,
         };
         roster.members.insert(id, enrolled);
         roster.next_id = id.0 + 1;
@@ -148,9 +148,9 @@ impl Group {
         Ok(Begun::Proposed(Goal::Applied(entry), answer))
     }
 
-    /// Returns the wish of a node that replaces `old`. An old voter leaves once the new node has
-    /// caught up. An old learner leaves at once, and the new node inherits its wish.
-    fn take_place(&self, old: NodeId, roster: &mut Roster) -> Result<Wish, String> {
+    /// Returns the intent of a node that replaces `old`. An old voter leaves once the new node has
+    /// caught up. An old learner leaves at once, and the new node inherits its intent.
+    fn take_place(&self, old: NodeId, roster: &mut Roster) -> Result<Intent, String> {
         self.must_be_member(old, roster)?;
         if self.is_alive(old) {
             return Err(format!(
@@ -166,18 +166,18 @@ impl Group {
                 new.0, old.0
             ));
         }
-        let wish = roster.wish(old);
-        if wish == Wish::Leave {
+        let intent = roster.intent(old);
+        if intent == Intent::Leave {
             return Err(format!(
                 "ERR node {} is being removed already, nothing was changed: add the new node for itself",
                 old.0
             ));
         }
         if self.raft.conf().is_voter(old) {
-            return Ok(Wish::Replace(old));
+            return Ok(Intent::Replace(old));
         }
-        set_wish(roster, old, Wish::Leave);
-        Ok(wish)
+        set_intent(roster, old, Intent::Leave);
+        Ok(intent)
     }
 
     /// Handles a request to add a node at a member's address. If that member was only announced,
@@ -213,7 +213,7 @@ impl Group {
             return Ok(Begun::Proposed(Goal::Applied(entry), Answer::Done));
         }
         self.must_be_spared(id, force)?;
-        set_wish(&mut roster, id, Wish::Leave);
+        set_intent(&mut roster, id, Intent::Leave);
         let first = self.propose_change(MembershipChange::Demote(id), &roster)?;
         // The next leader removes this one, which does not hear of it.
         let goal = match id == self.config.node {
@@ -230,7 +230,7 @@ impl Group {
             return Err(format!("ERR node {} is a learner already", id.0));
         }
         self.must_be_spared(id, force)?;
-        set_wish(&mut roster, id, Wish::Stay);
+        set_intent(&mut roster, id, Intent::Stay);
         let entry = self.propose_change(MembershipChange::Demote(id), &roster)?;
         Ok(Begun::Proposed(Goal::Applied(entry), Answer::Done))
     }
@@ -248,8 +248,8 @@ impl Group {
                 id.0
             ));
         }
-        let wish = wish_to_vote(&roster, id);
-        let Some(change) = next_change(self.raft.conf(), &mut roster, id, wish) else {
+        let intent = intent_to_vote(&roster, id);
+        let Some(change) = next_change(self.raft.conf(), &mut roster, id, intent) else {
             return Ok(Begun::Already(Answer::Done));
         };
         let entry = self.propose_change(change, &roster)?;

@@ -3,33 +3,33 @@
 use raft::{ConfState, MembershipChange, NodeId};
 
 use crate::group::Group;
-use crate::membership::{Enrolled, Roster, Wish, is_address};
+use crate::membership::{Intent, Roster, RosterEntry, is_address};
 
 impl Group {
     /// As the leader, proposes the next step of a pending change.
-    pub(crate) fn pursue_wishes(&mut self) {
+    pub(crate) fn advance_intents(&mut self) {
         if !self.raft.is_leader() || !self.changes.rosters.is_settled() {
             return;
         }
-        let wishes = self.machine.roster.members.iter();
-        let wishes: Vec<(NodeId, Wish)> = wishes
-            .filter(|(_, enrolled)| enrolled.wish != Wish::Stay)
-            .map(|(id, enrolled)| (*id, enrolled.wish))
+        let intents = self.machine.roster.members.iter();
+        let intents: Vec<(NodeId, Intent)> = intents
+            .filter(|(_, enrolled)| enrolled.intent != Intent::Stay)
+            .map(|(id, enrolled)| (*id, enrolled.intent))
             .collect();
         if self.is_changing() {
             return;
         }
-        if wishes.is_empty() {
+        if intents.is_empty() {
             self.write_addresses();
             return;
         }
-        for (id, wish) in wishes {
-            if matches!(wish, Wish::Vote | Wish::Replace(_)) && !self.was_heard(id) {
+        for (id, intent) in intents {
+            if matches!(intent, Intent::Vote | Intent::Replace(_)) && !self.was_heard(id) {
                 continue;
             }
             let conf = self.raft.conf().clone();
             let mut roster = self.own_roster();
-            let Some(change) = next_change(&conf, &mut roster, id, wish) else {
+            let Some(change) = next_change(&conf, &mut roster, id, intent) else {
                 continue;
             };
             tracing::debug!(node = id.0, ?change, "a change of members is due");
@@ -50,7 +50,7 @@ impl Group {
                 roster.members.entry(*id).or_default().peer_addr = member.told_addr.clone();
             }
         }
-        let is_moved = |(id, enrolled): (&NodeId, &Enrolled)| {
+        let is_moved = |(id, enrolled): (&NodeId, &RosterEntry)| {
             let known = self.roster().address(*id).unwrap_or_default();
             self.raft.conf().contains(*id) && known != enrolled.peer_addr
         };
@@ -70,52 +70,52 @@ impl Group {
     }
 }
 
-pub(super) fn set_wish(roster: &mut Roster, id: NodeId, wish: Wish) {
-    roster.members.entry(id).or_default().wish = wish;
+pub(super) fn set_intent(roster: &mut Roster, id: NodeId, intent: Intent) {
+    roster.members.entry(id).or_default().intent = intent;
 }
 
-/// Returns the wish of a promoted node. A replacement takes the old voter's seat, or else the dead
+/// Returns the intent of a promoted node. A replacement takes the old voter's seat, or else the dead
 /// voter would stay.
-pub(super) fn wish_to_vote(roster: &Roster, id: NodeId) -> Wish {
-    match roster.wish(id) {
-        place @ Wish::Replace(_) => place,
-        _ => Wish::Vote,
+pub(super) fn intent_to_vote(roster: &Roster, id: NodeId) -> Intent {
+    match roster.intent(id) {
+        place @ Intent::Replace(_) => place,
+        _ => Intent::Vote,
     }
 }
 
-/// Returns the next change towards a wish, if any, and updates `roster` to match.
+/// Returns the next change towards an intent, if any, and updates `roster` to match.
 pub(super) fn next_change(
     conf: &ConfState,
     roster: &mut Roster,
     id: NodeId,
-    wish: Wish,
+    intent: Intent,
 ) -> Option<MembershipChange> {
     if !conf.contains(id) {
         return None;
     }
     let votes = conf.is_voter(id);
-    match wish {
-        Wish::Leave if votes => Some(MembershipChange::Demote(id)),
-        Wish::Leave => {
+    match intent {
+        Intent::Leave if votes => Some(MembershipChange::Demote(id)),
+        Intent::Leave => {
             roster.members.remove(&id);
             Some(MembershipChange::RemoveLearner(id))
         }
-        Wish::Vote | Wish::Replace(_) if votes => None,
-        Wish::Replace(old) if conf.is_voter(old) => {
-            set_wish(roster, id, Wish::Stay);
-            set_wish(roster, old, Wish::Leave);
+        Intent::Vote | Intent::Replace(_) if votes => None,
+        Intent::Replace(old) if conf.is_voter(old) => {
+            set_intent(roster, id, Intent::Stay);
+            set_intent(roster, old, Intent::Leave);
             Some(MembershipChange::Replace { old, new: id })
         }
-        Wish::Vote | Wish::Replace(_) => {
-            set_wish(roster, id, Wish::Stay);
-            if let Wish::Replace(old) = wish
+        Intent::Vote | Intent::Replace(_) => {
+            set_intent(roster, id, Intent::Stay);
+            if let Intent::Replace(old) = intent
                 && conf.contains(old)
             {
-                set_wish(roster, old, Wish::Leave);
+                set_intent(roster, old, Intent::Leave);
             }
             Some(MembershipChange::Promote(id))
         }
-        Wish::Stay => None,
+        Intent::Stay => None,
     }
 }
 
@@ -128,15 +128,15 @@ mod tests {
         let mut conf = ConfState::of_voters([NodeId(1), NodeId(2), NodeId(3)]);
         conf.learners.insert(NodeId(4));
         let mut roster = Roster::default();
-        set_wish(&mut roster, NodeId(4), Wish::Replace(NodeId(3)));
-        let wish = wish_to_vote(&roster, NodeId(4));
-        let change = next_change(&conf, &mut roster, NodeId(4), wish);
+        set_intent(&mut roster, NodeId(4), Intent::Replace(NodeId(3)));
+        let intent = intent_to_vote(&roster, NodeId(4));
+        let change = next_change(&conf, &mut roster, NodeId(4), intent);
         let (old, new) = (NodeId(3), NodeId(4));
         assert_eq!(change, Some(MembershipChange::Replace { old, new }));
-        assert_eq!(roster.wish(old), Wish::Leave);
-        assert_eq!(roster.wish(new), Wish::Stay);
-        let wish = wish_to_vote(&roster, new);
-        let change = next_change(&conf, &mut roster, new, wish);
+        assert_eq!(roster.intent(old), Intent::Leave);
+        assert_eq!(roster.intent(new), Intent::Stay);
+        let intent = intent_to_vote(&roster, new);
+        let change = next_change(&conf, &mut roster, new, intent);
         assert_eq!(change, Some(MembershipChange::Promote(new)));
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use common::{Node, bulk, config, ok, options};
 use resp::Value;
-use server::Remains;
+use server::SurvivingData;
 use vfs::StdVfs;
 use wal::SegmentState;
 
@@ -70,7 +70,7 @@ fn not_a_byte_of_the_old_directory_changes() {
         let number = number.to_string();
         assert_eq!(client.call(&["SET", "behind it", &number]), ok());
     }
-    let in_use = Remains::of(&old, "quorate")
+    let in_use = SurvivingData::of(&old, "quorate")
         .map(|_| ())
         .expect_err("in use");
     assert!(in_use.to_string().contains("in use"), "{in_use}");
@@ -80,9 +80,9 @@ fn not_a_byte_of_the_old_directory_changes() {
     add_damaged_snapshot(&old.join("snapshots"));
 
     let before = image(&old);
-    let remains = Remains::of(&old, "quorate").expect("something is left");
-    remains.found_cluster(&new).expect("a new cluster");
-    drop(remains);
+    let survivor = SurvivingData::of(&old, "quorate").expect("something is left");
+    survivor.found_cluster(&new).expect("a new cluster");
+    drop(survivor);
     let after = image(&old);
     assert!(before.keys().eq(after.keys()), "no file comes or goes");
     for (path, bytes) in &before {

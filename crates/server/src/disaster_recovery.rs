@@ -26,7 +26,7 @@ const COPY_BYTES: usize = 1 << 20;
 /// The reason why recovery failed. The old directory is unchanged.
 #[derive(Debug, Error)]
 #[non_exhaustive]
-pub enum RebirthError {
+pub enum RecoverError {
     #[error("{}: holds no node's data", path.display())]
     Empty { path: PathBuf },
     #[error("{}: exists already: name a directory that does not, for the new cluster's data", path.display())]
@@ -63,18 +63,18 @@ pub enum RebirthError {
     },
 }
 
-impl RebirthError {
-    fn of(misfit: Misfit, path: &Path, base: u64) -> RebirthError {
+impl RecoverError {
+    fn of(misfit: Misfit, path: &Path, base: u64) -> RecoverError {
         let path = path.to_path_buf();
         match misfit {
-            Misfit::Gap => RebirthError::Gap { path, base },
-            Misfit::OtherHistory { .. } => RebirthError::OtherHistory { path, index: base },
+            Misfit::Gap => RecoverError::Gap { path, base },
+            Misfit::OtherHistory { .. } => RecoverError::OtherHistory { path, index: base },
         }
     }
 }
 
 /// The data of one node of a lost cluster.
-pub struct Remains {
+pub struct SurvivingData {
     vfs: Arc<dyn Vfs>,
     path: PathBuf,
     identity: IdentityFile,
@@ -89,10 +89,10 @@ pub struct Remains {
     _data_dir: LockedToRead,
 }
 
-impl std::fmt::Debug for Remains {
+impl std::fmt::Debug for SurvivingData {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { path, identity, .. } = self;
-        let mut debug = formatter.debug_struct("Remains");
+        let mut debug = formatter.debug_struct("SurvivingData");
         debug
             .field("path", path)
             .field("identity", identity)
@@ -100,11 +100,11 @@ impl std::fmt::Debug for Remains {
     }
 }
 
-impl Remains {
+impl SurvivingData {
     /// Locks and reads a data directory. Fails if it is empty, in use or damaged.
-    pub fn of(path: &Path, cluster_name: &str) -> Result<Remains, RebirthError> {
+    pub fn of(path: &Path, cluster_name: &str) -> Result<SurvivingData, RecoverError> {
         let vfs: Arc<dyn Vfs> = Arc::new(StdVfs::new());
-        let empty = || RebirthError::Empty {
+        let empty = || RecoverError::Empty {
             path: path.to_path_buf(),
         };
         let data_dir = DataDir::lock_to_read(vfs.as_ref(), path)?.ok_or_else(empty)?;
@@ -133,9 +133,9 @@ impl Remains {
         }
         let (term, index) = log.base;
         let judged = choice.judge(Position { term, index });
-        judged.map_err(|misfit| RebirthError::of(misfit, path, index))?;
+        judged.map_err(|misfit| RecoverError::of(misfit, path, index))?;
         let former = charter.as_ref().map_or(0, |charter| charter.former_cluster);
-        Ok(Remains {
+        Ok(SurvivingData {
             vfs,
             path: path.to_path_buf(),
             identity,
@@ -204,10 +204,10 @@ impl Remains {
     ///
     /// # Errors
     /// If `to` exists, or something cannot be read or written.
-    pub fn found_cluster(&self, to: &Path) -> Result<u64, RebirthError> {
-        let system = |what| move |source| RebirthError::System { what, source };
+    pub fn found_cluster(&self, to: &Path) -> Result<u64, RecoverError> {
+        let system = |what| move |source| RecoverError::System { what, source };
         if to.exists() {
-            return Err(RebirthError::Exists {
+            return Err(RecoverError::Exists {
                 path: to.to_path_buf(),
             });
         }
@@ -218,7 +218,7 @@ impl Remains {
             std::fs::remove_dir_all(&partial).map_err(system("remove an unfinished directory"))?;
         }
         let mut drawn = [0; 8];
-        getrandom::fill(&mut drawn).map_err(|error| RebirthError::System {
+        getrandom::fill(&mut drawn).map_err(|error| RecoverError::System {
             what: "draw a new cluster id",
             source: io::Error::other(error.to_string()),
         })?;
@@ -250,7 +250,7 @@ impl Remains {
         Ok(cluster)
     }
 
-    fn copy_snapshot(&self, to: &Path, cluster: u64) -> Result<(), RebirthError> {
+    fn copy_snapshot(&self, to: &Path, cluster: u64) -> Result<(), RecoverError> {
         let directory = Directory::open(Arc::clone(&self.vfs), to)?;
         let Some(found) = &self.snapshot else {
             return Ok(());
@@ -264,7 +264,7 @@ impl Remains {
         Ok(())
     }
 
-    fn copy_log(&self, to: &Path, cluster: u64) -> Result<(), RebirthError> {
+    fn copy_log(&self, to: &Path, cluster: u64) -> Result<(), RecoverError> {
         let identity = wal::Identity {
             cluster,
             node: self.identity.node,
@@ -279,7 +279,7 @@ impl Remains {
         while next <= end {
             let records = self.wal.read(GROUP.0, next, end, COPY_BYTES)?;
             let Some(last) = records.last() else {
-                return Err(RebirthError::Gap {
+                return Err(RecoverError::Gap {
                     path: self.path.clone(),
                     base: next,
                 });
@@ -312,7 +312,7 @@ impl Remains {
     }
 }
 
-fn write(log: &mut Wal, records: &[Record]) -> Result<(), RebirthError> {
+fn write(log: &mut Wal, records: &[Record]) -> Result<(), RecoverError> {
     log.append(records)?;
     log.sync()?;
     log.prepare_next()?;

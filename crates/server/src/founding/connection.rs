@@ -22,15 +22,18 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// A connection that blocks.
-pub(super) struct Talk {
+pub(super) struct Connection {
     transport: Transport,
     reader: FrameReader,
     deadline: Instant,
 }
 
-impl Talk {
+impl Connection {
     /// Dials a peer address.
-    pub(super) fn dial(address: &str, tls: Option<&Arc<rustls::ClientConfig>>) -> io::Result<Talk> {
+    pub(super) fn dial(
+        address: &str,
+        tls: Option<&Arc<rustls::ClientConfig>>,
+    ) -> io::Result<Connection> {
         let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
         for resolved in address.to_socket_addrs()? {
             match StdStream::connect_timeout(&resolved, TIMEOUT) {
@@ -40,7 +43,10 @@ impl Talk {
                         None => None,
                     };
                     let socket = blocking(socket)?;
-                    return Ok(Talk::new(Transport::dial(socket, tls)?, ANSWER_BYTES_MAX));
+                    return Ok(Connection::new(
+                        Transport::dial(socket, tls)?,
+                        ANSWER_BYTES_MAX,
+                    ));
                 }
                 Err(error) => failure = error,
             }
@@ -52,13 +58,13 @@ impl Talk {
     pub(super) fn accept(
         socket: StdStream,
         tls: Option<&Arc<rustls::ServerConfig>>,
-    ) -> io::Result<Talk> {
+    ) -> io::Result<Connection> {
         let transport = Transport::accept(blocking(socket)?, tls)?;
-        Ok(Talk::new(transport, HANDSHAKE_BYTES_MAX))
+        Ok(Connection::new(transport, HANDSHAKE_BYTES_MAX))
     }
 
-    fn new(transport: Transport, bytes_max: usize) -> Talk {
-        Talk {
+    fn new(transport: Transport, bytes_max: usize) -> Connection {
+        Connection {
             transport,
             reader: FrameReader::new(bytes_max),
             deadline: Instant::now() + TIMEOUT,
@@ -138,7 +144,7 @@ impl Talk {
     }
 }
 
-impl Drop for Talk {
+impl Drop for Connection {
     fn drop(&mut self) {
         self.transport.close();
     }
