@@ -1,8 +1,8 @@
-//! Compiled Lua functions: instructions for a machine with registers.
+//! Compiled Lua functions: instructions for a register machine.
 
 use std::sync::Arc;
 
-/// A register of the running function, counted from its first.
+/// A register, relative to the running function's base.
 pub(crate) type Register = u8;
 
 /// An operand: a register, or a constant.
@@ -16,7 +16,7 @@ impl Operand {
         Operand(u16::from(register))
     }
 
-    /// `None` if the constant is out of reach: it is loaded into a register then.
+    /// Returns `None` if the index does not fit in an operand. The constant then needs a register.
     pub(crate) fn constant(index: u32) -> Option<Operand> {
         let index = u16::try_from(index).ok()?;
         (index < Self::CONSTANT).then_some(Operand(index | Self::CONSTANT))
@@ -30,12 +30,12 @@ impl Operand {
     }
 }
 
-/// A count of values that is not known before the instruction runs: all up to the top of the stack.
+/// A value count that is known only at run time: all values up to the top of the stack.
 pub(crate) const OPEN: u16 = u16::MAX;
 
 /// An instruction. `to` is the register that takes the result.
 ///
-/// Distances of jumps count from the instruction behind the jump.
+/// Jump distances are relative to the next instruction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Op {
     Move {
@@ -86,7 +86,7 @@ pub(crate) enum Op {
         array: u16,
         hash: u16,
     },
-    /// Puts the method into `to` and the object behind it.
+    /// Puts the method into `to` and the object after it.
     Method {
         to: Register,
         object: Register,
@@ -119,7 +119,7 @@ pub(crate) enum Op {
     Jump {
         distance: i32,
     },
-    /// These three skip the next instruction, a jump, unless the comparison comes out as `expected`.
+    /// These three skip the next instruction, a jump, unless the comparison yields `expected`.
     Equal {
         expected: bool,
         left: Operand,
@@ -140,7 +140,7 @@ pub(crate) enum Op {
         register: Register,
         expected: bool,
     },
-    /// Calls `function` with the values behind it; results begin at `function`.
+    /// Calls `function` with the values after it; results begin at `function`.
     Call {
         function: Register,
         arguments: u16,
@@ -154,7 +154,7 @@ pub(crate) enum Op {
         first: Register,
         count: u16,
     },
-    /// A numeric loop has its index, limit and step at `base`, and its variable behind them.
+    /// A numeric loop has its index, limit and step at `base`, and its variable after them.
     ForPrepare {
         base: Register,
         distance: i32,
@@ -163,7 +163,8 @@ pub(crate) enum Op {
         base: Register,
         distance: i32,
     },
-    /// A generic loop has its function, state and control variable at `base`, and its variables behind them.
+    /// A generic loop has its function, state and control variable at `base`, and its variables
+    /// after them.
     ForCall {
         base: Register,
         variables: u8,
@@ -172,7 +173,7 @@ pub(crate) enum Op {
         base: Register,
         distance: i32,
     },
-    /// Stores the `count` registers behind `table` at the indexes `first` and on.
+    /// Stores the `count` registers after `table` in it, starting at index `first`.
     SetList {
         table: Register,
         count: u16,
@@ -182,7 +183,7 @@ pub(crate) enum Op {
         to: Register,
         index: u32,
     },
-    /// Captured variables in registers from `from` on leave their scope.
+    /// Closes the captured variables in register `from` and above.
     Close {
         from: Register,
     },
@@ -190,7 +191,7 @@ pub(crate) enum Op {
         to: Register,
         count: u16,
     },
-    /// Puts the additional arguments into a new table, with their number as `n`.
+    /// Puts the varargs into a new table, with their count as `n`.
     VarargsTable {
         to: Register,
     },
@@ -214,12 +215,12 @@ pub(crate) enum Constant {
     String(Arc<[u8]>),
 }
 
-/// Where a function finds a captured variable when it is made.
+/// The location of a captured variable (an upvalue) when its closure is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CaptureSource {
-    /// In a register of the function around it.
+    /// A register of the enclosing function.
     Register(Register),
-    /// Among the captures of the function around it.
+    /// A capture of the enclosing function.
     Capture(u8),
 }
 
@@ -236,19 +237,19 @@ pub(crate) struct Prototype {
     pub(crate) is_vararg: bool,
     /// The number of registers.
     pub(crate) registers: u8,
-    /// The name of the source, as errors say it.
+    /// The source name shown in errors.
     pub(crate) source: Arc<str>,
-    /// The names of operands, for errors. In the order of instructions.
+    /// Operand names for errors, in instruction order.
     pub(crate) names: Vec<OperandName>,
 }
 
-/// The name of what a register holds at one instruction.
+/// The name of a register's value at one instruction.
 #[derive(Clone, Debug)]
 pub(crate) struct OperandName {
     pub(crate) instruction: u32,
     pub(crate) register: Register,
     pub(crate) kind: NameKind,
-    /// The constant that is the name, `None` for `?`.
+    /// `None` is shown as `?`.
     pub(crate) name: Option<Arc<[u8]>>,
 }
 
@@ -275,7 +276,7 @@ impl NameKind {
 }
 
 impl Prototype {
-    /// The name of what a register holds at an instruction.
+    /// Returns the name of a register's value at an instruction.
     pub(crate) fn name_of(&self, instruction: usize, register: Register) -> Option<&OperandName> {
         let at = instruction as u32;
         let first = self.names.partition_point(|name| name.instruction < at);

@@ -1,7 +1,7 @@
-//! From a syntax tree to code.
+//! Compiles a syntax tree to instructions.
 //!
-//! Local variables live in the lowest registers of their function, temporary values behind them. Every function
-//! here leaves the registers as it found them, but for those that it was asked to fill.
+//! Local variables live in the lowest registers of their function, temporary values above them.
+//! Each method frees the registers that it uses, except those that hold its result.
 
 mod expressions;
 mod statements;
@@ -15,11 +15,12 @@ use crate::code::{
 use crate::syntax::SyntaxError;
 use crate::syntax::tree::{ExpressionId, ExpressionKind, FunctionBody, Name, OldVarargs, Tree};
 
-/// Registers of a function, as in PUC Lua.
+/// The register limit per function, as in PUC Lua.
 const REGISTERS_MAX: usize = 250;
 const LOCALS_MAX: usize = 200;
 const CAPTURES_MAX: usize = 60;
-/// Expressions within each other. The parser allows fewer; chains such as `a == b == c …` come here.
+/// The nesting limit for expressions. The parser's limit is lower, but does not cover chains such
+/// as `a == b == c …`.
 const NESTING_MAX: u32 = 220;
 
 /// Compiles a program. `source` is its name in errors.
@@ -37,14 +38,14 @@ pub(crate) fn compile(tree: &Tree, source: &str) -> Result<Arc<Prototype>, Synta
 struct Compiler<'a> {
     tree: &'a Tree,
     source: Arc<str>,
-    /// The function being compiled, behind those around it.
+    /// The functions being compiled, innermost last.
     functions: Vec<FunctionState>,
-    /// The source line of what is being compiled.
+    /// The current source line.
     line: u32,
     nesting: u32,
 }
 
-/// A function whose code is being made.
+/// A function that is being compiled.
 #[derive(Default)]
 struct FunctionState {
     first_line: u32,
@@ -55,7 +56,7 @@ struct FunctionState {
     functions: Vec<Arc<Prototype>>,
     captures: Vec<CaptureSource>,
     names: Vec<OperandName>,
-    /// The variables in scope, each in the register of its place.
+    /// The variables in scope, indexed by register.
     locals: Vec<Local>,
     scopes: Vec<Scope>,
     /// The first register that is not in use.
@@ -71,7 +72,7 @@ struct Local {
 
 /// A block of statements.
 struct Scope {
-    /// The number of variables outside.
+    /// The number of variables declared outside the block.
     locals: usize,
     /// For the body of a loop: the jumps of its `break`s.
     breaks: Option<Vec<usize>>,
@@ -85,7 +86,7 @@ enum ConstantKey {
     String(Name),
 }
 
-/// Where a variable lives.
+/// The location of a variable.
 #[derive(Clone, Copy)]
 enum Variable {
     Local(Register),
@@ -133,7 +134,7 @@ impl Compiler<'_> {
         }))
     }
 
-    /// The function being compiled. There always is one: [`Compiler::function`] pushes it.
+    /// Returns the innermost function. [`Compiler::function`] has always pushed one.
     fn state(&mut self) -> &mut FunctionState {
         let last = self.functions.len() - 1;
         &mut self.functions[last]
@@ -159,12 +160,12 @@ impl Compiler<'_> {
         state.code.len() - 1
     }
 
-    /// The place of the next instruction.
+    /// Returns the index of the next instruction.
     fn here(&mut self) -> usize {
         self.state().code.len()
     }
 
-    /// A jump whose distance [`Compiler::patch`] sets.
+    /// Emits a jump. [`Compiler::patch`] sets its distance later.
     fn jump(&mut self) -> usize {
         self.emit(Op::Jump { distance: 0 })
     }
@@ -205,7 +206,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// Gives back the registers from `first` on.
+    /// Frees register `first` and all above it.
     fn release(&mut self, first: Register) {
         self.state().free = usize::from(first);
     }
@@ -214,7 +215,7 @@ impl Compiler<'_> {
         self.state().free as Register
     }
 
-    /// Gives a name to the register behind the last variable, which holds its value already.
+    /// Declares a variable. Its value must already be in the register after the last variable.
     fn declare(&mut self, name: &Name) -> Result<(), SyntaxError> {
         let state = self.state();
         state.locals.push(Local {
@@ -247,7 +248,7 @@ impl Compiler<'_> {
         scope.breaks.unwrap_or_default()
     }
 
-    /// Takes captured variables out of their registers, from the one at `first` on.
+    /// Closes the captured variables in register `first` and above.
     fn close_captured(&mut self, first: usize) {
         let locals = &self.state().locals[first..];
         if locals.iter().any(|local| local.is_captured) {
@@ -299,7 +300,8 @@ impl Compiler<'_> {
         Ok(capture.map_or(Variable::Global, Variable::Capture))
     }
 
-    /// The capture by which the function at `level` knows a variable of a function around it.
+    /// Returns the index under which the function at `level` captures an enclosing function's
+    /// variable.
     fn capture(&mut self, level: usize, name: &Name) -> Result<Option<u8>, SyntaxError> {
         let Some(outer) = level.checked_sub(1) else {
             return Ok(None);
@@ -326,7 +328,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// Notes for errors of the next instruction what the expression in a register is called.
+    /// Records the name of the expression in a register, for errors of the next instruction.
     fn note(&mut self, expression: ExpressionId, register: Register) -> Result<(), SyntaxError> {
         let tree = self.tree;
         let (kind, name) = match tree.kind(expression) {

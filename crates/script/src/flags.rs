@@ -1,4 +1,4 @@
-//! What scripts and functions declare about themselves.
+//! Flags that scripts and functions declare.
 
 /// The flags of a script or a function, by the names of Redis 7.0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,26 +21,23 @@ impl Flags {
     /// The script does not run in a cluster.
     pub const NO_CLUSTER: Flags = Flags(1 << 3);
 
-    /// The flag of a name in this very case.
+    /// Looks a flag up by its case-sensitive name.
     #[must_use]
     pub fn named(name: &[u8]) -> Option<Flags> {
         let mut all = NAMES.iter();
         all.find_map(|(known, flag)| (known.as_bytes() == name).then_some(*flag))
     }
 
-    /// Adds other flags.
     #[must_use]
     pub const fn with(self, other: Flags) -> Flags {
         Flags(self.0 | other.0)
     }
 
-    /// Returns true if all of the other flags are among these.
     #[must_use]
     pub const fn contains(self, other: Flags) -> bool {
         self.0 & other.0 == other.0
     }
 
-    /// The names of the flags.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         let set = NAMES.iter().filter(move |(_, flag)| self.contains(*flag));
         set.map(|(name, _)| *name)
@@ -52,7 +49,7 @@ impl Flags {
         self.0
     }
 
-    /// The flags of [`Flags::bits`].
+    /// The inverse of [`Flags::bits`].
     #[must_use]
     pub const fn from_bits(bits: u8) -> Flags {
         Flags(bits)

@@ -1,4 +1,4 @@
-//! Engines for libraries of functions.
+//! Engines for function libraries (`FUNCTION LOAD`).
 
 use crate::flags::Flags;
 use crate::vm::{Exit, Vm};
@@ -10,11 +10,9 @@ const SOURCE: &str = "user_function";
 /// A function of a library, as it was registered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Function {
-    /// The name. Functions are called by it in any case.
+    /// Calls match it case-insensitively.
     pub name: Vec<u8>,
-    /// The description, for people.
     pub description: Option<Vec<u8>>,
-    /// The flags.
     pub flags: Flags,
 }
 
@@ -35,13 +33,13 @@ pub fn is_function_name(name: &[u8]) -> bool {
 }
 
 impl Engine {
-    /// Makes an engine for the functions of one library, by running the program that registers them.
+    /// Creates an engine for one library by running the program that registers its functions.
     ///
-    /// Each call of a function begins with the heap that the program has left. So an engine that was made anew
-    /// gives the same results.
+    /// Each call starts from the heap that this program left, so a recreated engine gives the same
+    /// results.
     ///
     /// # Errors
-    /// If the program fails, or takes more steps or memory than it may: the message.
+    /// Returns the error message if the program fails or exceeds its step or memory limit.
     pub fn load_library(
         source: &[u8],
         steps_max: u64,
@@ -75,7 +73,7 @@ impl Engine {
         };
         let reason = match exit {
             Exit::Done => {
-                // What the program has left is where each call begins.
+                // Every call starts from this heap.
                 engine.base_bytes += engine.vm.heap.allocated();
                 engine.vm.heap.set_mark();
                 let functions = registered.into_iter().map(|registered| {
@@ -92,8 +90,8 @@ impl Engine {
         Err([b"Error registering functions: ", &reason[..]].concat())
     }
 
-    /// Prepares the call of a function of the library, by its place in the list that [`Engine::load_library`] has
-    /// returned. Returns false if there is none. For the rest see [`Engine::start`].
+    /// Like [`Engine::start`], for a function in the list that [`Engine::load_library`] returned.
+    /// Returns false if the index is out of range.
     pub fn start_function(
         &mut self,
         place: usize,

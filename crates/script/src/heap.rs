@@ -1,9 +1,9 @@
 //! Everything that a script can refer to: strings, tables, functions, captured variables.
 //!
-//! A run allocates behind a [`Mark`], and [`Heap::reset`] drops all of that at the end of the run.
+//! A run allocates after a [`Mark`], and [`Heap::reset`] drops those objects at the end of the run.
 //! Objects before the mark belong to the engine or to a library of functions. Changes to them are
 //! recorded and undone. So every run begins with the same state, and gives the same result on every
-//! replica. A run that allocates much also frees garbage on the way: see [`collect`].
+//! replica. A run that allocates a lot also collects garbage: see [`collect`].
 
 mod collect;
 mod strings;
@@ -31,7 +31,7 @@ pub(crate) struct CaptureId(pub(crate) u32);
 /// A variable that a function has captured.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Capture {
-    /// The variable is in scope still: it lives in a register of a thread.
+    /// The variable is still in scope, in a thread's register.
     Open {
         thread: ThreadId,
         register: u32,
@@ -49,7 +49,7 @@ pub(crate) struct Heap {
     captures: Vec<Capture>,
     /// [`Heap::reset`] restores everything before it.
     mark: Mark,
-    /// Tables and captures before the mark, as they were before this run changed them.
+    /// The original values of the tables and captures before the mark that this run changed.
     changed_tables: BTreeMap<u32, Table>,
     changed_captures: BTreeMap<u32, Capture>,
     /// Bytes allocated since the last reset.
@@ -65,7 +65,7 @@ struct Mark {
     captures: usize,
 }
 
-/// Bytes that a string, a table or a function counts beside its contents.
+/// Bytes charged for each string, table or function, in addition to its contents.
 const OVERHEAD: usize = 32;
 
 impl Heap {
@@ -83,7 +83,7 @@ impl Heap {
         }
     }
 
-    /// Makes what is there now the state that every run begins with.
+    /// Makes the current heap the starting state of every run.
     pub(crate) fn set_mark(&mut self) {
         self.mark = Mark {
             strings: self.strings.mark(),
@@ -152,7 +152,7 @@ impl Heap {
         &self.tables[id.0 as usize]
     }
 
-    /// The table, to be changed. A table before the mark is noted first.
+    /// Returns a table for writing. A table before the mark is saved first, for the reset.
     pub(crate) fn table_mut(&mut self, id: TableId) -> &mut Table {
         let at = id.0 as usize;
         if at < self.mark.tables {
@@ -202,7 +202,7 @@ impl Heap {
         self.change(table, |table, strings| table.reserve_array(strings, count));
     }
 
-    /// Changes a table, and counts what it grows by.
+    /// Changes a table and counts its growth.
     fn change(&mut self, id: TableId, change: impl FnOnce(&mut Table, &Strings)) {
         if (id.0 as usize) < self.mark.tables {
             self.table_mut(id);

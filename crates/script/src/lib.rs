@@ -17,8 +17,8 @@
 //! A run is counted in steps and bytes, never in time: each replica stops it at the same place.
 //!
 //! # Known differences from Redis
-//! `string.dump` returns only the beginning of a compiled program, which nothing runs. What a library's function leaves
-//! in a variable outside of it is gone after the call.
+//! `string.dump` returns only the header of a compiled chunk. A library function's changes to outer
+//! variables are undone after each call.
 
 #![forbid(unsafe_code)]
 
@@ -49,20 +49,20 @@ use vm::{Exit, Loaded, Vm};
 /// The name of a script's source in errors.
 const SCRIPT: &str = "user_script";
 
-/// The bytes of an engine without a program, about.
+/// The approximate size of an empty engine.
 const BASE_BYTES: usize = 64 << 10;
 
-/// Executes what scripts ask for.
+/// Executes commands for scripts.
 pub trait Host {
-    /// Executes a command and appends its reply, as it would be sent to a client of this protocol (2 or 3). Returns
-    /// the steps that the command is worth.
+    /// Executes a command and appends its reply in RESP2 or RESP3. Returns the command's cost in
+    /// steps.
     ///
     /// # Errors
-    /// If the script must not go on.
+    /// Fails if the script must stop.
     fn call(&mut self, arguments: &[&[u8]], protocol: u8, reply: &mut Vec<u8>)
     -> Result<u64, Stop>;
 
-    /// Returns true to pause the run before this command. The run repeats the call when it goes on.
+    /// Returns true to pause the run before this command. The run repeats the call when it resumes.
     /// That takes steps, so every replica must postpone the same calls.
     fn postpones(&mut self, _arguments: &[&[u8]]) -> bool {
         false
@@ -90,16 +90,15 @@ pub struct Engine {
 #[derive(Clone, Debug)]
 pub struct Program(Arc<Loaded>);
 
-/// How a slice of a run ended.
+/// The result of one slice of a run.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The script has returned: see [`Engine::reply`].
     Done,
-    /// The script has taken the steps that it was given, and can go on.
+    /// The script has used up its steps and can be resumed.
     Paused,
-    /// The script has failed.
     Failed(ScriptError),
-    /// The script has reached a limit. Its changes must be taken back.
+    /// The script has reached a limit. Its changes must be undone.
     Stopped(Stop),
 }
 
@@ -115,7 +114,7 @@ pub struct ScriptError {
 }
 
 impl Engine {
-    /// An engine with the whole library.
+    /// Creates an engine with the standard library.
     pub fn new() -> Engine {
         let mut vm = Vm::new();
         let inner = library::install(&mut vm);
@@ -132,10 +131,10 @@ impl Engine {
         }
     }
 
-    /// Compiles a script. What ran before is forgotten.
+    /// Compiles a script and discards the previous run.
     ///
     /// # Errors
-    /// If the source is no Lua program.
+    /// Fails on a syntax error.
     pub fn compile(&mut self, source: &[u8]) -> Result<Program, SyntaxError> {
         let tree = syntax::parse(source, SCRIPT)?;
         let prototype = compile::compile(&tree, SCRIPT)?;
@@ -145,8 +144,8 @@ impl Engine {
         Ok(Program(loaded))
     }
 
-    /// Prepares a run. `seed` begins the sequence of random numbers, `memory_max` bounds the bytes that the run
-    /// may hold.
+    /// Prepares a run. `seed` seeds the random numbers, and `memory_max` bounds the bytes that the
+    /// run may hold.
     pub fn start(
         &mut self,
         program: &Program,
@@ -168,10 +167,10 @@ impl Engine {
         self.vm.start(main, &[]);
     }
 
-    /// Goes on with the run until it ends or has taken `steps` steps in all, counted from its start.
+    /// Continues the run until it ends or its total step count reaches `steps`.
     ///
-    /// Where a run pauses depends on `steps` alone, so a run that is given up at the same number of steps has
-    /// done the same on every replica.
+    /// The pause point depends only on `steps`. Replicas that abort a run at the same count have
+    /// done the same work.
     pub fn run(&mut self, host: &mut dyn Host, steps: u64) -> Outcome {
         match self.vm.run(host, steps) {
             Exit::Done => Outcome::Done,
@@ -189,7 +188,7 @@ impl Engine {
         }
     }
 
-    /// The bytes that the engine of a library takes between two calls, about.
+    /// Returns the approximate size of a library's engine between calls.
     pub fn base_bytes(&self) -> usize {
         self.base_bytes
     }
@@ -222,7 +221,7 @@ impl Engine {
         self.vm.random = library::random_state(seed);
     }
 
-    /// A table of texts.
+    /// Creates an array of strings.
     fn list(&mut self, texts: &[&[u8]]) -> Value {
         let heap = &mut self.vm.heap;
         let elements = texts.iter().map(|text| heap.string(text)).collect();

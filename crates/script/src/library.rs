@@ -1,4 +1,4 @@
-//! The library that scripts see: that of Lua 5.1 as far as Redis offers it, and Redis's own additions.
+//! The standard library: the parts of Lua 5.1's library that Redis offers, and Redis's additions.
 
 mod base;
 mod bits;
@@ -24,7 +24,7 @@ use crate::value::{NativeId, StringId, TableId, Value};
 use crate::vm::{Arguments, BYTES_PER_STEP, Exit, Next, Raise, Stop, Vm};
 use crate::{Host, compile, number};
 
-/// A function of the library.
+/// A library function written in Rust.
 pub(crate) struct Native {
     /// The table that holds it: empty for the global one, [`PRELUDE`] for none.
     table: &'static str,
@@ -45,7 +45,7 @@ const fn native(table: &'static str, name: &'static str, function: NativeFunctio
     }
 }
 
-/// All functions. A function's number is its place here.
+/// All native functions, indexed by id.
 pub(crate) static NATIVES: &[Native] = &[
     native("", "assert", base::assert),
     native("", "collectgarbage", base::collect_garbage),
@@ -201,7 +201,7 @@ pub(crate) enum Prelude {
     ProtectedCall,
 }
 
-/// Makes the library's tables. The prelude's own functions are returned by name.
+/// Creates the library's tables. Returns the prelude's private functions with their names.
 pub(crate) fn install(vm: &mut Vm) -> Vec<(&'static str, Value)> {
     let mut inner = Vec::new();
     for (at, native) in NATIVES.iter().enumerate() {
@@ -220,7 +220,7 @@ pub(crate) fn install(vm: &mut Vm) -> Vec<(&'static str, Value)> {
     inner
 }
 
-/// Runs the part of the library that is written in Lua, with the functions that only it uses.
+/// Runs the prelude, the part of the library that is written in Lua, with its private functions.
 pub(crate) fn install_prelude(vm: &mut Vm, inner: &[(&'static str, Value)]) {
     let function = |wanted: &str| find(inner, wanted);
     vm.next_index = function("next_index");
@@ -236,7 +236,7 @@ pub(crate) fn install_prelude(vm: &mut Vm, inner: &[(&'static str, Value)]) {
     protect(vm, function("missing_global"));
 }
 
-/// The globals of a library of functions while it is loaded.
+/// Returns the globals that a function library sees while it loads.
 pub(crate) fn loading_globals(vm: &mut Vm, inner: &[(&'static str, Value)]) -> TableId {
     let log = redis_field(vm, "log");
     register::globals(vm, |wanted| match wanted {
@@ -245,7 +245,7 @@ pub(crate) fn loading_globals(vm: &mut Vm, inner: &[(&'static str, Value)]) -> T
     })
 }
 
-/// Removes what only EVAL offers.
+/// Removes the functions that only EVAL offers.
 pub(crate) fn remove_tools_of_eval(vm: &mut Vm) {
     let redis = library_table(vm, "redis");
     for name in ["breakpoint", "debug", "replicate_commands"] {
@@ -258,13 +258,13 @@ fn redis_field(vm: &mut Vm, name: &str) -> Value {
     vm.heap.get_field(redis, name)
 }
 
-/// A function that only the library uses.
+/// Looks up a private function of the library.
 fn find(inner: &[(&'static str, Value)], wanted: &str) -> Value {
     let found = inner.iter().find(|(name, _)| *name == wanted);
     found.map_or(Value::Nil, |(_, function)| *function)
 }
 
-/// Executes no commands: for the prelude, and for libraries of functions while they are loaded.
+/// A host without commands, used while the prelude or a function library loads.
 pub(crate) struct NoHost;
 
 impl Host for NoHost {
@@ -283,7 +283,7 @@ fn library_table(vm: &mut Vm, name: &str) -> TableId {
     if let Value::Table(table) = vm.heap.get_field(vm.globals, name) {
         return table;
     }
-    // As much room as PUC Lua gives it: the order of `pairs` depends on it.
+    // Use the same capacity as PUC Lua, because the order of `pairs` depends on it.
     let functions = NATIVES.iter().filter(|native| native.table == name);
     let room = match name {
         "redis" => 0,
@@ -370,7 +370,7 @@ impl Vm {
         index <= arguments.count
     }
 
-    /// An argument that must be there; nil is a value.
+    /// Returns a required argument, which may be nil.
     pub(crate) fn any(&self, arguments: Arguments, index: usize) -> Result<Value, Raise> {
         match self.has(arguments, index) {
             true => Ok(self.argument(arguments, index)),
@@ -395,13 +395,13 @@ impl Vm {
         self.number(arguments, index).map(number::to_integer)
     }
 
-    /// An integer that C would take as an `int`: cut to 32 bits.
+    /// Returns an integer argument, truncated to 32 bits like a C `int`.
     pub(crate) fn int(&self, arguments: Arguments, index: usize) -> Result<i64, Raise> {
         self.integer(arguments, index)
             .map(|integer| i64::from(integer as i32))
     }
 
-    /// An `int`, or `default` if there is none or nil.
+    /// Returns an `int`, or `default` if the argument is absent or nil.
     pub(crate) fn int_or(
         &self,
         arguments: Arguments,
@@ -414,7 +414,7 @@ impl Vm {
         }
     }
 
-    /// An integer, or `default` if there is none or nil.
+    /// Returns an integer, or `default` if the argument is absent or nil.
     pub(crate) fn integer_or(
         &self,
         arguments: Arguments,
@@ -427,7 +427,7 @@ impl Vm {
         }
     }
 
-    /// A string, or a number as one.
+    /// Returns a string argument. A number is converted.
     pub(crate) fn text(&mut self, arguments: Arguments, index: usize) -> Result<StringId, Raise> {
         match self.argument(arguments, index) {
             Value::String(text) => Ok(text),

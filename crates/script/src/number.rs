@@ -1,8 +1,8 @@
-//! Numbers as text, both ways, as C's `printf` and `strtod` do it for Lua.
+//! Formats and parses numbers as C's `printf` and `strtod` do for Lua.
 
 use std::io::Write as _;
 
-/// Digits of a number that is made a string: `%.14g`.
+/// The precision of a number converted to a string: `%.14g`.
 const DIGITS: usize = 14;
 
 /// Appends a number as Lua prints it.
@@ -17,7 +17,7 @@ pub(crate) fn write(out: &mut Vec<u8>, number: f64) {
     write_general(out, number, DIGITS, false);
 }
 
-/// Appends `inf`, `nan`: what C prints for numbers that are none. True if it did.
+/// Appends `inf` or `nan` as C does. Returns false for a finite number.
 ///
 /// The sign of a NaN depends on the processor, so it is always the one that x86 gives.
 fn write_special(out: &mut Vec<u8>, number: f64) -> bool {
@@ -78,7 +78,7 @@ fn write_exponent(out: &mut Vec<u8>, exponent: i32) {
     let _ = write!(out, "e{sign}{:02}", exponent.unsigned_abs());
 }
 
-/// Reads a number as Lua converts strings: blanks around it, decimal or hexadecimal, nothing else.
+/// Parses a decimal or hexadecimal number with optional surrounding whitespace, as Lua does.
 pub(crate) fn parse(text: &[u8]) -> Option<f64> {
     // Most numbers are short integers. Up to 15 digits are exact in a double.
     if (1..=15).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
@@ -101,7 +101,7 @@ pub(crate) fn parse(text: &[u8]) -> Option<f64> {
     Some(if is_negative { -number } else { number })
 }
 
-/// Takes the blanks off both ends. C counts the vertical tab as one, Rust does not.
+/// Trims whitespace. C includes the vertical tab, and Rust does not.
 fn trim(text: &[u8]) -> &[u8] {
     let is_blank = |byte: &u8| byte.is_ascii_whitespace() || *byte == 0x0b;
     let start = text.iter().position(|byte| !is_blank(byte));
@@ -137,7 +137,7 @@ fn parse_hexadecimal(text: &[u8]) -> Option<f64> {
     (digit_count > 0).then(|| libm::ldexp(number, scale.saturating_add(exponent)))
 }
 
-/// A number as C converts a `double` to a 64-bit integer on x86: out of range becomes the least one.
+/// Converts to an integer as C does on x86: a value out of range becomes `i64::MIN`.
 pub(crate) fn to_integer(number: f64) -> i64 {
     match number >= -(2_f64.powi(63)) && number < 2_f64.powi(63) {
         true => number as i64,

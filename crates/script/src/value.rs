@@ -1,7 +1,7 @@
 //! Lua values.
 
-/// A Lua value. Strings, tables and functions are places in the [`Heap`](crate::heap::Heap), so a value
-/// is small and copied freely.
+/// A Lua value. Strings, tables and functions are indexes into the [`Heap`](crate::heap::Heap), so
+/// a value is small and copied freely.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Value {
     Nil,
@@ -10,7 +10,7 @@ pub(crate) enum Value {
     String(StringId),
     Table(TableId),
     Function(FunctionId),
-    /// A function of the library, by its place in [`crate::library::NATIVES`].
+    /// A function of the library, by its index in [`crate::library::NATIVES`].
     Native(NativeId),
     Thread(ThreadId),
     /// `cjson.null`, the only userdata there is.
@@ -44,7 +44,7 @@ impl Value {
         matches!(self, Value::Nil)
     }
 
-    /// The name of the type, as `type` returns it and errors say it.
+    /// Returns the name that `type` and error messages use.
     pub(crate) fn type_name(self) -> &'static str {
         match self {
             Value::Nil => "nil",

@@ -1,15 +1,15 @@
 //! The machine that runs compiled functions.
 //!
 //! # Pausing
-//! A run can stop between any two steps and go on later, also inside `pcall`, `table.sort`, or a function that
-//! `string.gsub` calls. So Lua never runs on the stack of the host: each call pushes a [`Frame`], a function of the
-//! library that calls Lua does so by its [`Next`], and those that call it many times are written in Lua
-//! (`prelude.lua`).
+//! A run can pause between any two steps, even inside `pcall`, `table.sort` or a callback of
+//! `string.gsub`. So Lua never runs on the Rust stack: each call pushes a [`Frame`]. A native
+//! function calls Lua by returning a [`Next`]. Library functions that call Lua repeatedly are
+//! written in Lua (`prelude.lua`).
 //!
 //! # Steps
-//! A step is a call or a turn of a loop. Functions of the library count more steps for long work. What a
-//! program does between two steps is bounded by its length. The count depends on the program and on nothing else, so
-//! every replica stops a program at the same place.
+//! A step is a call or a loop iteration. Library functions charge extra steps for long work. A
+//! program's length bounds the work between two steps. The count depends only on the program, so
+//! every replica stops it at the same instruction.
 
 mod call;
 mod execute;
@@ -23,16 +23,16 @@ use crate::heap::{Capture, CaptureId, Function, Heap, Table};
 use crate::library::{JsonSettings, Registered};
 use crate::value::{FunctionId, StringId, TableId, ThreadId, Value};
 
-/// Calls within each other, as in PUC Lua.
+/// The call depth limit, as in PUC Lua.
 const CALLS_MAX: usize = 20_000;
 
-/// Bytes of text that are read or made in one step.
+/// Bytes of text read or written per step.
 pub(crate) const BYTES_PER_STEP: usize = 16;
 
 /// Values that are copied in one step.
 pub(crate) const VALUES_PER_STEP: usize = 8;
 
-/// The steps that raising an error counts for.
+/// The cost of raising an error.
 const ERROR_STEPS: usize = 10;
 
 /// The first collection happens when a run has allocated this fraction of its limit.
@@ -59,11 +59,11 @@ pub(crate) struct Vm {
     threads: Vec<Option<Thread>>,
     /// The Lua function that runs next, while the machine is paused.
     paused: Option<LuaFrame>,
-    /// The end of values whose number was not known when the code was made.
+    /// The end of a variable-length list of values on the stack.
     top: usize,
     /// Steps since the run began.
     pub(crate) steps: u64,
-    /// The run pauses when it has taken so many steps.
+    /// The step count at which the run pauses.
     pause_at: u64,
     memory_max: usize,
     /// The run collects garbage when it has allocated more than this. Invariant: at most `memory_max`.
@@ -97,9 +97,9 @@ pub(crate) struct Loaded {
 #[derive(Debug, Default)]
 struct Thread {
     stack: Vec<Value>,
-    /// The callers of the function that runs, innermost last.
+    /// The callers of the running function, innermost last.
     frames: Vec<Frame>,
-    /// Captured variables that are in registers still, lowest first.
+    /// Captured variables that are still in registers, lowest first.
     open: Vec<(usize, CaptureId)>,
     state: ThreadState,
 }
@@ -120,18 +120,18 @@ pub(crate) enum ThreadState {
 struct LuaFrame {
     loaded: Arc<Loaded>,
     function: FunctionId,
-    /// The place where the function itself was on the stack.
+    /// The stack index of the function itself.
     bottom: usize,
-    /// The place of its first register.
+    /// The stack index of its first register.
     base: usize,
-    /// The number of its additional arguments, which stand right before the registers.
+    /// The number of varargs. They are stored just below the registers.
     varargs: usize,
     /// The next instruction.
     next: usize,
     then: Then,
 }
 
-/// Something that waits for a function to return.
+/// A caller that waits for a function to return.
 #[derive(Debug)]
 enum Frame {
     Lua(LuaFrame),
@@ -145,7 +145,7 @@ enum Frame {
     Handling {
         then: Then,
     },
-    /// The thread has resumed another one. `wraps`: by a function of `coroutine.wrap`.
+    /// The thread has resumed another one. `wraps` is true if it used `coroutine.wrap`.
     Resuming {
         resumer: ThreadId,
         wraps: bool,
@@ -157,14 +157,15 @@ enum Frame {
     },
 }
 
-/// The use of the values that a function returns.
+/// The destination of a function's results.
 #[derive(Clone, Copy, Debug)]
 enum Then {
-    /// They go to the stack, cut or filled up to the number wanted.
+    /// The stack. The results are truncated or padded to `wanted`.
     Results { to: usize, wanted: u16 },
-    /// The first decides a comparison: see [`Op::Equal`].
+    /// The first result decides a comparison: see [`Op::Equal`].
     Condition { expected: bool },
-    /// The first takes the place of the last two operands of [`Op::Concatenate`], which goes on.
+    /// The first result replaces the last two operands of [`Op::Concatenate`], which then
+    /// continues.
     Concatenate {
         to: usize,
         first: usize,
@@ -188,20 +189,21 @@ pub(crate) enum Next {
     Yield,
 }
 
-/// An error on its way to whoever catches it.
+/// An error that is propagating.
 #[derive(Debug)]
 pub(crate) enum Raise {
-    /// An error of a function of the library. The place of its call in the source gets in front.
+    /// An error of a library function. It is prefixed with the call's source location.
     Message(Vec<u8>),
-    /// An error of an instruction, whose place gets in front if it is one of a script.
+    /// An error of an instruction. Outside the prelude, it is prefixed with the source location.
     Here(Vec<u8>),
-    /// A message without a place.
+    /// A message without a source location.
     Plain(Vec<u8>),
     /// A wrong argument, counted from 1.
     Argument(usize, String),
-    /// An error value of the program. A string gets the place of the caller at this level in front.
+    /// A value raised by the program. A string is prefixed with the location of the caller at this
+    /// level.
     Value(Value, usize),
-    /// Not to be caught: the run is over.
+    /// Ends the run and cannot be caught.
     Stop(Stop),
 }
 
@@ -211,12 +213,12 @@ enum Uncaught {
     Stop(Stop),
 }
 
-/// Why a run was stopped.
+/// The limit that stopped a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// The script has allocated more than it may.
+    /// The script has allocated too much.
     Memory,
-    /// The commands of the script have written more than they may.
+    /// The script's commands have written too much.
     Writes,
 }
 
@@ -237,7 +239,7 @@ pub(crate) struct Arguments {
     pub(crate) count: usize,
 }
 
-/// How a slice of a run ended.
+/// The result of one slice of a run.
 #[derive(Debug)]
 pub(crate) enum Exit {
     /// The program has returned `results`.
@@ -252,7 +254,7 @@ pub(crate) enum Exit {
 
 /// The machine's next step after an instruction.
 enum Flow {
-    /// The same function goes on.
+    /// The same function continues.
     Same,
     /// Another function runs now.
     Other,
@@ -520,7 +522,7 @@ impl Vm {
         }
     }
 
-    /// Takes captured variables out of the registers from `from` on.
+    /// Closes the captured variables in register `from` and above.
     fn close(&mut self, from: usize) {
         while let Some(&(register, capture)) = self.thread.open.last()
             && register >= from
@@ -531,7 +533,7 @@ impl Vm {
         }
     }
 
-    /// The capture of the variable in a register: functions that use one variable share it.
+    /// Returns the capture of a register's variable. All closures over that variable share it.
     fn capture_register(&mut self, register: usize) -> CaptureId {
         let open = &self.thread.open;
         let place = open.partition_point(|(at, _)| *at < register);
@@ -578,12 +580,12 @@ impl Vm {
 }
 
 impl LuaFrame {
-    /// The line of the instruction that runs.
+    /// Returns the line of the current instruction.
     fn line(&self) -> u32 {
         self.loaded.prototype.line(self.next.saturating_sub(1))
     }
 
-    /// The place in the source, as errors begin with it. Functions of the library have none.
+    /// Returns the source location that prefixes errors. Library functions have none.
     fn place(&self) -> String {
         match &*self.loaded.prototype.source {
             "" => String::new(),

@@ -1,4 +1,4 @@
-//! Libraries of functions: how they are loaded, and that calls leave nothing behind.
+//! Loading function libraries, and the isolation of their calls.
 
 use resp::{Encoder, Protocol};
 use script::{Engine, Flags, Host, Outcome, Stop};

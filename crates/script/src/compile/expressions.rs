@@ -30,7 +30,7 @@ impl Compiler<'_> {
         Ok(to)
     }
 
-    /// The register that holds the value of an expression: a variable's own, or the next.
+    /// Returns a register with the expression's value. A local variable keeps its own register.
     pub(super) fn any(&mut self, id: ExpressionId) -> Result<Register, SyntaxError> {
         let tree = self.tree;
         if let ExpressionKind::Name(name) = tree.kind(id)
@@ -41,7 +41,7 @@ impl Compiler<'_> {
         self.next(id)
     }
 
-    /// The value of an expression as an operand: a constant, or in any register.
+    /// Compiles an expression to a constant or a register.
     pub(super) fn operand(&mut self, id: ExpressionId) -> Result<Operand, SyntaxError> {
         let constant = match self.tree.kind(id) {
             ExpressionKind::Nil => Some(Constant::Nil),
@@ -61,7 +61,7 @@ impl Compiler<'_> {
 
     /// Puts the value of an expression into a register.
     ///
-    /// The register may be that of a variable that the expression uses: it is written last.
+    /// The register is written last, so the expression may read it.
     pub(super) fn to(&mut self, mut id: ExpressionId, to: Register) -> Result<(), SyntaxError> {
         let tree = self.tree;
         while let ExpressionKind::Parentheses(inner) = tree.kind(id) {
@@ -155,8 +155,8 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Lets `fill` write to the last register in use, which no variable of the expression is: to `to`, or to
-    /// a temporary one that is copied there.
+    /// Runs `fill` on the topmost register, so that it overwrites no variable. If `to` is
+    /// unsuitable, uses a temporary register and copies the result.
     fn in_last_register(
         &mut self,
         to: Register,
@@ -172,7 +172,7 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Loads false; the jumps lead to true.
+    /// Loads true if one of the jumps is taken, and false otherwise.
     fn boolean(&mut self, to: Register, jumps: &[usize]) {
         for value in [false, true] {
             if value {
@@ -192,8 +192,9 @@ impl Compiler<'_> {
         )
     }
 
-    /// The value of a chain of indexes and calls. A call at its end has `results` values, an index writes to
-    /// `target`, else everything goes to the next register. Returns the register of the (first) value.
+    /// Compiles a chain of indexes and calls, and returns the register of its first value. A final
+    /// call yields `results` values, and a final index writes to `target`. Other values go to the
+    /// next register.
     pub(super) fn chain(
         &mut self,
         id: ExpressionId,
@@ -280,8 +281,8 @@ impl Compiler<'_> {
         Ok(current)
     }
 
-    /// Puts the values of a list into the next registers. Returns how many, [`OPEN`] if the last expression
-    /// has several values.
+    /// Puts the values of a list into the next registers. Returns their count, or [`OPEN`] if the
+    /// last expression has several values.
     pub(super) fn open_list(&mut self, list: &[ExpressionId]) -> Result<u16, SyntaxError> {
         let Some((last, others)) = list.split_last() else {
             return Ok(0);
@@ -323,7 +324,8 @@ impl Compiler<'_> {
         self.reserve(wanted)
     }
 
-    /// If the expression can have several values: puts `count` of them behind the last register in use.
+    /// Puts `count` values of a call or `...` into the next registers. Returns false for other
+    /// expressions.
     fn several(&mut self, id: ExpressionId, count: u16) -> Result<bool, SyntaxError> {
         match self.tree.kind(id) {
             ExpressionKind::Call { .. } | ExpressionKind::Method { .. } => {
@@ -369,7 +371,7 @@ impl Compiler<'_> {
                     }
                     let is_last = at + 1 == items.len();
                     if is_last && self.several(*value, OPEN)? {
-                        // The number of values is not known, so they get no room beforehand.
+                        // The number of values is unknown, so no space is reserved for them.
                         if let Op::NewTable { array, .. } = &mut self.state().code[create] {
                             *array = room(elements - 1);
                         }
@@ -479,13 +481,13 @@ impl Compiler<'_> {
         operands
     }
 
-    /// The value of `and` or `or`, in the last register in use.
+    /// Compiles `and` or `or` into the topmost register.
     fn logical(&mut self, id: ExpressionId, to: Register) -> Result<(), SyntaxError> {
         let ExpressionKind::Binary { operator, .. } = self.tree.kind(id) else {
             return Ok(());
         };
         let operands = self.logical_operands(id, *operator);
-        // `or` is over at the first true operand, `and` at the first false one.
+        // `or` stops at the first true operand, `and` at the first false one.
         let is_over = *operator == Binary::Or;
         let other = if is_over { Binary::And } else { Binary::Or };
         let mut ends = Vec::new();
@@ -514,7 +516,8 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Jumps if the truth of an expression is `when`, and goes on otherwise. Returns the jumps.
+    /// Jumps if the truth of an expression is `when`, and falls through otherwise. Returns the
+    /// jumps.
     pub(super) fn jump_if(
         &mut self,
         mut id: ExpressionId,
@@ -609,8 +612,8 @@ impl Compiler<'_> {
     }
 }
 
-/// The room that a table constructor gives: PUC Lua rounds it up to three significant bits and an exponent, and
-/// the order of `pairs` shows it.
+/// Rounds a constructor's capacity up to three significant bits and an exponent, as PUC Lua does.
+/// The capacity affects the order of `pairs`.
 fn rounded_room(count: usize) -> usize {
     let (mut mantissa, mut exponent) = (count, 0);
     while mantissa >= 16 {

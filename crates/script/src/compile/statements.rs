@@ -157,7 +157,7 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// The body of a `for` loop, whose state stands in the registers from `base` on.
+    /// Compiles the body of a `for` loop. The loop's state starts at register `base`.
     fn loop_body(
         &mut self,
         base: Register,
@@ -200,7 +200,7 @@ impl Compiler<'_> {
         if let [value] = values {
             if let ExpressionKind::Call { .. } | ExpressionKind::Method { .. } = tree.kind(*value) {
                 self.chain(*value, OPEN, None)?;
-                // The call is the last instruction: the function need not wait for it.
+                // A tail call.
                 let last = self.here() - 1;
                 if let Op::Call {
                     function,
@@ -212,7 +212,7 @@ impl Compiler<'_> {
                         function,
                         arguments,
                     };
-                    // For functions of the library, which come back.
+                    // Library functions return here even from a tail call.
                     self.emit(Op::Return {
                         first: function,
                         count: OPEN,
@@ -274,7 +274,8 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// In `t, t[i] = …` the index uses the values from before the assignment: copies them.
+    /// Copies variables that are both assigned and indexed. In `t, t[i] = …` the index must use the
+    /// old values.
     fn keep_assigned_variables(&mut self, targets: &mut [Target]) -> Result<(), SyntaxError> {
         let assigned: Vec<Register> = targets
             .iter()

@@ -1,8 +1,8 @@
-//! Strings: each content is stored once, so that equal strings are equal ids.
+//! Interned strings: equal strings have equal ids.
 
 use crate::value::StringId;
 
-/// Strings of this many bytes and more have an allocation of their own.
+/// Strings of at least this length get their own allocation.
 const LARGE: usize = 4096;
 
 /// Marks the end of a chain.
@@ -12,7 +12,7 @@ const BUCKETS_MIN: usize = 256;
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    /// Where the bytes begin in `small`, or the index into `large`.
+    /// An offset in `small`, or an index in `large`.
     at: u32,
     length: u32,
     hash: u32,
@@ -36,11 +36,11 @@ pub(crate) struct Strings {
     free: Vec<u32>,
     /// True if this run has had a sweep.
     is_swept: bool,
-    /// Tells this run from those before.
+    /// The number of the current run.
     run: u32,
 }
 
-/// A number of strings to go back to.
+/// A state that the strings can be truncated to.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StringsMark {
     small: usize,
@@ -78,8 +78,8 @@ impl Strings {
         self.entries[id.0 as usize].hash
     }
 
-    /// The string with this content, made if it does not exist. Returns true if the run uses it for the first time:
-    /// what is there already depends on the scripts that were compiled, which differ between replicas.
+    /// Interns a string. The flag is true on its first use in this run, even if it existed before.
+    /// Existing strings depend on the scripts compiled so far, which differ between replicas.
     pub(crate) fn intern(&mut self, bytes: &[u8]) -> (StringId, bool) {
         let hash = hash(bytes);
         let bucket = hash as usize & (self.buckets.len() - 1);
@@ -162,8 +162,8 @@ impl Strings {
         self.entries.len()
     }
 
-    /// Frees the unreachable strings behind `mark`. Returns the number and the bytes of the strings that
-    /// the run has stopped using. Those before the mark count too, as in [`Strings::intern`].
+    /// Frees the unreachable strings after `mark`. Returns the number and the bytes of the strings
+    /// that the run has stopped using. Those before the mark count too, as in [`Strings::intern`].
     pub(super) fn sweep(&mut self, mark: StringsMark, reachable: &[bool]) -> (usize, usize) {
         let small = self.small.split_off(mark.small);
         let mut large = self.large.split_off(mark.large);

@@ -1,9 +1,10 @@
 //! Tables, laid out as in PUC Lua 5.1.
 //!
-//! The order of `pairs` and the border that `#` finds follow from where keys are stored. Scripts show both,
-//! so this table places keys as `ltable.c` of Lua 5.1 does: an array part, sized so that more than half of it
-//! is used, and a hash part with chained scatter and Brent's variation. The only difference is that tables and
-//! functions are hashed by their number, not by their address: the order is then the same on every replica.
+//! The order of `pairs` and the border that `#` finds depend on where keys are stored. Scripts can
+//! observe both, so this table places keys as `ltable.c` of Lua 5.1 does: an array part, sized so
+//! that more than half of it is used, and a hash part with chained scatter and Brent's variation.
+//! The only difference is that tables and functions are hashed by their number, not by their
+//! address: the order is then the same on every replica.
 
 use super::strings::Strings;
 use crate::value::{TableId, Value};
@@ -30,7 +31,7 @@ const FREE: Node = Node {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
     array: Vec<Value>,
-    /// The hash part: empty, or a power of two of nodes.
+    /// The hash part. Its length is zero or a power of two.
     nodes: Vec<Node>,
     /// All nodes from here on are taken.
     last_free: usize,
@@ -39,7 +40,7 @@ pub(crate) struct Table {
     pub(crate) is_readonly: bool,
 }
 
-/// Where a key is stored.
+/// The location of a key.
 #[derive(Clone, Copy, Debug)]
 enum Slot {
     Array(usize),
@@ -57,7 +58,6 @@ impl Table {
         table
     }
 
-    /// A table of these elements.
     pub(crate) fn of_elements(array: Vec<Value>) -> Table {
         Table {
             array,
@@ -75,7 +75,6 @@ impl Table {
             .chain(self.metatable.map(Value::Table))
     }
 
-    /// The bytes that the table's parts take.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.array.len() * size_of::<Value>() + self.nodes.len() * size_of::<Node>()
     }
@@ -113,7 +112,8 @@ impl Table {
         }
     }
 
-    /// The border that `#` returns: an index with a value whose successor has none, or 0.
+    /// Returns the result of `#`: an index `n` where `t[n]` has a value and `t[n + 1]` is nil, or
+    /// 0.
     pub(crate) fn border(&self, strings: &Strings) -> usize {
         let size = self.array.len();
         if size > 0 && self.array[size - 1].is_nil() {
@@ -130,10 +130,10 @@ impl Table {
         border_between(low, high, |index| self.get_index(strings, index).is_nil())
     }
 
-    /// The pair behind `key` in the order of the table; `Nil` begins, `None` is the end.
+    /// Returns the pair after `key`, or `None` at the end. `Nil` yields the first pair.
     ///
     /// # Errors
-    /// If the key is not in the table.
+    /// Fails if the key is not in the table.
     pub(crate) fn next(
         &self,
         strings: &Strings,
@@ -142,7 +142,7 @@ impl Table {
         self.next_counting(strings, key, &mut 0)
     }
 
-    /// The same as [`Table::next`], and adds the slots that it looks at to `slots`.
+    /// Like [`Table::next`], but adds the number of visited slots to `slots`.
     pub(crate) fn next_counting(
         &self,
         strings: &Strings,
@@ -200,7 +200,7 @@ impl Table {
         }
     }
 
-    /// The node where a key is stored if no other is there.
+    /// Returns the node that a key hashes to.
     fn main_position(&self, strings: &Strings, key: Value) -> usize {
         let mask = self.nodes.len() - 1;
         let by_remainder = |hash: u32| hash as usize % (mask | 1);
@@ -241,7 +241,7 @@ impl Table {
                 self.nodes[at].next = free as u32;
                 at = free;
             } else {
-                // The node here belongs to another chain: it moves to the free place.
+                // The colliding node belongs to another chain, so it moves to the free slot.
                 while self.nodes[other].next as usize != at {
                     other = self.nodes[other].next as usize;
                 }
@@ -264,9 +264,9 @@ impl Table {
         None
     }
 
-    /// Sizes both parts anew, with one more key.
+    /// Resizes both parts to fit one more key.
     fn rehash(&mut self, strings: &Strings, extra: Value) {
-        // Place `bits` counts the integer keys in 2^(bits-1) + 1 ..= 2^bits.
+        // Element `bits` counts the integer keys in 2^(bits-1) + 1 ..= 2^bits.
         let mut counts = [0_usize; ARRAY_BITS_MAX + 1];
         let mut count = |key: Value| -> usize {
             let Some(index) = array_index(key) else {
@@ -323,7 +323,7 @@ impl Table {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct UnknownKey;
 
-/// An index between a `low` with a value (or 0) and a `high` without one.
+/// Finds a border between `low`, which has a value or is 0, and `high`, which has none.
 fn border_between(mut low: usize, mut high: usize, is_nil: impl Fn(usize) -> bool) -> usize {
     while high - low > 1 {
         let middle = (low + high) / 2;
@@ -335,7 +335,7 @@ fn border_between(mut low: usize, mut high: usize, is_nil: impl Fn(usize) -> boo
     low
 }
 
-/// The key as an index that may stand in an array part.
+/// Returns the key as an index, if the array part could hold it.
 fn array_index(key: Value) -> Option<usize> {
     let Value::Number(number) = key else {
         return None;
@@ -348,7 +348,8 @@ fn ceil_log2(index: usize) -> usize {
     index.next_power_of_two().trailing_zeros() as usize
 }
 
-/// The largest power of two of which more than half would be used, and how many keys go there.
+/// Returns the largest power of two that would be more than half full, and the number of keys in
+/// it.
 fn array_size(counts: &[usize], integers: usize) -> (usize, usize) {
     let (mut size, mut inside, mut seen) = (0, 0, 0);
     for (bits, count) in counts.iter().enumerate() {

@@ -7,10 +7,10 @@ use crate::value::Value;
 use crate::vm::{Arguments, Next, Raise, Vm};
 use crate::{Host, compile};
 
-/// The constant result of `collectgarbage("count")`: memory is the host's affair.
+/// The constant result of `collectgarbage("count")`.
 const KILOBYTES: f64 = 46.0;
 
-/// Values that `unpack` returns at most, as in PUC Lua.
+/// The most values that `unpack` returns, as in PUC Lua.
 const UNPACKED_MAX: i64 = 8_000;
 
 type Outcome = Result<Next, Raise>;
@@ -168,7 +168,8 @@ pub(super) fn load_string(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -
     Ok(Next::Return)
 }
 
-/// The name of a source as errors say it: `=name` and `@name` as they are, else the first line of the text.
+/// Returns the source name for errors: the name in `=name` or `@name`, or else the text's first
+/// line.
 fn source_name(name: &[u8]) -> String {
     const LENGTH_MAX: usize = 80;
     if let [b'=' | b'@', name @ ..] = name {
@@ -176,7 +177,7 @@ fn source_name(name: &[u8]) -> String {
     }
     let first_line = name.split(|byte| matches!(byte, b'\n' | b'\r')).next();
     let first_line = first_line.unwrap_or_default();
-    // Room for `[string "..."]` and the end of the string in C.
+    // Room for `[string "..."]` and C's terminating NUL.
     let room = LENGTH_MAX - 17;
     let is_cut = first_line.len() < name.len() || first_line.len() > room;
     let text = String::from_utf8_lossy(&first_line[..first_line.len().min(room)]);
@@ -295,8 +296,7 @@ pub(super) fn to_string(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> 
     vm.give_text(&text)
 }
 
-/// Returns the text of a value that is no string. Tables and functions show their number in the run where PUC
-/// Lua shows an address.
+/// Formats a value that is not a string. Tables and functions show their id instead of an address.
 fn text_of(value: Value) -> Vec<u8> {
     let kind = value.type_name();
     let place = match value {

@@ -14,7 +14,7 @@ fn bits(vm: &Vm, arguments: Arguments, index: usize) -> Result<i32, Raise> {
 
 fn fold(vm: &mut Vm, arguments: Arguments, operation: fn(i32, i32) -> i32) -> Outcome {
     let mut result = bits(vm, arguments, 1)?;
-    // The last first, as errors show.
+    // Read the last argument first, because error messages reveal the order.
     for index in (2..=arguments.count).rev() {
         result = operation(result, bits(vm, arguments, index)?);
     }

@@ -13,7 +13,8 @@ pub(super) fn create(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
     vm.give(Value::Thread(thread))
 }
 
-/// A function of the script. Those of the library are written in C in PUC Lua, which refuses them.
+/// Returns a function argument. Library functions are refused, because PUC Lua refuses C functions
+/// here.
 fn function(vm: &Vm, arguments: Arguments) -> Result<Value, Raise> {
     match vm.argument(arguments, 1) {
         value @ Value::Function(function) if !vm.is_of_library(function) => Ok(value),

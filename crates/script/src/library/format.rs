@@ -160,7 +160,8 @@ fn convert(
 }
 
 impl Specification {
-    /// Appends text, filled up to the width: with zeros behind the sign if `may_have_zeros`.
+    /// Appends text padded to the width. If `may_have_zeros`, the padding may be zeros after the
+    /// sign.
     fn pad(self, out: &mut Vec<u8>, sign: &[u8], text: &[u8], may_have_zeros: bool) {
         let missing = self.width.saturating_sub(sign.len() + text.len());
         let fill = |out: &mut Vec<u8>, byte| out.extend(std::iter::repeat_n(byte, missing));

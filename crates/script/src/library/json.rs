@@ -14,11 +14,11 @@ use crate::vm::{Arguments, Next, Raise, Vm};
 
 type Outcome = Result<Next, Raise>;
 
-/// Settings that a script can change. They are as here again at the next run.
+/// Settings that a script can change. They are reset before each run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct JsonSettings {
-    /// An array with holes is an error if its length is above `sparse_ratio` times its elements and above
-    /// `sparse_safe`, unless it is to become an object.
+    /// An array is too sparse if its length exceeds both `sparse_safe` and `sparse_ratio` times its
+    /// element count. If true, such an array becomes an object instead of an error.
     sparse_convert: bool,
     sparse_ratio: i64,
     sparse_safe: i64,
@@ -29,7 +29,7 @@ pub(crate) struct JsonSettings {
     decode_invalid: bool,
 }
 
-/// The treatment of numbers that JSON does not have.
+/// The treatment of numbers that JSON cannot represent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Invalid {
     Error,
@@ -52,7 +52,7 @@ impl Default for JsonSettings {
     }
 }
 
-/// Changes a number in the settings, if there is an argument, and returns it.
+/// Sets a numeric setting if an argument is given, and returns its value.
 fn integer_setting(
     vm: &mut Vm,
     arguments: Arguments,
@@ -151,7 +151,7 @@ pub(super) fn decode_invalid_numbers(
     vm.give(Value::Boolean(vm.json.decode_invalid))
 }
 
-/// A table with the same functions. Its settings are those of `cjson`.
+/// Returns a copy of the `cjson` table that shares its settings.
 pub(super) fn new(vm: &mut Vm, _: &mut dyn Host, _: Arguments) -> Outcome {
     let original = library_table(vm, "cjson");
     let copy = vm.heap.new_table(Table::default());

@@ -44,7 +44,7 @@ macro_rules! functions_of_two {
     ($($name:ident: $function:expr;)*) => {$(
         pub(super) fn $name(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
             let function: fn(f64, f64) -> f64 = $function;
-            // PUC Lua, as compilers for x86 make it, complains of the second argument first.
+            // PUC Lua on x86 checks the second argument first.
             let other = vm.number(arguments, 2)?;
             let one = vm.number(arguments, 1)?;
             vm.give_number(function(one, other))
@@ -97,7 +97,7 @@ fn choose(vm: &mut Vm, arguments: Arguments, is_better: fn(f64, f64) -> bool) ->
     vm.give_number(best)
 }
 
-/// The multiplier and the increment of `lrand48`, by which Redis makes random numbers in scripts.
+/// The multiplier and the increment of `lrand48`, which Redis uses for random numbers in scripts.
 const MULTIPLIER: u64 = 0x5_DEEC_E66D;
 const INCREMENT: u64 = 0xB;
 /// The 16 bits that `srand48` puts below the seed.

@@ -7,9 +7,9 @@ use crate::vm::{Arguments, Next, Raise, Vm};
 
 type Outcome = Result<Next, Raise>;
 
-/// Tables within each other; deeper ones are packed as nil.
+/// Tables nested deeper than this are packed as nil.
 const DEPTH_MAX: usize = 16;
-/// Values within each other that are read.
+/// The nesting limit when unpacking.
 const READ_DEPTH_MAX: usize = 1_000;
 
 pub(super) fn pack(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
@@ -69,7 +69,7 @@ fn write_integer(integer: i64, out: &mut Vec<u8>) {
     out.extend_from_slice(&bytes[8 - count..]);
 }
 
-/// Writes a length in the smallest of these forms: within the tag, or in 1, 2 or 4 bytes behind it.
+/// Writes a length in the smallest of these forms: within the tag, or in 1, 2 or 4 bytes after it.
 fn write_length(
     length: usize,
     (short, short_max): (u8, usize),
@@ -143,7 +143,8 @@ pub(super) fn unpack_limit(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) 
     read_values(vm, arguments, limit, offset)
 }
 
-/// Reads `limit` values, all if it is 0. With a limit, the place where the next one begins comes first.
+/// Reads `limit` values, or all if it is 0. With a limit, the first result is the offset of the
+/// next value.
 fn read_values(vm: &mut Vm, arguments: Arguments, limit: i64, offset: i64) -> Outcome {
     let text = vm.text(arguments, 1)?;
     let data = vm.heap.bytes(text).to_vec();

@@ -1,34 +1,34 @@
 //! Lua patterns.
 //!
-//! The matcher goes back over what a quantifier took by calling itself, once for each quantifier and capture of
-//! the pattern. So its depth is bounded by the pattern, and its steps by [`STEPS_MAX`]: a pattern such as
-//! `.-.-.-x` can take longer than anybody waits.
+//! The matcher backtracks by recursion, one level per quantifier or capture, so the pattern bounds
+//! its depth. [`STEPS_MAX`] bounds its time, because a pattern such as `.-.-.-x` can run almost
+//! forever.
 
 use crate::vm::Raise;
 
 pub(super) const CAPTURES_MAX: usize = 32;
-/// Quantifiers and captures within each other.
+/// The recursion limit.
 const DEPTH_MAX: usize = 200;
-/// Characters looked at in one search: some tenths of a second.
+/// The most characters that one search examines. They take a few tenths of a second.
 pub(super) const STEPS_MAX: usize = 30_000_000;
 
 const ESCAPE: u8 = b'%';
 const SPECIALS: &[u8] = b"^$*+?.([%-";
 
-/// True if the pattern matches nothing but itself.
+/// Returns true if the pattern has no special characters.
 pub(super) fn is_plain(pattern: &[u8]) -> bool {
     !pattern.iter().any(|byte| SPECIALS.contains(byte))
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Capture {
-    /// From here, and not closed yet.
+    /// The start of a capture that is not closed yet.
     Open(usize),
     Text(usize, usize),
     Position(usize),
 }
 
-/// Where a pattern matched.
+/// The position of a match.
 #[derive(Clone, Debug)]
 pub(super) struct Match {
     pub(super) start: usize,
@@ -57,7 +57,8 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// The first match that begins at `from` or later. `has_anchor`: a `^` in front holds it at `from`.
+    /// Returns the first match at or after `from`. If `has_anchor`, a leading `^` anchors it at
+    /// `from`.
     pub(super) fn search(&mut self, from: usize, has_anchor: bool) -> Result<Option<Match>, Raise> {
         let is_anchored = has_anchor && self.pattern.first() == Some(&b'^');
         for start in from..=self.text.len() {
@@ -96,7 +97,7 @@ impl<'a> Matcher<'a> {
         Ok(found)
     }
 
-    /// Matches the pattern from `at_pattern` on against the text from `at` on. Returns the end of the match.
+    /// Matches `pattern[at_pattern..]` against `text[at..]`. Returns the end of the match.
     fn follow(&mut self, mut at: usize, mut pattern_at: usize) -> Found {
         loop {
             let rest = &self.pattern[pattern_at..];
@@ -173,7 +174,7 @@ impl<'a> Matcher<'a> {
                 if self.pattern.get(end) == Some(&b'^') {
                     end += 1;
                 }
-                // The first character is part of the set, also if it is a bracket.
+                // The first character is part of the set, even if it is a bracket.
                 loop {
                     let Some(byte) = self.pattern.get(end) else {
                         return Err(Raise::message("malformed pattern (missing ']')"));
@@ -306,7 +307,7 @@ impl<'a> Matcher<'a> {
         Ok(None)
     }
 
-    /// Matches what a capture before has taken.
+    /// Matches a back reference to an earlier capture.
     fn repeated(&mut self, at: usize, digit: u8) -> Found {
         let index = usize::from(digit.wrapping_sub(b'1'));
         let Some(Capture::Text(start, end)) = self.captures.get(index) else {

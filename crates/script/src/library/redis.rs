@@ -1,4 +1,4 @@
-//! The table `redis`: commands, replies, and what else Redis 7.0 offers to scripts.
+//! The table `redis`, as in Redis 7.0.
 
 mod replies;
 
@@ -16,7 +16,7 @@ use crate::vm::{Arguments, Next, Raise, Vm};
 
 type Outcome = Result<Next, Raise>;
 
-/// The bytes of replies that are made into values in a step.
+/// Reply bytes converted to Lua values per step.
 const REPLY_BYTES_PER_STEP: usize = 8;
 
 /// The version of Redis that scripts see.
@@ -93,7 +93,8 @@ fn texts(vm: &Vm, arguments: Arguments) -> SmallVec<[&[u8]; 8]> {
     texts
 }
 
-/// A number as an argument of a command: an integer if it is one, else so exact that it reads back the same.
+/// Formats a number as a command argument: as an integer if possible, or else with enough digits to
+/// round-trip.
 fn number_argument(vm: &mut Vm, number: f64) -> Value {
     let integer = number as i64;
     if integer as f64 == number && number.abs() < 2_f64.powi(63) {
@@ -106,7 +107,7 @@ fn number_argument(vm: &mut Vm, number: f64) -> Value {
     vm.heap.string(&text)
 }
 
-/// An error of a function of this table, as `redis.pcall` returns it.
+/// Builds an error in the form that `redis.pcall` returns.
 fn failure(vm: &mut Vm, text: &str) -> Value {
     let table = vm.heap.new_table(Table::default());
     let text = vm.heap.string(format!("ERR {text}").as_bytes());
@@ -164,7 +165,7 @@ pub(super) fn sha1hex(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Ou
     vm.give_text(digest.as_bytes())
 }
 
-/// The SHA-1 of a text in hexadecimal digits: the name of a script.
+/// Returns the SHA-1 of a text in hexadecimal. Scripts are named by it.
 pub fn sha1_hex(text: &[u8]) -> String {
     let digest = Sha1::digest(text);
     let digits = digest.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);

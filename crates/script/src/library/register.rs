@@ -1,4 +1,4 @@
-//! Libraries of functions: the globals that they see while they are loaded, and `redis.register_function`.
+//! Function libraries: the globals that they see while loading, and `redis.register_function`.
 
 use super::redis::{VERSION, VERSION_NUMBER};
 use crate::flags::Flags;
@@ -90,7 +90,7 @@ fn register(vm: &mut Vm, arguments: Arguments) -> Result<Registered, &'static st
              one character long",
         );
     }
-    // Functions are called by their names in any case.
+    // Function names are case-insensitive.
     let is_taken = |other: &Registered| other.function.name.eq_ignore_ascii_case(name);
     match vm.registered.iter().flatten().any(is_taken) {
         true => Err("Function already exists in the library"),
@@ -162,7 +162,7 @@ fn flags(vm: &Vm, names: TableId) -> Option<Flags> {
     Some(flags)
 }
 
-/// The bytes of a string, or a number as one.
+/// Returns the bytes of a string. A number is converted.
 fn text(vm: &Vm, value: Value) -> Option<Vec<u8>> {
     let mut text = Vec::new();
     matches!(value, Value::String(_) | Value::Number(_)).then(|| {

@@ -12,10 +12,10 @@ type Outcome = Result<Next, Raise>;
 /// Strings of this many bytes are refused at once.
 const LENGTH_MAX: usize = 512 << 20;
 
-/// Characters that a pattern looks at in one step.
+/// Characters that the matcher examines per step.
 const MATCHES_PER_STEP: usize = 4;
 
-/// The place that an argument names in a string: negative ones count from the end.
+/// Resolves a string position. Negative positions count from the end.
 fn place(index: i64, length: usize) -> i64 {
     match index {
         index if index < 0 => (index + length as i64 + 1).max(0),
@@ -56,7 +56,7 @@ pub(super) fn char(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
     vm.give_text(&text)
 }
 
-/// Returns the beginning of a compiled program. Nothing would run the rest, in Redis neither.
+/// Returns only the header of a compiled chunk. Neither Quorate nor Redis can load chunks.
 pub(super) fn dump(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     match vm.function_value(arguments, 1)? {
         Value::Function(_) => vm.give_text(b"\x1bLuaQ"),
@@ -110,7 +110,7 @@ pub(super) fn sub(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcom
     vm.give_text(&part)
 }
 
-/// Searches a pattern, and counts the steps that it takes.
+/// Searches for a pattern, and counts the steps that it takes.
 fn search_in(
     vm: &mut Vm,
     text: StringId,
@@ -125,7 +125,7 @@ fn search_in(
     found
 }
 
-/// The value of a capture. One that the pattern does not close is an error only if it is used.
+/// Returns a capture's value. An unclosed capture is an error only when it is used.
 fn value_of(vm: &mut Vm, text: StringId, capture: Capture) -> Result<Value, Raise> {
     match capture {
         Capture::Text(start, end) => {
@@ -137,7 +137,7 @@ fn value_of(vm: &mut Vm, text: StringId, capture: Capture) -> Result<Value, Rais
     }
 }
 
-/// Returns the captures of a match; without any, `with_all` returns all of it.
+/// Returns the captures of a match. If it has none and `with_all` is set, returns the whole match.
 fn push_captures(vm: &mut Vm, text: StringId, found: &Match, with_all: bool) -> Result<(), Raise> {
     if found.captures.is_empty() && with_all {
         let all = value_of(vm, text, Capture::Text(found.start, found.end))?;
@@ -150,7 +150,7 @@ fn push_captures(vm: &mut Vm, text: StringId, found: &Match, with_all: bool) -> 
     Ok(())
 }
 
-/// The place to begin at by the third argument; `None` behind the end of the text.
+/// Returns the start offset given by the third argument.
 fn begin(vm: &Vm, arguments: Arguments, length: usize) -> Result<usize, Raise> {
     let index = place(vm.integer_or(arguments, 3, 1)?, length);
     Ok((index.max(1) as usize - 1).min(length))
@@ -193,8 +193,8 @@ pub(super) fn match_once(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) ->
     Ok(Next::Return)
 }
 
-/// For the prelude: the first and last place of a match at or behind the third argument, and its captures. The
-/// fourth says whether a `^` in front is an anchor.
+/// Searches for the prelude, starting at the third argument. Returns the match's first and last
+/// position and its captures. The fourth argument enables a leading `^` as an anchor.
 pub(super) fn search(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let (text, pattern) = (vm.text(arguments, 1)?, vm.text(arguments, 2)?);
     let from = vm.integer(arguments, 3)?.max(1) as usize - 1;
@@ -261,7 +261,7 @@ pub(super) fn gsub(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
         }
         at = found.end;
         if found.end == found.start {
-            // After an empty match, one character is passed.
+            // After an empty match, advance by one character.
             out.extend(vm.heap.bytes(text).get(at));
             at += 1;
         }
@@ -276,7 +276,7 @@ pub(super) fn gsub(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
     vm.give_number(count as f64)
 }
 
-/// Appends what a match is replaced by: a template with `%1`, or an element of a table.
+/// Appends the replacement for a match: a template with `%1`, or an element of a table.
 fn replace(
     vm: &mut Vm,
     text: StringId,

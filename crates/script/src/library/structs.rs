@@ -1,4 +1,4 @@
-//! The table `struct`: values packed as C structures hold them.
+//! The table `struct`: values packed as C structures.
 
 use crate::Host;
 use crate::number;
@@ -17,7 +17,7 @@ struct Format<'a> {
     text: &'a [u8],
     is_little: bool,
     alignment: usize,
-    /// Letters that mean nothing are passed over, as `struct.size` does.
+    /// True if unknown letters are skipped, as in `struct.size`.
     skips_unknown: bool,
 }
 
@@ -97,7 +97,7 @@ impl<'a> Format<'a> {
         Ok(None)
     }
 
-    /// The bytes that must be passed before an item can stand at `at`.
+    /// Returns the padding needed to align an item at offset `at`.
     fn padding(&self, at: usize, item: &Item) -> usize {
         let alignment = item.size.min(self.alignment);
         match item.letter {
@@ -220,7 +220,7 @@ pub(super) fn unpack(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
         };
         at = at.saturating_add(format.padding(at, &item));
         let size = match item {
-            // The number before says how long the string is.
+            // The previous number is the string's length.
             Item {
                 letter: b'c',
                 size: 0,

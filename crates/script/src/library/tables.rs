@@ -5,7 +5,7 @@ use crate::Host;
 use crate::value::{TableId, Value};
 use crate::vm::{Arguments, Next, Raise, Vm};
 
-/// Lists up to this length are sorted at once, if nothing of the script is called for it.
+/// Lists up to this length are sorted without pausing, if the comparison calls no Lua code.
 const SORTED_AT_ONCE: usize = 4_096;
 
 /// `table.insert` moves every index above its position, and cannot pause.
@@ -88,7 +88,7 @@ pub(super) fn maxn(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
     vm.give_number(largest)
 }
 
-/// Sets an element as an assignment in C does: errors have no place in the source.
+/// Sets an element as the C API does, so errors have no source location.
 fn set(vm: &mut Vm, table: TableId, index: i64, value: Value) -> Result<(), Raise> {
     vm.raw_set(table, Value::Number(index as f64), value)
 }
@@ -147,7 +147,8 @@ pub(super) fn sort(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
     if !is_plain || count > SORTED_AT_ONCE || vm.heap.table(table).is_readonly {
         return vm.delegate(Prelude::Sort, arguments);
     }
-    // Equal numbers and strings cannot be told apart, but for 0 and -0: the way of sorting does not show.
+    // Equal numbers and strings are indistinguishable, except 0 and -0. So scripts cannot observe
+    // the algorithm.
     elements.sort_by(|one, other| match (one, other) {
         (Value::Number(one), Value::Number(other)) => one.total_cmp(other),
         (Value::String(one), Value::String(other)) => {

@@ -12,12 +12,12 @@ pub(crate) enum Token {
     Number(f64),
     /// A reserved word or an operator.
     Symbol(&'static str),
-    /// A character that begins no token. The parser refuses it where it stands.
+    /// An invalid character. The parser reports it.
     Other(u8),
     End,
 }
 
-/// Longer operators stand before their beginnings.
+/// Longer operators come before their prefixes.
 const OPERATORS: [&str; 26] = [
     "...", "..", "==", "~=", "<=", ">=", ".", "=", "<", ">", "+", "-", "*", "/", "%", "^", "#",
     "(", ")", "{", "}", "[", "]", ";", ":", ",",
@@ -32,7 +32,7 @@ pub(crate) struct Lexer<'a> {
     text: &'a [u8],
     at: usize,
     pub(crate) line: u32,
-    /// Where the token that was read last begins.
+    /// The offset of the last token.
     token_at: usize,
     name: &'a str,
 }
@@ -48,12 +48,12 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// The bytes between two places of the source.
+    /// The bytes between two offsets of the source.
     pub(crate) fn text(&self, from: usize, to: usize) -> &'a [u8] {
         &self.text[from..to]
     }
 
-    /// Where the token that was read last begins and ends.
+    /// Returns the byte range of the last token.
     pub(crate) fn token_range(&self) -> (usize, usize) {
         (self.token_at, self.at)
     }
@@ -102,7 +102,7 @@ impl<'a> Lexer<'a> {
         self.text.get(self.at + ahead).copied()
     }
 
-    /// An error near what has been read of the token.
+    /// Builds an error that quotes the token read so far.
     fn error_here(&self, message: &str) -> SyntaxError {
         let read = &self.text[self.token_at..self.at.min(self.text.len())];
         self.error(self.line, message, Some(read))
@@ -132,7 +132,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// Passes a line end: `\n`, `\r`, or both in any order.
+    /// Skips a line end: `\n`, `\r`, or both in any order.
     fn new_line(&mut self) {
         let first = self.peek(0);
         self.at += 1;
@@ -142,7 +142,7 @@ impl<'a> Lexer<'a> {
         self.line += 1;
     }
 
-    /// Passes `[`, equals signs and `[`, if that is what stands here.
+    /// Consumes an opening long bracket such as `[==[`, if there is one.
     fn long_bracket(&mut self) -> Bracket {
         let mut level = 0;
         while self.peek(1 + level) == Some(b'=') {
@@ -159,7 +159,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// The text up to the closing bracket, which is passed.
+    /// Returns the text up to the closing bracket, and consumes the bracket.
     fn long_text(&mut self, level: usize, what: &str) -> Result<Vec<u8>, SyntaxError> {
         let mut text = Vec::new();
         if matches!(self.peek(0), Some(b'\n' | b'\r')) {

@@ -8,7 +8,7 @@ use super::tree::{
 };
 use crate::code::Arithmetic;
 
-/// Blocks, functions and expressions that may stand within each other.
+/// The nesting limit for blocks, functions and expressions.
 const NESTING_MAX: u32 = 200;
 
 /// The priority of unary operators, above that of all binary ones but `^`.
@@ -58,7 +58,7 @@ struct Parser<'a> {
     line: u32,
     /// The line of the token before it.
     last_line: u32,
-    /// The token behind `token`, if it was looked at, with its range and line.
+    /// The lookahead token, with its range and line.
     ahead: Option<(Token, (usize, usize), u32)>,
     expressions: Vec<Expression>,
     nesting: u32,
@@ -110,7 +110,7 @@ impl Parser<'_> {
         matches!(&self.token, Token::Symbol(it) if *it == symbol)
     }
 
-    /// Passes the symbol if it stands here.
+    /// Consumes the symbol if it is the current token.
     fn accept(&mut self, symbol: &str) -> Result<bool, SyntaxError> {
         let is_here = self.is(symbol);
         if is_here {
@@ -126,7 +126,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Expects the symbol that closes `opening`, which stood in `line`.
+    /// Expects the symbol that closes `opening`, which is on `line`.
     fn expect_closing(
         &mut self,
         symbol: &str,
@@ -271,7 +271,7 @@ impl Parser<'_> {
     fn if_statement(&mut self, line: u32) -> Result<StatementKind, SyntaxError> {
         let (mut branches, mut otherwise) = (Vec::new(), None);
         loop {
-            // Passes `if` or `elseif`.
+            // Skip `if` or `elseif`.
             self.advance()?;
             let condition = self.expression()?;
             self.expect("then")?;
@@ -401,7 +401,7 @@ impl Parser<'_> {
         self.operators_above(0)
     }
 
-    /// An expression whose binary operators bind more tightly than `limit`.
+    /// Parses an expression whose binary operators bind more tightly than `limit`.
     fn operators_above(&mut self, limit: u8) -> Result<ExpressionId, SyntaxError> {
         self.nested(|parser| {
             let mut left = match parser.token {
@@ -437,7 +437,7 @@ impl Parser<'_> {
         self.add(kind)
     }
 
-    /// The binary operator that stands here, with its priority to the left and to the right.
+    /// Returns the current binary operator with its left and right priority.
     fn binary_operator(&self) -> Option<(Binary, u8, u8)> {
         let Token::Symbol(symbol) = self.token else {
             return None;
@@ -489,7 +489,7 @@ impl Parser<'_> {
         Ok(self.add(kind))
     }
 
-    /// A name or an expression in parentheses, with all the indexes and calls behind it.
+    /// Parses a name or a parenthesized expression, and the indexes and calls after it.
     fn suffixed(&mut self) -> Result<ExpressionId, SyntaxError> {
         let line = self.line;
         let mut object = match &self.token {
@@ -544,7 +544,7 @@ impl Parser<'_> {
         }
     }
 
-    /// A call counts as being in the line where its arguments begin.
+    /// Assigns a call to the line where its arguments begin.
     fn set_line(&mut self, id: ExpressionId, line: u32) -> ExpressionId {
         self.expressions[id.0 as usize].line = line;
         id
@@ -610,7 +610,7 @@ impl Parser<'_> {
         Ok(self.add(ExpressionKind::Table(items)))
     }
 
-    /// Parameters and body of a function whose `function` stood in `line`.
+    /// Parses a function's parameters and body. The keyword `function` is on `line`.
     fn function(&mut self, line: u32, is_method: bool) -> Result<ExpressionId, SyntaxError> {
         let mut parameters: Vec<Name> = Vec::new();
         if is_method {

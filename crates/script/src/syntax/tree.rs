@@ -1,7 +1,8 @@
 //! The syntax tree.
 //!
-//! Expressions stand in one list and name each other by place. A chain such as `a + b + c …` can be as long
-//! as the source, and a tree of boxes would need a stack as deep as that to be walked or dropped.
+//! Expressions are stored in one list and refer to each other by index. A chain such as `a + b + c
+//! …` can be as long as the source. Walking or dropping it as a tree of boxes could overflow the
+//! stack.
 
 use std::sync::Arc;
 
@@ -41,7 +42,7 @@ pub(crate) enum ExpressionKind {
         arguments: Vec<ExpressionId>,
     },
     Table(Vec<Item>),
-    /// Cuts several values to one.
+    /// Truncates several values to one.
     Parentheses(ExpressionId),
     Negate(ExpressionId),
     Not(ExpressionId),
@@ -89,7 +90,7 @@ pub(crate) struct FunctionBody {
     pub(crate) last_line: u32,
 }
 
-/// The variable `arg` of functions with `...`, which holds the additional arguments as Lua 5.0 gave them.
+/// Lua 5.0's variable `arg`, which holds the varargs of a function declared with `...`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OldVarargs {
     /// The function uses `...` itself, so that `arg` is nil.

@@ -12,11 +12,12 @@ use crate::code::OPEN;
 use crate::library::NATIVES;
 use crate::value::{FunctionId, ThreadId, Value};
 
-/// Functions of the library that call each other in a row, as in PUC Lua.
+/// The longest chain of library functions that call each other, as in PUC Lua.
 const DELEGATIONS_MAX: usize = 200;
 
 impl Vm {
-    /// Calls the value at `at` with the `count` values behind it, on behalf of the function that runs.
+    /// Calls the value at `at` from the running function. The `count` values after it are the
+    /// arguments.
     pub(super) fn call(
         &mut self,
         host: &mut dyn Host,
@@ -28,7 +29,8 @@ impl Vm {
         self.call_from(host, frame, at, count, then, true)
     }
 
-    /// `is_direct`: the caller is `frame`. Otherwise it is what was pushed last, and `frame` is replaced.
+    /// If `is_direct`, the caller is `frame`. Otherwise the caller is the last pushed frame, and
+    /// `frame` is replaced.
     fn call_from(
         &mut self,
         host: &mut dyn Host,
@@ -71,7 +73,7 @@ impl Vm {
             let next = (native.function)(self, host, Arguments { at, count });
             self.charge(self.results.len() / VALUES_PER_STEP);
             if next.is_err() {
-                // A function that fails may have read its arguments without counting that.
+                // A failing function may have read its arguments without charging steps.
                 (1..=count).for_each(|index| self.charge_text(self.thread.stack[at + index]));
             }
             let next = next.map_err(|raise| match is_direct {
@@ -86,7 +88,7 @@ impl Vm {
                     };
                 }
                 Next::Call => {
-                    // `tostring` as its own metamethod would go round here without a step.
+                    // `tostring` as its own metamethod would loop here without taking a step.
                     delegations += 1;
                     if delegations > DELEGATIONS_MAX {
                         return Err(Raise::Plain(b"C stack overflow".into()));
@@ -149,7 +151,7 @@ impl Vm {
                         then,
                     };
                     if state == ThreadState::New {
-                        // The function stands at the bottom of its stack.
+                        // The function is at the bottom of its stack.
                         self.thread.frames.push(resuming);
                         count = self.results.len();
                         self.put_results(1);
@@ -180,7 +182,7 @@ impl Vm {
         }
     }
 
-    /// Puts the function that runs among those that wait, unless it is there already.
+    /// Pushes the running function onto the call stack, unless it is already there.
     fn suspend(&mut self, frame: &mut LuaFrame, is_direct: &mut bool) {
         if mem::take(is_direct) {
             let idle = self.idle_frame();
@@ -189,7 +191,7 @@ impl Vm {
         }
     }
 
-    /// Stands for the function that runs while there is none.
+    /// Returns a placeholder frame for when no function runs.
     fn idle_frame(&self) -> LuaFrame {
         LuaFrame {
             loaded: Arc::clone(&self.idle),
@@ -211,7 +213,7 @@ impl Vm {
         self.thread.stack[at..end].copy_from_slice(&self.results);
     }
 
-    /// Makes the frame of a function whose arguments stand behind it on the stack.
+    /// Creates a function's frame. Its arguments follow it on the stack.
     pub(super) fn enter(
         &mut self,
         function: FunctionId,
@@ -226,7 +228,7 @@ impl Vm {
         let prototype = &loaded.prototype;
         let parameters = usize::from(prototype.parameters);
         let (base, varargs) = match prototype.is_vararg {
-            // Registers begin behind the additional arguments, which stay where they are.
+            // The registers begin after the varargs, which stay in place.
             true if count > parameters => (at + 1 + count, count - parameters),
             _ => (at + 1, 0),
         };
@@ -253,7 +255,7 @@ impl Vm {
         })
     }
 
-    /// Hands `results` to the function that runs.
+    /// Passes `results` to the running function.
     pub(super) fn deliver(
         &mut self,
         host: &mut dyn Host,
@@ -287,7 +289,7 @@ impl Vm {
         }
     }
 
-    /// Hands `results` to what waits for them.
+    /// Passes `results` to the waiting caller.
     pub(super) fn return_to(
         &mut self,
         host: &mut dyn Host,
@@ -318,7 +320,7 @@ impl Vm {
         }
     }
 
-    /// Hands `results` to the thread that has resumed this one, which is now in `state`.
+    /// Puts this thread into `state`, and passes `results` to the thread that resumed it.
     fn back_to_resumer(
         &mut self,
         host: &mut dyn Host,
@@ -341,7 +343,7 @@ impl Vm {
         self.return_to(host, frame, then)
     }
 
-    /// Lets another thread run; this one is then in `state`.
+    /// Switches to another thread, and puts this one into `state`.
     fn switch(&mut self, to: ThreadId, state: ThreadState) {
         let thread = self.threads[to.0 as usize].take().unwrap_or_default();
         let mut left = mem::replace(&mut self.thread, thread);
@@ -388,10 +390,10 @@ impl Vm {
         self.current
     }
 
-    /// Goes back to whoever catches an error.
+    /// Unwinds to the frame that catches an error.
     ///
     /// # Errors
-    /// If nobody does: with the error.
+    /// Returns the error if no frame catches it.
     pub(super) fn unwind(
         &mut self,
         host: &mut dyn Host,
@@ -435,7 +437,7 @@ impl Vm {
                     }
                 }
                 Some(Frame::Handling { then }) => {
-                    // The error handler failed itself.
+                    // The error handler itself failed.
                     self.results.clear();
                     self.results.extend([Value::Boolean(false), value]);
                     match self.return_to(host, frame, then) {
@@ -467,7 +469,7 @@ impl Vm {
         }
     }
 
-    /// Makes an error a value, with its place in the source, and notes the line.
+    /// Converts an error to a value with its source location, and records the line.
     fn error_value(&mut self, frame: &LuaFrame, raise: Raise) -> Result<Value, Uncaught> {
         let callers = self
             .thread
@@ -503,7 +505,7 @@ impl Vm {
         Ok(self.heap.string(&text))
     }
 
-    /// An error that comes out of a thread: a string gets the place where the thread was resumed.
+    /// Prefixes a thread's string error with the location where the thread was resumed.
     fn with_place(&mut self, value: Value) -> Value {
         let Value::String(text) = value else {
             return value;
@@ -534,7 +536,7 @@ impl Vm {
         in_source.map_or(0, LuaFrame::line)
     }
 
-    /// The place of a function that waits, `level` calls before the one that runs.
+    /// Returns the source location of the caller `level` frames up.
     fn place_of_caller(&self, level: usize) -> String {
         match self.thread.frames.iter().rev().nth(level) {
             Some(Frame::Lua(caller)) => caller.place(),
@@ -542,8 +544,9 @@ impl Vm {
         }
     }
 
-    /// Adds an error to the results as Redis's `pcall` returns it: of a table, the message in its field `err`. If that
-    /// is none, the table is followed by it, mostly nil.
+    /// Appends an error to the results as Redis's `pcall` does. A table is replaced by the message
+    /// in its `err` field. If that field holds no message, both the table and the field are
+    /// appended.
     fn push_caught(&mut self, value: Value) {
         let Value::Table(table) = value else {
             return self.results.push(value);
@@ -554,7 +557,7 @@ impl Vm {
         }
     }
 
-    /// Returns true if a function belongs to the library, though it is written in Lua.
+    /// Returns true for a function of the prelude.
     pub(crate) fn is_of_library(&self, function: FunctionId) -> bool {
         let function = self.heap.function(function);
         function.loaded.prototype.source.is_empty()
@@ -569,7 +572,7 @@ impl Vm {
     }
 }
 
-/// Gives a wrong argument the name by which the function was called.
+/// Adds the called function's name to an argument error.
 fn named(raise: Raise, frame: &LuaFrame, at: usize) -> Raise {
     let (mut index, message) = match raise {
         Raise::Argument(index, message) => (index, message),
@@ -589,7 +592,7 @@ fn named(raise: Raise, frame: &LuaFrame, at: usize) -> Raise {
     Raise::message(format!("bad argument #{index} to '{text}' ({message})"))
 }
 
-/// Takes the place off an error of a function that no Lua code has called.
+/// Removes the source location from an error whose function was not called from Lua.
 fn plain(raise: Raise) -> Raise {
     match raise {
         Raise::Message(text) | Raise::Here(text) => Raise::Plain(text),

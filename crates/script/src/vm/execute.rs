@@ -10,7 +10,8 @@ use crate::heap::{Function, Table};
 use crate::value::Value;
 
 impl Vm {
-    /// Executes `frame` and what it calls. Returns true if the program has ended, false if it is to pause.
+    /// Executes `frame` and what it calls. Returns true if the program has ended, false if it must
+    /// pause.
     #[allow(clippy::too_many_lines, reason = "one arm for each instruction")]
     pub(super) fn execute(
         &mut self,
@@ -40,7 +41,7 @@ impl Vm {
                     }
                 };
             }
-            // A step: the program pauses here, or goes on.
+            // Each step may pause the program.
             macro_rules! step {
                 () => {
                     if self.steps >= self.pause_at {
@@ -234,7 +235,7 @@ impl Vm {
                         let at = base + usize::from(function);
                         let count = self.count(arguments, at + 1);
                         if let Value::Function(function) = self.thread.stack[at] {
-                            // The function called takes the place of this one.
+                            // The callee replaces this function.
                             self.close(base);
                             let bottom = frame.bottom;
                             self.thread.stack.copy_within(at..=at + count, bottom);
@@ -245,7 +246,7 @@ impl Vm {
                             to: at,
                             wanted: OPEN,
                         };
-                        // A return of these values is the next instruction.
+                        // The next instruction returns these values.
                         follow!(self.call(host, frame, at, count, then));
                     }
                     Op::Return { first, count } => {
@@ -388,7 +389,7 @@ impl Vm {
         }
     }
 
-    /// The number of values from `first` on that an instruction names.
+    /// Resolves an instruction's count of values, which start at `first`.
     fn count(&self, count: u16, first: usize) -> usize {
         match count {
             OPEN => self.top.saturating_sub(first),
@@ -396,7 +397,7 @@ impl Vm {
         }
     }
 
-    /// Gets a key that the table itself does not have, or of a value that is no table.
+    /// Indexes through `__index`, for a missing key or a value that is not a table.
     fn get_by_metamethod(
         &mut self,
         host: &mut dyn Host,

@@ -1,4 +1,4 @@
-//! Operators: what they do with each type, and the metamethods behind them.
+//! Operators and their metamethods.
 
 use super::{BYTES_PER_STEP, Flow, LuaFrame, Raise, Then, Vm};
 use crate::Host;
@@ -6,7 +6,7 @@ use crate::code::{Arithmetic, Register};
 use crate::number;
 use crate::value::{StringId, TableId, Value};
 
-/// Metatables that lead to each other, as in PUC Lua.
+/// The longest chain of metatables, as in PUC Lua.
 const CHAIN_MAX: usize = 100;
 
 /// Bytes of two strings that are compared in one step.
@@ -146,7 +146,7 @@ impl Vm {
         Err(Raise::here("loop in settable"))
     }
 
-    /// Calls a metamethod: the first value, with the others.
+    /// Calls the first value as a metamethod, with the others as arguments.
     pub(super) fn call_values(
         &mut self,
         host: &mut dyn Host,
@@ -165,7 +165,7 @@ impl Vm {
         self.call(host, frame, at, values.len() - 1, then)
     }
 
-    /// The number that a value is or spells.
+    /// Converts a number or a numeric string to a number.
     pub(crate) fn to_number(&self, value: Value) -> Option<f64> {
         match value {
             Value::Number(number) => Some(number),
@@ -189,7 +189,7 @@ impl Vm {
         true
     }
 
-    /// An arithmetic operator whose operands are not both numbers.
+    /// Applies an arithmetic operator when an operand is not a number.
     #[allow(clippy::too_many_arguments)]
     pub(super) fn arithmetic(
         &mut self,
@@ -258,7 +258,8 @@ impl Vm {
         }
     }
 
-    /// Compares by `==`, which may take a metamethod. The outcome decides about the next instruction.
+    /// Compares with `==`, possibly through a metamethod. The result decides whether the next
+    /// instruction is skipped.
     pub(super) fn equal(
         &mut self,
         host: &mut dyn Host,

@@ -1,10 +1,10 @@
 //! Small Lua programs from a seed.
 //!
-//! Each statement runs in a `pcall` of its own, and what it returned or failed with is appended to the result. So one
-//! program compares many values and error texts.
+//! Each statement runs in a `pcall` of its own, and its result or error is appended to the output.
+//! So one program compares many values and error texts.
 
-/// Numbers, texts and other values that programs begin with. They are variables, because PUC Lua folds constants
-/// and then takes 0 and -0 for the same.
+/// Numbers, texts and other values that programs begin with. They are variables, because PUC Lua
+/// folds constants and then confuses 0 and -0.
 const VALUES: [(&str, &str); 30] = [
     ("zero", "0"),
     ("one", "1"),
@@ -295,7 +295,7 @@ impl Generator {
                 let (text, more) = (self.name(), self.value(deeper));
                 let function = self.one_of(&["find", "match", "gsub", "gmatch"]);
                 let pattern = match self.one_of(&PATTERNS) {
-                    // This error has no place if the library calls the iterator.
+                    // This error has no source location if the library calls the iterator.
                     "(" if function == "gmatch" => "%a",
                     pattern => pattern,
                 };

@@ -69,7 +69,7 @@ fn eval(engine: &mut Engine, host: &mut dyn Host, source: &str) -> Vec<u8> {
     engine.start(&program, &keys, &arguments, 0, 64 << 20);
     let mut steps = 0;
     loop {
-        // Small slices: what pauses everywhere must not change anything.
+        // Run in small slices, because pausing must not change the result.
         steps += 7;
         match engine.run(host, steps) {
             Outcome::Paused => {}
@@ -129,7 +129,7 @@ fn scripts_reply_as_in_redis() {
     );
 }
 
-/// Programs that the test makes, unless `SCRIPT_PROGRAMS` says another number.
+/// The number of generated programs. `SCRIPT_PROGRAMS` overrides it.
 const PROGRAMS: u64 = 400;
 
 /// Compares programs from a generator. `SCRIPT_SEED` is the first seed.
@@ -164,7 +164,7 @@ fn generated_programs_reply_as_in_redis() {
                 differences.push(format!(
                     "seed {seed}: {statement}\n  ours   {ours}\n  theirs {theirs}"
                 ));
-                // What follows may differ for the same reason.
+                // Later statements may differ for the same reason.
                 break;
             }
         }
@@ -184,7 +184,7 @@ fn generated_programs_reply_as_in_redis() {
     );
 }
 
-/// The lines of a reply. The sign of a number that is none depends on the processor.
+/// The lines of a reply. The sign of NaN depends on the processor.
 fn lines(reply: &[u8]) -> Vec<String> {
     let text = reply.escape_ascii().to_string().replace("-nan", "nan");
     text.split("\\n").map(str::to_owned).collect()

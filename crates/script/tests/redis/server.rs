@@ -1,4 +1,4 @@
-//! A Redis of the test's own.
+//! A private `redis-server` for the test.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -45,7 +45,7 @@ struct Decoder<'a> {
 
 struct Token {
     kind: Kind,
-    /// Where it begins.
+    /// The token's byte offset.
     at: usize,
 }
 
@@ -60,7 +60,7 @@ enum Kind {
     Value(Value),
     Text(StringId),
     End,
-    /// No token: why, and where.
+    /// Invalid input, with the reason and offset.
     Error(&'static str, usize),
 }
 
@@ -218,7 +218,7 @@ impl Decoder<'_> {
         let is_part =
             |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'+' | b'-');
         let length = rest.iter().take_while(|byte| is_part(byte)).count();
-        // As `strtod`: the longest beginning that is a number.
+        // Take the longest prefix that is a number, as `strtod` does.
         let found = (1..=length)
             .rev()
             .find_map(|length| number::parse(&rest[..length]).map(|number| (number, length)));
@@ -272,7 +272,7 @@ impl Decoder<'_> {
     }
 }
 
-/// Reads `\uXXXX`, or two of them that make one character. Returns it and how many bytes it took.
+/// Reads `\uXXXX` or a surrogate pair. Returns the character and the bytes consumed.
 fn unicode(text: &[u8]) -> Option<(char, usize)> {
     let unit = |at: usize| {
         let digits = match text.get(at..at + 6)? {
@@ -293,7 +293,7 @@ fn unicode(text: &[u8]) -> Option<(char, usize)> {
     char::from_u32(code).map(|character| (character, 12))
 }
 
-/// True for numbers that JSON does not have, but C reads.
+/// Returns true for numbers that C accepts but JSON does not.
 fn is_invalid(text: &[u8]) -> bool {
     match text {
         [b'-', rest @ ..] => is_invalid(rest),

@@ -6,7 +6,7 @@ use crate::number;
 use crate::value::{TableId, Value};
 use crate::vm::{Arguments, Next, Raise, Vm};
 
-/// The greatest depth that a script can allow: what the stack bears.
+/// The highest depth limit that a script can set. It protects the stack.
 pub(super) const DEPTH_MAX: i64 = 2_000;
 
 pub(in crate::library) fn encode(
@@ -96,7 +96,7 @@ fn write_string(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// The length of a table that is an array: all its keys are positive integers.
+/// Returns the table's length if all its keys are positive integers.
 fn array_length(vm: &Vm, settings: JsonSettings, table: TableId) -> Result<Option<usize>, Raise> {
     let (mut key, mut length, mut count) = (Value::Nil, 0, 0);
     while let Ok(Some((next, _))) = vm.heap.table(table).next(&vm.heap.strings, key) {

@@ -7,12 +7,12 @@ use crate::number;
 use crate::value::{TableId, Value};
 use crate::vm::Vm;
 
-/// Tables within each other in a script's reply.
+/// The nesting limit for a script's reply.
 const DEPTH_MAX: usize = 1_000;
 
 const TOO_LARGE: &str = "ERR script reply too large";
 
-/// Reads a reply in the form in which it would be sent to a client.
+/// Converts a RESP reply to a Lua value.
 pub(super) fn read(vm: &mut Vm, reply: &[u8]) -> Value {
     let mut reader = Reader {
         vm,
@@ -22,7 +22,7 @@ pub(super) fn read(vm: &mut Vm, reply: &[u8]) -> Value {
     reader.value()
 }
 
-/// The commands of this program make replies, so they are well-formed. What is not reads as nil.
+/// A parser for this program's own replies, which are well-formed. Malformed input reads as nil.
 struct Reader<'a> {
     vm: &'a mut Vm,
     text: &'a [u8],
@@ -30,7 +30,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// The rest of the line; its end is passed.
+    /// Returns the rest of the line and skips its terminator.
     fn line(&mut self) -> &'a [u8] {
         let rest = self.text.get(self.at..).unwrap_or_default();
         let length = rest.iter().position(|byte| *byte == b'\r');
@@ -94,7 +94,7 @@ impl<'a> Reader<'a> {
             Some(b'*' | b'>') => match self.number() {
                 count if count < 0.0 => Value::Boolean(false),
                 count => {
-                    // The size that appending one element after the other would leave.
+                    // Use the capacity that repeated appends would produce.
                     let room = if count == 0.0 {
                         0
                     } else {
@@ -138,7 +138,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A map, or a set as a table from its members to true.
+    /// Reads a map, or a set whose members each map to true.
     fn pairs(&mut self, field: &str, has_values: bool) -> Value {
         let count = self.number() as usize;
         let table = self.vm.heap.new_table(Table::default());
@@ -148,7 +148,7 @@ impl<'a> Reader<'a> {
                 true => self.value(),
                 false => Value::Boolean(true),
             };
-            // A key that no table can have is left out.
+            // Skip keys that are invalid in a Lua table.
             let _ = self.vm.raw_set(table, key, value);
         }
         self.field(field, Value::Table(table))
