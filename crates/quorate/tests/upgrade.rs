@@ -184,7 +184,7 @@ fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
             check_newer(&cluster);
         }
     }
-    await_level(&cluster, &[1, 2, 3], "2");
+    await_level(&cluster, &[1, 2, 3], "3");
     check_newer(&cluster);
     let counter = text(&cluster.ask_all(&["GET", "counter"]));
     assert_eq!(counter, increments.to_string());
@@ -203,7 +203,7 @@ fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
     assert_eq!(exit.code, Some(2), "{}", exit.stderr);
     let last = exit.stderr.lines().last().unwrap_or_default();
     let expected =
-        "this cluster runs at feature level 2, this program knows 1: install a newer Quorate";
+        "this cluster runs at feature level 3, this program knows 1: install a newer Quorate";
     assert!(last.contains(expected), "{last}");
     make_new(cluster.node_mut(old));
     cluster.node_mut(old).start();
@@ -215,7 +215,7 @@ fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
     make_new(cluster.node_mut(newcomer));
     cluster.node_mut(newcomer).start();
     cluster.await_ready(&[newcomer]);
-    await_level(&cluster, &[newcomer], "2");
+    await_level(&cluster, &[newcomer], "3");
 }
 
 #[test]

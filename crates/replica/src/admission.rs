@@ -53,8 +53,8 @@ use self::runs::LostHistory;
 
 /// The newest peer protocol of this release. Version 2 added snapshots, and version 3 feature
 /// levels. Version 4 added remembered runs, [`Purpose::Question`] and the notice that a node is
-/// stopping.
-pub const PROTOCOL_VERSION: u32 = 4;
+/// stopping. Version 5 added compressed batches.
+pub const PROTOCOL_VERSION: u32 = 5;
 
 /// The oldest peer protocol that knows questions of nodes without data.
 pub const PROTOCOL_VERSION_QUESTION: u32 = 4;

@@ -49,7 +49,7 @@ fn a_newer_command_is_refused_with_what_the_cluster_waits_for_and_served_when_th
     }
     upgrade(&mut world, 3);
     world.run_until("the level has risen somewhere", |world| {
-        (1..=3).any(|id| level(world, id) == 2)
+        (1..=3).any(|id| level(world, id) == u64::from(kv::FEATURE_LEVEL))
     });
     for node in 1..=3 {
         assert_eq!(ask(&mut world, node, &MSETEX), "1");
@@ -98,7 +98,9 @@ fn a_node_that_has_not_applied_the_new_level_waits_for_it_and_refuses_nothing() 
         _ => Fate::Arrives,
     });
     upgrade(&mut world, 3);
-    world.run_until("the others have risen", |world| level(world, 1) == 2);
+    world.run_until("the others have risen", |world| {
+        level(world, 1) == u64::from(kv::FEATURE_LEVEL)
+    });
     assert_eq!(ask(&mut world, 1, &MSETEX), "1");
     let client = world.client(3);
     world.send(client, &[&MSETEX, &["PING"]]);
