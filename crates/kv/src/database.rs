@@ -51,8 +51,8 @@ pub(crate) struct ExpiredFirst {
 #[derive(Debug)]
 pub(crate) struct Database {
     keys: Keyspace,
-    /// Every key of which something expires, by the first time at which that happens. Invariant: exactly the
-    /// keys of `keys` whose entry has a [`Due`].
+    /// Keys with an expiry or an expiring field, ordered by the earliest time. Invariant: exactly
+    /// the keys of `keys` whose entry has a [`Due`].
     expiries: Expiries,
     /// The number of expired keys removed. Not replicated.
     expired_count: Cell<u64>,

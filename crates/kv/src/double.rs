@@ -1,7 +1,7 @@
-//! Doubles in the texts of clients: what C's `strtod` reads, the same on every platform.
+//! Parses doubles like C's `strtod`, with the same result on every platform.
 
-/// Reads a score or a weight as Redis' `string2d` does: the whole text, without space around it. Not a number, and
-/// numbers too large or too small to be represented, are refused.
+/// Reads a score or a weight as Redis' `string2d` does: the whole text, without space around it.
+/// NaN and numbers too large or too small to be represented are refused.
 #[must_use]
 pub(crate) fn parse_double(text: &[u8]) -> Option<f64> {
     let value = parse(text)?;
@@ -14,8 +14,8 @@ pub(crate) fn parse_double(text: &[u8]) -> Option<f64> {
     (!is_out_of_range).then_some(value)
 }
 
-/// Reads a bound as Redis' `zslParseRange` does, which takes all that `strtod` takes: space in front, too, and no text
-/// at all for 0. A text ends at its first NUL.
+/// Parses a bound like Redis's `zslParseRange`. Leading space is allowed, an empty text is 0, and a
+/// NUL ends the text.
 #[must_use]
 pub(crate) fn parse_bound(text: &[u8]) -> Option<f64> {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
@@ -26,7 +26,7 @@ pub(crate) fn parse_bound(text: &[u8]) -> Option<f64> {
     }
 }
 
-/// The number nearest to a decimal or hexadecimal text, or an infinity. Not a number is `None`.
+/// The number nearest to a decimal or hexadecimal text, or an infinity. NaN yields `None`.
 fn parse(text: &[u8]) -> Option<f64> {
     let (sign, digits) = match text {
         [b'-', digits @ ..] => (-1.0, digits),
@@ -34,7 +34,7 @@ fn parse(text: &[u8]) -> Option<f64> {
         digits => (1.0, digits),
     };
     let value = match digits {
-        // The standard library reads a second sign.
+        // The standard library would accept a second sign.
         [b'-' | b'+', ..] => return None,
         [b'0', b'x' | b'X', digits @ ..] => parse_hexadecimal(digits)?,
         digits => std::str::from_utf8(digits).ok()?.parse::<f64>().ok()?,
@@ -42,7 +42,7 @@ fn parse(text: &[u8]) -> Option<f64> {
     (!value.is_nan()).then_some(sign * value)
 }
 
-/// Returns true if a number without sign is 0 as written: no other digit stands before its exponent.
+/// Returns true if an unsigned number has only zeros before its exponent.
 fn is_zero(digits: &[u8]) -> bool {
     let (digits, exponent) = match digits {
         [b'0', b'x' | b'X', digits @ ..] => (digits, b'p'),
@@ -84,7 +84,7 @@ fn parse_hexadecimal(text: &[u8]) -> Option<f64> {
             magnitude = magnitude << 4 | u64::from(digit);
             exponent = exponent.saturating_sub(if has_point { 4 } else { 0 });
         } else {
-            // There is no room. The lowest bit remembers that something was there, for the rounding.
+            // The significand is full. Its lowest bit becomes a sticky bit for rounding.
             magnitude |= u64::from(digit != 0);
             exponent = exponent.saturating_add(if has_point { 0 } else { 4 });
         }
@@ -96,7 +96,7 @@ fn parse_hexadecimal(text: &[u8]) -> Option<f64> {
 fn scale(mut value: f64, exponent: i64) -> f64 {
     const STEP: i64 = 1_000;
     let power = |exponent: i64| f64::from_bits(((exponent + 1_023) as u64) << 52);
-    // Beyond this every number that is not 0 is infinite, or 0.
+    // Beyond this, every nonzero number overflows or underflows.
     let mut exponent = exponent.clamp(-3 * STEP, 3 * STEP);
     while exponent.abs() > STEP {
         value *= power(STEP * exponent.signum());

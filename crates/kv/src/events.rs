@@ -1,10 +1,10 @@
-//! Events: what happens to keys, by the names that Redis gives it.
+//! Keyspace events, with Redis's names.
 
-/// A change of a key, with the class and the name that `notify-keyspace-events` of Redis knows.
+/// A change of a key, with its class and name in `notify-keyspace-events`.
 ///
-/// Whoever changes a key names the event, so that this is the one place at which notifications and the
-/// tracking of clients can listen: [`Effects::key_event`](crate::Effects::key_event). Keys that expire at
-/// the beginning of an entry are told by [`Store::take_expired`](crate::Store::take_expired).
+/// Every change of a key reports an event. Notifications and client tracking receive it through
+/// [`Effects::key_event`](crate::Effects::key_event). Keys that expire at the beginning of an entry
+/// come from [`Store::take_expired`](crate::Store::take_expired).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum KeyEvent {
@@ -22,7 +22,7 @@ pub enum KeyEvent {
     SortedSet(&'static str),
     /// Class `t`: commands on streams.
     Stream(&'static str),
-    /// Class `x`: the key was removed because its time was over.
+    /// Class `x`: the key expired.
     Expired,
     /// Class `e`: the key was removed to stay within `maxmemory`.
     Evicted,
@@ -30,15 +30,14 @@ pub enum KeyEvent {
     Miss,
     /// Whole databases were flushed or swapped. The event has an empty key and no class.
     Databases,
-    /// Class `n`: there was no such key before. What the command did to it follows.
+    /// Class `n`: the key was created. The command's own event follows.
     New,
-    /// A consumer read or acknowledged entries of a stream. Nobody is told, and WATCH does not see
-    /// it.
+    /// A consumer read or acknowledged entries of a stream. No client is notified, and WATCH does
+    /// not see it.
     Hidden,
 }
 
 impl KeyEvent {
-    /// The name of the event.
     pub fn name(self) -> &'static str {
         match self {
             KeyEvent::Generic(name)
@@ -62,7 +61,7 @@ impl KeyEvent {
     pub(crate) const EXPIRE: KeyEvent = KeyEvent::Generic("expire");
     /// The key lost its expiry.
     pub(crate) const PERSIST: KeyEvent = KeyEvent::Generic("persist");
-    /// Fields of a hash were removed because their time was over.
+    /// Fields of a hash expired.
     pub(crate) const HEXPIRED: KeyEvent = KeyEvent::Hash("hexpired");
     /// The key was set to a string.
     pub(crate) const SET: KeyEvent = KeyEvent::String("set");

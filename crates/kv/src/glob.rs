@@ -92,8 +92,8 @@ fn match_one(pattern: &[u8], byte: u8, case: Case) -> Option<usize> {
     }
 }
 
-/// Matches one byte against a class; `class` begins behind the `[`. Returns the length of the
-/// class including its `]` when it matches.
+/// Matches one byte against a class; `class` begins after the `[`. Returns the length of the class
+/// including its `]` when it matches.
 ///
 /// The oddities are Redis': a class that is never closed ends with the pattern, a range takes
 /// whatever byte follows its `-` (even a `]`), ranges compare signed bytes, and an escaped byte in

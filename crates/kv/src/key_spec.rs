@@ -114,7 +114,7 @@ pub struct KeySpec {
 }
 
 impl KeySpec {
-    /// The places of the keys among `args`; `None` when the arguments end before the keys do.
+    /// The indexes of the keys among `args`; `None` when the arguments end before the keys do.
     pub(crate) fn places(&self, args: &[&[u8]]) -> Option<Vec<usize>> {
         let count = i64::try_from(args.len()).ok()?;
         let first = match self.begin {

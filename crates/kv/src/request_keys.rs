@@ -27,7 +27,7 @@ pub fn command_keys(spec: &CommandSpec, args: &[&[u8]]) -> Result<Vec<usize>, Ke
     Ok(keys.into_iter().map(|(place, _)| place).collect())
 }
 
-/// The places of the keys in a command line, and what the command does with each.
+/// Returns the indexes of a request's keys, with the access flags of each.
 pub fn command_keys_and_flags(
     spec: &CommandSpec,
     args: &[&[u8]],

@@ -87,7 +87,7 @@ pub struct Store {
     paused_env: Cell<Option<ReadEnv>>,
     /// An index of the waiting clients, which are stored in the system database.
     pub(crate) waits: Waits,
-    /// The users of the system's database, parsed.
+    /// The parsed users from the system database.
     pub(crate) users: Users,
     pub(crate) acting: Acting,
     /// A copy of the cluster's settings, which are entries of that database too.
@@ -131,7 +131,7 @@ impl Store {
     /// so clients cannot force collisions.
     ///
     /// # Panics
-    /// If the store already has keys.
+    /// Panics if the store already has keys.
     pub fn bootstrap(&mut self, secret: [u8; 16]) {
         let key_count = self.total_key_count();
         assert!(key_count == 0, "bootstrapped with {key_count} keys present");
@@ -149,7 +149,7 @@ impl Store {
     /// expired keys, ordered by (expiry, database, key).
     ///
     /// # Panics
-    /// If `index` is not greater than the last applied index.
+    /// Panics if `index` is not greater than the last applied index.
     pub fn begin_entry(&mut self, index: u64, time_ms: u64) {
         assert!(
             index > self.applied,
@@ -395,7 +395,7 @@ impl Store {
     /// values over 512 bytes it covers the length and both ends. Not comparable with
     /// [`Store::state_hash`].
     pub fn rolling_hash(&self) -> u64 {
-        // Skip an empty system database, to match the previous release, which has none.
+        // Skip an empty system database, to match the first release, which has none.
         let is_system_empty = self.database(SYSTEM_DATABASE).keys().key_count() == 0;
         let databases = match is_system_empty {
             true => self.numbered(),

@@ -1,36 +1,35 @@
-//! Admission: which node may talk to which, decided before any of Raft's messages flows.
+//! Admission: decides in the handshake whether two nodes may exchange Raft messages.
 //!
-//! Two nodes that meet tell each other who they are, each in a [`Hello`]. Each judges the other by
-//! the same rules, which are pure functions: [`judge_hello`] for the node that was dialled, and
-//! [`judge_welcome`] for the one that dialled. The server's handshake calls them, and so does the
-//! simulator's.
+//! Each node identifies itself in a [`Hello`], and checks the other by the same rules. The acceptor
+//! calls [`judge_hello`], and the dialler [`judge_welcome`]. Both are pure functions, which the
+//! server and the simulator share.
 //!
 //! # Evidence comes first
 //!
-//! A node that has lost its data directory has forgotten votes that it gave and entries that it
-//! acknowledged. It may even have founded a second, empty cluster, and lead that. So neither leading nor
-//! being a member counts before this question: does one of the two remember an earlier run of the
-//! other that does not fit ([`runs`])? The node that remembers is believed, and the other one stops.
+//! A node that lost its data directory has forgotten its votes and acknowledged entries. It may
+//! even lead a second, empty cluster. So one check comes before leadership and membership: does
+//! either node remember a conflicting run of the other ([`runs`])? If so, the other node stops.
 //!
-//! Both may remember the other. Then two clusters of one name have met, such as two installations of
-//! which one took over an address of the other. Their [`history`](Hello::history) tells them apart. They
-//! refuse each other, and none of them stops.
+//! If both remember a conflicting run, two clusters with the same name have met. This happens when
+//! one installation takes over an address of another. Their [`history`](Hello::history) differs, so
+//! they refuse each other, and neither stops.
 //!
-//! A member may never have met the node that it dials. It still stops a cluster of one that answers under that
-//! node's id: a cluster of one needs no votes, so a refusal would not keep it from serving.
+//! A member may never have met the node that it dials. If a one-node cluster answers under that
+//! node's id, it must stop anyway. It needs no votes, so a mere refusal would not keep it from
+//! serving.
 //!
 //! # Other refusals
 //!
 //! - A node of **another cluster**. If the address lists of two clusters were mixed up, they would
 //!   elect one leader and merge two histories.
-//! - A **node id** that another live process uses, or this one. Two processes that vote as one node
-//!   are two votes of one voter, which breaks the rule of one vote per term (Raft paper, section 5.2).
-//! - A node that was **removed**: a committed entry gave its id away, and no member has it any more. It
-//!   is told, and stops for good instead of asking for ever (Raft thesis, section 4.2.3).
-//! - An **unknown** id, by the leader and by the only member of a cluster: these know all members. Other
-//!   nodes may be behind, and the node that they have not heard of may be the leader.
-//! - A node whose program does not know the cluster's **feature level** ([`FeatureLevels`]). It could
-//!   not apply what it is sent, and must not vote on it.
+//! - A **node id** that this or another live process uses. Two processes with one id could vote
+//!   twice in a term (Raft paper, section 5.2).
+//! - A node that was **removed**: a committed entry assigned its id, and no member has it any more.
+//!   It is told, and stops for good instead of retrying forever (Raft thesis, section 4.2.3).
+//! - An **unknown** id. Only a leader or a sole member refuses it, because they know all members.
+//!   Other nodes may lag, and the unknown node may be their leader.
+//! - A node whose program does not support the cluster's **feature level** ([`FeatureLevels`]). It
+//!   could not apply the entries, so it must not vote.
 //! - A node at an address that should lead to **another node**.
 //! - A node of a **protocol version** that this release does not speak, older or newer.
 
@@ -56,7 +55,7 @@ use self::runs::LostHistory;
 /// stopping. Version 5 added compressed batches.
 pub const PROTOCOL_VERSION: u32 = 5;
 
-/// The oldest peer protocol that knows questions of nodes without data.
+/// The oldest peer protocol that supports questions from nodes without data.
 pub const PROTOCOL_VERSION_QUESTION: u32 = 4;
 
 /// The oldest peer protocol of this release. State hashes, which came with version 2, go to every member
@@ -99,7 +98,7 @@ pub struct Hello {
 }
 
 impl Hello {
-    /// The run that the node is in.
+    /// Returns the node's current run.
     pub fn run(&self) -> PeerRun {
         PeerRun {
             node: self.node.0,
@@ -138,7 +137,7 @@ impl Purpose {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberList {
     pub members: BTreeSet<NodeId>,
-    /// Ids below this one were given away. A node with such an id that is no member was removed.
+    /// All lower ids have been assigned. A lower id that is not a member was removed.
     pub ids_used_below: u64,
     /// True if this node leads and has applied all earlier commits, so its list is complete.
     pub is_leader: bool,
@@ -170,7 +169,7 @@ pub struct LivePeer {
     pub process: u64,
 }
 
-/// A handshake that does not succeed.
+/// The outcome of a failed handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Denial {
     /// The other node is refused. The reason tells it if it must stop.
@@ -180,7 +179,7 @@ pub enum Denial {
 }
 
 impl Denial {
-    /// The refusal to tell the other node.
+    /// Returns the refusal to send to the other node.
     pub fn answer(&self, ours: &Hello) -> Refused {
         match self {
             Denial::Refuse(refused) => refused.clone(),
@@ -192,14 +191,14 @@ impl Denial {
     }
 }
 
-/// Decides for the acceptor if it lets the dialler in. `known` is the newest run of the dialler that this
-/// node has met. `live` is the connection on which that node id was heard recently, if there is one.
+/// Decides whether the acceptor admits the dialler. `known` is the dialler's newest run that this
+/// node has met. `live` is a recently active connection from the same node id.
 ///
-/// Returns the dialler's present run if that is new: it must be remembered durably before the dialler is
-/// let in.
+/// Returns the dialler's run if it is new. The caller must record it durably before admitting the
+/// dialler.
 ///
 /// # Errors
-/// If one of the two nodes must not talk to the other.
+/// Fails if either node must refuse the other.
 pub fn judge_hello(
     ours: &Hello,
     members: &MemberList,
@@ -232,14 +231,14 @@ pub fn judge_hello(
     Ok(run)
 }
 
-/// Decides for the dialler if it accepts the node that answered. `expected` is the member whose address was
-/// dialled, `known` the newest run of the answering node that this node has met.
+/// Decides whether the dialler accepts the node that answered. `expected` is the member whose
+/// address was dialled. `known` is the newest run of the answering node that this node has met.
 ///
-/// Returns the other node's present run if that is new: it must be remembered durably before messages
-/// flow.
+/// Returns the other node's run if it is new. The caller must record it durably before any message
+/// flows.
 ///
 /// # Errors
-/// If one of the two nodes must not talk to the other.
+/// Fails if either node must refuse the other.
 pub fn judge_welcome(
     ours: &Hello,
     members: &MemberList,
@@ -262,10 +261,10 @@ pub fn judge_welcome(
     Ok(run)
 }
 
-/// Returns true if this node founded a cluster of one in the place of a member that lost its directory.
+/// Returns true if this node lost a member's data directory and then founded a one-node cluster.
 ///
-/// A node that joined a cluster was told its id by it. Started alone and without its data, it calls itself node 1.
-/// A member that has met it looks for it by its own id, and finds another cluster at its address.
+/// A node that joined got its id from the cluster. Restarted alone without data, it calls itself
+/// node 1. The members still dial its old id, and find another cluster at its address.
 fn is_second_cluster(ours: &Hello, members: &MemberList, theirs: &Hello) -> bool {
     let is_alone = members.is_only(ours.node);
     let is_other = ours.history != 0 && theirs.history != 0 && ours.history != theirs.history;
@@ -293,8 +292,9 @@ fn judge_history(
         (Err(_), Ok(_)) => Err(Denial::Refuse(Refused::second_cluster(they, us))),
         (Ok(_), Err(_)) => Err(Denial::Stop(Refused::second_cluster(us, they))),
         (Ok(run), Ok(_)) if is_same => {
-            // A leader knows every id that was given away, unless it is deposed or has lost data. A cluster of one
-            // cannot be deposed, and a deposed leader would not have let the other node in before.
+            // A leader knows every assigned id, unless it is deposed or has lost data. A cluster of
+            // one cannot be deposed, and a deposed leader would not have let the other node in
+            // before.
             let is_unknown =
                 members.refusal(ours.node, theirs.node) == Some(RefusalReason::UnknownNode);
             let was_member = remembered.is_some() || (is_sought_alone && theirs.history != 0);
@@ -389,7 +389,8 @@ fn judge_identity(ours: &Hello, theirs: &Hello) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Refuses a node that is no member, does not know the cluster's feature level, or looks for another node.
+/// Refuses a node that is not a member, does not know the cluster's feature level, or dialled
+/// another node.
 fn judge_membership(ours: &Hello, members: &MemberList, theirs: &Hello) -> Result<(), Refused> {
     if let Some(reason) = members.refusal(ours.node, theirs.node) {
         let text = match reason {

@@ -59,7 +59,7 @@ pub enum BackupAnswer {
         /// Its checksum, as its format defines it.
         checksum: u32,
     },
-    /// Bytes of it.
+    /// A piece of the file.
     Piece(Vec<u8>),
 }
 

@@ -4,11 +4,12 @@
 //! record is a command (see [`crate::encoding`]) or a transaction: `u16 0xFFFF | u32 count of
 //! watched keys | (u8 database, u32 length, key, u64 version)* | u32 count of writes | command*`.
 //!
-//! Before a record may stand its [`Caller`], as a command of id 0xFFFD with one argument. Without it the caller is
-//! the default user. The release before skips that command, as every command that it does not know.
+//! A record may be preceded by its [`Caller`], as a command with id 0xFFFD and one argument.
+//! Otherwise the caller is the default user. The first release skips that command, like any unknown
+//! one.
 //!
-//! Only writes are in it. The reads of the same runs stay at the gateway and are run there between
-//! the writes (see [`crate::plan`]), so that other replicas do no work for them.
+//! A batch contains only writes. The reads between them run only at the gateway (see
+//! [`crate::plan`]), so they cost the other replicas nothing.
 
 use kv::CommandId;
 use kv::users::Caller;
@@ -98,12 +99,12 @@ impl<'a> BatchReader<'a> {
         }
     }
 
-    /// The place of the next record or command.
+    /// Returns the offset of the next record or command.
     pub(crate) fn position(&self) -> usize {
         self.reader.position()
     }
 
-    /// Goes to a place that [`BatchReader::position`] has returned.
+    /// Seeks to an offset that [`BatchReader::position`] has returned.
     pub(crate) fn go_to(&mut self, position: usize) {
         self.reader.go_to(position);
     }

@@ -115,7 +115,7 @@ impl Compaction {
 
     /// Records a loaded or installed snapshot.
     pub(crate) fn note_loaded(&mut self, meta: &SnapshotMeta, bytes: u64) {
-        // A snapshot under way is older, and of no use.
+        // A snapshot in progress is now obsolete.
         self.applied = meta.last.index;
         self.places.begin_behind(meta.last.index);
         self.last = Some(Last {
@@ -256,13 +256,13 @@ impl Compaction {
         true
     }
 
-    /// Up to where the log may be cut, so that a follower that is behind by less than
-    /// [`Config::log_tail_bytes`] need not be sent a snapshot.
+    /// Returns the index up to which the log may be compacted. A follower that lags by less than
+    /// [`Config::log_tail_bytes`] needs no snapshot.
     ///
-    /// What is behind `needed` stays as well, for a follower that is on its way: without that, one
-    /// that is sent a snapshot under a full load would find the log cut beyond it when it has
-    /// installed it, and be sent the next one, for ever. That costs [`Compaction::held_bytes_max`]
-    /// at most: one that is slower than the load is not waited for.
+    /// Entries after `needed` are also kept, for a follower that is catching up. Otherwise, under
+    /// full load, it would need a new snapshot after installing each one. At most
+    /// [`Compaction::held_bytes_max`] are kept for this, so a follower that is too slow cannot fill
+    /// the disk.
     pub(crate) fn cut_to(
         &mut self,
         config: &Config,
@@ -423,7 +423,7 @@ mod tests {
         assert!(!compaction.is_due(&config, NOW));
         compaction.note_written(&config, &[state]);
         assert!(compaction.is_due(&config, NOW));
-        // There is no other state to be written, but the log can be cut.
+        // The state is unchanged, but the log can be compacted.
         compaction.end_unchanged(NOW);
         assert!(!compaction.is_due(&config, NOW));
         assert!(compaction.cut_to(&config, config.log_tail_bytes, None) >= LogIndex(99));

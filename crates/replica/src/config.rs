@@ -20,7 +20,7 @@ pub struct Now {
 pub struct Config {
     /// The cluster this node belongs to; every message and record names it.
     pub cluster: ClusterId,
-    /// The group this replica is one of.
+    /// This replica's Raft group.
     pub group: GroupId,
     /// This node. Its id is never reused after removal.
     pub node: NodeId,
@@ -35,13 +35,14 @@ pub struct Config {
     pub addresses: BTreeMap<NodeId, String>,
     /// The feature levels that this program knows: [`FeatureLevels::OF_THIS_RELEASE`], except in tests.
     pub feature_levels: FeatureLevels,
-    /// The highest feature level that the log on disk tells of: see
-    /// [`storage::feature_level`](crate::storage::feature_level). 0: none.
+    /// The highest feature level in the log on disk, or 0: see
+    /// [`storage::feature_level`](crate::storage::feature_level).
     pub feature_level_found: u32,
-    /// The highest feature level to which this node raises the cluster while it leads; 0: any.
+    /// The highest feature level to which this node raises the cluster while it leads. 0 means no
+    /// limit.
     pub feature_level_max: u32,
-    /// True if this node joined a cluster that was there before: it is none of the first members,
-    /// and belongs to no configuration before its log says so.
+    /// True if this node joined an existing cluster. It has no configuration until its log provides
+    /// one.
     pub is_joined: bool,
     /// True if other nodes can reach this one at its address in [`members`](Self::members).
     pub serves_peers: bool,
@@ -65,15 +66,15 @@ pub struct Config {
     pub unapplied_bytes_max: usize,
     /// No snapshot is taken while the log since the last one holds fewer bytes.
     pub snapshot_log_bytes_min: u64,
-    /// One is taken when the log since the last one holds more bytes, however large the state is.
+    /// A snapshot is due when the log since the last one exceeds this size, however large the state
+    /// is.
     pub snapshot_log_bytes_max: u64,
-    /// Between the two: one is taken when the log since the last one holds more than this share of
-    /// the last one's size, in percent.
+    /// Between those limits, a snapshot is due when the log exceeds this percentage of the last
+    /// snapshot's size.
     pub snapshot_state_percent: u64,
     /// Bytes of log kept after a compaction, so that a slightly lagging follower needs no snapshot.
     pub log_tail_bytes: u64,
-    /// After every entry whose index is a multiple of this the state is compared with the other
-    /// members'; 0: never.
+    /// The number of entries between comparisons of the members' states. 0 disables them.
     pub state_check_entries: u64,
     /// The most client connections at once.
     pub clients_max: usize,
@@ -90,16 +91,16 @@ pub struct Config {
 }
 
 impl Config {
-    /// A usual [`snapshot_log_bytes_min`](Self::snapshot_log_bytes_min).
+    /// The default [`snapshot_log_bytes_min`](Self::snapshot_log_bytes_min).
     pub const SNAPSHOT_LOG_BYTES_MIN: u64 = 64 << 20;
-    /// A usual [`snapshot_log_bytes_max`](Self::snapshot_log_bytes_max).
+    /// The default [`snapshot_log_bytes_max`](Self::snapshot_log_bytes_max).
     pub const SNAPSHOT_LOG_BYTES_MAX: u64 = 16 << 30;
-    /// A usual [`snapshot_state_percent`](Self::snapshot_state_percent).
+    /// The default [`snapshot_state_percent`](Self::snapshot_state_percent).
     pub const SNAPSHOT_STATE_PERCENT: u64 = 100;
-    /// A usual [`log_tail_bytes`](Self::log_tail_bytes).
+    /// The default [`log_tail_bytes`](Self::log_tail_bytes).
     pub const LOG_TAIL_BYTES: u64 = 32 << 20;
 
-    /// A usual [`state_check_entries`](Self::state_check_entries).
+    /// The default [`state_check_entries`](Self::state_check_entries).
     pub const STATE_CHECK_ENTRIES: u64 = 1024;
 
     /// Returns the configuration of a founder at its first start, with the usual limits and no password.
@@ -209,14 +210,13 @@ pub struct Membership {
     pub ids_used_below: u64,
     /// True if this node was removed, by a committed entry: it has to stop, for good.
     pub is_removed: bool,
-    /// True if this node leads and has applied what earlier leaders have committed: it knows every id that was
-    /// ever given away.
+    /// True if this node leads and has applied all earlier commits, so it knows every assigned id.
     pub is_leader: bool,
     /// The committed feature level, or 0 if it is not known yet. Peers that do not support it must
     /// be refused.
     pub feature_level: u32,
-    /// A number drawn when the cluster was founded, the same on all members: it tells apart two clusters of
-    /// the same name. 0: not known yet.
+    /// A random number from the founding, which distinguishes clusters with the same name. 0 if it
+    /// is not known yet.
     pub history: u64,
 }
 
@@ -225,7 +225,7 @@ pub struct Membership {
 pub enum Disconnect {
     /// Reset, end of stream, or connection refused: its process is gone.
     Reset,
-    /// Nothing was heard for too long: it may be alive behind a cut.
+    /// The peer was silent for too long. It may be alive but partitioned.
     Lost,
 }
 
@@ -234,7 +234,7 @@ pub enum Disconnect {
 pub struct HostStats {
     /// Resident memory of the process, in bytes.
     pub rss_bytes: u64,
-    /// The most it has been, in bytes.
+    /// Peak resident memory, in bytes.
     pub rss_peak_bytes: u64,
     /// CPU time in user mode, in microseconds.
     pub cpu_user_us: u64,
@@ -244,7 +244,7 @@ pub struct HostStats {
     pub system_memory_bytes: u64,
     /// Bytes the log holds on disk.
     pub log_bytes: u64,
-    /// Bytes that snapshots take on disk, with what is being written or received of them.
+    /// Bytes that snapshots take on disk, including partial files.
     pub snapshot_bytes: u64,
     /// Bytes received from clients since the start.
     pub net_input_bytes: u64,
@@ -252,7 +252,8 @@ pub struct HostStats {
     pub net_output_bytes: u64,
 }
 
-/// Names a client's connection on this node. A slot is reused, a generation tells the uses apart.
+/// Identifies a client's connection on this node. Slots are reused, each time with a new
+/// generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientId {
     pub(crate) slot: u32,

@@ -1,9 +1,8 @@
-//! On how many disks a client's writes are: WAIT and WAITAOF.
+//! WAIT and WAITAOF: counts the disks that hold a client's writes.
 //!
-//! Only the leader knows how far the disk of each member is. A follower whose clients wait asks it, and
-//! names the last entry that they wait for. The leader answers at once, and again when another disk has
-//! come further, until all hold that entry. So nobody polls, and the leader remembers one position for
-//! each follower.
+//! Only the leader knows each member's durable index. A follower with waiting clients sends it the
+//! last index that they wait for. The leader answers at once, and again on each advance, until all
+//! members hold that entry. This needs no polling, and only one index per follower.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,29 +25,29 @@ pub(crate) struct Wait {
     pub(crate) local: i64,
     /// Copies wanted on disks of other nodes.
     pub(crate) replicas: i64,
-    /// When it began.
     pub(crate) since_us: u64,
-    /// When it is answered in any case; `None`: never.
+    /// The deadline, if any.
     pub(crate) until_us: Option<u64>,
-    /// The leader has said since it began who holds what.
+    /// True if the leader has reported the durable indexes since the wait began.
     pub(crate) is_told: bool,
-    /// Why it is answered now, whatever was wanted.
+    /// The event that ends the wait early.
     pub(crate) end: Option<WaitEnd>,
 }
 
 /// An event that ends a wait early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WaitEnd {
-    /// It is answered as if its time were over.
+    /// The client is answered as if it had timed out.
     Timeout,
-    /// It is answered by an error.
+    /// The client gets an error.
     Error,
 }
 
 /// The copies that each member holds, and the clients that wait for them.
 #[derive(Debug, Default)]
 pub(crate) struct CopyCounts {
-    /// How far the disks of the members that answer are, as the leader said last. Empty while nobody waits.
+    /// The durable indexes of responsive members, from the leader's last report. Empty while no
+    /// client waits.
     held: Vec<(NodeId, LogIndex)>,
     /// Clients of this node that wait.
     waiting: BTreeSet<ClientId>,
@@ -61,21 +60,21 @@ pub(crate) struct CopyCounts {
 /// A follower whose clients wait.
 #[derive(Debug)]
 struct Watcher {
-    /// They wait for no entry behind this one.
+    /// The last index that its clients wait for.
     until: LogIndex,
     /// The last answer; `None` before the first.
     told: Option<Vec<(NodeId, LogIndex)>>,
 }
 
 impl Gateway {
-    /// A client begins to wait, or goes on.
+    /// Registers a client that starts or continues a wait.
     pub(crate) fn note_wait(&mut self, client: ClientId) {
         if self.copies.waiting.insert(client) {
             self.copies.asked = None;
         }
     }
 
-    /// A client does not wait any more.
+    /// Unregisters a waiting client.
     pub(crate) fn forget_wait(&mut self, client: ClientId) {
         self.copies.waiting.remove(&client);
         if self.copies.waiting.is_empty() {
@@ -94,20 +93,20 @@ impl Gateway {
         true
     }
 
-    /// All clients that wait are answered, with what is known.
+    /// Ends all waits with the counts known so far.
     pub(crate) fn end_waits(&mut self) {
         for client in self.copies.waiting.clone() {
             self.end_wait(client, WaitEnd::Timeout);
         }
     }
 
-    /// Another node leads, or none: it is not known any more who holds what.
+    /// Forgets the durable indexes after a change of leader.
     pub(crate) fn forget_copies(&mut self) {
         self.copies.held.clear();
         self.copies.asked = None;
     }
 
-    /// The leader has said who holds what.
+    /// Records the durable indexes that the leader reported.
     fn told_copies(&mut self, held: Vec<(NodeId, LogIndex)>) {
         if self.copies.waiting.is_empty() {
             return;
@@ -123,8 +122,8 @@ impl Gateway {
 }
 
 impl Node<'_> {
-    /// On how many disks the last write of a client is: on this node's (0 or 1), and on others'. Where the
-    /// leader has not said it, the others are those without which the write was not acknowledged.
+    /// Counts the local (0 or 1) and remote disks that hold a client's last write. Without a report
+    /// from the leader, the remote count is the minimum that the commit implies.
     pub(crate) fn copies_of(&self, session: &Session) -> (i64, i64) {
         let last = session.last_logged;
         let own = self.gateway.config.node;
@@ -152,7 +151,7 @@ impl Node<'_> {
             .consensus
             .leader
             .and_then(|id| self.group.members.get(&id));
-        // A leader of the release before cannot be asked.
+        // A leader of the first release cannot be asked.
         let is_unanswerable = leader.is_some_and(|leader| leader.feature_level == 1);
         if wait.end.is_some()
             || wait.until_us.is_some_and(|until_us| until_us <= now_us)
@@ -168,7 +167,7 @@ impl Node<'_> {
 }
 
 impl Replica {
-    /// Finds out who holds what, if anybody wants to know, and lets clients go on whose wait is over.
+    /// Updates the durable indexes if they are needed, and resumes clients whose wait is over.
     /// Called every turn.
     pub(crate) fn refresh_copies(&mut self) {
         if !self.group.raft.is_leader() {
@@ -189,13 +188,13 @@ impl Replica {
         };
         let over: Vec<ClientId> = waiting.iter().filter(is_over).copied().collect();
         for client in over {
-            // It stays noted in the session, and its command is found again in the input.
+            // The wait stays in the session, and its command is parsed again from the input.
             self.gateway.copies.waiting.remove(&client);
             self.gateway.wake(client);
         }
     }
 
-    /// A follower's clients wait.
+    /// Handles a follower's request for the durable indexes.
     pub(crate) fn asked_for_copies(&mut self, from: NodeId, asked: AskCopies) {
         if self.group.raft.is_leader() {
             let watcher = Watcher {
@@ -206,14 +205,14 @@ impl Replica {
         }
     }
 
-    /// The leader's answer.
+    /// Handles the leader's report.
     pub(crate) fn copies_told(&mut self, from: NodeId, copies: Copies) {
         if self.group.raft.leader() == Some(from) {
             self.gateway.told_copies(copies.held);
         }
     }
 
-    /// How far the disks of the members are that answer, this node's included.
+    /// Returns the durable indexes of the responsive members, including this node.
     fn copies_held(&self) -> Vec<(NodeId, LogIndex)> {
         let status = self.group.raft.status();
         let quiet_max = self.group.raft.config().election_timeout_ticks_min;
@@ -233,7 +232,7 @@ impl Replica {
         let messages = &mut self.group.messages;
         self.gateway.copies.watchers.retain(|&follower, watcher| {
             let until = watcher.until;
-            // What lies behind is news to nobody.
+            // No client waits for later entries.
             let held = held.iter().map(|&(node, held)| (node, held.min(until)));
             let held: Vec<(NodeId, LogIndex)> = held.collect();
             let is_done = held.iter().all(|(_, held)| *held == until);

@@ -1,4 +1,5 @@
-//! The effects of commands on the clients of this node: messages, news of keys, and waits that begin or end.
+//! The effects of commands on the clients of this node: messages, key events, and waits that begin
+//! or end.
 
 use kv::{Effects, KeyEvent, Notifications, Store, WaitEvent, WaitId, WaitNote, WaitingClient};
 use raft::NodeId;
@@ -15,7 +16,7 @@ use crate::session::Sessions;
 use crate::tracking::Tracking;
 use crate::waits::LocalWaits;
 
-/// The part of a node that hears of the effects of commands.
+/// The parts of a node that receive the effects of commands.
 pub(crate) struct Delivery<'a> {
     /// [`Compaction::changes`](crate::compaction::Compaction::changes).
     changes: &'a mut u64,
@@ -28,7 +29,7 @@ pub(crate) struct Delivery<'a> {
     read_waits: &'a mut ReadWaits,
 }
 
-/// The data set, and the rest of the node to hear of the effects on it.
+/// Borrows the data set together with the receivers of its effects.
 pub(crate) fn delivery<'a>(
     gateway: &'a mut Gateway,
     group: &'a mut Group,
@@ -53,7 +54,7 @@ impl Effects for Delivery<'_> {
     }
 
     fn key_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
-        // What belongs to the cluster is nobody's key.
+        // Keys of the system database are invisible to clients.
         if database >= kv::DATABASE_COUNT {
             return;
         }
@@ -82,7 +83,7 @@ impl Effects for Delivery<'_> {
     }
 }
 
-/// Tells subscribers what the beginning of an entry has removed.
+/// Notifies subscribers of the keys removed at the start of an entry.
 pub(crate) fn notify_expired(gateway: &mut Gateway, group: &mut Group) {
     let (store, mut delivery) = delivery(gateway, group);
     for (event, database, key) in store.take_expired() {
@@ -90,8 +91,8 @@ pub(crate) fn notify_expired(gateway: &mut Gateway, group: &mut Group) {
     }
 }
 
-/// Begins a batch: the clients of its gateway are those that may wait. With the first batch of an incarnation, those of
-/// the incarnation before are gone.
+/// Begins a batch, whose waits belong to its gateway. The first batch of an incarnation ends the
+/// waits of the previous one.
 pub(crate) fn begin_batch(gateway: &mut Gateway, group: &mut Group, header: &BatchHeader) {
     let (store, mut delivery) = delivery(gateway, group);
     store.set_gateway(header.gateway.0);
@@ -104,19 +105,19 @@ pub(crate) fn begin_batch(gateway: &mut Gateway, group: &mut Group, header: &Bat
     }
 }
 
-/// Answers clients that have waited long enough.
+/// Answers clients whose waits have timed out.
 pub(crate) fn end_due_waits(gateway: &mut Gateway, group: &mut Group) {
     let (store, mut delivery) = delivery(gateway, group);
     store.end_due_waits(&mut delivery);
 }
 
-/// Ends a transaction: clients that wait for what it has changed are served.
+/// Ends a transaction, and serves the clients that wait for the keys it changed.
 pub(crate) fn end_transaction(gateway: &mut Gateway, group: &mut Group) {
     let (store, mut delivery) = delivery(gateway, group);
     store.end_transaction(&mut delivery);
 }
 
-/// Applies what a node has written about its clients that wait.
+/// Applies a node's note about its waiting clients.
 pub(crate) fn apply_wait_note(
     gateway: &mut Gateway,
     group: &mut Group,

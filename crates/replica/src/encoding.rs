@@ -70,7 +70,7 @@ impl<'a> Reader<'a> {
         self.at
     }
 
-    /// Goes to a place that [`Reader::position`] has returned.
+    /// Seeks to an offset that [`Reader::position`] has returned.
     pub(crate) fn go_to(&mut self, position: usize) {
         self.at = position;
     }

@@ -1,28 +1,30 @@
-//! Founding: what a node does before it serves anybody.
+//! Founding: decides whether a node without data founds a cluster, joins one, or stops.
 //!
-//! An empty data directory looks the same at the first start of a cluster and after a disk was lost, or not
-//! mounted. A node that founded a cluster on every empty directory would begin a second, empty history
-//! beside the first one. So it asks first.
+//! An empty data directory looks the same at the first start of a cluster and after a disk was
+//! lost, or not mounted. Founding a cluster on every empty directory could create a second, empty
+//! history. So the node asks the others first.
 //!
 //! [`Founding`] decides for a node without data. It is a state machine without I/O, which the server and the
 //! simulator drive in the same way:
 //!
 //! - [`poll`](Founding::poll) says which addresses to ask, and what was decided.
-//! - [`answered`](Founding::answered) and [`failed`](Founding::failed) take what came of a question.
-//! - [`heard`](Founding::heard) takes the greeting of a member that dials this node. Members redial a lost
-//!   member more often than [`LISTEN_US`], so that a node which listens for that long hears of them.
+//! - [`answered`](Founding::answered) and [`failed`](Founding::failed) report the result of a
+//!   question.
+//! - [`heard`](Founding::heard) takes the greeting of a member that dials this node. Members redial
+//!   a lost member more often than [`LISTEN_US`], so a node that listens for that long hears from
+//!   them.
 //!
 //! | the others say | the node |
 //! |---|---|
 //! | all founders hold no data | founds the cluster |
-//! | a founder does not answer | waits for it: no answer is not "no cluster" |
+//! | a founder does not answer | waits for it, because it may hold data |
 //! | there is a cluster, and a member has met this node | stops: its data is missing |
-//! | there is a cluster, and none of all its members has met this node | starts as the member that it is |
-//! | there is a cluster, and this node is no member | joins it if it was told to, or stops |
+//! | there is a cluster, and no member has met this node | starts as a member |
+//! | there is a cluster, and this not ade is no member | joins it if it was told to, or stops |
 //!
-//! A node with data asks nobody: the handshake compares what the nodes remember ([`crate::admission`]). One
-//! that would elect itself without asking serves no client before it has listened for [`LISTEN_US`], too: see
-//! [`must_listen`].
+//! A node with data asks nobody: the handshake compares what the nodes remember
+//! ([`crate::admission`]). A sole voter also listens for [`LISTEN_US`] before it serves clients:
+//! see [`must_listen`].
 
 mod decision;
 #[cfg(test)]
@@ -44,16 +46,16 @@ pub const LISTEN_US: u64 = 1_000_000;
 /// Time between two questions to the same address.
 const ASK_INTERVAL_US: u64 = 200_000;
 
-/// Time after which an answer counts no more. A node may have found its data in the meantime.
+/// The lifetime of an answer. A node may have found its data in the meantime.
 const ANSWER_AGE_MAX_US: u64 = 1_000_000;
 
-/// The part of the configuration that a node without data goes by.
+/// The settings that guide a node without data.
 ///
-/// Invariant: it is one of the founders, or may join.
+/// Invariant: the node is one of the founders, or may join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     pub node: NodeId,
-    /// The cluster's name. Clusters of other names are none of its business.
+    /// Clusters with other names are ignored.
     pub cluster_name: String,
     /// The first members and their peer addresses. A cluster of one has this node alone.
     pub founders: BTreeMap<NodeId, String>,
@@ -71,7 +73,7 @@ pub struct Answer {
     pub node: NodeId,
     /// The name of its cluster.
     pub cluster_name: String,
-    /// Its cluster. `None`: it holds no data, and asks the others itself.
+    /// Its cluster, or `None` if it has no data either.
     pub cluster: Option<KnownCluster>,
 }
 
@@ -82,7 +84,7 @@ pub struct KnownCluster {
     pub id: ClusterId,
     /// Its members, the answering one included.
     pub members: BTreeMap<NodeId, KnownMember>,
-    /// Ids below this one were given away: see [`crate::Membership::ids_used_below`].
+    /// Ids below this one have been assigned: see [`crate::Membership::ids_used_below`].
     pub ids_used_below: u64,
     /// The address at which clients reach the answering member.
     pub client_addr: String,
@@ -97,7 +99,7 @@ pub struct KnownMember {
     pub was_met: bool,
 }
 
-/// The state of the questions of a node without data.
+/// The state of a node without data while it asks the others.
 #[derive(Debug)]
 pub struct Founding {
     plan: Plan,
@@ -118,14 +120,14 @@ struct Contact {
     ask_at_us: u64,
     /// The last answer, and when it came.
     answer: Option<(u64, Answer)>,
-    /// Why there was no answer to the last question.
+    /// The reason why the last question failed.
     failure: Option<String>,
 }
 
 /// A member that has dialled this node.
 #[derive(Debug)]
 struct Visitor {
-    /// Its release, if that cannot be asked.
+    /// Its release, if that is too old to answer questions.
     old_version: Option<String>,
 }
 
@@ -134,14 +136,14 @@ struct Visitor {
 pub struct Todo {
     /// Peer addresses to ask. Each question ends with [`Founding::answered`] or [`Founding::failed`].
     pub ask: Vec<String>,
-    /// The reason why this node waits, in a line for the operator. `None`: there is none worth a word.
+    /// The reason for waiting, if it is worth logging.
     pub waits: Option<String>,
-    /// The decision; nothing else is to be done then.
+    /// The final decision.
     pub decision: Option<Decision>,
 }
 
 impl Founding {
-    /// Begins to ask. The node listens at its peer port from now on.
+    /// Starts asking. The node must now be listening on its peer port.
     pub fn new(plan: Plan, now_us: u64) -> Founding {
         let mut founding = Founding {
             started_us: now_us,
@@ -155,7 +157,7 @@ impl Founding {
         founding
     }
 
-    /// A member of a cluster has dialled this node. It is asked what it knows.
+    /// Records that a member dialled this node, and schedules a question to it.
     pub fn heard(&mut self, hello: &Hello) {
         if hello.cluster_name != self.plan.cluster_name {
             return;
@@ -168,7 +170,7 @@ impl Founding {
         self.add_contact(&hello.peer_addr);
     }
 
-    /// The node at this address has answered.
+    /// Records the answer from this address.
     pub fn answered(&mut self, now_us: u64, address: &str, answer: Answer) {
         let known = answer.cluster.iter().flat_map(|cluster| &cluster.members);
         let addresses: Vec<String> = known.map(|(_, member)| member.peer_addr.clone()).collect();
@@ -188,7 +190,7 @@ impl Founding {
         }
     }
 
-    /// No answer came from this address, for this reason.
+    /// Records that the question to this address failed.
     pub fn failed(&mut self, now_us: u64, address: &str, reason: &str) {
         let contact = self.contacts.entry(address.to_owned()).or_default();
         contact.is_asked = false;
@@ -196,7 +198,7 @@ impl Founding {
         contact.failure = Some(reason.to_owned());
     }
 
-    /// The answer of this node to others that ask.
+    /// Returns this node's answer to other nodes' questions.
     pub fn answer(&self) -> Answer {
         Answer {
             node: self.plan.node,
@@ -205,7 +207,7 @@ impl Founding {
         }
     }
 
-    /// Returns what is to be done now. To be called again after each event, and every few ten milliseconds.
+    /// Returns the next steps. Call it after each event, and every few tens of milliseconds.
     pub fn poll(&mut self, now_us: u64) -> Todo {
         let (waits, decision) = match self.decide(now_us) {
             Ok(decision) => (None, Some(decision)),
@@ -233,7 +235,7 @@ impl Founding {
         }
     }
 
-    /// The answers that still count.
+    /// Returns the answers that have not expired.
     fn answers(&self, now_us: u64) -> impl Iterator<Item = &Answer> {
         let answers = self.contacts.values().filter_map(|it| it.answer.as_ref());
         answers
@@ -242,9 +244,9 @@ impl Founding {
     }
 }
 
-/// Returns true if a node with data must listen for [`LISTEN_US`] before it serves clients. By its log it is
-/// the only voter, and needs nobody's word to lead. But the log may be an old copy, from the time when the
-/// node was alone. `has_peer_port` is false for a node that never had company.
+/// Returns true if a node with data must listen for [`LISTEN_US`] before it serves clients. A sole
+/// voter needs no votes to lead, but its log may be an old copy from before the cluster grew.
+/// `has_peer_port` is false for a node that never had peers.
 pub fn must_listen(conf: &ConfState, node: NodeId, has_peer_port: bool) -> bool {
     has_peer_port && conf.is_only_voter(node) && !buggify::canary(Canary::SecondClusterFounded)
 }

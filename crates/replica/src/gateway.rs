@@ -253,8 +253,8 @@ impl Gateway {
         }
     }
 
-    /// Returns true if reads and writes have to wait for a long command at their gateway. So they get BUSY when it takes
-    /// too long, and long scripts do not queue in the log, where nobody could stop them.
+    /// Returns true if reads and writes have to wait for a long command at their gateway. There
+    /// they can still get BUSY. In the log, queued scripts could not be stopped.
     pub(crate) fn holds_requests(&self) -> bool {
         let since_us = self.busy.map(|(_, since_us)| since_us);
         since_us.is_some_and(|since_us| self.now.mono_us - since_us >= HELD_AFTER_US)
@@ -271,7 +271,7 @@ impl Gateway {
         })
     }
 
-    /// CLIENT PAUSE, unless its time is over.
+    /// Returns the active CLIENT PAUSE, if any.
     pub(crate) fn pause_in_force(&self) -> Option<Pause> {
         self.pause.filter(|pause| pause.until_us > self.now.mono_us)
     }

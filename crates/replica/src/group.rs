@@ -155,7 +155,7 @@ impl Group {
     pub(crate) fn set_now(&mut self, now: Now) {
         self.now = now;
         self.log_clock.set_now(now);
-        // 0: the entry has the time of the one before.
+        // With 0, the entry inherits the previous entry's time.
         let time_ms = self.log_clock.time_ms();
         self.raft.set_wall_ms(time_ms.unwrap_or(0));
     }
@@ -225,7 +225,7 @@ impl Group {
         }
     }
 
-    /// A gateway hands over a batch: it goes into the log as it is.
+    /// Appends a batch that a gateway has forwarded.
     pub(crate) fn forwarded(&mut self, from: NodeId, forward: Forward) {
         let header = match BatchReader::open(&forward.batch) {
             Ok((header, _)) if header.gateway == from => header,

@@ -14,7 +14,7 @@
 //!
 //! Numbers are little-endian. Lists are sorted by node, so that equal states have equal heads.
 //!
-//! Version 1 is written until the feature level is first raised, because a follower on the previous
+//! Version 1 is written until the feature level is first raised, because a follower on the first
 //! release may need the snapshot.
 
 use std::collections::BTreeMap;

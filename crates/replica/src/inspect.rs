@@ -40,7 +40,7 @@ pub struct WatchedKey<'a> {
     pub version: u64,
 }
 
-/// One write as it stands in the log.
+/// One write as stored in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedCommand<'a> {
     pub id: CommandId,

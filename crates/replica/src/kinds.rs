@@ -17,13 +17,13 @@ pub(crate) enum Kind {
     Session(SessionCommand),
     /// Opens a transaction.
     Multi,
-    /// Runs it.
+    /// Executes the transaction.
     Exec,
-    /// Drops it.
+    /// Discards the transaction.
     Discard,
     /// Remembers versions of keys.
     Watch,
-    /// Forgets them.
+    /// Forgets the watched keys.
     Unwatch,
     /// The command is in the table but has no implementation.
     Unsupported,

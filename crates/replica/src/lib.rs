@@ -2,19 +2,18 @@
 //!
 //! # What it is
 //!
-//! A [`Replica`] is Raft, the keyspace, this node's client sessions and its *gateway*, in one value
-//! that a shell drives: bytes of clients, messages of peers, completions of the disk and ticks go
-//! in by method calls; [`Replica::drain`] fills an [`Output`] with all that is to be done outside.
-//! It opens no socket and no file, has no thread and reads no clock, so that a simulator runs the
-//! code that a server runs.
+//! A [`Replica`] combines Raft, the keyspace and this node's *gateway*, which holds the client
+//! sessions. An I/O layer, the *shell*, passes in client bytes, peer messages, disk completions and
+//! ticks. [`Replica::drain`] returns the shell's work in an [`Output`]. This crate uses no sockets,
+//! files, threads or clocks, so the simulator runs the same code as the server.
 //!
 //! # The idea
 //!
 //! One log; every replica applies it; the node that holds the client answers. The gateway packs
 //! writes into batches and gets them into the log, by itself or through the leader. When it applies
 //! a batch of its own it makes the replies and sends them. Reads wait for a read index and run on
-//! the gateway's own keyspace. So every node serves every command, the leader answers for nobody
-//! else, and a leader change is a pause.
+//! the gateway's own keyspace. So every node serves every command, the leader answers only its own
+//! clients, and a leader change is a pause.
 //!
 //! # The path of a command, by module
 //!
@@ -23,32 +22,32 @@
 //! | `gateway`, `group` | the two parts of a replica: its clients, and Raft with the state machine |
 //! | `session` | a connection: its state, its raw input, its output |
 //! | `dispatch` | requests are parsed, checked, and cut into runs |
-//! | `encoding`, `batch`, `plan` | a write becomes bytes of a batch; what is to be replied becomes a plan |
+//! | `encoding`, `batch`, `plan` | writes are encoded into batches, and pending replies into plans |
 //! | `outbox` | batches are numbered and handed to the leader until they are applied |
 //! | `reads` | runs of reads wait for a confirmed index |
-//! | `machine` | a batch takes effect once, however often it stands in the log |
+//! | `machine` | a batch takes effect once, however often it appears in the log |
 //! | `execute` | plans and batches are run: replies are made |
-//! | `notifications` | subscribers hear what happens to keys |
+//! | `notifications` | keyspace events |
 //! | `transaction` | MULTI, EXEC, WATCH |
-//! | `commands` | what concerns the connection, the node or the cluster |
-//! | `membership` | who belongs to the cluster, where each is reached, what is to become of it |
-//! | `founding` | what a node without data does before it serves anybody |
-//! | `admission` | which node may talk to which |
-//! | `features` | by which rules entries are applied: the cluster's feature level |
+//! | `commands` | commands about the connection, the node or the cluster |
+//! | `membership` | the members' addresses and pending changes |
+//! | `founding` | a node without data founds a cluster, joins one, or stops |
+//! | `admission` | the handshake accepts or refuses a peer |
+//! | `features` | the cluster's feature level |
 //! | `storage` | Raft's entries as records of the log on disk |
-//! | `compaction` | when a snapshot is taken, and how far the log is cut behind it |
-//! | `snapshot`, `head` | the state on its way to a file and back |
-//! | `copies` | WAIT: the leader is asked on how many disks a write is |
-//! | `consistency` | replicas compare what they hold, and one that differs stops |
-//! | `backup` | a snapshot on its way to a client, and into a new cluster |
-//! | `inspect`, `witness` | what checkers and tools see of batches and replies |
+//! | `compaction` | snapshots are scheduled, and the log is compacted |
+//! | `snapshot`, `head` | the state is encoded for a file, and loaded from one |
+//! | `copies` | WAIT counts the disks that hold a write |
+//! | `consistency` | replicas compare state hashes, and one that differs stops |
+//! | `backup` | a snapshot is sent to a client, or adapted for a new cluster |
+//! | `inspect`, `witness` | views of batches and replies for checkers and tools |
 //!
 //! # Exactly once
 //!
 //! A batch is named by (gateway, incarnation, sequence). The gateway keeps it until it has applied
-//! it, and hands it over again whenever it may be lost. The state machine keeps the last sequence of
-//! each gateway and skips what is not the next. A gateway's incarnation is a number its data
-//! directory counts up, durably, at each start.
+//! it, and resends it whenever it may be lost. The state machine keeps the last sequence of each
+//! gateway and applies only the next one. The incarnation is the node's start count, which is
+//! stored durably in its data directory.
 //!
 //! # What a client is told
 //!

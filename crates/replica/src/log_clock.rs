@@ -1,28 +1,27 @@
-//! The log's time: what a leader stamps entries with, and what every other node takes it for.
+//! The log's time: the clock with which the leader stamps entries, and each follower's estimate of
+//! it.
 //!
-//! Keys expire by the times of entries. A wall clock may jump by hours, so none of them decides these
-//! times alone. The leader moves the log's time on by its monotonic clock, which only drifts, and
-//! steers it slowly towards the wall clocks of a majority of the voters. A time to live then lasts as
-//! long as it says, whatever one wall clock does, and an absolute expiry goes by the time that the
-//! majority agrees on.
+//! Keys expire by the times of entries. A wall clock may jump by hours, so no single one sets these
+//! times. The leader advances the log's time by its monotonic clock, which only drifts, and steers
+//! it slowly towards the wall clocks of a majority of the voters. One faulty wall clock therefore
+//! cannot change a time to live, and absolute expiries follow the majority's time.
 //!
 //! # How clocks are compared
-//! Each member asks the others for their clocks once a second. The answer was given between the
-//! question and its arrival, so it yields a range in which the other clock is, seen from here (Cristian,
-//! "Probabilistic clock synchronization", 1989). What was known before is only changed if it lies
-//! outside of that range, so slow answers do no harm.
+//! Each member asks the others for their clocks once a second. The round trip bounds the other
+//! clock to a range (Cristian, "Probabilistic clock synchronization", 1989). An estimate changes
+//! only if it lies outside that range, so slow answers do no harm.
 //!
-//! A clock is kept as its distance from this node's monotonic clock, so that it needs no update while
-//! neither jumps.
+//! A clock is stored as its offset from this node's monotonic clock, so that it needs no update
+//! unless it jumps.
 //!
 //! # Leaders come and go
-//! A follower takes the log's time over from its leader, by the same answers. When it becomes the leader, it
-//! goes on from there, whatever its own wall clock shows.
+//! A follower learns the log's time from its leader's answers. If it becomes leader, it continues
+//! from there, regardless of its own wall clock.
 //!
 //! # Starts
-//! A process that has just started does not know the log's time. It learns it from any member that does.
-//! If no member does, the whole cluster was down, and keys have aged meanwhile: the first leader goes
-//! on from the majority's wall clocks. It stamps no commands before it knows them.
+//! A process that has just started does not know the log's time. It learns it from any member that
+//! does. If no member does, the whole cluster was down, and keys have aged meanwhile: the first
+//! leader continues from the majority's wall clocks. It stamps no commands before it knows them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -31,37 +30,36 @@ use raft::NodeId;
 
 use crate::config::Now;
 
-/// The feature level from which on a program answers questions for its clocks.
+/// The first feature level whose releases answer clock requests.
 const ANSWERS_FROM_LEVEL: u32 = 2;
 
-/// The log's time runs faster or slower than the monotonic clock by at most one part in this many, while
-/// it is steered. A time to live is off by as little.
+/// Steering changes the rate of the log's time by at most one part in this many. This bounds the
+/// error of a time to live.
 const STEERED_PART: i64 = 100;
 
-/// The time that one step of steering makes up for at most. After a pause of the process a whole one would be a
-/// jump.
+/// The longest interval that one steering step covers. It prevents a jump after the process was
+/// paused.
 const STEERED_US_MAX: u64 = 100_000;
 
-/// Clocks that differ by more are named, and count as different at a start.
+/// Clocks that differ by more than this are logged, and count as disagreeing at startup.
 const OFF_US: i64 = 1_000_000;
 
-/// How long the first leader after a start waits, if the clocks that it knows differ, for that of another
-/// member to decide between them.
+/// The time that the first leader waits for another member's clock, if the known ones disagree.
 const DECISION_US: u64 = 1_000_000;
 
-/// A log's time that is so far behind comes from clocks that were not set when the first leader began: a machine
-/// without a battery boots in 1970. Steering would never make up for it.
+/// If the log's time lags by this much, it jumps, because steering would never catch up. This
+/// happens if the first leader's clocks were unset: a machine without a battery boots in 1970.
 const UNSET_US: i64 = 365 * 24 * 3_600 * 1_000_000;
 
-/// A member that has left three questions unanswered may have any clock. Its last one, if that was wrong, would lead the
-/// log's time astray for as long as it counts.
+/// A member's clock is ignored after three unanswered requests. Otherwise a wrong last reading
+/// would keep steering the log's time.
 const HEARD_US: u64 = 3_000_000;
 
 /// How often the members are asked for their clocks: usually, and until the log's time is settled.
 const ASK_PERIOD_US: u64 = 1_000_000;
 const ASK_PERIOD_AT_START_US: u64 = 100_000;
 
-/// Questions to which answers are still taken.
+/// The number of recent requests whose answers are accepted.
 const QUESTIONS_MAX: usize = 32;
 
 /// A member asks another for its clocks.
@@ -87,28 +85,27 @@ pub struct ClockResponse {
 pub(crate) struct LogClock {
     node: NodeId,
     now: Now,
-    /// How far the log's time is ahead of this node's monotonic clock, in microseconds. `None` until
-    /// it is known.
+    /// The offset of the log's time from this node's monotonic clock, once it is known.
     ahead_us: Option<i64>,
-    /// This node has led or heard from a leader since its start. Before, it takes every member's word for the
-    /// log's time: the first answers may have been slow.
+    /// True once this node has led or heard from a leader. Until then, any member's answer may
+    /// correct the log's time, because the first answers may have been slow.
     is_settled: bool,
     /// The wall clocks of the other members.
     walls: BTreeMap<NodeId, Wall>,
-    /// When the last questions were asked, the latest last.
+    /// The times of recent requests, oldest first.
     asked_us: VecDeque<u64>,
     /// When the log's time was last steered.
     steered_us: u64,
     /// When this node first led without knowing the log's time.
     undecided_us: Option<u64>,
-    /// Members whose clocks were named as being off.
+    /// Members whose clocks were logged as wrong.
     named: BTreeSet<NodeId>,
 }
 
 /// The wall clock of another member.
 #[derive(Clone, Copy, Debug)]
 struct Wall {
-    /// How far it is ahead of this node's monotonic clock, in microseconds.
+    /// Its offset from this node's monotonic clock.
     ahead_us: i64,
     /// When the member last answered.
     heard_us: u64,
@@ -143,7 +140,7 @@ impl LogClock {
         Some(time_us / 1_000)
     }
 
-    /// The log's time has reached this: an entry says so.
+    /// Raises the log's time to at least that of an entry.
     pub(crate) fn at_least(&mut self, time_ms: u64) {
         let least_us = distance(time_ms, self.now.mono_us);
         self.ahead_us = self.ahead_us.map(|ahead_us| ahead_us.max(least_us));
@@ -174,9 +171,9 @@ impl LogClock {
         self.is_settled
     }
 
-    /// As the leader, goes on from the time that is known, or sets it after a start of the whole cluster. `last_ms` is the time of
-    /// the last entry of the log; `answering` says how many voters, this node included, are connected and
-    /// answer questions for their clocks.
+    /// Settles the log's time on a leader: continues the known time, or sets it after a restart of
+    /// the whole cluster. `last_ms` is the time of the last entry. `answering` counts the connected
+    /// voters that answer clock requests, including this node.
     pub(crate) fn decide(&mut self, voters: &BTreeSet<NodeId>, last_ms: u64, answering: usize) {
         if self.ahead_us.is_some() {
             self.is_settled = true;
@@ -188,7 +185,7 @@ impl LogClock {
         let time_us = match self.majority(voters) {
             // The quorum that has elected this node is about to answer.
             None if answering > voters.len() / 2 => return,
-            // Most members are of the release before, whose leaders go by their own clocks.
+            // Most members run the first release, whose leaders use their own clocks.
             None => distance(self.now.wall_ms, now_us),
             Some((low, high)) if high.saturating_sub(low) > OFF_US && waits_us < DECISION_US => {
                 return;
@@ -199,7 +196,7 @@ impl LogClock {
         self.is_settled = true;
     }
 
-    /// Asks the members for their clocks if it is time to: returns the question.
+    /// Returns a request for all members, if one is due.
     pub(crate) fn ask(&mut self) -> Option<ClockRequest> {
         let now_us = self.now.mono_us;
         let period_us = match self.is_settled {
@@ -213,7 +210,7 @@ impl LogClock {
         Some(self.ask_now())
     }
 
-    /// A question to a member that was not there when the others were asked.
+    /// Returns a request for a newly connected member.
     pub(crate) fn ask_now(&mut self) -> ClockRequest {
         let asked_us = self.now.mono_us;
         if self.asked_us.len() == QUESTIONS_MAX {
@@ -232,12 +229,12 @@ impl LogClock {
         }
     }
 
-    /// A member has answered. The log's time is the leader's to tell.
+    /// Handles a member's answer. The leader's answer determines the log's time.
     pub(crate) fn answered(&mut self, from: NodeId, response: ClockResponse, is_leader: bool) {
         if !self.asked_us.contains(&response.asked_us) {
             return;
         }
-        // The range in which a time of the answer is now.
+        // The range of current values for a clock in the answer.
         let range_us = |time_ms: u64| {
             let low_us = distance(time_ms, self.now.mono_us);
             let high_us = distance(time_ms.saturating_add(1), response.asked_us);
@@ -260,21 +257,20 @@ impl LogClock {
         self.walls.insert(from, wall);
     }
 
-    /// Forgets the clocks of nodes that are no members any more.
+    /// Forgets the clocks of former members.
     pub(crate) fn keep(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.walls.retain(|node, _| is_member(*node));
         self.named.retain(|node| is_member(*node));
     }
 
-    /// How far a member's wall clock is ahead of the median of the voters' clocks, in milliseconds. `None` if
-    /// either is not known.
+    /// Returns the offset of a member's wall clock from the voters' median, if both are known.
     pub(crate) fn off_ms(&self, node: NodeId, voters: &BTreeSet<NodeId>) -> Option<i64> {
         let (low, high) = self.majority(voters)?;
         let off_us = self.wall_us(node)?.saturating_sub(i64::midpoint(low, high));
         Some(off_us / 1_000)
     }
 
-    /// Names the members whose clocks are off, in the log: once, and again when they are right.
+    /// Logs once when a member's clock goes wrong, and once when it recovers.
     pub(crate) fn name(&mut self, voters: &BTreeSet<NodeId>) {
         let nodes: Vec<NodeId> = self.walls.keys().copied().chain([self.node]).collect();
         for node in nodes {
@@ -296,13 +292,13 @@ impl LogClock {
         }
     }
 
-    /// How many members' clocks are off.
+    /// Counts the members whose clocks are wrong.
     pub(crate) fn off_count(&self) -> usize {
         self.named.len()
     }
 
-    /// The range in which the median of the voters' wall clocks lies, whatever those show that are not known.
-    /// `None` if fewer than a majority are known. If all of an odd number are, it is one point.
+    /// Returns the possible range of the median of the voters' wall clocks, or `None` unless a
+    /// majority is known. The range is a single point if all of an odd number are known.
     fn majority(&self, voters: &BTreeSet<NodeId>) -> Option<(i64, i64)> {
         let mut known: Vec<i64> = voters
             .iter()
@@ -314,8 +310,8 @@ impl LogClock {
         Some((known[first], known[majority - 1]))
     }
 
-    /// How far a member's wall clock is ahead of this node's monotonic clock. `None` if it is not known, or not
-    /// any more.
+    /// Returns the offset of a member's wall clock from this node's monotonic clock, if it is
+    /// recent.
     fn wall_us(&self, node: NodeId) -> Option<i64> {
         if node == self.node {
             return Some(distance(self.now.wall_ms, self.now.mono_us));
@@ -326,19 +322,19 @@ impl LogClock {
     }
 }
 
-/// Returns true if a program that knows this feature level answers questions for its clocks.
+/// Returns true if a release with this feature level answers clock requests.
 pub(crate) fn answers(feature_level: u32) -> bool {
     feature_level >= ANSWERS_FROM_LEVEL
 }
 
-/// How far a time is ahead of the monotonic clock, in microseconds.
+/// Returns a time's offset from the monotonic clock, in microseconds.
 fn distance(time_ms: u64, mono_us: u64) -> i64 {
     let time_us = i64::try_from(time_ms.saturating_mul(1_000)).unwrap_or(i64::MAX);
     time_us.saturating_sub_unsigned(mono_us)
 }
 
-/// The value in a range that is nearest to what was known. If nothing was, the one that is right if both nodes' wall clocks
-/// are, unless that is outside of the range: then the middle.
+/// Clamps the previous estimate to a range. Without an estimate, assumes that both wall clocks are
+/// right. If that value is outside the range, returns the middle.
 fn within((low, high): (i64, i64), known: Option<i64>, likely: i64) -> i64 {
     match known {
         Some(known) => known.clamp(low, high),

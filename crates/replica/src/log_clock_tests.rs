@@ -1,4 +1,4 @@
-//! Nodes with clocks of their own, in real time: how fast the log's time really runs.
+//! Compares the log's time with simulated real time, on nodes whose clocks drift and jump.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,13 @@ use raft::NodeId;
 use super::{ClockRequest, LogClock};
 use crate::config::Now;
 
-/// A node's clocks, and what it makes of the others'.
+/// A node's clocks, and its estimates of the others'.
 struct Member {
     id: NodeId,
     clock: LogClock,
     /// How far the wall clock is off.
     off_ms: i64,
-    /// How much faster than real time both clocks run, in a million.
+    /// The drift of both clocks, in parts per million.
     drift_ppm: i64,
     /// It runs a release that answers questions.
     answers: bool,
@@ -69,7 +69,7 @@ impl Cluster {
         }
     }
 
-    /// One whose leader knows the log's time.
+    /// Returns a cluster whose leader knows the log's time.
     fn running(off_ms: &[i64]) -> Cluster {
         let mut cluster = Cluster::start(off_ms);
         cluster.run_ms(3_000);
@@ -136,8 +136,8 @@ impl Cluster {
         self.stamp_ms() as i64 - (START_MS + self.real_us / 1_000) as i64
     }
 
-    /// Asserts that a time to live that is set now and ends after `ms` lasts as long as it says, whatever
-    /// `change` does to the cluster, and returns by how much it did not.
+    /// Asserts that a time to live of `ms` lasts about that long despite `change`. Returns the
+    /// error.
     fn lasts_ms(&mut self, ms: u64, change: impl FnOnce(&mut Cluster)) -> i64 {
         let set_ms = self.stamp_ms();
         change(self);
@@ -171,7 +171,7 @@ fn a_node_alone_is_steered_by_its_clock_and_never_follows_a_jump() {
         cluster.lasts_ms(1_000, |it| it.members[0].off_ms = off_ms);
         cluster.lasts_ms(10_000, |it| it.members[0].off_ms = 0);
         assert!(cluster.ahead_ms().abs() <= 5, "{}", cluster.ahead_ms());
-        // A clock that stays so was put right by somebody: the log's time goes there, slowly.
+        // A lasting change is a correction, so the log's time slowly follows it.
         cluster.members[0].off_ms = off_ms;
         let before_ms = cluster.ahead_ms();
         cluster.run_ms(100_000);
@@ -192,7 +192,7 @@ fn clocks_that_were_set_late_are_followed_at_once() {
 
 #[test]
 fn a_new_leader_goes_on_from_the_time_of_the_old_one() {
-    // Nobody has the right time, and there is no middle: the log's time is the old leader's.
+    // No clock is right and there is no median, so the old leader's time continues.
     let mut cluster = Cluster::running(&[0, 30_000]);
     let before_ms = cluster.ahead_ms();
     cluster.lasts_ms(1_000, |it| it.leader = 1);
@@ -241,7 +241,7 @@ fn after_a_start_of_all_the_majority_tells_how_long_it_was_down() {
         cluster.run_ms(100);
         assert!(cluster.ahead_ms().abs() <= 5, "{}", cluster.ahead_ms());
     }
-    // While two are there that differ, they wait for the third.
+    // Two nodes that disagree wait for the third.
     let mut cluster = Cluster::start(&[0, -HOUR_MS, 0]);
     cluster.last_ms = START_MS - down_ms;
     cluster.members[2].is_up = false;

@@ -104,8 +104,8 @@ impl Machine {
         self.gateways.contains_key(&node) || self.founders().contains(node)
     }
 
-    /// A number that tells this cluster from others of the same name; 0 before the bootstrap record. It is made
-    /// of the secret that was drawn when the cluster was founded, and does not give it away.
+    /// Returns a number that distinguishes clusters with the same name, or 0 before the bootstrap
+    /// record. It is derived from the cluster's secret without revealing it.
     pub(crate) fn history(&self) -> u64 {
         self.bootstrap.as_ref().map_or(0, |record| {
             let mut hasher = SipHasher13::new_with_key(&record.secret);
@@ -114,7 +114,7 @@ impl Machine {
         })
     }
 
-    /// The founders of the cluster and their peer addresses then.
+    /// The founders of the cluster and their original peer addresses.
     pub(crate) fn founding_members(&self) -> Option<Vec<(NodeId, String)>> {
         Some(self.bootstrap.as_ref()?.members.clone())
     }
@@ -149,7 +149,7 @@ impl Machine {
         hasher.write(&self.roster.encode());
         let bootstrap = self.bootstrap.as_ref();
         if bootstrap.is_some_and(|record| record.feature_level != self.feature_level()) {
-            // The release before hashes nothing here, and is never at a raised level.
+            // The first release hashes nothing here, and is never at a raised level.
             hasher.write_u32(self.feature_level());
         }
         hasher.finish()
@@ -168,8 +168,7 @@ impl Machine {
         self.bootstrap = Some(record);
     }
 
-    /// The rules by which entries are applied now: the highest level that an entry has named; 0 before
-    /// the bootstrap record.
+    /// Returns the current feature level, or 0 before the bootstrap record.
     pub(crate) fn feature_level(&self) -> u32 {
         match self.is_bootstrapped() {
             true => self.store.feature_level(),
@@ -233,7 +232,7 @@ mod tests {
     /// Incarnation and sequence.
     type Number = (u64, u64);
 
-    /// The last number applied, the number of a batch, and what becomes of it.
+    /// The last number applied, the number of a batch, and the decision.
     const ADMISSIONS: [(Option<Number>, Number, Admission); 20] = {
         use Admission::{Apply, Gap, Seen};
         [
@@ -258,7 +257,7 @@ mod tests {
             (Some((5, 7)), (6, 1), Apply),
             (Some((5, 7)), (6, 2), Gap),
             (Some((5, 7)), (6, 8), Gap),
-            // The end of the numbers.
+            // The highest numbers.
             (Some((5, u64::MAX)), (5, u64::MAX), Seen),
             (Some((5, u64::MAX - 1)), (5, u64::MAX), Apply),
             (Some((u64::MAX, 7)), (u64::MAX, 8), Apply),
@@ -300,8 +299,8 @@ mod tests {
         }
     }
 
-    /// Whatever order copies of a gateway's batches stand in, each takes effect at most once, in
-    /// order, and what is resent from the first missing one on takes effect.
+    /// In any order of copies, each batch takes effect at most once and in sequence. Resending from
+    /// the first missing batch applies the rest.
     #[test]
     fn copies_in_any_order_are_applied_once_and_in_order() {
         for order in 0..4_u64.pow(6) {

@@ -190,7 +190,7 @@ impl Roster {
 
 /// The rosters in the log that are not applied. The last one applied is a part of the replicated state.
 ///
-/// Invariant: positions rise.
+/// Invariant: indexes ascend.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rosters {
     later: Vec<(LogIndex, Roster)>,

@@ -32,11 +32,11 @@ pub struct Metrics {
     pub snapshot_failed: bool,
     /// Snapshots of this node that became durable.
     pub snapshots_taken: u64,
-    /// Snapshots of other nodes that took the place of this one's state.
+    /// Snapshots of other nodes that replaced this one's state.
     pub snapshots_installed: u64,
     /// The cluster's feature level, 0 before it is known.
     pub feature_level: u64,
-    /// The highest that this node knows.
+    /// The highest level that this node supports.
     pub feature_level_known: u64,
     /// How often the leader changed.
     pub leader_changes: u64,
@@ -103,10 +103,9 @@ pub struct Metrics {
     pub state_mismatches: u64,
     /// Members whose data differs from this node's.
     pub members_differing: u64,
-    /// How far this node's wall clock is ahead of the median of the voters' clocks, in milliseconds; 0 if that is not
-    /// known.
+    /// The offset of this node's wall clock from the voters' median, or 0 if it is unknown.
     pub clock_off_ms: i64,
-    /// Members whose wall clocks are more than a second off it.
+    /// Members whose wall clocks are more than a second from the median.
     pub clocks_off: u64,
     /// True if the node can serve reads now.
     pub ready: bool,

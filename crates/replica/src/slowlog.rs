@@ -120,7 +120,7 @@ fn shortened_argument(arg: &[u8]) -> Bytes {
     Bytes::from(text)
 }
 
-/// The places of names and passwords that nobody may read in a log.
+/// Returns the indexes of the user names and passwords that must be redacted.
 pub(crate) fn secret_arguments(args: &[&[u8]]) -> std::ops::Range<usize> {
     let is = |place: usize, word: &str| {
         args.get(place)

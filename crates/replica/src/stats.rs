@@ -45,7 +45,7 @@ pub(crate) struct Stats {
     pub(crate) batches_by_snapshot: u64,
     /// Snapshots of this node that became durable.
     pub(crate) snapshots_taken: u64,
-    /// Snapshots of other nodes that took the place of this one's state.
+    /// Snapshots of other nodes that replaced this one's state.
     pub(crate) snapshots_installed: u64,
     /// Commands answered with NOQUORUM.
     pub(crate) no_quorum: u64,
@@ -77,7 +77,7 @@ pub(crate) struct Rates {
     pub(crate) output_bytes: Rate,
 }
 
-/// Figures as they stood at the last CONFIG RESETSTAT: INFO tells the difference.
+/// Counter values at the last CONFIG RESETSTAT. INFO reports the difference.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Base {
     pub(crate) connections: u64,
@@ -124,8 +124,7 @@ impl Stats {
         self.count_error(reply);
     }
 
-    /// A command was refused before it ran: by its arguments, for lack of authentication, in the
-    /// wrong mode. `reply` is the encoded error.
+    /// Counts a command that was refused before it ran. `reply` is the encoded error.
     pub(crate) fn count_rejection(&mut self, id: CommandId, reply: &[u8]) {
         self.command(id).rejected += 1;
         self.count_error(reply);
@@ -148,7 +147,7 @@ impl Stats {
         }
     }
 
-    /// An error was sent. Its code is the first word of its text.
+    /// Counts an error reply by its first word.
     pub(crate) fn count_error(&mut self, reply: &[u8]) {
         self.error_replies += 1;
         let text = reply.strip_prefix(b"-").unwrap_or(reply);

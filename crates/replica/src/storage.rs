@@ -38,9 +38,9 @@ pub enum StorageError {
     NotAnEntry(u64),
 }
 
-/// Whether an entry may be taken on a disk that is short of space: the log keeps room for a few that
-/// are small. Those are what begins a term, without which a new leader could not serve reads, and a
-/// change of members, which may be the way out. A script that waits for its verdict holds up snapshots.
+/// Returns true if an entry may use the log's reserve on a full disk. A new leader needs its first
+/// entry to serve reads. A membership change may resolve the shortage. A script that waits for its
+/// verdict holds up snapshots.
 pub(crate) fn always_finds_room(entry: &Entry) -> bool {
     let is_needed = matches!(
         entry.kind,

@@ -1,5 +1,5 @@
-//! MULTI, EXEC, DISCARD, WATCH: one entry of the log per transaction, its watched versions compared
-//! when that entry is applied.
+//! MULTI, EXEC, DISCARD and WATCH. A transaction is stored within one log entry, and its watched
+//! versions are compared when that entry is applied.
 
 use bytes::Bytes;
 use kv::CommandFlags;
@@ -16,13 +16,9 @@ use crate::session::{Multi, Watch};
 
 /// EXEC after a command was refused while queueing.
 pub(crate) const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
-/// EXEC without MULTI.
 pub(crate) const EXEC_WITHOUT_MULTI: &str = "ERR EXEC without MULTI";
-/// DISCARD without MULTI.
 pub(crate) const DISCARD_WITHOUT_MULTI: &str = "ERR DISCARD without MULTI";
-/// MULTI inside MULTI.
 pub(crate) const NESTED_MULTI: &str = "ERR MULTI calls can not be nested";
-/// WATCH inside MULTI.
 pub(crate) const WATCH_INSIDE_MULTI: &str = "ERR WATCH inside MULTI is not allowed";
 
 /// The reply to an EXEC that is itself refused: the transaction is gone, and the reply says so.

@@ -1,7 +1,8 @@
 //! The budget of file descriptors: connections never take those that the log needs.
 //!
-//! The system hands out the lowest free number. So closing each connection whose number is near the limit keeps the
-//! highest numbers free, whatever else the process has open and however the limit changes.
+//! The system hands out the lowest free number. Closing every connection whose number is near the
+//! limit therefore keeps the highest numbers free. This works regardless of other open files, and
+//! even if the limit changes.
 
 use std::os::fd::AsRawFd;
 

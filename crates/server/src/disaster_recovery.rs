@@ -199,11 +199,11 @@ impl SurvivingData {
             .map(|(_, term)| *term)
     }
 
-    /// Writes the data directory of the new cluster. Returns the cluster's id. What an earlier attempt
-    /// left unfinished is removed.
+    /// Writes the data directory of the new cluster. Returns the cluster's id. Leftovers of an
+    /// earlier attempt are removed.
     ///
     /// # Errors
-    /// If `to` exists, or something cannot be read or written.
+    /// Fails if `to` exists, or on an I/O error.
     pub fn found_cluster(&self, to: &Path) -> Result<u64, RecoverError> {
         let system = |what| move |source| RecoverError::System { what, source };
         if to.exists() {

@@ -45,7 +45,7 @@ pub enum ServeError {
     /// unreadable.
     #[error("{0}")]
     DataDir(#[from] wal::DataDirError),
-    /// This process lacks the rights to its data directory.
+    /// This process lacks permission to use its data directory.
     #[error(
         "cannot use the data directory: {} belongs to user {owner}, and this process of user {user} is denied \
          access; run `{remedy}`", path.display()
@@ -56,7 +56,7 @@ pub enum ServeError {
         owner: u32,
         /// The id of this process's user.
         user: u32,
-        /// The command that gives the rights.
+        /// The command that fixes the permissions.
         remedy: String,
     },
     /// The snapshots are unusable or do not connect to the log.

@@ -1,8 +1,8 @@
-//! Asking the other nodes before a node without data founds a cluster, or joins one.
+//! Queries the other nodes before a node without data founds or joins a cluster.
 //!
-//! [`replica::founding`] decides. Here are its sockets, its clock and its threads: one thread for each question
-//! under way and for each node that dials the peer port. They block with short time limits. Nothing of this runs
-//! beside a serving node.
+//! [`replica::founding`] decides, and this module does its I/O. Each question and each incoming
+//! connection gets a thread, which blocks with short timeouts. All of this happens before the node
+//! serves.
 //!
 //! Nothing is written before the decision. A node that stops here leaves its data directory as it was.
 
@@ -32,26 +32,24 @@ use crate::server::{VERSION, bind_admin, check_ports, start_admin};
 use crate::signals::Signals;
 use crate::{listener, logging, supervisor, tls};
 
-/// Time between two looks at the listening sockets and the clock.
+/// The polling interval.
 const TURN: Duration = Duration::from_millis(10);
 
-/// A line about waiting is logged when it has been true for this long, and again after
-/// [`REMINDER_INTERVAL`].
+/// A reason for waiting is logged after this delay, and again every [`REMINDER_INTERVAL`].
 const WAIT_BEFORE_WORDS: Duration = Duration::from_millis(400);
 
-/// Time after which the same line is logged again.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The most nodes that may dial the peer port at the same time.
 const VISITORS_MAX: usize = 64;
 
-/// How a node without data goes on.
+/// The next step of a node without data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Start {
-    /// It starts: its data directory says now who it is.
+    /// It starts. Its data directory now holds its identity.
     Serve,
-    /// It asks the cluster to take it in as a new node.
+    /// It asks to join as a new node.
     Join,
     /// It was asked to stop by a signal.
     Stop,
@@ -66,22 +64,22 @@ pub struct StartOptions {
     pub is_new_cluster: bool,
 }
 
-/// Finds out what a node without data is to do, and writes it into its data directory. Waits for the answers of
-/// other nodes for as long as it takes, and says in the log for whom.
+/// Decides how a node without data starts, and records that in its data directory. Waits
+/// indefinitely for the other nodes' answers, and logs which are missing.
 ///
 /// # Errors
-/// If the node must not start: a port is taken, or its data is missing.
+/// Fails if a port is taken or the node's data is missing.
 pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeError> {
     logging::init(config);
     check_ports(config)?;
     if !config.serves_peers() {
-        // Nobody can have been added to this node, and nobody can reach it.
+        // This node has no peer port, so it cannot have had peers.
         found(config)?;
         return Ok(Start::Serve);
     }
     let tls = tls::peer_port(config)?;
     let listeners = listener::bind("peer-bind", &config.peer_address())?;
-    // It may wait for long, and is well meanwhile.
+    // The wait may be long, and the node counts as healthy meanwhile.
     let published =
         Published::new("other nodes are asked about the cluster; the log says for whom it waits");
     let _admin = start_admin(
@@ -116,10 +114,10 @@ pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeErr
     }
 }
 
-/// Makes the data directory of a founder. A node that starts on it asks nobody.
+/// Creates a founder's data directory. A node that starts on it skips the questions.
 ///
 /// # Errors
-/// If the disk does not take it.
+/// Fails on an I/O error.
 pub fn found(config: &Config) -> Result<(), ServeError> {
     let members = config.members().into_iter();
     let charter = Charter {
@@ -132,7 +130,7 @@ pub fn found(config: &Config) -> Result<(), ServeError> {
     Ok(write_charter(&config.data_dir, &charter)?)
 }
 
-/// Makes the data directory of a member that is expected, and was never started.
+/// Creates the data directory of a member that was added but never started.
 fn enter(config: &Config, place: Place) -> Result<(), ServeError> {
     info!(
         node = place.node.0,
@@ -172,7 +170,7 @@ fn plan(config: &Config, options: StartOptions) -> Plan {
     }
 }
 
-/// The greeting of this node to those that it asks.
+/// Builds the greeting that this node sends as its question.
 fn question(config: &Config) -> Result<Hello, ServeError> {
     Ok(Hello {
         protocol_version: PROTOCOL_VERSION,
@@ -194,11 +192,11 @@ fn question(config: &Config) -> Result<Hello, ServeError> {
     })
 }
 
-/// A message of a thread that asks.
+/// The result of a connection's thread.
 enum Event {
-    /// The node at this address has answered, or has not.
+    /// The answer from this address, or the error.
     Asked(String, Result<Answer, String>),
-    /// A node has dialled the peer port, and said who it is if it did.
+    /// A node dialled the peer port. Holds its greeting, if it sent one.
     Visited(Option<Hello>),
 }
 
@@ -212,9 +210,9 @@ struct Shell {
     signals: Signals,
     sender: Sender<Event>,
     events: Receiver<Event>,
-    /// Threads that hear a node at the peer port.
+    /// The number of threads that serve incoming connections.
     visitors: usize,
-    /// The line about waiting that is true, since when, and when it was logged.
+    /// The current reason for waiting, its start time, and the time it was last logged.
     said: Option<(String, Instant, Option<Instant>)>,
 }
 
@@ -267,12 +265,13 @@ impl Shell {
             let answer = answer.map_err(|error| {
                 crate::tls::failure_reason(&error).unwrap_or_else(|| error.to_string())
             });
-            // Nobody listens any more when the decision is made.
+            // The receiver is gone once the decision is made.
             let _ = sender.send(Event::Asked(address, answer));
         });
     }
 
-    /// Hears who dials the peer port. Other nodes without data are answered; a member is left to try again.
+    /// Accepts connections on the peer port. Questions are answered; a member gets no reply and
+    /// retries later.
     fn accept(&mut self) {
         for listener in &self.listeners {
             while self.visitors < VISITORS_MAX
@@ -296,7 +295,7 @@ impl Shell {
         }
     }
 
-    /// Logs for whom the node waits, unless that has just been said.
+    /// Logs the reason for waiting, at a limited rate.
     fn say(&mut self, waits: Option<String>) {
         let Some(line) = waits else {
             self.said = None;
@@ -318,10 +317,10 @@ impl Shell {
     }
 }
 
-/// Tells if a data directory has been used by a node, or prepared for one.
+/// Returns true if a data directory has been used by a node, or prepared for one.
 ///
 /// # Errors
-/// If that cannot be seen.
+/// Fails if the directory cannot be read.
 pub fn has_data(config: &Config) -> Result<bool, DataDirError> {
     let charter = read_charter(&config.data_dir)?;
     Ok(charter.is_some_and(|charter| charter.is_complete())

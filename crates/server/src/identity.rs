@@ -24,7 +24,7 @@ pub(crate) struct Identity {
     /// The peer addresses of the founders, or of the members when this node joined. They include
     /// this node.
     pub(crate) members: BTreeMap<NodeId, String>,
-    /// True if it joined a cluster that was there before.
+    /// True if it joined an existing cluster.
     pub(crate) is_joined: bool,
     /// True if its data directory has no CHARTER yet.
     pub(crate) is_unwritten: bool,
@@ -256,7 +256,7 @@ mod tests {
         }
         for flags in [
             &[("node-id", "4"), ("cluster-name", "orders")][..],
-            // The list of first members was written anew.
+            // The list of founders was rewritten.
             &[("node-id", "4"), ("cluster", "4=127.0.0.1:1,5=127.0.0.1:2")],
             // It took the place of node 2, and kept its command line.
             &[("node-id", "2"), ("cluster", "1=127.0.0.1:1,2=127.0.0.1:2")],

@@ -52,7 +52,7 @@ enum ListenerSocket {
     Local(LocalListener),
 }
 
-/// The place that a connection comes from.
+/// The source of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Origin {
     Network(SocketAddr),

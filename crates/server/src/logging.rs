@@ -36,7 +36,7 @@ pub(crate) fn init(config: &Config) {
     HOOK.call_once(abort_on_panic);
 }
 
-/// Changes the least severity of lines, if the subscriber is ours.
+/// Changes the log level, if the subscriber is ours.
 pub(crate) fn set_level(level: LogLevel) {
     if let Some(filter) = FILTER.get() {
         // This fails only when the subscriber is gone.

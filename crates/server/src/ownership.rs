@@ -1,4 +1,4 @@
-//! The rights of this process to its data directory, checked before anything is written.
+//! Checks the permissions of the data directory before anything is written.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -15,7 +15,7 @@ use crate::error::ServeError;
 /// Refuses a data directory that this process can neither use nor create.
 ///
 /// # Errors
-/// Names the first such path, its owner, and the command that helps.
+/// The error names the first such path, its owner, and the command that fixes it.
 pub fn check_ownership(data_dir: &Path) -> Result<(), ServeError> {
     let existing = data_dir.ancestors().find(|path| path.exists());
     let existing = existing.unwrap_or(Path::new(".")).to_owned();
@@ -49,7 +49,7 @@ pub fn check_ownership(data_dir: &Path) -> Result<(), ServeError> {
     Ok(())
 }
 
-/// Takes the rights of other users from the files of an earlier release or of a copy.
+/// Removes other users' permissions. Copied files and those of earlier releases may have them.
 pub(crate) fn make_private(data_dir: &Path) {
     for path in data_paths(data_dir) {
         if let Ok(metadata) = fs::metadata(&path)

@@ -1,7 +1,7 @@
-//! Words to the service manager that has started this process, if there is one (systemd's `Type=notify`).
+//! Notifications to the service manager, if there is one (systemd's `Type=notify`).
 //!
-//! A node counts as started when its ports are open and its log is read, not when there is a leader: the first of
-//! three nodes would wait for the others, which may be started after it.
+//! A node counts as started when its ports are open and its log is read. Waiting for a leader would
+//! block the first node of a cluster whose nodes start one by one.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
@@ -10,22 +10,24 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 use tracing::debug;
 
-/// More time that is asked for while the node reads its data, and how often.
+/// The timeout extension requested while the node loads its data, and the interval between
+/// requests.
 const EXTENSION: Duration = Duration::from_secs(60);
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The node is started.
+/// Reports that the node has started.
 pub(crate) fn ready(status: &str) {
     tell(&[NotifyState::Ready, NotifyState::Status(status)]);
 }
 
-/// The node stops within this time.
+/// Reports that the node will stop within this time.
 pub(crate) fn stopping(patience: Duration) {
     let extension = NotifyState::ExtendTimeoutUsec(micros(patience + EXTENSION_INTERVAL));
     tell(&[NotifyState::Stopping, extension]);
 }
 
-/// Asks for more time until it is dropped: reading much data is no failed start.
+/// Extends the start timeout until it is dropped, so that loading a large data set does not fail
+/// the start.
 #[derive(Debug)]
 pub(crate) struct Loading {
     _end: Option<Sender<()>>,

@@ -17,7 +17,7 @@ const INVALID_IDLE_TIME: &str = "ERR Invalid IDLETIME value, must be >= 0";
 const INVALID_FREQUENCY: &str = "ERR Invalid FREQ value, must be >= 0 and <= 255";
 const INVALID_TTL: &str = "ERR Invalid TTL value, must be >= 0";
 const WRONG_FOOTER: &str = "ERR DUMP payload version or checksum are wrong";
-/// The most that a restored value takes, as [`byte_count`] counts.
+/// The size limit of a restored value, as [`byte_count`] measures it.
 const VALUE_BYTES_MAX: u64 = STRING_BYTES_MAX + 16;
 const BAD_FORMAT: &str = "ERR Bad data format";
 
@@ -29,8 +29,8 @@ pub(crate) fn dump(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
     }
 }
 
-/// `RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]`. Nothing is evicted, so
-/// how often and how long ago a key was used is not kept.
+/// `RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]`.
+/// IDLETIME and FREQ are ignored, because there is no LRU or LFU eviction.
 pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (key, payload) = (args[1], args[3]);
     let options = match Options::parse(&args[4..]) {
@@ -55,7 +55,7 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     let now_ms = context.now_ms();
     let expiry = match ttl {
         0 => Expiry::Clear,
-        // A sum that is too large is negative, and has passed: so it is at Redis.
+        // An overflowing sum is negative and counts as expired, as in Redis.
         _ if !options.is_absolute => Expiry::At(now_ms.saturating_add(ttl as u64)),
         _ => Expiry::At(ttl as u64),
     };
@@ -68,9 +68,9 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     out.ok();
 }
 
-/// `QUORATE UPLOAD key count serialized-value`: adds elements to a key that has exactly `count`, and replies how many it
-/// has then. So a piece that arrives twice changes nothing. `quorate import` builds large values so, and then gives
-/// the key its name; until then it expires a day after the last piece.
+/// `QUORATE UPLOAD key count serialized-value`: adds elements to a key that has exactly `count`,
+/// and returns the new count. So a piece that arrives twice changes nothing. `quorate import`
+/// builds large values this way under a temporary key, which expires a day after the last piece.
 pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     const KEPT_MS: u64 = 24 * 60 * 60 * 1_000;
     let (key, payload) = (args[2], args[4]);
@@ -80,7 +80,7 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let Some(payload) = payload::open(payload) else {
         return out.error(WRONG_FOOTER);
     };
-    // Elements may come twice: who reads a set that changes finds some again.
+    // Elements may repeat, because a scan of a changing set returns some twice.
     let mut piece = None;
     if !add_elements(payload, &mut piece, Duplicates::Merged) {
         return out.error(BAD_FORMAT);
@@ -96,7 +96,7 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let event = KeyEvent::Generic("restore");
     let mut value = context.take(event, key).map(|entry| entry.value);
     match &mut value {
-        // It was read once without a fault.
+        // The payload was validated above.
         Some(_) => drop(add_elements(payload, &mut value, Duplicates::Merged)),
         None => value = piece,
     }
@@ -114,7 +114,7 @@ fn restore_value(payload: Payload<'_>) -> Option<Value> {
     value.filter(|value| is_whole && !value.is_absent())
 }
 
-/// Elements that a value has already.
+/// The treatment of elements that a value already contains.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Duplicates {
     Refused,
@@ -149,7 +149,8 @@ fn add_elements(payload: Payload<'_>, value: &mut Option<Value>, duplicates: Dup
     read == Ok(Completeness::Whole)
 }
 
-/// Bytes that an element takes, about. A small payload may unpack to a large value, which must end somewhere.
+/// Estimates an element's size. A small payload may unpack to a huge value, so the total is
+/// limited.
 fn byte_count(element: Element<'_>) -> u64 {
     const OVERHEAD: usize = 16;
     let bytes = match element {

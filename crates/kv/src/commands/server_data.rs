@@ -79,8 +79,7 @@ pub(crate) fn object_encoding(context: &ReadContext<'_>, args: &[&[u8]], out: &m
     }
 }
 
-/// `OBJECT FREQ key`: there is no LFU policy, so nothing counts accesses, and Redis's words for that
-/// case are right.
+/// `OBJECT FREQ key`: there is no LFU policy, so this returns Redis's error for that case.
 pub(crate) fn object_freq(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     match context.get(args[2]) {
         Some(_) => out.error(

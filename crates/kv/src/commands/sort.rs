@@ -1,7 +1,7 @@
 //! SORT and SORT_RO: the elements of a list, a set or a sorted set in another order.
 //!
-//! The order is the same on every replica. Elements that are equal by number are in the order of their bytes, and
-//! those that BY makes equal keep the order that they have at the key. Text is compared by its bytes.
+//! The order is the same on every replica. Numeric ties are ordered by their bytes. Other ties
+//! under BY keep their stored order. Text is compared by its bytes.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -18,11 +18,11 @@ use crate::task::{Row, Rows, Task, steps};
 use crate::types::list::End;
 use crate::types::{List, StringValue, Value};
 
-/// A way to find values. Patterns name keys that no argument does.
+/// Looks up the keys that BY and GET patterns name.
 #[derive(Clone, Copy)]
 struct Lookup<'f, 's> {
     value_of: &'f dyn Fn(&[u8]) -> Option<&'s Value>,
-    /// The time at which fields of hashes are looked at.
+    /// The time used to check the expiry of hash fields.
     time_ms: u64,
 }
 
@@ -85,10 +85,10 @@ pub(crate) fn sort_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
 #[derive(Debug)]
 struct Sort<'a> {
     by: Option<Pattern<'a>>,
-    /// A BY without a `*` asks for the order at the key, whatever the others say.
+    /// True if any BY has no `*`, which disables sorting.
     keeps_order: bool,
     gets: Vec<Pattern<'a>>,
-    /// The number of elements to leave out, and that of elements to take; all if it is negative.
+    /// The offset and count. A negative count means all.
     limit: (i64, i64),
     is_descending: bool,
     /// Elements are text, not numbers.
@@ -205,7 +205,7 @@ impl<'a> Sort<'a> {
             None => parse_weight(element)?,
             Some(None) => 0.0,
             Some(Some(found)) if self.is_alpha => {
-                // The weight puts every text behind the missing ones.
+                // This weight sorts every text after the missing ones.
                 found.with_bytes(|text| rows.push(&[element, text], 1.0, tag));
                 return Some(());
             }
@@ -264,7 +264,7 @@ impl<'a> Sort<'a> {
     }
 }
 
-/// Reads a number as C's `strtod` does, which takes space in front and reads nothing as 0.
+/// Parses like C's `strtod`: leading space is allowed, and an empty text is 0.
 fn parse_weight(text: &[u8]) -> Option<f64> {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     match text {
@@ -278,7 +278,7 @@ fn parse_weight(text: &[u8]) -> Option<f64> {
 enum Pattern<'a> {
     /// `#`: the element itself.
     Element,
-    /// The value of a key, or of a field of it. The element stands for the first `*` in the key.
+    /// The value of a key, or of a field of it. The element replaces the first `*` in the key.
     Key {
         before: &'a [u8],
         behind: &'a [u8],
@@ -315,7 +315,7 @@ impl<'a> Pattern<'a> {
         }
     }
 
-    /// The value of the key that an element makes of the pattern.
+    /// Substitutes an element into the pattern, and returns that key's value.
     fn find_key<'s>(&self, element: &[u8], lookup: Lookup<'_, 's>) -> Option<Found<'s>> {
         let Pattern::Key {
             before,

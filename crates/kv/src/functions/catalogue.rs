@@ -20,12 +20,12 @@ pub(super) fn key_of(library: &[u8]) -> Vec<u8> {
 /// The libraries of a data set.
 #[derive(Default)]
 pub(crate) struct Catalogue {
-    /// The keys of the system database were read. Each change of them since was made here, too.
+    /// True once the index is built. Later changes update it directly.
     is_read: bool,
     libraries: BTreeMap<Vec<u8>, Vec<Function>>,
-    /// The library of each function and its place there, by the name in lower case.
+    /// Maps each lowercase function name to its library and its index there.
     functions: BTreeMap<Vec<u8>, (Vec<u8>, usize)>,
-    /// The engines that are made already and not in use, by library.
+    /// Idle engines, by library.
     engines: BTreeMap<Vec<u8>, Box<Engine>>,
     engine_bytes: usize,
     /// The request of the last call that has paused.
@@ -35,7 +35,7 @@ pub(crate) struct Catalogue {
 /// A function that was found.
 pub(super) struct Found {
     pub(super) library: Vec<u8>,
-    /// Its place in the library.
+    /// Its index in the library.
     pub(super) place: usize,
     pub(super) function: Function,
 }
@@ -80,7 +80,7 @@ impl Catalogue {
         Some((found.function.name, self.running.clone()))
     }
 
-    /// The function of a name in any case.
+    /// Looks up a function, ignoring case.
     pub(super) fn find(&self, name: &[u8]) -> Option<Found> {
         let (library, place) = self.functions.get(&name.to_ascii_lowercase())?;
         let function = self.libraries.get(library)?.get(*place)?;
@@ -96,7 +96,7 @@ impl Catalogue {
         Some(self.find(name)?.function.flags)
     }
 
-    /// The first function of a new library whose name a library has that stays.
+    /// Returns the first function of a new library whose name is used by a library that is kept.
     pub(super) fn taken<'a>(
         &self,
         library: &'a Library,
@@ -134,10 +134,10 @@ impl Catalogue {
         self.take_engine(name);
     }
 
-    /// Takes the engine of a library out, which is made if there is none.
+    /// Takes a library's engine from the cache, or creates it.
     ///
     /// # Errors
-    /// If the library cannot be loaded any more.
+    /// Fails if the library cannot be loaded any more.
     pub(super) fn engine(
         &mut self,
         library: &[u8],

@@ -36,7 +36,8 @@ pub(crate) fn load(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     }
 }
 
-/// The name of a library that is there already, with this very source. Many programs load theirs at each start.
+/// Returns the library's name if it is already loaded with the same source. Many applications load
+/// theirs at every start.
 fn name_if_unchanged(store: &Store, source: &[u8]) -> Option<Vec<u8>> {
     let (name, _) = read_first_line(source).ok()?;
     (source_of(store, &name) == source).then_some(name)
@@ -128,7 +129,7 @@ pub(crate) fn list(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
     }
     let catalogue = context.store().functions();
     let is_wanted = |name: &[u8]| {
-        // Redis matches names in any case here.
+        // Redis ignores case here.
         let pattern = pattern.map(<[u8]>::to_ascii_lowercase);
         pattern.is_none_or(|pattern| glob::matches(&pattern, &name.to_ascii_lowercase()))
     };

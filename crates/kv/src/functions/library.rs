@@ -5,7 +5,7 @@ use script::{Engine, Flags, Function, is_function_name};
 use super::{LOAD_MEMORY_MAX, LOAD_STEPS_MAX};
 use crate::scripts::{ENGINE_FAILED, catch};
 
-/// The only engine there is, as Redis writes it.
+/// The name of the only engine, as Redis spells it.
 pub(super) const ENGINE: &str = "LUA";
 
 const BAD_NAME: &str = "ERR Library names can only contain letters, numbers, or underscores(_) and must be at \
@@ -21,10 +21,11 @@ pub(super) struct Library {
 }
 
 impl Library {
-    /// Runs the program of a library, in `steps_max` steps and no more than it may take. `is_taken` returns true for the name of a library that may not be replaced.
+    /// Runs the program of a library within `steps_max` steps and the per-library limits.
+    /// `is_taken` returns true for the name of a library that may not be replaced.
     ///
     /// # Errors
-    /// If it is no library: the reply.
+    /// Returns the error reply if the source is not a valid library.
     pub(super) fn load(
         source: &[u8],
         steps_max: u64,
@@ -68,7 +69,7 @@ pub(super) fn read_first_line(source: &[u8]) -> Result<(Vec<u8>, &[u8]), Vec<u8>
     if !source.starts_with(b"#!") {
         return Err(b"ERR Missing library metadata".into());
     }
-    // As for the C string that Redis reads, a NUL ends the line without a line end.
+    // Redis reads a C string, so a NUL cuts the line short.
     let end = source.iter().position(|byte| matches!(byte, b'\n' | 0));
     let Some(end) = end.filter(|end| source[*end] == b'\n') else {
         return Err(b"ERR Invalid library metadata".into());
@@ -103,8 +104,9 @@ pub(super) fn read_first_line(source: &[u8]) -> Result<(Vec<u8>, &[u8]), Vec<u8>
     Ok((name.into(), program))
 }
 
-/// Writes the value of a library's key: the number of functions, each with its flags, name and description, and the
-/// source. Lengths have four bytes, the lowest first; a description's is one more, and 0 if there is none.
+/// Writes the value of a library's key: the number of functions, each with its flags, name and
+/// description, and the source. Lengths are little-endian `u32`. A description stores its length
+/// plus one, or 0 if it is absent.
 pub(super) fn encode(functions: &[Function], source: &[u8]) -> Vec<u8> {
     let mut value = Vec::with_capacity(source.len() + 64 * functions.len());
     push_length(&mut value, functions.len());
@@ -124,7 +126,7 @@ pub(super) fn encode(functions: &[Function], source: &[u8]) -> Vec<u8> {
     value
 }
 
-/// Reads the value of a library's key; `None` if it is none.
+/// Decodes the value of a library's key.
 pub(super) fn decode(value: &[u8]) -> Option<(Vec<Function>, &[u8])> {
     let mut rest = value;
     let mut functions = Vec::new();

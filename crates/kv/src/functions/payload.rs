@@ -14,10 +14,10 @@ use crate::store::Store;
 /// Steps that the programs of all libraries of one payload may take.
 const RESTORE_STEPS_MAX: u64 = 10 * LOAD_STEPS_MAX;
 
-/// The treatment of libraries that are there already.
+/// The treatment of existing libraries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Policy {
-    /// They all go.
+    /// All are deleted.
     Flush,
     /// They stay: a library of the same name is an error.
     Append,
@@ -85,7 +85,7 @@ fn load_all(store: &Store, sources: &[Vec<u8>], policy: Policy) -> Result<Vec<Li
     let mut steps_left = RESTORE_STEPS_MAX;
     for source in sources {
         let mut library = Library::load(source, steps_left, |name| names.contains(name))?;
-        // An engine takes much more memory than a source: they are made when they are needed.
+        // Engines take much more memory than sources, so they are created on demand.
         if let Some(engine) = library.engine.take() {
             steps_left = steps_left.saturating_sub(engine.steps());
         }

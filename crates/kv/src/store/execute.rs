@@ -17,10 +17,9 @@ impl Store {
     /// Replies with an error if the command is not a write or the database does not exist. Such an
     /// entry may come from a node with a newer command table.
     ///
-    /// A request above the cluster's feature level also gets an error. The previous release skips
-    /// it, so this release must skip and count it identically, or key versions would diverge. Only
-    /// a gateway of the previous release proposes one, because it does not recognise newer
-    /// arguments.
+    /// A request above the cluster's feature level also gets an error. The first release skips it,
+    /// so this release must skip and count it identically, or key versions would diverge. Only a
+    /// gateway of the first release proposes one, because it does not recognise newer arguments.
     pub fn write(
         &mut self,
         spec: &CommandSpec,

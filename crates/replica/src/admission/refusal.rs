@@ -1,10 +1,10 @@
-//! Refusals: why a node is not let in, for programs and for people.
+//! The reasons and texts for refusing a peer.
 
 use std::fmt;
 
 use super::runs::LostHistory;
 
-/// Why a peer is refused. The number is what travels.
+/// The reason why a peer is refused. The discriminant is its wire code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 #[repr(u32)]
@@ -15,7 +15,7 @@ pub enum RefusalReason {
     DuplicateNode = 2,
     /// Its id is not a member of the cluster.
     UnknownNode = 3,
-    /// The address leads to another node than the configuration says.
+    /// The address leads to a different node than the configuration says.
     WrongTarget = 4,
     /// It speaks only protocols older than ours.
     ProtocolTooOld = 5,
@@ -23,17 +23,17 @@ pub enum RefusalReason {
     ProtocolTooNew = 6,
     /// It reached itself.
     SelfConnection = 7,
-    /// Its handshake is not a handshake.
+    /// Its handshake is invalid.
     Malformed = 8,
     /// Its data directory was lost or is an old copy.
     DataLost = 9,
-    /// The other side cannot write down that it has met it. It may be let in later.
+    /// The refusing node could not record the peer's run. A retry may succeed.
     NotRecorded = 10,
     /// It was a member, and was removed.
     Removed = 11,
     /// It does not know the cluster's feature level.
     FeatureLevel = 12,
-    /// It lost its data directory, and founded a second cluster since, or was founded with one.
+    /// It lost its data directory and now belongs to a second cluster.
     SecondCluster = 13,
     /// It belongs to another cluster of the same name and id, and nobody can tell which one is right. Or the
     /// refusing node itself has lost its data.
@@ -41,8 +41,8 @@ pub enum RefusalReason {
 }
 
 impl RefusalReason {
-    /// Reads the number that travels; an unknown one, from a newer release, is `Malformed`: the
-    /// text beside it says what it is.
+    /// Decodes a wire code. An unknown code from a newer release becomes `Malformed`, and the
+    /// refusal's text explains it.
     pub fn from_code(code: u32) -> RefusalReason {
         match code {
             1 => RefusalReason::WrongCluster,
@@ -63,12 +63,11 @@ impl RefusalReason {
     }
 }
 
-/// A refusal: the reason for programs, the text for the people who run both nodes.
+/// A refusal, with a reason for programs and a text for operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
-    /// Which rule was broken.
     pub reason: RefusalReason,
-    /// One line that says what does not fit and what to do.
+    /// One line that says what is wrong and what to do.
     pub text: String,
 }
 
@@ -99,7 +98,7 @@ impl Refused {
     }
 }
 
-/// The way back for a node whose data is lost for good.
+/// Returns the advice for a node whose data is lost for good.
 pub(crate) fn replace_advice(node: u64) -> String {
     format!(
         "start a new node in its place: `quorate serve --join HOST:PORT --replace {node}` with another --data-dir"

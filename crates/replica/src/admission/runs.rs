@@ -1,9 +1,9 @@
-//! Runs: how a node that was met before shows whether it still has its data.
+//! Detects a peer that has lost data. A *run* is one start of a node on one data directory.
 //!
-//! A member whose data directory was lost, or replaced by an older copy, cannot see this itself: an empty
-//! directory looks the same at the first start of all. The other members remember its newest run
-//! ([`wal::KnownPeers`]) and compare. A new directory has another directory id. An older copy has a lower
-//! incarnation, or the same one in another process.
+//! A member whose data directory was lost, or replaced by an older copy, cannot detect this itself:
+//! an empty directory looks like a first start. The other members remember its newest run
+//! ([`wal::KnownPeers`]) and compare. A new directory has another directory id. An older copy has a
+//! lower incarnation, or the same one in another process.
 
 use buggify::Canary;
 use raft::LogIndex;
@@ -15,7 +15,7 @@ use wal::PeerRun;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LostHistory {
-    /// Its data directory was made anew.
+    /// Its data directory was recreated.
     #[error("another data directory than before: the old one was lost or left behind")]
     OtherDirectory,
     /// It runs on an older copy of its data directory.
@@ -23,15 +23,16 @@ pub enum LostHistory {
         "an old copy of its data directory: this is its start {met}, and start {known} was seen"
     )]
     OldCopy {
-        /// The start that it says it is.
+        /// The incarnation that it reports.
         met: u64,
-        /// A later one that was seen.
+        /// The later incarnation that this node has met.
         known: u64,
     },
-    /// It gave away an id, and does not know that any more.
+    /// It has forgotten an id that it assigned.
     #[error("an old copy of its data directory: it does not know a member of its cluster")]
     Member,
-    /// Its log lacks entries that it acknowledged to the leader. A copy made during its last run shows only so.
+    /// Its log lacks entries that it acknowledged to the leader. Nothing else reveals a copy made
+    /// during its last run.
     #[error(
         "an old copy of its data directory: its log ends at entry {last}, and it has acknowledged entry {acknowledged}"
     )]
@@ -44,7 +45,7 @@ pub enum LostHistory {
     /// Two processes were started on copies of one data directory.
     #[error("a copy of its data directory: another start {known} was seen")]
     Copy {
-        /// The start that both say they are.
+        /// The incarnation that both report.
         known: u64,
     },
 }
@@ -53,7 +54,7 @@ pub enum LostHistory {
 /// remembered durably before the member is let in.
 ///
 /// # Errors
-/// If the member has lost data since its known run.
+/// Fails if the member has lost data since its known run.
 pub fn judge(known: Option<PeerRun>, met: PeerRun) -> Result<Option<PeerRun>, LostHistory> {
     let Some(known) = known.filter(|_| !buggify::canary(Canary::WipedNodeTakenBack)) else {
         return Ok(Some(met));

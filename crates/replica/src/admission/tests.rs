@@ -74,7 +74,7 @@ fn who_was_removed_is_told_and_who_is_new_is_let_in_by_those_who_may_be_behind()
     assert_eq!(judge(&members, 3), None);
 }
 
-/// The refusal that the other node is told.
+/// Returns the refusal sent to the other node.
 fn refused(denial: Denial) -> Refused {
     match denial {
         Denial::Refuse(refused) => refused,
@@ -194,12 +194,12 @@ fn a_member_comes_back_in_the_same_run_or_a_later_one_of_the_same_directory() {
         (None, run(1, 10, 1), Ok(Some(run(1, 10, 1)))),
         (known, run(7, 70, 1), Ok(None)),
         (known, run(8, 80, 1), Ok(Some(run(8, 80, 1)))),
-        // The first release that tells its directory.
+        // The first release that reports its directory id.
         (Some(run(7, 70, 0)), run(8, 80, 1), Ok(Some(run(8, 80, 1)))),
         // Old copies, and a copy of the directory that ran at the same time.
         (known, run(6, 60, 1), Err(())),
         (known, run(7, 71, 1), Err(())),
-        // Made anew, however often it was started since.
+        // A recreated directory, with any number of starts.
         (known, run(1, 10, 2), Err(())),
         (known, run(7, 71, 2), Err(())),
         (known, run(99, 990, 2), Err(())),
@@ -209,8 +209,8 @@ fn a_member_comes_back_in_the_same_run_or_a_later_one_of_the_same_directory() {
     }
 }
 
-/// Two nodes have met before, and each may have lost its directory since. Who remembers is believed, whoever
-/// leads or is a member.
+/// Two nodes have met before, and each may have lost its directory since. The node that remembers
+/// wins, regardless of leadership and membership.
 #[test]
 fn evidence_beats_office() {
     #[derive(Debug, PartialEq)]
@@ -223,7 +223,7 @@ fn evidence_beats_office() {
     }
     use RefusalReason::{DataLost, OtherHistory, SecondCluster};
     use Verdict::{LetIn, They, We};
-    // Is the other node, or this one, another directory than remembered; the histories; the verdict.
+    // Columns: the other's directory has changed, ours has changed, the histories, the verdict.
     for (they_lost, we_lost, histories, verdict) in [
         (false, false, [5, 5], LetIn),
         (true, false, [5, 5], They(DataLost)),
@@ -298,8 +298,8 @@ fn a_cluster_of_one_at_the_address_of_a_lost_member_stops() {
     assert!(judge(&theirs, &[1]).is_some(), "the first node 1 calls");
 }
 
-/// An old copy that was started more often than the other member has seen passes for a later run. But it does
-/// not know the id that it gave the other one.
+/// An old copy looks like a later run if it is started often enough. But it does not know the id
+/// that it assigned to the other member.
 #[test]
 fn a_leader_that_forgot_a_member_stops() {
     let (ours, mut theirs) = (node(1, 7), node(7, 1));

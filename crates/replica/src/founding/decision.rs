@@ -1,4 +1,4 @@
-//! The decision of a node without data, by the answers that it has.
+//! Turns the other nodes' answers into a decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +13,9 @@ use crate::admission::replace_advice;
 pub enum Decision {
     /// It founds a new cluster with the founders of its configuration.
     Found,
-    /// It starts as a member of a cluster that is there, and that nobody has met yet.
+    /// It starts as a member of an existing cluster. No other member has met it yet.
     Enter(Place),
-    /// It asks the cluster to take it in as a new node.
+    /// It asks to join as a new node.
     Join,
     /// It stops with exit code 2. The line says why, and what to do.
     Stop(String),
@@ -23,12 +23,12 @@ pub enum Decision {
     Removed(String),
 }
 
-/// The place of a member that was never started.
+/// The identity of a member that was added but never started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The cluster's id.
     pub cluster: ClusterId,
-    /// Its id. It differs from the configured one if this node takes the place of a lost one.
+    /// Its id. It differs from the configured one if this node replaces a lost one.
     pub node: NodeId,
     /// Peer addresses of the members.
     pub members: BTreeMap<NodeId, String>,
@@ -46,7 +46,7 @@ impl Founding {
             .iter()
             .filter_map(|answer| Some((answer.node, answer.cluster.as_ref()?)))
             .collect();
-        // The last one is least behind: ids are never taken back.
+        // The last one is the most recent, because ids are never unassigned.
         clusters.sort_by_key(|(_, cluster)| cluster.ids_used_below);
         if let Some((_, newest)) = clusters.last() {
             return self.decide_in(&answers, &clusters, newest);
@@ -101,7 +101,7 @@ impl Founding {
                 self.plan.cluster_name, second.id.0, other.0, newest.id.0
             )));
         }
-        // Of two members at one address, the newer one takes the other's place.
+        // Of two members at one address, the newer one replaces the other.
         let here = newest.members.iter().rev();
         let mut here = here.filter(|(_, member)| member.peer_addr == self.plan.peer_addr);
         let here = here.next().map(|(id, _)| *id);
@@ -148,8 +148,8 @@ impl Founding {
         let ids = members.keys().filter(|id| !is_here(id));
         let silent: Vec<NodeId> = ids.filter(|id| !has_answered(id)).copied().collect();
         if silent.is_empty() && node == own && members == self.plan.founders {
-            // No member has come or gone since the founding. This node votes like the other founders, even if the
-            // one that has begun is gone before it could tell anybody who votes.
+            // The members are still the founders. This node starts as a voter, in case the node
+            // that founded the cluster dies before it replicates the configuration.
             return Ok(Decision::Found);
         }
         if silent.is_empty() {
@@ -172,7 +172,7 @@ impl Founding {
         )))
     }
 
-    /// Names nodes with their addresses, and why they do not answer.
+    /// Lists nodes with their addresses and their last errors.
     fn describe(&self, nodes: &[NodeId], addresses: &BTreeMap<NodeId, String>) -> String {
         let nodes = nodes.iter().map(|id| {
             let address = addresses.get(id).map_or("", String::as_str);

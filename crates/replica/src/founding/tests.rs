@@ -27,7 +27,7 @@ fn empty(node: u64) -> Answer {
     }
 }
 
-/// The answer of a member of a cluster of these members, which has met some.
+/// Returns a member's answer, given the members and those that it has met.
 fn member(node: u64, members: &[u64], met: &[u64]) -> Answer {
     let known = addresses(members).into_iter().map(|(id, peer_addr)| {
         let was_met = met.contains(&id.0) || id.0 == node;
@@ -169,7 +169,7 @@ fn a_founder_that_nobody_has_met_starts_when_all_others_have_said_so() {
     }
     let waits = decide(late(), &[first]).expect_err("node 2 may have met it");
     assert!(waits.starts_with("waiting for node 2 at h2:1: "), "{waits}");
-    // The members have changed since: it starts without a word of who votes.
+    // The members have changed, so it starts without a configuration.
     let grown = [1, 2, 3, 4];
     let answers = [1, 2, 4].map(|node| member(node, &grown, &[]));
     assert_eq!(decide(late(), &answers), Ok(place(3, &grown)));
@@ -189,7 +189,7 @@ fn whoever_was_met_stops_whatever_others_say() {
 
 #[test]
 fn an_allowed_replacement_takes_the_place_of_the_lost_node() {
-    // `quorate replace-node 2` has given id 4 to whoever comes to the address of node 2.
+    // `quorate replace-node 2` has given id 4 to the next node at the address of node 2.
     let mut answers = [
         member(1, &[1, 2, 3, 4], &[2, 3]),
         member(3, &[1, 2, 3, 4], &[1, 2]),

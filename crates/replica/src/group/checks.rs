@@ -1,4 +1,4 @@
-//! Comparing the state with other members': see [`crate::consistency`].
+//! Exchanges state hashes with the other members: see [`crate::consistency`].
 
 use buggify::Canary;
 use raft::{LogIndex, NodeId};

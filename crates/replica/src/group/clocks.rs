@@ -8,8 +8,8 @@ use crate::message::PeerMessage;
 use super::Group;
 
 impl Group {
-    /// As the leader, the time for an entry with commands. `None` if this node does not know the log's time
-    /// yet: such entries have to wait.
+    /// Returns the leader's time for an entry with commands. While this is `None`, such entries
+    /// must wait.
     pub(crate) fn stamp_ms(&mut self) -> Option<u64> {
         let clock = &mut self.log_clock;
         if !clock.is_settled() && self.raft.is_leader() {
@@ -22,7 +22,7 @@ impl Group {
         clock.time_ms()
     }
 
-    /// Moves the log's time on, and asks the others for their clocks.
+    /// Advances the log's time, and asks the others for their clocks.
     pub(crate) fn tick_clocks(&mut self) {
         let clock = &mut self.log_clock;
         let voters = &self.raft.conf().voters;
@@ -40,7 +40,7 @@ impl Group {
         }
     }
 
-    /// A member that has just connected is asked at once: this node may be about to lead.
+    /// Asks a newly connected member at once, because this node may be about to lead.
     pub(super) fn ask_for_clock(&mut self, peer: NodeId, feature_level: u32) {
         if log_clock::answers(feature_level) {
             let request = self.log_clock.ask_now();
@@ -57,8 +57,8 @@ impl Group {
 
     pub(crate) fn clock_told(&mut self, from: NodeId, response: ClockResponse) {
         if self.members.contains_key(&from) {
-            // On a bad link a node may be without a leader whenever an answer comes. What the last one says is then the
-            // best it can know, and it may have to go on from there.
+            // On a bad link, every answer may arrive while no leader is known. The last leader's
+            // time is then the best estimate.
             let leader = self.raft.leader().or(self.last_leader);
             self.log_clock
                 .answered(from, response, leader == Some(from));

@@ -1,4 +1,4 @@
-//! Full disks: which members have one, who leads meanwhile, and which entries still go into the log.
+//! Tracks the members' full disks, moves leadership away from them, and limits writes.
 //!
 //! A disk counts as full while its log still has some *room*. A node takes the entries that fit into that room, so
 //! writes in flight complete and deletions get through. Members with a full disk tell the others at every heartbeat.
@@ -14,7 +14,7 @@ use crate::storage;
 
 use super::Group;
 
-/// Members that know this feature level tell and heed the state of disks.
+/// The first feature level whose releases exchange disk states.
 const TELLING_LEVEL: u32 = 2;
 
 /// Heartbeats that a leader waits before it hands over. Equal disks fill together, and it must hear of that first.
@@ -29,7 +29,8 @@ pub(crate) struct Disks {
     /// The highest commit index in an append that this node could not take on its full disk.
     missed_commit: LogIndex,
     next_tell_us: u64,
-    /// Other members with a full disk, and when each said so. The word expires, since its withdrawal may be lost.
+    /// Other members with a full disk, with the time of their report. Reports expire, because a
+    /// retraction may be lost.
     full_peers: BTreeMap<NodeId, (DiskState, u64)>,
 }
 
@@ -88,7 +89,8 @@ impl Group {
         self.consensus.disk_full && self.disks.missed_commit > self.raft.commit()
     }
 
-    /// Returns true if a follower has said the same of itself. Keeping the log for it does not help it.
+    /// Returns true if a follower reports that it lags on a full disk. Keeping the log for it would
+    /// not help.
     pub(super) fn is_peer_behind_on_full_disk(&self, peer: NodeId) -> bool {
         self.disks
             .full_peers

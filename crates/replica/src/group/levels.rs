@@ -7,7 +7,7 @@ use crate::features::{self, FeatureLevelError, FeatureLevels};
 
 use super::Group;
 
-/// An entry of this leader that raises the level, and is not applied.
+/// This leader's unapplied entry that raises the level.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Raise {
     index: LogIndex,
@@ -53,8 +53,8 @@ impl Group {
         }
     }
 
-    /// Returns true if a program that knows these levels can take part: by the level that is
-    /// applied, and by the one that this leader is raising the cluster to.
+    /// Checks that these levels include the applied level, and any level that this leader is
+    /// raising the cluster to.
     pub(super) fn check_levels(&self, levels: FeatureLevels) -> Result<(), FeatureLevelError> {
         let raised = self.raise.map_or(0, |raise| raise.level);
         levels.check(raised.max(self.machine.feature_level()))

@@ -79,7 +79,7 @@ impl Consensus {
 }
 
 impl Group {
-    /// A peer's connection stands.
+    /// Records a member's new connection.
     pub(crate) fn member_connected(&mut self, peer: NodeId, info: PeerInfo) {
         if let Some(member) = self.members.get_mut(&peer) {
             member.client_addr = info.client_addr;

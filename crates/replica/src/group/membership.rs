@@ -30,9 +30,9 @@ pub(crate) struct Changes {
     told: Membership,
     /// True once the shell has received a membership.
     is_told: bool,
-    /// A member may have moved since the roster was compared with what the members say.
+    /// True if a member's announced address may differ from the roster.
     may_have_moved: bool,
-    /// Peers that are connected and not members, as far as is known here: they may become members.
+    /// Connected peers that are not known as members yet.
     strangers: BTreeMap<NodeId, PeerInfo>,
 }
 
@@ -82,7 +82,7 @@ impl Group {
         }
     }
 
-    /// The roster in a membership entry; `None` if it brings none: then the last one stays.
+    /// Returns the roster in a membership entry. Without one, the previous roster stays in effect.
     fn read_roster(&mut self, payload: &Bytes) -> Option<Roster> {
         let context = match ConfChange::decode(payload) {
             Ok(change) => change.context,
@@ -161,9 +161,9 @@ impl Group {
         Some(membership)
     }
 
-    /// Returns true if this node was removed: its id was given away by an applied entry, and is no
-    /// member's by a committed one. (One that joins is no member before the entry that gives its id
-    /// away.)
+    /// Returns true if this node was removed: an applied entry assigned its id, and the committed
+    /// configuration lacks it. A joining node is not a member either, but its id is not assigned
+    /// yet.
     fn is_removed(&self) -> bool {
         let own = self.config.node;
         let is_given = own.0 < self.machine.roster.next_id;
@@ -172,8 +172,8 @@ impl Group {
         is_given && is_known && !committed.contains(own) && !self.raft.conf().contains(own)
     }
 
-    /// The members by the latest configuration and by the last committed one. A node that belongs to
-    /// none yet knows those that it was told to join.
+    /// Returns the members of the latest and the committed configuration. A joining node uses the
+    /// list that it got when it joined.
     fn connected_members(&self) -> BTreeMap<NodeId, String> {
         let mut ids = self.raft.conf().members();
         if ids.is_empty() {
@@ -197,7 +197,7 @@ impl Group {
         address.or_else(configured).unwrap_or_default()
     }
 
-    /// Makes the members that commands see those of the latest configuration.
+    /// Updates the member list from the latest configuration.
     fn sync_members(&mut self) {
         let conf = self.raft.conf().clone();
         self.consensus.is_changing = self.is_changing();
@@ -223,7 +223,7 @@ impl Group {
         }
     }
 
-    /// A member that has just become one, as far as it is known.
+    /// Creates a new member's record, using its handshake if it is already connected.
     fn new_member(&mut self, id: NodeId) -> Member {
         let is_self = id == self.config.node;
         let met = match is_self {
@@ -249,7 +249,7 @@ impl Group {
         }
     }
 
-    /// A peer is connected that is not a member yet, as far as is known here.
+    /// Records a connected peer that is not known as a member yet.
     pub(super) fn stranger_connected(&mut self, peer: NodeId, info: PeerInfo) {
         self.changes.strangers.insert(peer, info);
     }
@@ -259,7 +259,7 @@ impl Group {
         self.changes.strangers.remove(&peer);
     }
 
-    /// Returns true if a change is not committed, or its joint configuration not left.
+    /// Returns true while a change is uncommitted or the configuration is joint.
     pub(super) fn is_changing(&self) -> bool {
         self.raft.conf() != self.raft.conf_committed().1 || self.raft.conf().is_joint()
     }

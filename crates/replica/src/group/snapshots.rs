@@ -1,4 +1,4 @@
-//! Cuts snapshots of the state machine, and cuts the log behind them.
+//! Takes snapshots of the state machine, and compacts the log.
 
 use buggify::Canary;
 use bytes::Bytes;
@@ -17,7 +17,7 @@ impl Group {
         self.compaction.note_loaded(meta, bytes);
     }
 
-    /// Cuts a snapshot, if one is due: the turn is over, so that this is between two entries.
+    /// Takes a snapshot if one is due. Called at the end of a turn, between two entries.
     pub(crate) fn cut_snapshot(&mut self, output: &mut Output) {
         let now = self.now;
         if self.fatal.is_some() || !self.compaction.is_due(&self.config, now) {
@@ -34,7 +34,7 @@ impl Group {
         let store = &self.machine.store;
         let mut meta = self.raft.snapshot_meta(store.time_ms());
         if meta.conf.is_empty() {
-            // A node that has joined and has not come to an entry that names the members.
+            // This node has joined, but has not applied a configuration yet.
             meta.conf = self.machine.founders();
         }
         let Some(head) = self.machine.head(meta.clone()) else {
@@ -53,7 +53,7 @@ impl Group {
         });
     }
 
-    /// Cuts the log behind the newest snapshot.
+    /// Compacts the log up to the newest snapshot.
     pub(crate) fn cut_log(&mut self, meta: SnapshotMeta) {
         let needed = self.needed_by_followers();
         // A full disk cannot afford the tail that spares absent followers a snapshot.
@@ -66,7 +66,8 @@ impl Group {
         self.consensus.first = self.raft.status().first;
     }
 
-    /// The entry behind which followers that answer, or are being sent a snapshot, need the log.
+    /// Returns the index after which followers still need the log. Only those that respond or are
+    /// receiving a snapshot count.
     fn needed_by_followers(&self) -> Option<LogIndex> {
         if !self.raft.is_leader() {
             return None;
@@ -75,7 +76,7 @@ impl Group {
         let patience = self.raft.config().election_timeout_ticks_min;
         let needed = status.peers.iter().filter_map(|peer| {
             let sent = self.sending.get(&peer.id).copied();
-            // One that is behind the beginning of the log is helped by a snapshot only.
+            // A follower that lags behind the log's start needs a snapshot anyway.
             let is_on_its_way = peer.quiet_ticks < patience
                 && peer.match_index.next() >= status.first
                 && !(self.consensus.disk_full && self.is_peer_behind_on_full_disk(peer.id));

@@ -100,12 +100,12 @@ pub enum StartError {
     /// Raft refuses the configuration or the recovered state.
     #[error(transparent)]
     Raft(#[from] raft::ConfigError),
-    /// The tick does not divide time finely enough.
+    /// The tick is too long for the heartbeat interval.
     #[error(
         "the tick ({tick_ms} ms) must be shorter than the heartbeat interval ({heartbeat_ms} ms)"
     )]
     Tick { tick_ms: u64, heartbeat_ms: u64 },
-    /// The log or the snapshot is of a cluster whose rules this program does not know.
+    /// The log or snapshot has an unsupported feature level.
     #[error(transparent)]
     FeatureLevel(#[from] FeatureLevelError),
 }

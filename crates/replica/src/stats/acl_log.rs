@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-/// Attempts within so many milliseconds of the last that differ in nothing but time are one entry
-/// with a count; Redis's ACL_LOG_GROUPING_MAX_TIME_DELTA.
+/// Equal attempts within this interval share one entry, as with Redis's
+/// ACL_LOG_GROUPING_MAX_TIME_DELTA.
 const GROUPING_MS: u64 = 60_000;
 
 /// The reasons of refusals, as ACL LOG names them.
@@ -25,9 +25,9 @@ pub(crate) struct AclLogEntry {
     pub(crate) count: u64,
     pub(crate) reason: &'static str,
     pub(crate) context: &'static str,
-    /// The command, key or channel, cut down.
+    /// The command, key or channel, truncated.
     pub(crate) object: Bytes,
-    /// The user name given, cut down.
+    /// The user name given, truncated.
     pub(crate) username: Bytes,
     /// When it was last tried, in milliseconds since the Unix epoch.
     pub(crate) wall_ms: u64,

@@ -1,4 +1,4 @@
-//! One question, or one greeting, on a connection of its own: a few hundred bytes each way.
+//! A short-lived connection for one question or greeting.
 
 use std::io;
 use std::net::{TcpStream as StdStream, ToSocketAddrs as _};
@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest answer: it lists the members.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// A connection that blocks.
+/// A blocking connection.
 pub(super) struct Connection {
     transport: Transport,
     reader: FrameReader,
@@ -85,7 +85,7 @@ impl Connection {
         }
     }
 
-    /// Waits for the other node to say who it is.
+    /// Waits for the other node's greeting.
     pub(super) fn hear(&mut self) -> io::Result<Hello> {
         match self.receive()? {
             Greeting::Hello(hello) => Ok(hello),
@@ -93,7 +93,6 @@ impl Connection {
         }
     }
 
-    /// Sends a greeting.
     pub(super) fn send(&mut self, greeting: &Greeting) -> io::Result<()> {
         let mut out = Vec::new();
         codec::encode_greeting(greeting, true, &mut out);
@@ -134,7 +133,7 @@ impl Connection {
         }
     }
 
-    /// A system call that has waited for long enough is repeated until the deadline.
+    /// Returns `Ok` if a system call timed out and may be retried before the deadline.
     fn go_on_after(&self, error: io::Error) -> io::Result<()> {
         match error.kind() {
             io::ErrorKind::WouldBlock if Instant::now() < self.deadline => Ok(()),
@@ -150,7 +149,7 @@ impl Drop for Connection {
     }
 }
 
-/// Makes system calls wait, but not for long.
+/// Makes the socket blocking, with short timeouts.
 fn blocking(socket: StdStream) -> io::Result<TcpStream> {
     let patience = Some(Duration::from_millis(100));
     socket.set_nonblocking(false)?;

@@ -23,7 +23,7 @@ pub(crate) struct LocalListener {
 }
 
 impl LocalListener {
-    /// Binds the socket, in the place of one that a dead process has left.
+    /// Binds the socket, replacing a stale one from a dead process.
     pub(crate) fn bind(path: &Path, mode: Option<FileMode>) -> Result<LocalListener, ServeError> {
         let fail = |source: io::Error| ServeError::Bind {
             setting: "unixsocket",
@@ -50,8 +50,8 @@ impl LocalListener {
         registry.register(&mut SourceFd(&descriptor), token, Interest::READABLE)
     }
 
-    /// Accepts a connection. Reading and writing are the same for all kinds of streams, so it is kept as one of TCP; only
-    /// addresses and options are not to be asked of it.
+    /// Accepts a connection and wraps it as a TCP stream, because reads and writes work the same.
+    /// Do not use its address or socket options.
     pub(super) fn accept(&self) -> io::Result<(TcpStream, Origin)> {
         let (socket, _) = self.socket.accept()?;
         socket.set_nonblocking(true)?;
@@ -65,7 +65,7 @@ impl LocalListener {
 
 impl Drop for LocalListener {
     fn drop(&mut self) {
-        // The next process that binds it removes it otherwise.
+        // If this fails, the next process to bind removes the file.
         let _ = fs::remove_file(&self.path);
     }
 }

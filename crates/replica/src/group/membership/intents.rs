@@ -61,9 +61,8 @@ impl Group {
         }
     }
 
-    /// Returns true if a learner holds any of the log. One that was just added counts as alive until
-    /// it has been silent for long enough, and may lack little: it must not get a vote before it was
-    /// started.
+    /// Returns true if a learner holds any of the log. A new learner counts as alive at first and
+    /// may lag only slightly. This check prevents its promotion before it has started.
     pub(super) fn was_heard(&self, id: NodeId) -> bool {
         let member = self.members.get(&id);
         member.is_some_and(|member| member.matched > 0)

@@ -302,7 +302,8 @@ impl Group {
         Ok(())
     }
 
-    /// Returns true if a member is connected and was heard from lately. The leader's word.
+    /// Returns true if a member is connected and recently heard from. Only meaningful on the
+    /// leader.
     fn is_alive(&self, id: NodeId) -> bool {
         let member = self.members.get(&id);
         let is_there = member.is_some_and(|member| member.connected && member.is_alive);
