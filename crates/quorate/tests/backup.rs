@@ -1,13 +1,11 @@
 //! Takes backups of a running cluster, verifies and damages them, and restores them into new
 //! clusters.
 
-mod harness;
-
 use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    process::{Command, Output},
+    process::Output,
 };
 
 use harness::{
@@ -22,13 +20,7 @@ use tempfile::TempDir;
 const KEYS: usize = 500;
 
 fn quorate(arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    for (name, _) in std::env::vars_os() {
-        let name = name.to_string_lossy().into_owned();
-        if name.starts_with("QUORATE_") || name == "REDISCLI_AUTH" {
-            command.env_remove(name);
-        }
-    }
+    let mut command = harness::quorate();
     command.args(arguments).output().expect("the binary runs")
 }
 

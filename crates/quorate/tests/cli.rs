@@ -2,7 +2,6 @@
 
 #[path = "cli/options.rs"]
 mod options;
-mod support;
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +11,7 @@ use std::{
     },
 };
 
-use support::{FakeServer, Output, Reply, output, output_with_input, quorate};
+use harness::{FakeServer, Output, Reply, output, output_with_input, quorate};
 
 /// A server with keys: SET, GET, DEL, INCR and SCAN, as far as these tests need them.
 fn store() -> FakeServer {

@@ -1,7 +1,5 @@
 //! Tests the `fred` client against three real processes, in RESP2 and RESP3, on every node.
 
-mod harness;
-
 use std::future::Future;
 
 use fred::{

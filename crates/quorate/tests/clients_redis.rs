@@ -1,7 +1,5 @@
 //! Tests the `redis` crate against three real processes, in RESP2 and RESP3, on every node.
 
-mod harness;
-
 use std::{collections::BTreeSet, sync::mpsc, thread, time::Duration};
 
 use harness::{Cluster, PATIENCE, alone};

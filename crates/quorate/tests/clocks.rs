@@ -4,12 +4,10 @@
 
 #![cfg(target_os = "linux")]
 
-mod harness;
-
 use std::{
     fs,
     os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::Command,
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -71,7 +69,7 @@ impl Clocks {
             "#!/bin/sh\nAHEAD={} LD_PRELOAD={} exec {} \"$@\"\n",
             self.path(&node.to_string()).display(),
             self.path("clock.so").display(),
-            env!("CARGO_BIN_EXE_quorate")
+            harness::program().display()
         );
         fs::write(&path, script).expect("written");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("allowed");
@@ -90,7 +88,7 @@ impl Clocks {
 /// Returns the output of `quorate status`.
 fn status(port: u16) -> String {
     let address = format!("127.0.0.1:{port}");
-    let output = Command::new(Path::new(env!("CARGO_BIN_EXE_quorate")))
+    let output = harness::quorate()
         .args(["status", "--cluster", &address])
         .output();
     String::from_utf8_lossy(&output.expect("it runs").stdout).into_owned()

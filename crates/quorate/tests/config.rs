@@ -1,10 +1,8 @@
 //! The configuration of `quorate serve`: precedence, and refusals that change nothing.
 
-mod support;
-
 use std::path::Path;
 
-use support::{Output, quorate};
+use harness::{Output, quorate};
 
 /// Runs `quorate serve` in a directory, with variables and flags.
 fn serve(directory: &Path, variables: &[(&str, &str)], flags: &[&str]) -> Output {
@@ -13,7 +11,7 @@ fn serve(directory: &Path, variables: &[(&str, &str)], flags: &[&str]) -> Output
     for (name, value) in variables {
         command.env(name, value);
     }
-    support::output(&mut command)
+    harness::output(&mut command)
 }
 
 /// Asserts that a run was refused by one line, with exit code 2, and left nothing behind.
@@ -192,7 +190,7 @@ fn a_password_is_never_printed() {
 
 #[test]
 fn help_names_every_setting_but_those_of_tests() {
-    let output = support::output(quorate().args(["serve", "--help"]));
+    let output = harness::output(quorate().args(["serve", "--help"]));
     for name in [
         "--node-id",
         "--cluster",

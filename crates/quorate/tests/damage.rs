@@ -1,7 +1,5 @@
 //! Disk faults in a cluster: a flipped bit in each kind of file, and a disk that hangs.
 
-mod harness;
-
 use std::{
     fs,
     path::{Path, PathBuf},

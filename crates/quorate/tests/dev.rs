@@ -1,7 +1,5 @@
 //! `quorate dev` with real children: what it refuses, starts, reports and stops.
 
-mod support;
-
 use std::{
     io::{Read, Write},
     net::{TcpListener, TcpStream},
@@ -9,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use support::{Running, output, quorate, wait_until};
+use harness::{Running, Signal, output, quorate, signal, wait_until};
 
 /// Finds a base port with free ports for three nodes. Concurrent tests search different ranges,
 /// chosen by process id and `test`.
@@ -48,16 +46,6 @@ fn ask(port: u16, command: &str) -> Option<String> {
     let mut reply = vec![0; 64 * 1024];
     let count = stream.read(&mut reply).ok()?;
     Some(String::from_utf8_lossy(&reply[..count]).into_owned())
-}
-
-fn signal(process: u32, name: &str) {
-    let status = Command::new("kill")
-        .args(["-s", name, &process.to_string()])
-        .status();
-    assert!(
-        status.expect("kill runs").success(),
-        "kill -s {name} {process}"
-    );
 }
 
 fn is_running(process: u32) -> bool {
@@ -178,7 +166,7 @@ fn three_nodes_start_serve_and_stop_at_ctrl_c() {
     assert_eq!(status.code, 0, "{status:?}");
     assert!(status.stdout.contains("3 of 3 voters answer"), "{status:?}");
 
-    signal(cluster.child.id(), "INT");
+    signal(cluster.child.id(), Signal::INT);
     assert_eq!(cluster.wait(), 0, "{:#?}", cluster.lines());
     assert!(
         rows.iter().all(|row| !is_running(row.1)),
@@ -207,7 +195,7 @@ fn a_dead_leader_is_reported_followed_and_with_restart_started_again() {
         .expect("a leader")
         .clone();
 
-    signal(process, "KILL");
+    signal(process, Signal::KILL);
     cluster.wait_for(&format!(
         "node {id} (process {process}) was killed by signal 9 (SIGKILL)"
     ));
@@ -218,7 +206,7 @@ fn a_dead_leader_is_reported_followed_and_with_restart_started_again() {
         ask(port, "GET key").as_deref() == Some("$5\r\nvalue\r\n")
     });
 
-    signal(cluster.child.id(), "TERM");
+    signal(cluster.child.id(), Signal::TERM);
     assert_eq!(cluster.wait(), 0, "{:#?}", cluster.lines());
     assert!(data.join("node-1").exists(), "data is kept");
     let node = data.join("node-1");
@@ -245,7 +233,7 @@ fn children_do_not_outlive_a_parent_that_is_killed() {
     cluster.wait_for("Ctrl-C stops all nodes");
     let rows = table(&cluster);
     assert_eq!(rows.len(), 1);
-    signal(cluster.child.id(), "KILL");
+    signal(cluster.child.id(), Signal::KILL);
     cluster.wait();
     wait_until("the child is gone", || !is_running(rows[0].1));
 }
@@ -258,7 +246,7 @@ fn a_directory_of_other_nodes_or_ports_is_refused_in_one_line() {
     let base = free_base(6);
     let mut cluster = Running::start(&mut dev(base, &["--nodes", "1", "--data-dir", path]));
     cluster.wait_for("Ctrl-C stops all nodes");
-    signal(cluster.child.id(), "INT");
+    signal(cluster.child.id(), Signal::INT);
     assert_eq!(cluster.wait(), 0, "{:#?}", cluster.lines());
 
     let run = output(&mut dev(base, &["--nodes", "3", "--data-dir", path]));
@@ -283,7 +271,7 @@ fn two_clusters_run_a_thousand_ports_apart_and_find_their_data_again() {
             cluster
         });
         for mut cluster in clusters {
-            signal(cluster.child.id(), "INT");
+            signal(cluster.child.id(), Signal::INT);
             assert_eq!(cluster.wait(), 0, "{:#?}", cluster.lines());
         }
     }

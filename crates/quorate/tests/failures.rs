@@ -1,7 +1,5 @@
 //! Client-visible behaviour while nodes are killed, frozen and partitioned.
 
-mod harness;
-
 use std::time::{Duration, Instant};
 
 use harness::{

@@ -4,13 +4,10 @@
 //! rewrite it. When a disk format changes, add a new directory. `QUORATE_WRITE_FIXTURES=1` creates
 //! a missing one.
 
-mod harness;
-
 use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use harness::{Cluster, Connection, Plan, alone, poll, text};
@@ -105,7 +102,7 @@ fn a_data_directory_of_the_first_release_is_started_on() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let data = directory.path().join("data");
     copy(&fixture(), &data);
-    let verified = Command::new(env!("CARGO_BIN_EXE_quorate"))
+    let verified = harness::quorate()
         .args(["wal", "verify"])
         .arg(&data)
         .output()

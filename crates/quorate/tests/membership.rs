@@ -1,11 +1,9 @@
 //! Membership changes of real processes under load, including refused changes.
 
-mod harness;
-
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    process::{Command, Output},
+    process::Output,
 };
 
 use harness::{
@@ -27,7 +25,7 @@ fn single() -> Cluster {
 /// Runs a command of the program against a node.
 fn run(cluster: &Cluster, node: usize, args: &[&str]) -> Output {
     let seed = format!("127.0.0.1:{}", cluster.node(node).port);
-    Command::new(env!("CARGO_BIN_EXE_quorate"))
+    harness::quorate()
         .args(args)
         .args(["--cluster", &seed])
         .output()
@@ -399,7 +397,7 @@ fn what_one_node_has_of_a_lost_cluster_is_made_a_new_one() {
     let new = cluster.directory().join("new");
     let old = cluster.node(2).data_dir().display().to_string();
     let recover = |extra: &[&str]| {
-        Command::new(env!("CARGO_BIN_EXE_quorate"))
+        harness::quorate()
             .args(["recover", "--force-new-cluster", "--data-dir", &old, "--to"])
             .arg(&new)
             .args(extra)

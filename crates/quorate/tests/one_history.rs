@@ -1,8 +1,6 @@
 //! A cluster keeps a single history when real nodes lose their data, return with an old copy, or
 //! move.
 
-mod harness;
-
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
@@ -35,9 +33,7 @@ fn http_get(port: u16, path: &str) -> Option<String> {
 }
 
 fn quorate(args: &[&str]) -> (bool, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_quorate"))
-        .args(args)
-        .output();
+    let output = harness::quorate().args(args).output();
     let output = output.expect("the binary runs");
     let text = [output.stdout, output.stderr].concat();
     (

@@ -3,8 +3,6 @@
 //! `kill -9` alone loses no written data, because the kernel keeps it. Here nodes hold unsynced
 //! writes in their own memory, so killing them all simulates a power loss.
 
-mod harness;
-
 use harness::{
     Cluster, PATIENCE, Plan, alone,
     load::{Load, Task},

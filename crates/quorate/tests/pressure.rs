@@ -1,7 +1,5 @@
 //! Nodes that run out of disk space or descriptors, and clients that send too much.
 
-mod harness;
-
 use std::net::TcpStream;
 
 use harness::{Cluster, Connection, Node, Plan, SmallDisk, alone, poll, text};

@@ -1,6 +1,5 @@
 //! Startup refusals and shutdown of `quorate serve`.
 
-mod support;
 #[path = "serve/users.rs"]
 mod users;
 
@@ -14,7 +13,7 @@ use std::{
     process::Command,
 };
 
-use support::{Output, Running, output, quorate, wait_until};
+use harness::{Output, Running, output, quorate, wait_until};
 
 fn free_port() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -48,9 +47,7 @@ fn start(directory: &Path, port: u16) -> Running {
 }
 
 fn stop(mut node: Running) {
-    let process = node.child.id().to_string();
-    let sent = Command::new("kill").args(["-s", "TERM", &process]).status();
-    assert!(sent.expect("kill runs").success());
+    harness::signal(node.child.id(), harness::Signal::TERM);
     assert_eq!(node.wait(), 0, "{:#?}", node.lines());
 }
 
@@ -162,7 +159,7 @@ fn the_service_manager_hears_of_start_and_stop_and_a_hangup_ends_nothing() {
     let ear = directory.path().join("notify");
     let socket = UnixDatagram::bind(&ear).expect("bound");
     socket
-        .set_read_timeout(Some(support::PATIENCE))
+        .set_read_timeout(Some(harness::PATIENCE))
         .expect("set");
     let hear = |word: &str| {
         let mut buffer = [0; 4_096];
@@ -179,9 +176,7 @@ fn the_service_manager_hears_of_start_and_stop_and_a_hangup_ends_nothing() {
     let node = Running::start(command.env("NOTIFY_SOCKET", &ear));
     hear("READY=1");
     wait_until("the node serves", || is_serving(port));
-    let process = node.child.id().to_string();
-    let sent = Command::new("kill").args(["-s", "HUP", &process]).status();
-    assert!(sent.expect("kill runs").success());
+    harness::signal(node.child.id(), harness::Signal::HUP);
     let lines = || node.lines().join("\n");
     wait_until("the hangup is heard", || lines().contains("SIGHUP"));
     assert!(is_serving(port));

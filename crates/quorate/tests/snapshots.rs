@@ -5,8 +5,6 @@
 //! `QUORATE_SNAPSHOT_KILLS` sets the number of rounds, and `QUORATE_SNAPSHOT_SEED` chooses the
 //! moments. `tests/real/snapshot-kills` sets both.
 
-mod harness;
-
 use std::{
     fs,
     path::Path,

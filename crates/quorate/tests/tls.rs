@@ -1,18 +1,14 @@
 //! `quorate cli` and `quorate status` through TLS, with certificates made for the test.
 
-mod harness;
-mod support;
-
 use std::{
     fs,
     io::Write as _,
     net::TcpListener,
     path::{Path, PathBuf},
-    process::Command,
 };
 
+use harness::{Running, output, quorate, wait_until};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-use support::{Running, output, quorate, wait_until};
 
 /// An authority and a certificate for this machine that it signed, as files.
 struct Pki {
@@ -222,9 +218,7 @@ fn a_certificate_that_is_its_own_authority_works_and_is_renewed_while_clients_st
     session.wait_for("first");
 
     self_signed(directory.path());
-    let process = node.child.id().to_string();
-    let sent = Command::new("kill").args(["-s", "HUP", &process]).status();
-    assert!(sent.expect("kill runs").success());
+    harness::signal(node.child.id(), harness::Signal::HUP);
     node.wait_for("new certificates are used from now on");
     wait_until("new connections show the new one", || {
         ping(&address, &cert) == "PONG\n"
@@ -247,7 +241,7 @@ fn a_missing_authority_is_one_line_and_exit_code_2() {
 }
 
 /// Runs `quorate cert` into `directory`.
-fn make_certificates(directory: &Path, flags: &[&str]) -> support::Output {
+fn make_certificates(directory: &Path, flags: &[&str]) -> harness::Output {
     output(quorate().args(["cert", "--dir"]).arg(directory).args(flags))
 }
 
@@ -277,9 +271,7 @@ fn cert_keeps_what_exists_and_refuses_a_foreign_key() {
 
 /// Sends SIGHUP and waits until the node has logged `words` so many times.
 fn hang_up(node: &harness::Node, words: &str, times: usize) {
-    let process = node.process_id().to_string();
-    let sent = Command::new("kill").args(["-s", "HUP", &process]).status();
-    assert!(sent.expect("kill runs").success());
+    harness::signal(node.process_id(), harness::Signal::HUP);
     wait_until(words, || node.log().matches(words).count() >= times);
 }
 

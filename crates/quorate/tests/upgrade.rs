@@ -4,8 +4,6 @@
 //! By default `test-feature-level` makes this binary pose as the first release. `tests/upgrade/run`
 //! uses the real binary of an older commit.
 
-mod harness;
-
 use std::{
     path::{Path, PathBuf},
     process::{Command, Output},

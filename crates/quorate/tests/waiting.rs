@@ -1,7 +1,5 @@
 //! Workers that wait for jobs, while nodes are killed.
 
-mod harness;
-
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

@@ -3,62 +3,28 @@
 
 #![cfg(unix)]
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use resp::{
     Encoder, Limits, Protocol, ReplyBuffer, RequestParser, Value, encode_request, format_double,
 };
-use tempfile::TempDir;
 
-/// A Redis of the test's own, on a socket in a folder of its own.
-struct Redis {
-    process: Child,
-    folder: TempDir,
-}
+const SOCKET: &str = "redis.sock";
+
+/// A Redis on a Unix socket, where a reset does not discard the replies before it.
+struct Redis(harness::Redis);
 
 impl Redis {
-    /// Starts Redis, unless the reference version is not installed.
+    /// Returns `None` if Redis 7.0 is not installed.
     fn start(options: &[&str]) -> Option<Redis> {
-        let version = Command::new("redis-server")
-            .arg("--version")
-            .output()
-            .ok()?;
-        if !String::from_utf8_lossy(&version.stdout).contains("v=7.0.") {
-            eprintln!("skipped: the installed redis-server is not 7.0");
-            return None;
-        }
-        let folder = TempDir::new().unwrap();
-        let mut process = Command::new("redis-server")
-            .args([
-                "--port",
-                "0",
-                "--save",
-                "",
-                "--appendonly",
-                "no",
-                "--unixsocket",
-                "redis.sock",
-            ])
-            .args(options)
-            .current_dir(folder.path())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut log = BufReader::new(process.stdout.take().unwrap()).lines();
-        assert!(
-            log.any(|line| line.unwrap().contains("accept connections at")),
-            "redis-server ended"
-        );
-        std::thread::spawn(move || log.for_each(drop));
-        Some(Redis { process, folder })
+        harness::Redis::reference(&[&["--unixsocket", SOCKET], options].concat()).map(Redis)
     }
 
     fn connect(&self) -> UnixStream {
-        let stream = UnixStream::connect(self.folder.path().join("redis.sock")).unwrap();
+        let stream = UnixStream::connect(self.0.directory().join(SOCKET)).unwrap();
         stream
             .set_read_timeout(Some(Duration::from_secs(10)))
             .unwrap();
@@ -74,13 +40,6 @@ impl Redis {
         let mut answers = Vec::new();
         let _ = stream.read_to_end(&mut answers);
         answers
-    }
-}
-
-impl Drop for Redis {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::{net::TcpListener, process::Command};
 
-use crate::support::{FakeServer, Reply, Running, output, output_with_input, quorate};
 use crate::{cli, one_shot, scan_reply, store};
+use harness::{FakeServer, Reply, Running, output, output_with_input, quorate};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()

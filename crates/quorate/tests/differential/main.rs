@@ -10,8 +10,6 @@
 mod compare;
 mod differences;
 mod generator;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod pair;
 mod replicas;
 mod silence;

@@ -1,83 +1,12 @@
 //! A Redis and a Quorate node, and connections to both at once.
 
-use std::{
-    collections::BTreeSet,
-    io::Write,
-    net::Shutdown,
-    process::{Child, Command as Process, Stdio},
-};
+use std::{collections::BTreeSet, io::Write, net::Shutdown};
 
+use harness::{Cluster, Connection, PATIENCE, Plan, Redis, encode};
 use resp::Value;
-use tempfile::TempDir;
 
 use crate::compare::{Reply, show, show_command};
 use crate::generator::{Command, Random};
-use crate::harness::{Cluster, Connection, PATIENCE, Plan, encode, free_ports, poll};
-
-/// A Redis, new and empty.
-pub struct Redis {
-    process: Child,
-    pub port: u16,
-    _directory: TempDir,
-}
-
-impl Redis {
-    /// Prints a reason and returns `None` if Redis 7.0 is not installed.
-    pub fn start(settings: &[&str]) -> Option<Redis> {
-        let version = Process::new("redis-server").arg("--version").output();
-        let version = version.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
-        match version {
-            Ok(version) if version.contains("v=7.0.") => {}
-            Ok(version) => {
-                eprintln!("skipped: needs redis-server 7.0, not {version}");
-                return None;
-            }
-            Err(_) => {
-                eprintln!("skipped: redis-server is not installed");
-                return None;
-            }
-        }
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let port = free_ports(1)[0];
-        let process = Process::new("redis-server")
-            .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
-            .args(["--save", "", "--appendonly", "no", "--daemonize", "no"])
-            .arg("--dir")
-            .arg(directory.path())
-            .args(settings)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("redis-server starts");
-        let redis = Redis {
-            process,
-            port,
-            _directory: directory,
-        };
-        poll("Redis answers", || {
-            let mut connection = Connection::open(port).ok()?;
-            connection.ask(&["PING"]).ok().map(drop)
-        });
-        Some(redis)
-    }
-
-    pub fn connect(&self) -> Connection {
-        Connection::open(self.port).expect("Redis takes connections")
-    }
-
-    pub fn kill(&mut self) {
-        // It may have died by itself.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-impl Drop for Redis {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
 
 /// The two servers, new and empty.
 pub struct Servers {
@@ -88,7 +17,7 @@ pub struct Servers {
 impl Servers {
     /// Prints a reason and returns `None` if Redis 7.0 is not installed.
     pub fn start() -> Option<Servers> {
-        let redis = Redis::start(&[])?;
+        let redis = Redis::reference(&[])?;
         let quorate = Cluster::start(&Plan::of(1));
         Some(Servers { redis, quorate })
     }

@@ -2,10 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use harness::{Cluster, Connection, Redis, alone, poll, text};
 use resp::Value;
-
-use crate::harness::{Cluster, Connection, alone, poll, text};
-use crate::pair::Redis;
 
 /// Fields of INFO whose meaning differs, or that only one of the two has, and why.
 const OTHERWISE: &[(&str, &str)] = &[
@@ -26,9 +24,9 @@ impl Replicated {
     /// `None` where there is no Redis 7.0.
     fn start() -> Option<Replicated> {
         let quick = ["--repl-diskless-sync-delay", "0"];
-        let master = Redis::start(&quick)?;
+        let master = Redis::reference(&quick)?;
         let of_master = format!("127.0.0.1 {}", master.port);
-        let replica = || Redis::start(&["--replicaof", &of_master, quick[0], quick[1]]);
+        let replica = || Redis::reference(&["--replicaof", &of_master, quick[0], quick[1]]);
         let replicated = Replicated {
             replicas: [replica()?, replica()?],
             master,

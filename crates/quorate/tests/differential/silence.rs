@@ -1,9 +1,9 @@
 //! Compares which replies CLIENT REPLY suppresses.
 
 use crate::generator::Random;
-use crate::harness::alone;
 use crate::pair::Servers;
 use crate::{Report, seed, without_version};
+use harness::alone;
 
 /// Commands that may follow CLIENT REPLY OFF and SKIP.
 const BEHIND: &[&str] = &[

@@ -4,9 +4,9 @@ use resp::Value;
 
 use crate::compare::{show, show_command};
 use crate::generator::{Command, Random};
-use crate::harness::alone;
 use crate::pair::Servers;
 use crate::seed;
+use harness::alone;
 
 const RULES: &str = "on,off,nopass,resetpass,>a,>b,#0,reset,clearselectors,skip-sanitize-payload,~a*,~b,%R~b,%W~?,%rw~c,\
     allkeys,resetkeys,resetkeys,&a*,&b,allchannels,resetchannels,+@all,+@all,-@all,+@read,+@write,-@write,-@fast,\

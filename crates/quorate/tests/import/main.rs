@@ -2,27 +2,19 @@
 //!
 //! Needs `redis-server` in the PATH; each test says that it was skipped otherwise.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-mod redis;
-#[path = "../support/mod.rs"]
-mod support;
-
 use std::{
     collections::BTreeMap,
     fs,
     path::Path,
-    process::{Command, Stdio},
+    process::Stdio,
     sync::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
-use harness::{Cluster, Connection, Plan, encode, text};
-use redis::Redis;
+use harness::{Cluster, Connection, FakeServer, Plan, Redis, Reply, encode, text};
 use resp::Value;
-use support::{FakeServer, Reply};
 
 /// A time that no test lives to see: the year 2100.
 const FAR_MS: &str = "4102444800000";
@@ -37,7 +29,7 @@ struct Output {
 
 fn import(arguments: &[&str], cluster: &Cluster) -> Output {
     let to = format!("127.0.0.1:{}", cluster.node(1).port);
-    let output = Command::new(env!("CARGO_BIN_EXE_quorate"))
+    let output = harness::quorate()
         .arg("import")
         .args(arguments)
         .args(["--to", &to])
@@ -235,7 +227,7 @@ fn many_keys_through_a_cluster_whose_leader_dies() {
     let through = cluster.others(leader)[0];
     let to = format!("127.0.0.1:{}", cluster.node(through).port);
     let file = redis.file();
-    let mut child = Command::new(env!("CARGO_BIN_EXE_quorate"))
+    let mut child = harness::quorate()
         .args([
             "import",
             file.to_str().expect("a path"),
@@ -664,7 +656,7 @@ fn import_from(path: &Path, flag: &str, port: u16) -> Output {
 }
 
 fn quorate_import(arguments: &[&str], port: u16) -> Output {
-    let output = Command::new(env!("CARGO_BIN_EXE_quorate"))
+    let output = harness::quorate()
         .arg("import")
         .args(arguments)
         .arg("--to")

@@ -2,8 +2,8 @@
 
 use std::{fs, path::Path};
 
-use crate::support::{Running, output, quorate, wait_until};
 use crate::{contents, free_port, serve, stop};
+use harness::{Running, output, quorate, wait_until};
 
 /// Everything that `quorate cli` says, over the node's unix socket.
 fn cli(directory: &Path, line: &str) -> String {

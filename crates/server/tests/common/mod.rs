@@ -2,6 +2,7 @@
 
 #![allow(
     dead_code,
+    unused_imports,
     unreachable_pub,
     reason = "each test program uses its own part"
 )]
@@ -11,14 +12,13 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use resp::{ReplyBuffer, Value, encode_request};
 use server::{Config, OnFailure, Options, ServeError, Server, Stopper};
 use vfs::Vfs;
 
-/// The timeout for every wait in these tests.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub use harness::{PATIENCE, wait_until};
 
 /// A configuration from settings given as flags; ports are left to the system.
 pub fn config(data_dir: &Path, settings: &[(&str, &str)]) -> Config {
@@ -85,11 +85,7 @@ impl Node {
     /// Waits for a node that ends by itself.
     pub fn join(&mut self) -> Result<(), ServeError> {
         let thread = self.thread.take().expect("joined once");
-        let deadline = Instant::now() + PATIENCE;
-        while !thread.is_finished() {
-            assert!(Instant::now() < deadline, "the node does not stop");
-            thread::yield_now();
-        }
+        wait_until("the node stops", || thread.is_finished());
         thread.join().expect("the node does not panic")
     }
 
@@ -247,15 +243,6 @@ pub fn http_get(address: SocketAddr, path: &str) -> (u16, String) {
         .and_then(|code| code.parse().ok());
     let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
     (status.expect("a status"), body.to_owned())
-}
-
-/// Polls a condition until it holds, for at most [`PATIENCE`].
-pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        thread::yield_now();
-    }
 }
 
 pub fn ok() -> Value {

@@ -120,7 +120,7 @@ impl Drop for Network {
             pair.close();
         }
         for acceptor in self.acceptors.drain(..) {
-            // A proxy that panicked has shown its panic, and its test has failed by it.
+            // A panic in a proxy has already been printed and has failed the test.
             let _ = acceptor.join();
         }
     }
@@ -227,8 +227,10 @@ fn forward(
     }
 }
 
-/// The node id in a greeting, once it is there: magic (8 bytes), length (4, little-endian), checksum
-/// (4), and a protobuf message with the greeting as field 1 and in it the id as field 5.
+/// Returns the node id in a greeting, or `None` if the greeting is incomplete.
+///
+/// The layout is: magic (8 bytes), length (4, little-endian), checksum (4), protobuf message.
+/// Field 1 of the message is the greeting, and field 5 of the greeting is the id.
 fn dialler_of(greeting: &[u8]) -> Option<usize> {
     let length = u32::from_le_bytes(greeting.get(8..12)?.try_into().ok()?) as usize;
     let body = greeting.get(16..16 + length)?;
@@ -275,7 +277,7 @@ fn field(mut message: &[u8], wanted: u64) -> Option<Field<'_>> {
 fn varint(bytes: &mut &[u8]) -> u64 {
     let mut value = 0;
     for shift in (0..64).step_by(7) {
-        let byte = *bytes.split_off_first().expect("a number goes on");
+        let byte = *bytes.split_off_first().expect("a complete varint");
         value |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
             break;

@@ -4,7 +4,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use super::PATIENCE;
 
-/// Operations that are granted by the test, begun and ended by its clients.
+/// A budget of operations. The test grants them, and its clients run them.
 #[derive(Default)]
 pub struct Quota {
     state: Mutex<State>,
@@ -19,7 +19,7 @@ struct State {
     is_over: bool,
 }
 
-/// Ends the clients when it is dropped, whether the test goes well or panics.
+/// Stops the clients on drop, even if the test panics.
 pub struct OverWhenDropped<'a>(&'a Quota);
 
 impl Quota {

@@ -6,22 +6,18 @@ use std::{
     time::{Duration, Instant},
 };
 
+use harness::{Connection, encode, poll};
 use resp::Value;
 use sim::{
     clients::replies::{command_outcome, exec_outcome},
     history::{History, Outcome},
 };
 
-use super::{
-    connection::{Connection, encode},
-    poll,
-};
-
 /// A command, in words.
-pub type Command = Vec<String>;
+pub(crate) type Command = Vec<String>;
 
 /// A history that is being written, on one clock.
-pub struct Recorder {
+pub(crate) struct Recorder {
     started: Instant,
     written: Mutex<Written>,
 }
@@ -39,7 +35,7 @@ impl Default for Recorder {
 }
 
 impl Recorder {
-    pub fn new() -> Recorder {
+    pub(crate) fn new() -> Recorder {
         Recorder {
             started: Instant::now(),
             written: Mutex::default(),
@@ -47,7 +43,7 @@ impl Recorder {
     }
 
     /// Returns the history so far.
-    pub fn history(&self) -> History {
+    pub(crate) fn history(&self) -> History {
         self.write().history.clone()
     }
 
@@ -84,7 +80,7 @@ impl Recorder {
 }
 
 /// A client of one node at a time. It goes on to the next one when it gets no answer or a refusal.
-pub struct RecordedClient<'a> {
+pub(crate) struct RecordedClient<'a> {
     recorder: &'a Recorder,
     ports: &'a [u16],
     patience: Duration,
@@ -97,7 +93,7 @@ pub struct RecordedClient<'a> {
 
 impl<'a> RecordedClient<'a> {
     /// Creates a client that starts at `ports[place]`, with a reply timeout of `patience`.
-    pub fn new(
+    pub(crate) fn new(
         recorder: &'a Recorder,
         ports: &'a [u16],
         place: usize,
@@ -113,7 +109,7 @@ impl<'a> RecordedClient<'a> {
     }
 
     /// One operation: a command, or several in a transaction.
-    pub fn run(&mut self, commands: &[Command]) {
+    pub(crate) fn run(&mut self, commands: &[Command]) {
         let (process, mut connection) = self.connected();
         let op = self.recorder.invoke(process, self.place + 1, commands);
         let outcome = ask(&mut connection, commands);

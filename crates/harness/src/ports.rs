@@ -11,7 +11,7 @@ use std::{
 /// restarts.
 const RANGE: std::ops::Range<u16> = 12_000..32_000;
 
-/// Finds ports of 127.0.0.1 that are free, different from all that this process was given before.
+/// Finds free ports on 127.0.0.1. Never returns the same port twice in one process.
 pub fn free_ports(count: usize) -> Vec<u16> {
     static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);

@@ -3,70 +3,15 @@
 //! Each node is a child running `quorate serve`, with a temporary directory and free ports.
 //! Dropping the cluster kills the nodes. If the test itself is killed, they stop when its pipe
 //! closes.
-//!
-//! Use [`poll`] to wait for a condition. It fails the test after [`PATIENCE`].
 
-#![allow(
-    dead_code,
-    unused_imports,
-    unreachable_pub,
-    reason = "each test file uses a part of this"
-)]
-
-mod connection;
-mod disk;
-pub mod load;
-mod node;
-mod ports;
-mod proxy;
-pub mod quota;
-pub mod recorder;
-
-use std::{
-    path::PathBuf,
-    sync::{Mutex, MutexGuard, PoisonError},
-    thread,
-    time::{Duration, Instant},
-};
+use std::{path::PathBuf, thread};
 
 use tempfile::TempDir;
 
-pub use self::{
-    connection::{Connection, encode, text},
-    disk::SmallDisk,
-    node::{Exit, Info, Node},
-    ports::free_ports,
-    proxy::Network,
-};
+use crate::{Info, Network, Node, free_ports, poll};
 
-/// The timeout for every wait.
-pub const PATIENCE: Duration = Duration::from_secs(30);
-
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// How often a cluster is started anew because a port was taken between finding and using it.
+/// Attempts to start a cluster. Another process may take a free port before a node binds it.
 const START_ATTEMPTS_MAX: usize = 5;
-
-/// Runs the tests of a file one at a time, because they are sensitive to CPU contention.
-pub fn alone() -> MutexGuard<'static, ()> {
-    static ALONE: Mutex<()> = Mutex::new(());
-    ALONE.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Calls `look` until it returns a value.
-pub fn poll<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(seen) = look() {
-            return seen;
-        }
-        assert!(
-            started.elapsed() < PATIENCE,
-            "waited {PATIENCE:?} for: {what}"
-        );
-        thread::sleep(POLL_INTERVAL);
-    }
-}
 
 /// The configuration of a test cluster.
 #[derive(Debug, Clone)]
@@ -74,9 +19,9 @@ pub struct Plan {
     pub nodes: usize,
     /// If true, peer traffic passes through a [`Network`].
     pub is_proxied: bool,
-    /// Settings of all nodes, beside those that the cluster chooses.
+    /// Extra settings for all nodes.
     pub settings: Vec<(&'static str, String)>,
-    /// The program that the nodes are started with, if not the present one.
+    /// The program to run instead of the current build.
     pub program: Option<PathBuf>,
 }
 
@@ -110,7 +55,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Three nodes that have a leader.
+    /// Starts three nodes and waits for a leader.
     pub fn of_three() -> Cluster {
         Cluster::start(&Plan::of(3))
     }
@@ -120,7 +65,7 @@ impl Cluster {
         for _ in 1..START_ATTEMPTS_MAX {
             match Cluster::try_start(plan) {
                 Some(cluster) => return cluster,
-                None => eprintln!("a port was taken by somebody else, trying others"),
+                None => eprintln!("a port is in use, trying other ports"),
             }
         }
         Cluster::try_start(plan).expect("free ports")
@@ -215,7 +160,7 @@ impl Cluster {
         self.nodes.iter().map(|node| node.id).collect()
     }
 
-    /// All ids but one.
+    /// Returns all ids except `id`.
     pub fn others(&self, id: usize) -> Vec<usize> {
         self.ids()
             .into_iter()
@@ -228,7 +173,7 @@ impl Cluster {
         self.leader_among(&self.ids())
     }
 
-    /// The same for some of the nodes.
+    /// Waits until the running nodes among `ids` agree on a leader.
     pub fn leader_among(&self, ids: &[usize]) -> usize {
         poll("the nodes agree on a leader", || {
             let running = ids
@@ -246,7 +191,7 @@ impl Cluster {
         })
     }
 
-    /// Waits until every node of these serves reads.
+    /// Waits until the given nodes serve reads.
     pub fn await_ready(&self, ids: &[usize]) {
         for id in ids {
             let node = self.node(*id);
@@ -254,7 +199,7 @@ impl Cluster {
         }
     }
 
-    /// The same command to each node, each on a new connection; all must answer the same.
+    /// Sends a command to every node, and checks that the replies are equal.
     pub fn ask_all(&self, command: &[&str]) -> resp::Value {
         let mut answers = self.nodes.iter().map(|node| (node.id, node.ask(command)));
         let (_, first) = answers.next().expect("there are nodes");
@@ -269,7 +214,7 @@ impl Cluster {
         self.network.as_ref().expect("the cluster is proxied")
     }
 
-    /// Where data and logs of the nodes are.
+    /// The directory with the nodes' data and logs.
     pub fn directory(&self) -> &std::path::Path {
         self.directory.path()
     }

@@ -1,17 +1,18 @@
-//! One process that is a node.
+//! A node that runs as a child process.
 
 use std::{
     collections::BTreeMap,
     fs::{self, OpenOptions},
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
     time::Duration,
 };
 
 use resp::Value;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
-use super::connection::{Connection, text};
+use crate::connection::{Connection, text};
+use crate::process::{program, without_settings};
 
 /// Lines of a node's log that a failed test prints.
 const LOG_LINES_MAX: usize = 60;
@@ -19,13 +20,13 @@ const LOG_LINES_MAX: usize = 60;
 /// The timeout for INFO. A frozen node never answers.
 const INFO_PATIENCE: Duration = Duration::from_millis(500);
 
-/// How long a node may take to serve a read before it is asked again.
+/// The timeout for one readiness check.
 const READ_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A node, running or not.
 pub struct Node {
     pub id: usize,
-    /// Where it serves clients.
+    /// The client port.
     pub port: u16,
     program: PathBuf,
     settings: Vec<(&'static str, String)>,
@@ -34,11 +35,11 @@ pub struct Node {
     child: Option<Child>,
 }
 
-/// How a node ended by itself.
+/// The result of a node that exited.
 #[derive(Debug, Clone)]
 pub struct Exit {
     pub code: Option<i32>,
-    /// Everything that all its runs have logged.
+    /// The log output of all its runs.
     pub stderr: String,
 }
 
@@ -55,7 +56,7 @@ pub struct Info {
 }
 
 impl Node {
-    /// A node that is not started yet.
+    /// Creates a node without starting it.
     pub fn new(
         id: usize,
         port: u16,
@@ -65,7 +66,7 @@ impl Node {
         Node {
             id,
             port,
-            program: env!("CARGO_BIN_EXE_quorate").into(),
+            program: program(),
             settings,
             data_dir: directory.join(format!("node-{id}")),
             log: directory.join(format!("node-{id}.log")),
@@ -74,15 +75,10 @@ impl Node {
     }
 
     pub fn start(&mut self) {
-        assert!(self.child.is_none(), "node {} runs already", self.id);
+        assert!(self.child.is_none(), "node {} is already running", self.id);
         let log = OpenOptions::new().create(true).append(true).open(&self.log);
         let log = log.expect("the log of a node can be written");
-        let mut command = Command::new(&self.program);
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("QUORATE_") {
-                command.env_remove(name);
-            }
-        }
+        let mut command = without_settings(&self.program);
         command
             .arg("serve")
             .arg("--exit-with-parent")
@@ -137,18 +133,18 @@ impl Node {
     /// Sends SIGKILL and waits until the process is gone.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // It may have ended by itself.
+            // It may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 
-    /// Stops the process where it stands, as if the machine had frozen.
+    /// Suspends the process, as if the machine had frozen.
     pub fn freeze(&self) {
         self.signal(Signal::STOP);
     }
 
-    /// Lets a frozen process go on.
+    /// Resumes a frozen process.
     pub fn thaw(&self) {
         self.signal(Signal::CONT);
     }
@@ -159,12 +155,10 @@ impl Node {
     }
 
     fn signal(&self, signal: Signal) {
-        let child = self.child.as_ref().expect("the node runs");
-        let process = Pid::from_child(child);
-        kill_process(process, signal).expect("a child that was not waited for can be signalled");
+        crate::signal(self.process_id(), signal);
     }
 
-    /// How it ended, if it has.
+    /// Returns `None` unless the process has exited.
     pub fn exit(&mut self) -> Option<Exit> {
         let status = self
             .child
@@ -186,13 +180,13 @@ impl Node {
         self.child.as_ref().expect("the node runs").id()
     }
 
-    /// A new connection to it.
+    /// Opens a new connection.
     pub fn connect(&self) -> Connection {
         let connection = Connection::open(self.port);
         connection.unwrap_or_else(|error| panic!("cannot connect to node {}: {error}", self.id))
     }
 
-    /// One command on a connection of its own.
+    /// Sends one command on a new connection.
     pub fn ask(&self, command: &[&str]) -> Value {
         let reply = self.connect().ask(command);
         reply.unwrap_or_else(|error| panic!("node {}: {command:?}: {error}", self.id))

@@ -32,7 +32,7 @@ pub struct Seen {
     pub acknowledged: u64,
     /// Commands that may or may not have taken effect: answered UNCERTAIN, or not answered.
     pub unknown: u64,
-    /// Commands that did not take effect, by their error.
+    /// Commands that failed without taking effect.
     pub refused: u64,
     /// Every error and every lost connection.
     pub errors: Vec<String>,
@@ -97,15 +97,15 @@ impl Load {
             .push(thread::spawn(move || run(port, &task, &shared)));
     }
 
-    /// Replies that all clients have got.
+    /// Returns the total number of replies.
     pub fn progress(&self) -> u64 {
         self.shared.progress.load(Ordering::Relaxed)
     }
 
-    /// Waits until the clients have got this many more replies.
+    /// Waits until the clients have received this many more replies.
     pub fn await_progress(&self, replies: u64) {
         let goal = self.progress() + replies;
-        super::poll("the clients get on", || {
+        super::poll("the clients make progress", || {
             (self.progress() >= goal).then_some(())
         });
     }
@@ -256,8 +256,8 @@ impl Task {
     }
 }
 
-/// Checks that a value holds every acknowledged token once, where its client was told it is, and each
-/// client's tokens in the order in which it sent them.
+/// Checks that a value holds every acknowledged token once, at its acknowledged offset, and each
+/// client's tokens in sending order.
 pub fn check_appended(value: &str, seen: &[&Seen]) {
     for seen in seen {
         let mut end_before = 0;
@@ -267,9 +267,9 @@ pub fn check_appended(value: &str, seen: &[&Seen]) {
             assert_eq!(
                 value.get(start..end),
                 Some(token.as_str()),
-                "a token where it was put"
+                "a token is not at its acknowledged offset"
             );
-            assert!(start >= end_before, "{token} stands before its predecessor");
+            assert!(start >= end_before, "{token} comes before its predecessor");
             end_before = end;
         }
     }

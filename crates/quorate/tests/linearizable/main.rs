@@ -1,7 +1,7 @@
 //! Checks histories of real processes for linearizability, while nodes are killed, frozen and lose
 //! power.
 
-mod harness;
+mod recorder;
 
 use std::{
     fs::{self, File},
@@ -11,11 +11,8 @@ use std::{
     time::Duration,
 };
 
-use harness::{
-    Cluster, Plan, alone,
-    quota::Quota,
-    recorder::{Command, RecordedClient, Recorder},
-};
+use harness::{Cluster, Plan, alone, quota::Quota};
+use recorder::{Command, RecordedClient, Recorder};
 use sim::{
     check::{Checked, check_file},
     history::{History, Outcome},

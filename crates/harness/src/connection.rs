@@ -32,7 +32,7 @@ impl Connection {
         })
     }
 
-    /// How long to wait for a reply.
+    /// Sets the timeout for replies.
     pub fn set_patience(&mut self, patience: Duration) {
         self.stream
             .set_read_timeout(Some(patience))
@@ -63,7 +63,7 @@ impl Connection {
         Ok(self.receive_with_bytes()?.0)
     }
 
-    /// Receives one reply, with the bytes that it was sent as.
+    /// Receives one reply and its raw bytes.
     pub fn receive_with_bytes(&mut self) -> io::Result<(Value, Vec<u8>)> {
         loop {
             let parsed = self.parser.parse(&self.received);
@@ -72,7 +72,9 @@ impl Connection {
                 io::Error::new(ErrorKind::InvalidData, format!("{error} in {sent:?}"))
             })?;
             if let Some((value, length)) = parsed {
-                return Ok((value, self.received.drain(..length).collect()));
+                let bytes = self.received[..length].to_vec();
+                self.received.drain(..length);
+                return Ok((value, bytes));
             }
             let mut chunk = [0; 64 << 10];
             match self.stream.read(&mut chunk)? {
@@ -82,7 +84,8 @@ impl Connection {
         }
     }
 
-    /// Receives everything until the server closes the connection, or nothing came for `patience`.
+    /// Reads until the server closes the connection or is silent for `patience`. The flag is true
+    /// if it closed the connection.
     pub fn receive_rest(&mut self, patience: Duration) -> io::Result<(Vec<u8>, bool)> {
         self.set_patience(patience);
         let mut chunk = [0; 64 << 10];
@@ -110,7 +113,7 @@ impl Connection {
     }
 }
 
-/// A command as it is sent.
+/// Encodes a command as a RESP request.
 pub fn encode<Argument: AsRef<[u8]>>(command: &[Argument]) -> Vec<u8> {
     let mut bytes = Vec::new();
     resp::encode_request(&mut bytes, command);

@@ -1,0 +1,35 @@
+//! Shared support for tests that use real processes and sockets.
+//!
+//! - [`Cluster`] runs nodes that a test can kill, freeze and partition.
+//! - [`quorate`] and [`Running`] run any other command of the program.
+//! - [`Redis`] runs a real Redis, and [`FakeServer`] a scripted one.
+//! - [`poll`] and [`wait_until`] wait for a condition, and fail the test after [`PATIENCE`].
+//!
+//! Every child process is killed when its handle is dropped.
+
+mod cluster;
+mod connection;
+mod disk;
+mod fake_server;
+pub mod load;
+mod node;
+mod ports;
+mod process;
+mod proxy;
+pub mod quota;
+mod redis;
+mod wait;
+
+pub use self::{
+    cluster::{Cluster, Plan},
+    connection::{Connection, encode, text},
+    disk::SmallDisk,
+    fake_server::{FakeServer, Reply},
+    node::{Exit, Info, Node},
+    ports::free_ports,
+    process::{Output, Running, output, output_with_input, program, quorate, signal},
+    proxy::Network,
+    redis::Redis,
+    wait::{PATIENCE, alone, poll, wait_until},
+};
+pub use rustix::process::Signal;

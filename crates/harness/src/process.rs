@@ -1,0 +1,144 @@
+//! Runs the program under test and collects its output.
+
+use std::{
+    env,
+    io::{BufRead, BufReader, Read, Write},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    sync::{Arc, Mutex},
+    thread,
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::wait::try_poll;
+
+/// The exit code and output of a process.
+#[derive(Debug)]
+pub struct Output {
+    pub code: i32,
+    pub stdout: String,
+    pub stderr: String,
+}
+
+impl From<std::process::Output> for Output {
+    fn from(output: std::process::Output) -> Output {
+        Output {
+            code: output.status.code().unwrap_or(-1),
+            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+        }
+    }
+}
+
+/// Returns the path of the program under test: `$QUORATE` if set, or the build that Cargo made for
+/// the tests of the `quorate` package.
+pub fn program() -> PathBuf {
+    if let Some(path) = env::var_os("QUORATE").or_else(|| env::var_os("CARGO_BIN_EXE_quorate")) {
+        return path.into();
+    }
+    // Older versions of Cargo set the variable only at compile time. Tests are in PROFILE/deps.
+    let test = env::current_exe().expect("the path of the test");
+    let profile = test.ancestors().nth(2).expect("a target directory");
+    profile.join("quorate")
+}
+
+/// Returns a command for the program, without inherited Quorate settings.
+pub fn quorate() -> Command {
+    without_settings(&program())
+}
+
+pub(crate) fn without_settings(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in env::vars_os() {
+        let name = name.to_string_lossy().into_owned();
+        if name.starts_with("QUORATE_") || name == "REDISCLI_AUTH" {
+            command.env_remove(name);
+        }
+    }
+    command.stdin(Stdio::null());
+    command
+}
+
+/// Runs a command to completion.
+pub fn output(command: &mut Command) -> Output {
+    command.output().expect("the binary runs").into()
+}
+
+/// Runs a command with `input` on its standard input.
+pub fn output_with_input(command: &mut Command, input: &str) -> Output {
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the binary runs");
+    let mut stdin = child.stdin.take().expect("a pipe");
+    let input = input.to_owned();
+    let writer = thread::spawn(move || stdin.write_all(input.as_bytes()));
+    let output = child.wait_with_output().expect("it ends");
+    // It may have ended without reading everything.
+    let _ = writer.join().expect("the writer does not panic");
+    output.into()
+}
+
+/// Sends a signal to a process that the test has started.
+pub fn signal(process: u32, signal: Signal) {
+    let id = i32::try_from(process).ok().and_then(Pid::from_raw);
+    kill_process(id.expect("a process id"), signal).expect("the process exists");
+}
+
+/// A child process that is killed at the end of its test.
+pub struct Running {
+    pub child: Child,
+    lines: Arc<Mutex<Vec<String>>>,
+}
+
+impl Running {
+    /// Starts a command and collects its standard output and standard error.
+    pub fn start(command: &mut Command) -> Self {
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().expect("the binary runs");
+        let lines = Arc::new(Mutex::new(Vec::new()));
+        let output = child.stdout.take().expect("a pipe");
+        let errors = child.stderr.take().expect("a pipe");
+        collect(output, Arc::clone(&lines));
+        collect(errors, Arc::clone(&lines));
+        Self { child, lines }
+    }
+
+    /// The lines written so far.
+    pub fn lines(&self) -> Vec<String> {
+        self.lines.lock().expect("not poisoned").clone()
+    }
+
+    /// Waits for a line containing `text`. A thread reads the lines, so one may arrive after the
+    /// process exits.
+    pub fn wait_for(&mut self, text: &str) -> String {
+        let line = || self.lines().into_iter().find(|line| line.contains(text));
+        try_poll(line).unwrap_or_else(|| panic!("no {text:?} in {:#?}", self.lines()))
+    }
+
+    /// Waits for the process to exit, and returns its code.
+    pub fn wait(&mut self) -> i32 {
+        let ended = try_poll(|| self.child.try_wait().expect("a child of ours"));
+        let Some(status) = ended else {
+            panic!("the process did not exit: {:#?}", self.lines());
+        };
+        status.code().unwrap_or(-1)
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+fn collect(source: impl Read + Send + 'static, lines: Arc<Mutex<Vec<String>>>) {
+    thread::spawn(move || {
+        for line in BufReader::new(source).lines().map_while(Result::ok) {
+            lines.lock().expect("not poisoned").push(line);
+        }
+    });
+}
