@@ -4,6 +4,9 @@
 //! operation and cache miss for each value. A changed entry is therefore stored beside the page as
 //! a *patch*. Once the page is no longer shared, its next change or [`Pages::settle`] merges the
 //! patches. Only a page with many changes is copied.
+//!
+//! Merging moves the data back into the memory that it had before. The memory that was added during
+//! a snapshot then becomes free as a whole, and the allocator can return it to the system.
 
 use std::array;
 use std::iter;
@@ -37,6 +40,8 @@ struct Page {
     entries: Arc<[Entry; PAGE_ENTRIES]>,
     /// A list, newest first. Invariant: no two of the same slot, at most [`PATCHES_MAX`].
     patches: Option<Box<Patch>>,
+    /// The outdated page that `entries` was copied from. The entries return there once it is unshared.
+    original: Option<Arc<[Entry; PAGE_ENTRIES]>>,
 }
 
 /// An entry that overrides one slot of a page.
@@ -89,7 +94,8 @@ impl Pages {
     pub(super) fn into_values(self, mut take: impl FnMut(Value)) {
         let mut take = |entry: &mut Entry| take(std::mem::replace(&mut entry.value, Value::EMPTY));
         for mut page in self.pages {
-            if let Some(entries) = Arc::get_mut(&mut page.entries) {
+            let copies = iter::once(&mut page.entries).chain(&mut page.original);
+            for entries in copies.filter_map(Arc::get_mut) {
                 entries.iter_mut().for_each(&mut take);
             }
             while let Some(mut patch) = page.patches.take() {
@@ -109,7 +115,8 @@ impl Pages {
     /// Returns the replaced large values, which the caller frees gradually.
     pub(super) fn settle(&mut self) -> Vec<Garbage> {
         for page in &mut self.pages {
-            if page.patches.is_some() && Arc::strong_count(&page.entries) == 1 {
+            let is_unsettled = page.patches.is_some() || page.original.is_some();
+            if is_unsettled && Arc::strong_count(&page.entries) == 1 {
                 page.settle(&mut self.garbage);
             }
         }
@@ -133,7 +140,8 @@ impl Pages {
     pub(super) fn allocated_bytes(&self) -> usize {
         let entries_bytes = PAGE_ENTRIES * size_of::<Entry>() + size_of::<[usize; 2]>();
         let patches: usize = self.pages.iter().map(|page| page.patches().count()).sum();
-        self.pages.len() * entries_bytes
+        let originals = self.pages.iter().filter(|page| page.original.is_some());
+        (self.pages.len() + originals.count()) * entries_bytes
             + self.pages.capacity() * size_of::<Page>()
             + patches * size_of::<Patch>()
     }
@@ -156,6 +164,7 @@ impl Page {
         Page {
             entries: Arc::new(entries),
             patches: None,
+            original: None,
         }
     }
 
@@ -199,14 +208,20 @@ impl Page {
 
     /// Merges all patches and returns the entries, copying the page if it is shared.
     fn settle(&mut self, garbage: &mut Vec<Garbage>) -> &mut [Entry; PAGE_ENTRIES] {
+        if self.original.is_none() && Arc::strong_count(&self.entries) > 1 {
+            self.original = Some(Arc::clone(&self.entries));
+        }
+        if let Some(mut original) = self.original.take_if(|page| Arc::strong_count(page) == 1) {
+            let copies = Arc::make_mut(&mut self.entries);
+            for (old, copy) in Arc::make_mut(&mut original).iter_mut().zip(copies) {
+                merge(old, std::mem::replace(copy, Entry::EMPTY), garbage);
+            }
+            self.entries = original;
+        }
         let entries = Arc::make_mut(&mut self.entries);
         while let Some(patch) = self.patches.take() {
-            let old = std::mem::replace(&mut entries[patch.slot], patch.entry);
+            merge(&mut entries[patch.slot], patch.entry, garbage);
             self.patches = patch.next;
-            let old = old.value.into_garbage();
-            if !old.is_empty() {
-                garbage.push(old);
-            }
         }
         entries
     }
@@ -221,6 +236,17 @@ impl Page {
             Some(entries) => std::mem::replace(&mut entries[slot], Entry::EMPTY),
             None => self.entries[slot].clone(),
         }
+    }
+}
+
+/// Replaces an outdated entry, and reuses the memory of its value if possible.
+fn merge(old: &mut Entry, mut new: Entry, garbage: &mut Vec<Garbage>) {
+    if let (Value::String(old), Value::String(new)) = (&mut old.value, &mut new.value) {
+        new.take_memory_of(old);
+    }
+    let replaced = std::mem::replace(old, new).value.into_garbage();
+    if !replaced.is_empty() {
+        garbage.push(replaced);
     }
 }
 

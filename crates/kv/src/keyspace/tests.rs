@@ -384,6 +384,38 @@ fn a_page_that_changes_in_many_places_is_copied() {
 }
 
 #[test]
+fn entries_and_values_return_to_their_memory_after_a_frozen_view() {
+    let key = |number: usize| format!("a key whose value is on the heap:{number:03}").into_bytes();
+    let addresses = |keyspace: &Keyspace| -> Vec<(*const Entry, *const u8)> {
+        let of = |entry: &Entry| match &entry.value {
+            crate::types::Value::String(text) => {
+                (&raw const *entry, text.with_bytes(<[u8]>::as_ptr))
+            }
+            other => panic!("{other:?} is no string"),
+        };
+        keyspace.entries().map(of).collect()
+    };
+    // Few changes make patches. Many changes copy the pages.
+    for step in [10, 1] {
+        let mut keyspace = keyspace();
+        (0..200).for_each(|number| put(&mut keyspace, &key(number), 1));
+        let before = addresses(&keyspace);
+        let frozen = keyspace.freeze();
+        for number in (0..200).step_by(step) {
+            let place = keyspace.find(&key(number)).expect("it was put");
+            keyspace.entry_mut(place).value = StringValue::from_bytes(&key(number + 1)).into();
+        }
+        let sum = keyspace.sum();
+        assert_ne!(addresses(&keyspace), before);
+        drop(frozen);
+        assert_eq!(keyspace.settle_patches(Position::FIRST, drop), None);
+        assert_eq!(addresses(&keyspace), before);
+        assert_eq!(keyspace.sum(), sum);
+        keyspace.check();
+    }
+}
+
+#[test]
 fn a_built_keyspace_is_as_one_that_was_filled() {
     for key_count in [0, 1, 767, 768, 769, 5_000] {
         let mut filled = keyspace();

@@ -141,6 +141,19 @@ impl StringValue {
         }
     }
 
+    /// Moves a short string into the allocation of `outdated`, if it fits exactly and neither is shared.
+    pub(crate) fn take_memory_of(&mut self, outdated: &mut StringValue) {
+        /// Copying a longer string would delay clients.
+        const MOVED_BYTES_MAX: usize = 4096;
+        if let Repr::Shared(bytes) = &self.0
+            && bytes.len() <= MOVED_BYTES_MAX
+            && Arc::strong_count(bytes) == 1
+            && outdated.overwrite(bytes)
+        {
+            std::mem::swap(self, outdated);
+        }
+    }
+
     /// The length of the text in bytes.
     pub(crate) fn length(&self) -> usize {
         match &self.0 {
