@@ -1,4 +1,9 @@
-//! The disk thread. It does all I/O on the log, so the reactor never waits for a disk.
+//! All I/O on the log.
+//!
+//! # Two threads, one writer
+//! The reactor puts requests into an inbox. The thread that holds the [`Writer`] serves them, in
+//! order. That is the disk thread, unless the reactor makes an *inline write*: it then appends and
+//! syncs by itself, which saves two wake-ups.
 //!
 //! # Group commit
 //! The reactor keeps submitting writes during a sync. The thread then handles them together, with
@@ -34,32 +39,34 @@ mod guarded;
 mod spare;
 #[cfg(test)]
 mod tests;
+mod writer;
 
-use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mio::Waker;
 use raft::{Entry, GroupId, ReadEntries, ReadRequestId, WriteId};
 use replica::{Write, storage};
 use thiserror::Error;
-use tracing::{error, info, warn};
-use wal::format::record_bytes;
-use wal::{Record, RecordKind, Space, Wal, WalError};
+use tracing::{error, info};
+use wal::{Wal, WalError};
 
 pub(crate) use crate::disk::guarded::GuardedVfs;
-use crate::disk::spare::{SpareTime, Step};
+use crate::disk::writer::{Next, Writer};
 use crate::metrics::DiskMetrics;
 
 /// The interval between space checks while the disk is low.
 const SPACE_POLL: Duration = Duration::from_millis(250);
 
-/// Syncs slower than this are logged.
-const SLOW_SYNC: Duration = Duration::from_secs(1);
+/// The slowest average sync that allows inline writes. Beside a slower one, two wake-ups do not matter.
+const INLINE_SYNC_US_MAX: u64 = 1_000;
+
+/// The largest inline write. For more bytes, it pays to prepare the next batch during the sync.
+const INLINE_BYTES_MAX: usize = 16 << 10;
 
 /// A report from the disk thread.
 #[derive(Debug)]
@@ -130,9 +137,15 @@ pub(crate) struct Log {
 #[derive(Debug)]
 pub(crate) struct Disk {
     shared: Arc<Shared>,
+    writer: Arc<Mutex<Writer>>,
     vfs: GuardedVfs,
     thread: Option<JoinHandle<()>>,
 }
+
+/// Submitted writes for which the disk thread was not woken.
+#[derive(Debug)]
+#[must_use = "the writes wait until this runs"]
+pub(crate) struct InlineWrite(Arc<Mutex<Writer>>);
 
 #[derive(Debug)]
 struct Shared {
@@ -148,6 +161,8 @@ struct Shared {
     log_bytes: AtomicU64,
     /// The number of log syncs.
     syncs: Arc<AtomicU64>,
+    /// The moving average of a sync's duration.
+    sync_us: AtomicU64,
     waker: Arc<Waker>,
 }
 
@@ -156,46 +171,13 @@ struct Inbox {
     writes: Vec<Write>,
     reads: Vec<ReadEntries>,
     is_thread_asleep: bool,
+    /// An inline write has left work for the disk thread.
+    has_follow_up: bool,
     is_closed: bool,
 }
 
-struct DiskThread {
-    shared: Arc<Shared>,
-    wal: Wal,
-    dir: PathBuf,
-    /// The segment that was written to last.
-    segment: u64,
-    group: GroupId,
-    on_failure: OnFailure,
-    metrics: DiskMetrics,
-    /// Writes that are not yet on disk. They outlast a turn only while the disk is full.
-    writes: VecDeque<Write>,
-    reads: Vec<ReadEntries>,
-    /// A reused buffer.
-    records: Vec<Record>,
-    spare: SpareTime,
-}
-
-/// The thread's next task.
-#[derive(PartialEq, Eq)]
-enum Work {
-    /// Handle new or held requests.
-    Requests,
-    /// Do background work.
-    Spare,
-    /// Exit: all requests are done and no more will come.
-    End,
-}
-
-/// The outcome of an attempt to write.
-enum Progress {
-    Done,
-    /// Some writes are held until there is space.
-    Held,
-}
-
 impl Disk {
-    /// Starts the thread, which owns the log from then on.
+    /// Starts the disk thread.
     pub(crate) fn start(
         log: Log,
         waker: Arc<Waker>,
@@ -210,37 +192,41 @@ impl Disk {
             is_low: AtomicBool::new(false),
             log_bytes: AtomicU64::new(0),
             syncs: Arc::default(),
+            sync_us: AtomicU64::new(0),
             waker,
         });
-        let mut disk_thread = DiskThread {
-            shared: Arc::clone(&shared),
-            wal: log.wal,
-            dir: log.dir,
-            segment: 0,
-            group: log.group,
-            on_failure,
-            metrics,
-            writes: VecDeque::new(),
-            reads: Vec::new(),
-            records: Vec::new(),
-            spare: SpareTime::new(log.scrub_bytes_per_second, Instant::now()),
-        };
-        log.vfs.begin_serving();
-        let (waiter, dir) = (Arc::clone(&shared), disk_thread.dir.clone());
-        disk_thread
-            .wal
-            .wait_for_space_with(move || waiter.wait_for_space(&dir));
-        // Report space first, so the replica accepts no write that would not fit.
-        let is_low = disk_thread.wal.space() == Space::Low;
-        disk_thread.say_space(is_low);
-        let thread = thread::Builder::new()
-            .name("disk".into())
-            .spawn(move || disk_thread.run())?;
+        let vfs = log.vfs.clone();
+        vfs.begin_serving();
+        let writer = Writer::new(log, Arc::clone(&shared), on_failure, metrics);
+        let writer = Arc::new(Mutex::new(writer));
+        let thread = thread::Builder::new().name("disk".into()).spawn({
+            let (shared, writer) = (Arc::clone(&shared), Arc::clone(&writer));
+            move || run(&shared, &writer)
+        })?;
         Ok(Disk {
             shared,
-            vfs: log.vfs,
+            writer,
+            vfs,
             thread: Some(thread),
         })
+    }
+
+    /// Takes `writes` for an inline write if they are small and the disk is fast and idle.
+    pub(crate) fn submit_inline(&mut self, writes: &mut Vec<Write>) -> Option<InlineWrite> {
+        let records = writes.iter().flat_map(|write| &write.records);
+        if writes.is_empty()
+            || records.map(|record| record.body.len()).sum::<usize>() > INLINE_BYTES_MAX
+            || self.shared.sync_us.load(Ordering::Relaxed) > INLINE_SYNC_US_MAX
+            || self.shared.is_low.load(Ordering::Relaxed)
+        {
+            return None;
+        }
+        let mut inbox = lock(&self.shared.inbox);
+        if !inbox.is_thread_asleep || inbox.needs_thread() {
+            return None;
+        }
+        inbox.writes.append(writes);
+        Some(InlineWrite(Arc::clone(&self.writer)))
     }
 
     /// Submits writes, in order, and read requests. Both vectors are emptied and keep their
@@ -314,8 +300,49 @@ impl Drop for Disk {
     }
 }
 
+impl InlineWrite {
+    /// Appends and syncs on this thread. The result arrives as a [`Completion`].
+    pub(crate) fn run(self) {
+        lock(&self.0).write_inline();
+    }
+}
+
+/// The body of the disk thread.
+fn run(shared: &Shared, writer: &Mutex<Writer>) {
+    let mut has_slept = false;
+    loop {
+        let next = lock(writer).step(has_slept);
+        has_slept = match next {
+            Next::Step => false,
+            Next::Sleep(timeout) => {
+                shared.sleep(timeout);
+                true
+            }
+            Next::End => return,
+        };
+    }
+}
+
+impl Inbox {
+    fn needs_thread(&self) -> bool {
+        !self.writes.is_empty() || !self.reads.is_empty() || self.has_follow_up || self.is_closed
+    }
+}
+
 impl Shared {
-    /// Tells the reactor and the operator about the disk's space. Returns false if they know already.
+    /// Blocks the disk thread until it is needed, or until the timeout.
+    fn sleep(&self, timeout: Duration) {
+        let mut inbox = lock(&self.inbox);
+        inbox.is_thread_asleep = true;
+        let (mut inbox, _) = self
+            .filled
+            .wait_timeout_while(inbox, timeout, |inbox| !inbox.needs_thread())
+            .unwrap_or_else(PoisonError::into_inner);
+        inbox.is_thread_asleep = false;
+        inbox.has_follow_up = false;
+    }
+
+    /// Tells the reactor and the operator about the disk's space. Returns false if it is unchanged.
     fn set_low(&self, is_low: bool, dir: &Path) -> bool {
         if self.is_low.swap(is_low, Ordering::Relaxed) == is_low {
             return false;
@@ -346,244 +373,6 @@ impl Shared {
             error!(%error, "the reactor cannot be woken");
         }
     }
-}
-
-impl DiskThread {
-    fn run(mut self) {
-        if let Err(failure) = self.serve() {
-            self.fail(failure);
-        }
-    }
-
-    fn serve(&mut self) -> Result<(), DiskError> {
-        loop {
-            match self.take_work() {
-                Work::Requests => {
-                    let progress = self.write_all()?;
-                    self.read_all()?;
-                    // While space is low, remove old segments as soon as possible.
-                    if self.is_low() {
-                        self.spare.must_remove();
-                    }
-                    self.late_steps()?;
-                    let is_low =
-                        matches!(progress, Progress::Held) || self.wal.space() == Space::Low;
-                    if self.wal.is_latched() {
-                        return Err(self.wal_error(WalError::Latched));
-                    }
-                    self.say_space(is_low);
-                }
-                Work::Spare => self.spare_step()?,
-                Work::End => break,
-            }
-        }
-        // Writes still held for lack of space were never acknowledged, so they may be dropped.
-        self.wal.sync().map_err(|source| self.wal_error(source))
-    }
-
-    /// Takes all submitted requests. Sleeps while there is nothing to do.
-    fn take_work(&mut self) -> Work {
-        let mut inbox = lock(&self.shared.inbox);
-        loop {
-            if !inbox.writes.is_empty() || !inbox.reads.is_empty() {
-                self.writes.extend(inbox.writes.drain(..));
-                self.reads.append(&mut inbox.reads);
-                return Work::Requests;
-            }
-            if inbox.is_closed {
-                return Work::End;
-            }
-            let spare_in = self.spare.wait(Instant::now());
-            if spare_in == Some(Duration::ZERO) {
-                return Work::Spare;
-            }
-            inbox.is_thread_asleep = true;
-            let poll_in = self.is_low().then_some(SPACE_POLL);
-            let Some(wake_in) = spare_in.into_iter().chain(poll_in).min() else {
-                let waited = self.shared.filled.wait(inbox);
-                inbox = waited.unwrap_or_else(PoisonError::into_inner);
-                inbox.is_thread_asleep = false;
-                continue;
-            };
-            let waited = self.shared.filled.wait_timeout(inbox, wake_in);
-            let (woken, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
-            inbox = woken;
-            if timeout.timed_out() && self.is_low() {
-                inbox.is_thread_asleep = false;
-                return Work::Requests;
-            }
-            inbox.is_thread_asleep = false;
-        }
-    }
-
-    /// Appends all writes together if they fit. Otherwise appends them one by one until space runs
-    /// out.
-    fn write_all(&mut self) -> Result<Progress, DiskError> {
-        let Some(last) = self.writes.back().map(|write| write.id) else {
-            return Ok(Progress::Done);
-        };
-        let is_sync_wanted = self.writes.iter().any(|write| write.sync);
-        self.records.clear();
-        for write in &self.writes {
-            self.records.extend(write.records.iter().cloned());
-        }
-        match self.wal.append(&self.records) {
-            Ok(()) => {
-                self.writes.clear();
-                self.metrics.observe_batch(&self.records);
-                if has_base(&self.records) {
-                    self.spare.may_remove();
-                }
-                let bytes = self.records.iter().map(|record| record.body.len() as u64);
-                self.spare.written(bytes.map(record_bytes).sum());
-                self.records.clear();
-                self.sync_and_report(is_sync_wanted, last)?;
-                Ok(Progress::Done)
-            }
-            Err(WalError::Full) => self.write_singly(),
-            Err(source) => Err(self.wal_error(source)),
-        }
-    }
-
-    fn write_singly(&mut self) -> Result<Progress, DiskError> {
-        self.records.clear();
-        while let Some(write) = self.writes.front() {
-            match self.wal.append(&write.records) {
-                Ok(()) => {
-                    let (id, sync) = (write.id, write.sync);
-                    if has_base(&write.records) {
-                        self.spare.may_remove();
-                    }
-                    self.writes.pop_front();
-                    self.sync_and_report(sync, id)?;
-                }
-                Err(WalError::Full) => return Ok(Progress::Held),
-                Err(source) => return Err(self.wal_error(source)),
-            }
-        }
-        Ok(Progress::Done)
-    }
-
-    fn sync_and_report(&mut self, is_sync_wanted: bool, last: WriteId) -> Result<(), DiskError> {
-        if is_sync_wanted {
-            let started = Instant::now();
-            self.wal.sync().map_err(|source| self.wal_error(source))?;
-            let took = started.elapsed();
-            self.shared.syncs.fetch_add(1, Ordering::Relaxed);
-            self.metrics.observe_sync(took);
-            if took >= SLOW_SYNC {
-                warn!(
-                    millis = took.as_millis() as u64,
-                    "the disk is slow: one sync took long"
-                );
-            }
-        }
-        let (segment, _) = self.wal.position();
-        if segment != self.segment {
-            self.segment = segment;
-            self.spare.may_remove();
-            self.publish_size();
-        }
-        self.complete(Completion::Persisted(last));
-        Ok(())
-    }
-
-    fn read_all(&mut self) -> Result<(), DiskError> {
-        let mut reads = std::mem::take(&mut self.reads);
-        for read in reads.drain(..) {
-            let (first, last) = (read.first.0, read.last.0);
-            let found = self.wal.read(self.group.0, first, last, read.bytes_max);
-            let records = match found {
-                // A snapshot replaced the entries after they were requested. This is not an error.
-                Err(WalError::NotHeld { .. }) => Vec::new(),
-                found => found.map_err(|source| self.wal_error(source))?,
-            };
-            let entries = records
-                .into_iter()
-                .map(storage::entry)
-                .collect::<Result<_, _>>();
-            let entries = entries.map_err(|source| DiskError::Record {
-                dir: self.dir.clone(),
-                source,
-            })?;
-            self.complete(Completion::EntriesRead(read.request, entries));
-        }
-        self.reads = reads;
-        Ok(())
-    }
-
-    /// Does one step of background work while idle.
-    fn spare_step(&mut self) -> Result<(), DiskError> {
-        let step = self
-            .spare
-            .step(&mut self.wal, &self.metrics, Instant::now());
-        if step.map_err(|source| self.wal_error(source))? == Step::NoSpace {
-            self.say_space(true);
-        }
-        self.publish_size();
-        Ok(())
-    }
-
-    /// Does overdue background work between two turns.
-    fn late_steps(&mut self) -> Result<(), DiskError> {
-        let now = Instant::now();
-        if self.spare.is_late(now) {
-            self.spare
-                .late_steps(&mut self.wal, &self.metrics, now)
-                .map_err(|source| self.wal_error(source))?;
-            self.publish_size();
-        }
-        Ok(())
-    }
-
-    fn publish_size(&self) {
-        let bytes = self.wal.disk_bytes();
-        self.shared.log_bytes.store(bytes, Ordering::Relaxed);
-        self.metrics.observe_size(bytes);
-    }
-
-    /// Reports the disk's space state to the reactor.
-    fn say_space(&mut self, is_low: bool) {
-        if is_low {
-            // A held write blocks all later ones.
-            let room = match self.writes.is_empty() {
-                true => self.wal.room_for_entries(),
-                false => 0,
-            };
-            self.complete(Completion::Room(room));
-        }
-        if self.shared.set_low(is_low, &self.dir) {
-            self.spare.may_remove();
-        }
-    }
-
-    fn is_low(&self) -> bool {
-        self.shared.is_low.load(Ordering::Relaxed)
-    }
-
-    fn complete(&self, completion: Completion) {
-        self.shared.complete(completion);
-    }
-
-    fn wal_error(&self, source: WalError) -> DiskError {
-        DiskError::Wal {
-            dir: self.dir.clone(),
-            source,
-        }
-    }
-
-    fn fail(&self, failure: DiskError) {
-        error!("{failure}; this node stops: nothing more can be promised");
-        match self.on_failure {
-            OnFailure::Exit => std::process::exit(crate::error::EXIT_FAILURE),
-            OnFailure::Report => self.complete(Completion::Failed(failure)),
-        }
-    }
-}
-
-/// Returns true if a record moves the start of the log.
-fn has_base(records: &[Record]) -> bool {
-    records.iter().any(|record| record.kind == RecordKind::Base)
 }
 
 /// Ignores poisoning. A panic ends a production process, and in tests the data stays consistent.

@@ -4,6 +4,8 @@ mod common;
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use common::{Node, bulk, config, http_get, ok, options, options_on, wait_until};
@@ -230,6 +232,47 @@ fn a_failed_sync_ends_the_node_without_an_answer() {
     assert!(matches!(error, ServeError::Disk(_)), "{error}");
     assert_eq!(error.exit_code(), 1);
     assert_eq!(client.try_receive(), None, "nothing was acknowledged");
+}
+
+#[test]
+fn a_node_serves_while_an_inline_sync_hangs() {
+    let (gate, hangs) = (Arc::new(RwLock::new(())), Arc::new(AtomicBool::new(false)));
+    let disk = MemVfs::new(1).with_sync_hook({
+        let (gate, hangs) = (Arc::clone(&gate), Arc::clone(&hangs));
+        // The reactor's thread is the only one without a name.
+        move || {
+            if std::thread::current().name().is_none() && gate.try_read().is_err() {
+                hangs.store(true, Ordering::SeqCst);
+                drop(gate.read());
+            }
+        }
+    });
+    let config = config("/data".as_ref(), &[("request-timeout", "1100ms")]);
+    let node = Node::start(&config, options_on(&disk));
+    let mut client = node.client();
+    client.call_until(&["SET", "k", "0"], |reply| *reply == ok());
+
+    let closed_gate = gate.write().expect("not poisoned");
+    let mut acknowledged = 0;
+    // The disk thread does the writes until it has prepared the segments.
+    wait_until("an inline sync hangs", || {
+        match client.call(&["INCR", "k"]) {
+            Value::Integer(count) => acknowledged = count,
+            reply => assert!(
+                reply
+                    .as_error()
+                    .is_some_and(|text| text.starts_with(b"UNCERTAIN")),
+                "{reply:?}"
+            ),
+        }
+        hangs.load(Ordering::SeqCst)
+    });
+    let mut other = node.client();
+    assert_eq!(other.call(&["GET", "k"]), bulk(&acknowledged.to_string()));
+
+    other.send(&["INCR", "k"]);
+    drop(closed_gate);
+    assert_eq!(other.receive(), Value::Integer(acknowledged + 2));
 }
 
 #[test]

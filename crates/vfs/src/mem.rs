@@ -41,6 +41,7 @@ pub enum Crash {
 #[derive(Clone)]
 pub struct MemVfs {
     disk: Arc<Mutex<Disk>>,
+    before_sync: Option<Arc<dyn Fn() + Send + Sync>>,
 }
 
 impl MemVfs {
@@ -48,7 +49,15 @@ impl MemVfs {
     pub fn new(seed: u64) -> MemVfs {
         MemVfs {
             disk: Arc::new(Mutex::new(Disk::new(seed))),
+            before_sync: None,
         }
+    }
+
+    /// Returns a handle whose files call `hook` before each sync. A hook that blocks makes the sync hang.
+    #[must_use]
+    pub fn with_sync_hook(mut self, hook: impl Fn() + Send + Sync + 'static) -> MemVfs {
+        self.before_sync = Some(Arc::new(hook));
+        self
     }
 
     /// Simulates a crash and restart. It releases locks, invalidates handles and clears planned
@@ -89,6 +98,7 @@ impl MemVfs {
     pub fn copy(&self) -> MemVfs {
         MemVfs {
             disk: Arc::new(Mutex::new(self.disk().copy())),
+            before_sync: None,
         }
     }
 
@@ -279,6 +289,9 @@ impl File for MemFile {
     }
 
     fn sync_data(&mut self) -> io::Result<()> {
+        if let Some(hook) = &self.vfs.before_sync {
+            hook();
+        }
         let mut disk = self.vfs.disk();
         disk.check_power(self.epoch)?;
         disk.sync_data(self.inode, &self.path)

@@ -28,10 +28,10 @@ const SCRUB_LATE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct SpareTime {
     /// Something was written since the log last said that nothing is left to prepare.
-    is_to_prepare: bool,
+    should_prepare: bool,
     /// A base was written, or a segment begun, since the log last said that nothing is left to
     /// remove.
-    is_to_remove: bool,
+    should_remove: bool,
     /// Bytes that must be freed even if the thread is busy. Negative if deletion is ahead.
     owed_bytes: i64,
     scrub: Option<Scrub>,
@@ -62,8 +62,8 @@ impl SpareTime {
             pass_began: now,
         });
         SpareTime {
-            is_to_prepare: true,
-            is_to_remove: true,
+            should_prepare: true,
+            should_remove: true,
             owed_bytes: 0,
             scrub,
         }
@@ -71,30 +71,35 @@ impl SpareTime {
 
     /// Accounts for written bytes.
     pub(super) fn written(&mut self, bytes: u64) {
-        self.is_to_prepare = true;
-        if self.is_to_remove {
+        self.should_prepare = true;
+        if self.should_remove {
             self.owed_bytes += FREED_PER_WRITTEN * bytes.cast_signed();
         }
     }
 
     /// Something may have become removable.
     pub(super) fn may_remove(&mut self) {
-        self.is_to_remove = true;
+        self.should_remove = true;
     }
 
     /// Makes deletion urgent, because the disk is full.
     pub(super) fn must_remove(&mut self) {
-        self.is_to_remove = true;
+        self.should_remove = true;
         self.owed_bytes = self.owed_bytes.max(1);
     }
 
     /// Returns the time until the next step is due, or `None` if there is no work.
     pub(super) fn wait(&self, now: Instant) -> Option<Duration> {
-        if self.is_to_prepare || self.is_to_remove {
+        if self.should_prepare || self.should_remove {
             return Some(Duration::ZERO);
         }
         let scrub = self.scrub.as_ref()?;
         Some(scrub.due.saturating_duration_since(now))
+    }
+
+    /// Returns true if a segment must be prepared or removed.
+    pub(super) fn has_file_work(&self, wal: &Wal) -> bool {
+        self.should_remove || wal.needs_preparation()
     }
 
     /// Returns true if some work is overdue.
@@ -103,7 +108,7 @@ impl SpareTime {
     }
 
     fn is_removal_late(&self) -> bool {
-        self.is_to_remove && self.owed_bytes > 0
+        self.should_remove && self.owed_bytes > 0
     }
 
     fn is_scrub_late(&self, now: Instant) -> bool {
@@ -119,10 +124,10 @@ impl SpareTime {
         now: Instant,
     ) -> Result<Step, WalError> {
         // Removing a segment takes many steps, and must not keep the next one from being prepared.
-        if self.is_to_prepare && !self.is_late(now) {
+        if self.should_prepare && !self.is_late(now) {
             return self.prepare(wal);
         }
-        if self.is_to_remove && !self.is_scrub_late(now) {
+        if self.should_remove && !self.is_scrub_late(now) {
             self.remove(wal)?;
         } else {
             self.scrub(wal, metrics, now)?;
@@ -160,9 +165,9 @@ impl SpareTime {
 
     fn remove(&mut self, wal: &mut Wal) -> Result<(), WalError> {
         let before = wal.disk_bytes();
-        self.is_to_remove = wal.remove_obsolete()?;
-        self.is_to_prepare |= self.is_to_remove;
-        match self.is_to_remove {
+        self.should_remove = wal.remove_obsolete()?;
+        self.should_prepare |= self.should_remove;
+        match self.should_remove {
             true => self.owed_bytes -= (before - wal.disk_bytes()).cast_signed(),
             false => self.owed_bytes = 0,
         }
@@ -173,16 +178,16 @@ impl SpareTime {
         match wal.prepare_next()? {
             Preparation::More => Ok(Step::Done),
             Preparation::Done => {
-                self.is_to_prepare = false;
+                self.should_prepare = false;
                 Ok(Step::Done)
             }
             // Free space first, then try again.
-            Preparation::NoSpace if self.is_to_remove => {
+            Preparation::NoSpace if self.should_remove => {
                 self.must_remove();
                 Ok(Step::Done)
             }
             Preparation::NoSpace => {
-                self.is_to_prepare = false;
+                self.should_prepare = false;
                 Ok(Step::NoSpace)
             }
         }

@@ -3,7 +3,7 @@ use std::path::Path;
 use bytes::Bytes;
 use mio::{Poll, Token};
 use vfs::MemVfs;
-use wal::{Identity, Options};
+use wal::{Identity, Options, Record};
 
 use super::*;
 

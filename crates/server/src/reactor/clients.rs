@@ -196,12 +196,12 @@ impl Clients {
                 connection.judge_output(waiting, sent, is_subscriber, limits, now)
             }
         };
-        let is_to_watch = connection.soft_since_us.is_some() && !connection.is_watched;
-        connection.is_watched |= is_to_watch;
+        let needs_watching = connection.soft_since_us.is_some() && !connection.is_watched;
+        connection.is_watched |= needs_watching;
         self.sent_bytes += sent;
         if fate == Fate::Ends {
             self.end(registry, replica, id.slot());
-        } else if is_to_watch {
+        } else if needs_watching {
             self.watched.push(id.slot());
         }
     }
@@ -219,9 +219,9 @@ impl Clients {
         };
         connection.is_read_closed = false;
         connection.close_by_us = Some(now.mono_us + CLOSE_TIMEOUT_US);
-        let is_to_watch = !connection.is_watched;
+        let needs_watching = !connection.is_watched;
         connection.is_watched = true;
-        if is_to_watch {
+        if needs_watching {
             self.watched.push(id.slot());
         }
         self.write(registry, replica, now, id);
@@ -234,16 +234,16 @@ impl Clients {
             let Some(Some(connection)) = self.connections.get_mut(slot) else {
                 return false;
             };
-            let is_owed_nothing =
-                connection.is_read_closed && replica.client_is_idle(connection.id);
-            if is_owed_nothing || connection.is_overdue(self.limits, now) {
+            let is_finished = connection.is_read_closed && replica.client_is_idle(connection.id);
+            if is_finished || connection.is_overdue(self.limits, now) {
                 debug!(client = ?connection.id, "a connection is over, or has run out of time");
                 self.end(registry, replica, slot);
                 return false;
             }
-            let is_to_keep = connection.close_by_us.is_some() || connection.soft_since_us.is_some();
-            connection.is_watched = is_to_keep;
-            is_to_keep
+            let has_deadline =
+                connection.close_by_us.is_some() || connection.soft_since_us.is_some();
+            connection.is_watched = has_deadline;
+            has_deadline
         });
         self.watched.append(&mut watched);
     }

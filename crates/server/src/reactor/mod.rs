@@ -1,4 +1,4 @@
-//! The reactor: one thread that owns the replica and all sockets.
+//! The reactor: the event loop that owns the replica and all sockets.
 //!
 //! Each turn has these steps:
 //!
@@ -6,13 +6,17 @@
 //! 2. Pass disk completions and ticks to the replica.
 //! 3. Collect its output with [`Replica::drain`].
 //! 4. Dispatch the output, slowest destination first: disk, peers, clients.
+//! 5. If the disk thread was not woken for the turn's writes, append and sync them.
 //!
-//! Commands need no locks, because no other thread touches the replica. However many commands a
-//! turn has, it makes one poll, one read and one write per active connection, and at most one
-//! wake-up of the disk thread.
+//! Commands need no locks, because only one thread at a time runs the reactor. However many
+//! commands a turn has, it makes one poll, one read and one write per active connection, and at
+//! most one wake-up of the disk thread.
 
 mod clients;
+mod commit_notices;
+mod inline;
 mod snapshots;
+mod standby;
 
 use std::io;
 use std::sync::Arc;
@@ -26,10 +30,12 @@ use rustix::io::Errno;
 use tracing::{error, info, warn};
 
 pub(crate) use self::clients::Clients;
-use self::snapshots::Desk;
+use self::commit_notices::CommitNotices;
+use self::inline::InlinePolicy;
+use self::snapshots::SnapshotState;
 use crate::clock::Clock;
 use crate::descriptors;
-use crate::disk::{Completion, Disk, OnFailure};
+use crate::disk::{Completion, Disk, InlineWrite, OnFailure};
 use crate::error::{EXIT_FAILURE, ServeError};
 use crate::host;
 use crate::listener::{Listener, Origin};
@@ -122,7 +128,11 @@ pub(crate) struct Reactor {
     output: Output,
     scratch: Vec<u8>,
     completions: Vec<Completion>,
-    desk: Desk,
+    snapshot_state: SnapshotState,
+    commit_notices: CommitNotices,
+    inline_policy: InlinePolicy,
+    /// The write that follows this turn.
+    inline_write: Option<InlineWrite>,
     next_tick_us: u64,
     next_publish_us: u64,
     next_host_us: u64,
@@ -157,7 +167,10 @@ impl Reactor {
             output: Output::default(),
             scratch: vec![0; SCRATCH_BYTES],
             completions: Vec::new(),
-            desk: Desk::default(),
+            snapshot_state: SnapshotState::default(),
+            commit_notices: CommitNotices::default(),
+            inline_policy: InlinePolicy::default(),
+            inline_write: None,
             next_tick_us: 0,
             next_publish_us: 0,
             next_host_us: 0,
@@ -175,13 +188,8 @@ impl Reactor {
 
     /// Runs turns until the node stops or fails.
     pub(crate) fn run(mut self) -> Result<(), ServeError> {
-        let mut events = Events::with_capacity(EVENTS_MAX);
-        loop {
-            self.sleep(&mut events)?;
-            if self.turn(&events)? == Turn::Stop {
-                return self.finish();
-            }
-        }
+        standby::run(&mut self)?;
+        self.finish()
     }
 
     /// Waits for the next event, or the next tick, unless there is work left over.
@@ -199,6 +207,7 @@ impl Reactor {
             || listeners().any(|listener| listener.is_due(now_us));
         let until = listeners()
             .filter_map(Listener::resume_at_us)
+            .chain(self.commit_notices.deadlines_us())
             .fold(self.next_tick_us, u64::min);
         let timeout = match is_busy || !parts.disk.before_sleep() {
             true => Duration::ZERO,
@@ -306,7 +315,10 @@ impl Reactor {
                 PeerEvent::Disconnected(node, reason) => {
                     replica.peer_disconnected(now, node, reason);
                 }
-                PeerEvent::Message(node, message) => replica.peer_message(now, node, message),
+                PeerEvent::Message(node, message) => {
+                    self.commit_notices.received(now.mono_us, node, &message);
+                    replica.peer_message(now, node, message);
+                }
                 PeerEvent::Snapshot(node, connection) => {
                     let applied = LogIndex(replica.metrics().applied_index);
                     parts.snapshots.receive(node, connection, applied);
@@ -402,10 +414,20 @@ impl Reactor {
         if let Some(membership) = &membership {
             peers.set_membership(membership);
         }
-        disk.submit(&mut output.writes, &mut output.entry_reads);
-        for (to, message) in output.messages.drain(..) {
-            peers.send(to, &message, now.mono_us);
+        if self
+            .inline_policy
+            .allows(now.mono_us, replica.read_rounds(), &output.messages)
+            && self.stop_by_us.is_none()
+            && !(replica.has_work() || clients.has_work() || peers.has_work())
+            && let Some(write) = disk.submit_inline(&mut output.writes)
+        {
+            self.inline_policy.write_began();
+            self.inline_write = Some(write);
         }
+        disk.submit(&mut output.writes, &mut output.entry_reads);
+        let send = |to, message: &_| peers.send(to, message, now.mono_us);
+        self.commit_notices
+            .send(now.mono_us, output.messages.drain(..), send);
         peers.flush(now.mono_us);
         if membership.is_some_and(|membership| membership.is_removed) {
             let node = replica.config().node.0;

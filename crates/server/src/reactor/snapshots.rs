@@ -14,7 +14,7 @@ const RECLAIM_IDLE_INTERVAL_US: u64 = 10_000_000;
 
 /// The reactor's snapshot state.
 #[derive(Debug, Default)]
-pub(super) struct Desk {
+pub(super) struct SnapshotState {
     /// A reused buffer.
     completions: Vec<Completion>,
     /// Followers that wait for the snapshot being written.
@@ -28,12 +28,12 @@ pub(super) struct Desk {
 impl Reactor {
     /// Passes the threads' completions to the replica.
     pub(super) fn complete_snapshots(&mut self, now: Now) {
-        let mut completions = std::mem::take(&mut self.desk.completions);
+        let mut completions = std::mem::take(&mut self.snapshot_state.completions);
         self.parts.snapshots.completions(&mut completions);
         for completion in completions.drain(..) {
             self.complete_snapshot(now, completion);
         }
-        self.desk.completions = completions;
+        self.snapshot_state.completions = completions;
     }
 
     fn complete_snapshot(&mut self, now: Now, completion: Completion) {
@@ -43,13 +43,13 @@ impl Reactor {
         match completion {
             Completion::Written { meta, found, .. } => {
                 replica.snapshot_written(now, *meta, found.bytes);
-                for send in std::mem::take(&mut self.desk.waiting) {
+                for send in std::mem::take(&mut self.snapshot_state.waiting) {
                     self.send_snapshot(now, send);
                 }
             }
             Completion::WriteFailed { reason } => {
                 replica.snapshot_failed(now, &reason);
-                for send in self.desk.waiting.drain(..) {
+                for send in self.snapshot_state.waiting.drain(..) {
                     replica.snapshot_sent(now, send.to, EntryId::ZERO, false);
                 }
             }
@@ -99,7 +99,7 @@ impl Reactor {
     /// Handles a change in disk space. On a low disk, a snapshot allows the log to be compacted.
     pub(super) fn disk_space(&mut self, now: Now, is_low: bool) {
         self.parts.replica.disk_space(now, is_low);
-        self.desk.is_disk_low = is_low;
+        self.snapshot_state.is_disk_low = is_low;
         self.judge_urgency();
         if is_low {
             self.parts.replica.request_snapshot(now);
@@ -108,17 +108,17 @@ impl Reactor {
 
     /// Asks for another snapshot on a full disk: after deletions it may fit.
     pub(super) fn reclaim_space(&mut self, now: Now, applied_index: u64) {
-        let (desk, replica) = (&mut self.desk, &mut self.parts.replica);
-        let interval_us = match applied_index == desk.reclaimed_index {
+        let (snapshot_state, replica) = (&mut self.snapshot_state, &mut self.parts.replica);
+        let interval_us = match applied_index == snapshot_state.reclaimed_index {
             true => RECLAIM_IDLE_INTERVAL_US,
             false => RECLAIM_INTERVAL_US,
         };
-        if desk.is_disk_low
-            && now.mono_us >= desk.reclaimed_us + interval_us
+        if snapshot_state.is_disk_low
+            && now.mono_us >= snapshot_state.reclaimed_us + interval_us
             && !replica.is_taking_snapshot()
         {
-            desk.reclaimed_index = applied_index;
-            desk.reclaimed_us = now.mono_us;
+            snapshot_state.reclaimed_index = applied_index;
+            snapshot_state.reclaimed_us = now.mono_us;
             replica.request_snapshot(now);
         }
     }
@@ -128,7 +128,7 @@ impl Reactor {
         let Parts {
             snapshots, disk, ..
         } = &mut self.parts;
-        snapshots.judge_urgency(self.desk.is_disk_low, disk.log_bytes());
+        snapshots.judge_urgency(self.snapshot_state.is_disk_low, disk.log_bytes());
     }
 
     fn send_snapshot(&mut self, now: Now, send: SendSnapshot) {
@@ -154,8 +154,10 @@ impl Reactor {
     }
 
     fn wait_for_snapshot(&mut self, now: Now, to: NodeId, least: LogIndex) {
-        self.desk.waiting.retain(|waiting| waiting.to != to);
-        self.desk.waiting.push(SendSnapshot { to, least });
+        self.snapshot_state
+            .waiting
+            .retain(|waiting| waiting.to != to);
+        self.snapshot_state.waiting.push(SendSnapshot { to, least });
         self.parts.replica.request_snapshot(now);
     }
 }

@@ -1,0 +1,180 @@
+//! Lets commit notices travel with the next append.
+//!
+//! A leader announces a new commit index with an empty append, which each follower answers. These
+//! *notices* double the messages of a write. While writes follow each other closely, a notice waits
+//! for the next message to its follower, or for [`DELAY_US`]. Raft sees only a network delay.
+//!
+//! A notice never waits if it starts a read round, or if its follower forwards writes.
+
+use std::collections::BTreeMap;
+
+use raft::{Message, NodeId, Round};
+use replica::PeerMessage;
+
+/// The time after which a notice leaves alone.
+const DELAY_US: u64 = 1_000;
+
+/// Appends follow each other closely if they are at most this far apart.
+const CLOSE_US: u64 = 2_000;
+
+/// The time for which a follower gets its notices at once after it has forwarded a batch.
+const FORWARDER_US: u64 = 1_000_000;
+
+#[derive(Debug, Default)]
+pub(super) struct CommitNotices {
+    followers: BTreeMap<NodeId, Follower>,
+}
+
+#[derive(Debug, Default)]
+struct Follower {
+    /// The waiting notice and its deadline.
+    held: Option<(PeerMessage, u64)>,
+    /// The read round of the last append.
+    round: Round,
+    appended_us: Option<u64>,
+    /// True if the last two appends with entries were close.
+    expects_append: bool,
+    forwards_until_us: u64,
+}
+
+impl CommitNotices {
+    /// Notes a message from a peer.
+    pub(super) fn received(&mut self, now_us: u64, from: NodeId, message: &PeerMessage) {
+        if matches!(message, PeerMessage::Forward(_)) {
+            self.followers.entry(from).or_default().forwards_until_us = now_us + FORWARDER_US;
+        }
+    }
+
+    /// Sends a turn's messages and the notices that are due. Each peer's messages keep their order.
+    pub(super) fn send(
+        &mut self,
+        now_us: u64,
+        messages: impl IntoIterator<Item = (NodeId, PeerMessage)>,
+        mut send: impl FnMut(NodeId, &PeerMessage),
+    ) {
+        for (to, message) in messages {
+            let follower = self.followers.entry(to).or_default();
+            let may_wait = follower.may_wait(now_us, &message);
+            match follower.held.take() {
+                None if may_wait => follower.held = Some((message, now_us + DELAY_US)),
+                None => send(to, &message),
+                Some((notice, _)) => {
+                    send(to, &notice);
+                    send(to, &message);
+                }
+            }
+        }
+        for (&to, follower) in &mut self.followers {
+            if let Some((notice, _)) = follower.held.take_if(|(_, due_us)| *due_us <= now_us) {
+                send(to, &notice);
+            }
+        }
+    }
+
+    /// Returns the deadlines of the waiting notices.
+    pub(super) fn deadlines_us(&self) -> impl Iterator<Item = u64> {
+        let followers = self.followers.values();
+        followers.filter_map(|follower| Some(follower.held.as_ref()?.1))
+    }
+}
+
+impl Follower {
+    fn may_wait(&mut self, now_us: u64, message: &PeerMessage) -> bool {
+        let PeerMessage::Raft(Message::AppendEntries(append)) = message else {
+            return false;
+        };
+        let starts_round = std::mem::replace(&mut self.round, append.round) != append.round;
+        if !append.entries.is_empty() {
+            let previous_us = self.appended_us.replace(now_us);
+            self.expects_append = previous_us.is_some_and(|us| now_us - us <= CLOSE_US);
+            return false;
+        }
+        self.expects_append && !starts_round && now_us >= self.forwards_until_us
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use raft::{AppendEntries, Entry, EntryId, EntryKind, LogIndex, Session, Term};
+    use replica::Forward;
+
+    use super::*;
+
+    const PEER: NodeId = NodeId(2);
+
+    fn append(entry_count: usize, round: u64) -> PeerMessage {
+        let entry = Entry {
+            id: EntryId::ZERO,
+            time_ms: 0,
+            kind: EntryKind::Noop,
+            payload: Bytes::new(),
+        };
+        PeerMessage::Raft(Message::AppendEntries(AppendEntries {
+            term: Term(1),
+            prev: EntryId::ZERO,
+            commit: LogIndex(0),
+            round: Round(round),
+            session: Session(0),
+            entries: vec![entry; entry_count],
+        }))
+    }
+
+    fn sent(
+        notices: &mut CommitNotices,
+        now_us: u64,
+        messages: &[PeerMessage],
+    ) -> Vec<PeerMessage> {
+        let mut sent = Vec::new();
+        let messages = messages.iter().map(|message| (PEER, message.clone()));
+        notices.send(now_us, messages, |_, message| sent.push(message.clone()));
+        sent
+    }
+
+    fn after_close_appends() -> CommitNotices {
+        let mut notices = CommitNotices::default();
+        let appends = [append(1, 0), append(2, 0)];
+        assert_eq!(sent(&mut notices, 0, &appends), appends);
+        notices
+    }
+
+    #[test]
+    fn a_notice_leaves_before_the_next_message_or_at_its_deadline() {
+        let mut notices = after_close_appends();
+        assert_eq!(sent(&mut notices, 0, &[append(0, 0)]), []);
+        assert_eq!(
+            sent(&mut notices, 0, &[append(1, 0)]),
+            [append(0, 0), append(1, 0)]
+        );
+        assert_eq!(sent(&mut notices, 0, &[append(0, 0)]), []);
+        assert!(notices.deadlines_us().eq([DELAY_US]));
+        assert_eq!(sent(&mut notices, DELAY_US - 1, &[]), []);
+        assert_eq!(sent(&mut notices, DELAY_US, &[]), [append(0, 0)]);
+        assert_eq!(notices.deadlines_us().count(), 0);
+    }
+
+    #[test]
+    fn the_notice_of_a_lone_write_does_not_wait() {
+        let messages = [append(1, 0), append(0, 0)];
+        assert_eq!(
+            sent(&mut after_close_appends(), CLOSE_US + 1, &messages),
+            messages
+        );
+    }
+
+    #[test]
+    fn a_notice_that_a_client_needs_does_not_wait() {
+        assert_eq!(
+            sent(&mut after_close_appends(), 0, &[append(0, 1)]),
+            [append(0, 1)]
+        );
+
+        let mut notices = after_close_appends();
+        let forward = Forward {
+            term: Term(1),
+            batch: Bytes::new(),
+        };
+        notices.received(0, PEER, &PeerMessage::Forward(forward));
+        assert_eq!(sent(&mut notices, 0, &[append(0, 0)]), [append(0, 0)]);
+    }
+}
