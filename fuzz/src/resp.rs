@@ -1,8 +1,8 @@
-//! What is tried on the bytes of clients and servers.
+//! Fuzz checks for the request and reply parsers.
 //!
-//! The first byte of the data chooses how the rest is fed; the rest is the stream. Each body feeds the stream
-//! whole and in pieces, demands the same outcome, and then demands that what was understood survives being
-//! written and read again.
+//! The first byte of the data chooses how the rest is fed; the rest is the stream. Each target
+//! feeds the stream whole and in pieces, and expects the same outcome. The parsed values must also
+//! survive encoding and parsing again.
 
 use resp::{
     Encoder, Limits, Protocol, ProtocolError, RenderMode, ReplyError, ReplyParser, RequestParser,
@@ -12,13 +12,13 @@ use resp::{
 /// The arguments of one request.
 pub type Request = Vec<Vec<u8>>;
 
-/// Everything that a stream of requests holds, and the error that ended it, if one did.
+/// The requests in a stream, and the error that ended it, if any.
 pub type Requests = (Vec<Request>, Option<ProtocolError>);
 
-/// Everything that a stream of replies holds, and the error that ended it, if one did.
+/// The replies in a stream, and the error that ended it, if any.
 pub type Replies = (Vec<Value>, Option<ReplyError>);
 
-/// The body of the target `resp_request`: what any client can send.
+/// The body of the target `resp_request`.
 pub fn resp_request(data: &[u8]) {
     let Some((choice, stream)) = data.split_first() else {
         return;
@@ -66,13 +66,13 @@ pub fn resp_request(data: &[u8]) {
     }
 }
 
-/// The body of the target `resp_reply`: what anything that listens on a port can answer.
+/// The body of the target `resp_reply`.
 pub fn resp_reply(data: &[u8]) {
     let Some((choice, stream)) = data.split_first() else {
         return;
     };
     let whole = read_replies(std::iter::once(stream));
-    // Compared as text, since not-a-number is not equal to itself.
+    // Compared as text, since NaN is not equal to itself.
     let in_pieces = read_replies(pieces(stream, *choice));
     assert_eq!(
         format!("{whole:?}"),

@@ -65,7 +65,7 @@ proptest! {
         registers in vec(any::<u8>(), 0..3_100),
         zeros in 0..64_u8,
     ) {
-        // Zeros in front leave room for the rest, so that some are well-formed.
+        // Leading zeros leave room for the rest, so that some inputs are well-formed.
         let registers = [&[1 << 6 | zeros, 255], registers.as_slice()].concat();
         let mut replica = Replica::new();
         replica.run("PFADD other x");

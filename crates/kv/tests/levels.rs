@@ -1,4 +1,4 @@
-//! At a lower feature level, newer requests in the log are treated as the previous release treats
+//! At a lower feature level, newer requests in the log are treated as the first release treats
 //! them. They change nothing, and later keys get the same versions.
 
 mod support;
@@ -20,7 +20,7 @@ fn apply(level: u32, lines: &[&str]) -> (Vec<String>, u64) {
 
 #[test]
 fn an_unknown_command_is_skipped_and_an_unknown_argument_is_an_error_without_effect() {
-    // The previous release does not know MSETEX and does not count it. It does execute SET, and
+    // The first release does not know MSETEX and does not count it. It does execute SET, and
     // reports a syntax error.
     let lines = ["MSETEX 1 a 1", "SET b 1 IFNE 2", "SET last 1"];
     let (replies, version) = apply(1, &lines);
@@ -39,7 +39,7 @@ fn an_unknown_command_is_skipped_and_an_unknown_argument_is_an_error_without_eff
     assert_ne!(version, of_release_before);
 }
 
-/// The previous release serves SCRIPT FLUSH locally and skips it in the log.
+/// The first release serves SCRIPT FLUSH locally and skips it in the log.
 #[test]
 fn a_command_that_was_not_logged_before_is_not_counted_below_its_level() {
     let (replies, version) = apply(1, &["SCRIPT FLUSH", "SET last 1"]);

@@ -15,7 +15,7 @@ const FORBIDDEN: [&str; 9] = [
     "HashSet",
 ];
 
-/// Functions that differ in their last digit between platforms. `libm` has those that do not.
+/// Functions that differ in their last digit between platforms. `libm` has portable versions.
 const FORBIDDEN_METHODS: [&str; 12] = [
     "sin", "cos", "tan", "asin", "acos", "atan2", "exp", "ln", "log2", "log10", "powf", "powi",
 ];

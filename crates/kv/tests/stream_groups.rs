@@ -42,7 +42,7 @@ fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// A stream with one group. An id is a time alone.
+/// A stream with one group. Ids have no sequence part.
 #[derive(Default)]
 struct Model {
     last_id: u64,

@@ -1,6 +1,6 @@
 //! The claims of the Raft paper's section 5, one test each, in its order and named after it.
 //!
-//! Most look at a single server from outside: what it answers, what it writes, what it becomes.
+//! Most look at a single server from outside: its responses, its writes and its role.
 
 #[allow(dead_code, reason = "each test program uses a part of it")]
 mod common;
@@ -16,7 +16,7 @@ use raft::{
 
 use common::Cluster;
 
-/// Server 1 of some, with a disk that writes at once.
+/// Server 1 of a group, with a disk that writes at once.
 struct Server {
     raft: Raft,
     applied: Vec<Entry>,
@@ -24,7 +24,7 @@ struct Server {
 }
 
 impl Server {
-    /// With a log of entries of these terms.
+    /// Creates a server whose entries have these terms.
     fn new(servers: u64, terms: &[u64]) -> Server {
         Server::with(servers, terms, HardState::default(), |_| ())
     }

@@ -49,7 +49,7 @@ struct Run {
     frozen: Option<NodeId>,
     next_token: u64,
     next_payload: u64,
-    /// Snapshots that were brought to others.
+    /// Snapshots sent to other nodes.
     brought: u64,
     /// Changes of the members that were begun.
     changes: u64,
@@ -61,7 +61,7 @@ impl Run {
         chance.below(2);
         let nodes = if chance.one_in(2) { 3 } else { 5 };
         let tiny = chance.one_in(2);
-        // In half of the runs nodes come and go. Those that come are strangers at first.
+        // Half of the runs change members. New nodes start without a configuration.
         let churn_one_in = chance.one_in(2).then(|| 1 + chance.below(6));
         let strangers = if churn_one_in.is_some() { 2 } else { 0 };
         let mut cluster = Cluster::with_strangers(nodes, strangers, |config| {
@@ -147,7 +147,7 @@ impl Run {
         }
     }
 
-    /// Snapshots are cut, written, and brought to others.
+    /// Takes, writes and transfers snapshots.
     fn move_snapshots(&mut self) {
         let Some(mut id) = self.any_live_node() else {
             return;
@@ -220,7 +220,7 @@ impl Run {
         chosen.unwrap_or_else(|| self.any_node())
     }
 
-    /// Asks for some change of the members, sensible or not. One that was removed may come again.
+    /// Requests a random membership change, which may be invalid or re-add a removed node.
     fn change_members(&mut self, at: NodeId) {
         let conf = self.cluster.raft(at).conf().clone();
         let voter = self.any_of(&conf.voters);
@@ -396,7 +396,7 @@ impl Run {
                 }
                 _ => self.trouble(),
             }
-            // Links hold only so much.
+            // Links have a limited capacity.
             let excess = self.cluster.network.len().saturating_sub(400);
             self.cluster.network.drain(..excess);
         }
@@ -478,7 +478,7 @@ impl Run {
     }
 }
 
-/// Names the seed if the run it is made for panics.
+/// Prints the seed if the run panics.
 struct Seed(u64);
 
 impl Drop for Seed {

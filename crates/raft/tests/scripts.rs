@@ -6,24 +6,24 @@
 //! | command | what it does |
 //! |---|---|
 //! | `cluster NODES [SETTING=NUMBER]...` | starts a group: `strangers` (nodes that belong to no group yet), `election_min`, `election_max`, `heartbeat`, `window`, `window_bytes`, `append_bytes`, `cache`, `uncommitted`, `apply`, `lag` |
-//! | `log NODE TERM,TERM,... [term=T] [vote=N] [commit=I]` | starts the node anew with this on its disk |
+//! | `log NODE TERM,TERM,... [term=T] [vote=N] [commit=I]` | restarts the node with this on its disk |
 //! | `tick NODE COUNT`, `campaign NODE`, `propose NODE TEXT [COUNT]`, `read NODE TOKEN`, `transfer NODE [TO]` | inputs |
-//! | `add NODE ID`, `promote NODE ID`, `demote NODE ID`, `remove NODE ID`, `replace NODE OLD NEW`, `members NODE VOTERS LEARNERS` | the node is asked for a change of the members; lists are `1,2` or `-` |
+//! | `add NODE ID`, `promote NODE ID`, `demote NODE ID`, `remove NODE ID`, `replace NODE OLD NEW`, `members NODE VOTERS LEARNERS` | proposes a membership change; lists are `1,2` or `-` |
 //! | `gather NODE`, `drain NODE` | lets the node's inputs gather; drains it |
 //! | `reset NODE PEER`, `connect NODE PEER` | the node's connection to the peer is reset, or made |
 //! | `stop NODE`, `stops NODE PEER` | the node stops soon; it hears that the peer does |
-//! | `deliver [LINK] [KIND]` | delivers what is under way now; not what comes of it |
+//! | `deliver [LINK] [KIND]` | delivers the messages in flight, but not their responses |
 //! | `drop [LINK] [KIND]`, `hold [LINK] [KIND]`, `release`, `repeat [LINK] [KIND]` | loses, keeps back, lets go again, duplicates messages |
-//! | `cut LINK`, `heal` | messages on the link are lost from now on; none are |
+//! | `cut LINK`, `heal` | drops all messages on the link; restores all links |
 //! | `disk NODE slow/fast`, `persist NODE [COUNT]` | writes complete when told, or at once; complete some |
-//! | `snapshot NODE TAIL` | cuts a snapshot, makes it durable, and cuts the log, but for so many entries |
+//! | `snapshot NODE TAIL` | takes a durable snapshot, and compacts all but TAIL entries |
 //! | `cut-snapshot NODE`, `finish-snapshot NODE TAIL` | the same, in two steps |
-//! | `bring LINK [unnoticed/lost/crash]` | the snapshot that was asked for arrives; without the sender's knowing; does not; as the receiver dies |
+//! | `bring LINK [unnoticed/lost/crash]` | delivers a requested snapshot; optionally the sender is not told, it is lost, or the receiver crashes |
 //! | `offer NODE FROM` | the node receives the newest snapshot of another |
 //! | `crash NODE`, `restart NODE` | kill -9, losing all that was not durable; start |
 //! | `settle` | delivers and writes until nothing is left |
-//! | `status NODE`, `conf NODE`, `entries NODE` | shows the replica, who it thinks belongs, or its disk |
-//! | `quiet` | does not show what comes of the rest of the block |
+//! | `status NODE`, `conf NODE`, `entries NODE` | shows the replica, its configuration, or its disk |
+//! | `quiet` | hides the output of the rest of the block |
 //!
 //! A link is `1->2`, `1->` or `->2`. A number after it limits the number of messages.
 
@@ -71,7 +71,7 @@ fn scripts() {
     assert!(changed.is_empty(), "{}", changed.join("\n"));
 }
 
-/// The README maps the scenarios of etcd to scripts of ours: whatever it names must be there.
+/// Every script that the README maps to an etcd scenario must exist.
 #[test]
 fn etcd_scenarios_name_scripts_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));

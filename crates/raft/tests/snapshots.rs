@@ -45,7 +45,7 @@ struct Server {
 }
 
 impl Server {
-    /// With a log of these terms on its disk.
+    /// Creates a server whose stored entries have these terms.
     fn new(terms: &[u64], commit: u64) -> Server {
         Server::recover(recovered(terms, commit)).expect("a sound disk")
     }
@@ -93,7 +93,7 @@ impl Server {
         self.drain();
     }
 
-    /// The oldest writes are durable.
+    /// Completes the oldest writes.
     fn finish_writes(&mut self, count: usize) {
         for write in self.writes.drain(..count).collect::<Vec<_>>() {
             let envelopes = write.messages.into_iter();
@@ -295,7 +295,7 @@ fn s7_a_leader_sends_a_snapshot_when_it_has_discarded_the_next_entry() {
     };
     assert_eq!(server.asks, [ask]);
     server.sent.clear();
-    // Once, and no appends meanwhile.
+    // The snapshot is requested once, and appends pause meanwhile.
     for _ in 0..100 {
         server.raft.tick();
         server.receive(2, accepted(term, 6));
@@ -536,7 +536,7 @@ fn a_start_refuses_what_cannot_be_so() {
     );
 }
 
-/// An entry that brings a configuration of so many voters.
+/// Returns a membership entry with this number of voters.
 fn membership(term: u64, index: u64, voters: u64) -> Entry {
     let change = ConfChange {
         conf: conf(voters),

@@ -5,7 +5,8 @@ mod common;
 
 use common::{Client, World};
 
-/// Counts up to its first argument in the key, a step or two for each turn of the loop, and returns the sum.
+/// Counts the key up to the first argument, and returns the sum. Each iteration takes one or two
+/// steps.
 const LONG: &str = "
     redis.call('set', KEYS[1], 'half')
     local sum = 0
@@ -13,7 +14,7 @@ const LONG: &str = "
     redis.call('set', KEYS[1], sum)
     return sum";
 
-/// Steps for some turns of a node.
+/// Enough steps to last several turns.
 const TURNS: &str = "1000000";
 
 fn paused(world: &mut World, node: u64) -> bool {

@@ -63,7 +63,7 @@ fn a_pipeline_cut_in_two_anywhere_is_answered_alike() {
         for cut in 0..=bytes.len() {
             let client = world.client(node);
             world.receive(client, &bytes[..cut]);
-            // Cuts within a turn, between turns, and with all before them answered.
+            // Split within a turn, between turns, and after all earlier requests are answered.
             match cut % 3 {
                 0 => {}
                 1 => world.settle_once(),

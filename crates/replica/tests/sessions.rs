@@ -93,7 +93,7 @@ fn a_refused_batch_is_answered_behind_those_before_it() {
 
 #[test]
 fn while_the_leaders_disk_is_full_nothing_piles_up_at_a_gateway() {
-    // Of two nodes, the other is no majority: the leader stays.
+    // With two nodes, the follower alone is not a majority, so the leader stays.
     let mut world = World::ready(2);
     let (leader, follower) = (world.leader(), world.follower());
     let client = world.client(follower);

@@ -129,8 +129,7 @@ fn the_log_is_cut_behind_snapshots_and_the_state_survives_restarts() {
     assert_ne!(world.replica(1).state_hash(), before, "time has gone on");
 }
 
-/// A node that starts from its snapshot and a tail, and one that replays the same log from its
-/// beginning, are equal.
+/// Starting from a snapshot and the log's tail gives the same state as replaying the whole log.
 #[test]
 fn snapshot_and_tail_make_the_state_that_the_whole_log_makes() {
     let mut world = World::ready_with(3, |config| {

@@ -57,7 +57,7 @@ fn nodes_that_stop_together_leave_leadership_where_it_is_and_answer_every_client
 #[test]
 fn a_node_that_does_not_say_that_it_stops_delays_the_others_and_no_more() {
     let mut world = World::ready(3);
-    // Nodes of the previous release behave this way.
+    // Nodes of the first release behave this way.
     world.fate = Box::new(|from, _, message| match message {
         PeerMessage::Stopping(_) if from == 2 => Fate::IsLost,
         _ => Fate::Arrives,

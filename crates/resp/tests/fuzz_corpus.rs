@@ -1,4 +1,4 @@
-//! The fuzz targets on stable: every stored input, and mutations of each that are the same on every run.
+//! Runs the fuzz targets on stable Rust, over every stored input and fixed mutations of it.
 //!
 //! `fuzz/` holds the targets themselves, for `cargo fuzz run`. An input that ever broke something is kept in
 //! `fuzz/corpus/`, and so is tried here for ever.

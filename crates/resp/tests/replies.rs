@@ -328,7 +328,7 @@ fn any_value() -> impl Strategy<Value = Value> {
     })
 }
 
-/// Bytes that look like replies often enough to get somewhere.
+/// Generates bytes that resemble replies enough to reach deep into the parser.
 fn reply_soup() -> impl Strategy<Value = Vec<u8>> {
     let token = prop_oneof![
         4 => any_value().prop_map(|value| {

@@ -166,7 +166,7 @@ fn malformed_requests_whoever_sends_them() {
     }
 }
 
-/// CVE-2016-10517: a page in a browser makes it send a form to the port of Redis.
+/// CVE-2016-10517: a web page can make a browser post a form to Redis's port.
 #[test]
 fn http_requests_are_cut_off_without_an_answer() {
     let streams: [&[u8]; 6] = [
@@ -349,7 +349,7 @@ fn any_request() -> impl Strategy<Value = Vec<Vec<u8>>> {
     prop::collection::vec(prop::collection::vec(any::<u8>(), 0..40), 1..8)
 }
 
-/// Bytes that look like the protocol often enough to get somewhere.
+/// Generates bytes that resemble requests enough to reach deep into the parser.
 fn protocol_soup() -> impl Strategy<Value = Vec<u8>> {
     let token = prop_oneof![
         Just(b"\r\n".to_vec()),

@@ -1,4 +1,4 @@
-//! The power fails in each operation: afterwards there is the old snapshot or the new one, whole.
+//! Cuts the power at every operation. Either the old or the new snapshot must survive intact.
 
 mod common;
 
@@ -10,7 +10,7 @@ use vfs::{Crash, MemVfs, Vfs};
 
 const CRASHES: [Crash; 3] = [Crash::Process, Crash::LoseUnsynced, Crash::Torn];
 
-/// How far a script came.
+/// The last step that a script completed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Progress {
     Begun,

@@ -257,7 +257,7 @@ fn a_choice_changes_nothing_and_what_cannot_be_read_now_is_not_passed_over() {
     disk.flip_bit(&newer.path, 100, 0).unwrap();
     let choice = choose(&directory).unwrap();
     assert_eq!(choice.last(), Some(Position { term: 3, index: 5 }));
-    // The log does not reach back to it: the start refuses, and both files are as they were.
+    // The log does not reach back to the older file, so the start fails and changes neither.
     let base = Position { term: 3, index: 6 };
     assert_eq!(choice.judge(base), Err(Misfit::Gap));
     assert_eq!(directory.list().unwrap().len(), 2);

@@ -1,7 +1,8 @@
-//! FORMAT.md says what the code does, and files written by earlier builds stay readable.
+//! Tests that FORMAT.md matches the code, and that files of earlier builds stay readable.
 //!
-//! The fixture is a file of format version 1. It must never be rewritten: if this test fails, the format
-//! has changed, and wants a new version. `QUORATE_WRITE_FIXTURES=1` writes it if it is missing.
+//! The fixture is a file of format version 1. It must never be rewritten: if this test fails, the
+//! format has changed, and needs a new version. `QUORATE_WRITE_FIXTURES=1` writes it if it is
+//! missing.
 
 mod common;
 
@@ -202,6 +203,6 @@ fn a_file_of_format_1_stays_readable() {
     assert_eq!((read_meta, read_blocks), (meta(9), blocks));
     let report = verify(&vfs::StdVfs, &path).expect("the fixture is good");
     assert_eq!((report.blocks, report.id()), (3, written.id()));
-    // Not only is the old one read: the same state still makes the same bytes.
+    // The same state must also still produce the same bytes.
     assert_eq!(std::fs::read(&path).expect("readable"), bytes);
 }

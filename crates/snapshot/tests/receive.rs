@@ -1,4 +1,4 @@
-//! A file is received whole, from wherever it was interrupted, or not at all.
+//! Tests that a transfer resumes after any interruption, and never publishes a partial file.
 
 mod common;
 
@@ -230,7 +230,7 @@ fn a_source_that_changes_is_noticed() {
     } = pair();
     let (mut receiver, _) = Receiver::begin(&to, source.id()).unwrap();
     receiver.chunk(0, &source.read(0, 300).unwrap()).unwrap();
-    // The sender replaced its file by another of the same length: the rest is of that one.
+    // The sender replaced its file by another of the same length, and continues with the new one.
     let meta = Meta {
         time_ms: 2_000,
         ..meta(9)

@@ -1,4 +1,4 @@
-//! The file that a follower is sent, and what it answers.
+//! Tests the choice of file for a follower, and the follower's answer.
 
 mod common;
 

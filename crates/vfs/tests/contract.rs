@@ -192,7 +192,7 @@ fn directories_are_made_durable_up_to_the_first_that_exists() {
 
 #[test]
 fn unsynced_writes_die_with_the_process_that_holds_them() {
-    // Dropping a `LossyVfs` is what a kill does to it: its memory is gone.
+    // Dropping a `LossyVfs` loses its buffers, as a kill does.
     for (mode, survives) in [(SyncMode::Real, true), (SyncMode::Nothing, false)] {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("file");

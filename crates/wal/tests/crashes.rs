@@ -1,7 +1,6 @@
-//! A crash in every operation of a scripted run, and what is there afterwards.
+//! Crashes a scripted run at every operation, and checks the recovered log.
 //!
-//! Nothing whose sync returned is missing; nothing that was not written appears; and what a reopened
-//! log reports is durable.
+//! Synced records survive, no unwritten record appears, and every recovered record is durable.
 
 mod common;
 

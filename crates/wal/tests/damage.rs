@@ -1,4 +1,4 @@
-//! One test per shape of damage: what is cut, what is refused, and where the refusal points.
+//! One test per kind of damage. Each checks that it is cut off, or refused at the right position.
 
 mod common;
 
@@ -314,7 +314,7 @@ fn old_records_behind_the_tail_do_not_come_back() {
     let fresh = MemVfs::new(1);
     written(&fresh, 1, BODY);
     overwrite(&fresh, places[2], &old);
-    // It says that the place before it was durable, and that place is empty.
+    // The record claims that the bytes before it were durable, but they are empty.
     assert_eq!(refused(&fresh), (1, places[1].1, Why::RecordLost));
 }
 
@@ -478,7 +478,7 @@ fn flipped_bit_in_a_prepared_segment_is_no_damage_to_the_log() {
         let (mut log, recovery) = open(&disk).unwrap();
         assert_eq!(recovery.rotten_spares, [2], "offset {place}");
         check_entries(&log, 3, BODY);
-        // It is made anew, and the log goes on in it.
+        // The segment is recreated, and the log continues in it.
         for index in 4..=20 {
             log.append(&[entry(index, BODY)]).unwrap();
         }
@@ -512,7 +512,7 @@ fn more_in_a_prepared_segment_than_rot_can_explain() {
 
 #[test]
 fn a_segment_in_use_is_never_taken_for_a_prepared_one() {
-    // Its header is gone, and of its only entry one bit.
+    // The header is lost, and one bit of the only entry is flipped.
     let disk = MemVfs::new(1);
     let places = written(&disk, 1, 20);
     let (segment, start) = places[0];

@@ -1,4 +1,4 @@
-//! The data directory: who may use it, and that it is left alone when it is refused.
+//! Tests the data directory's lock and identity. A refused directory must stay unchanged.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! FORMAT.md says what the code does, and logs written by earlier builds stay readable.
+//! Tests that FORMAT.md matches the code, and that logs of earlier builds stay readable.
 //!
-//! The fixtures are logs of each version of the format. They must never be rewritten: if a test fails, the
-//! format has changed, and wants a new version. `QUORATE_WRITE_FIXTURES=1` writes those that are missing.
+//! The fixtures are logs of each version of the format. They must never be rewritten: if a test
+//! fails, the format has changed, and needs a new version. `QUORATE_WRITE_FIXTURES=1` writes those
+//! that are missing.
 
 mod common;
 

@@ -1,4 +1,4 @@
-//! Bases, and the removal of the segments behind them.
+//! Tests base records and the removal of obsolete segments.
 
 mod common;
 
@@ -45,7 +45,7 @@ fn oldest_path() -> std::path::PathBuf {
     dir().join(OLDEST_NAME)
 }
 
-/// Entries 1 to 60, of which 1 to 55 are behind a base; nothing removed yet.
+/// Returns a log of entries 1 to 60 with a base at 55. No segment is removed yet.
 fn with_base(disk: &MemVfs) -> Wal {
     let (mut log, _) = open(disk).unwrap();
     append(&mut log, 1..=60);
@@ -317,7 +317,7 @@ fn a_log_that_ends_before_its_base_goes_on_behind_it() {
         ((4, 100), (5, 101), BODY as u64)
     );
     assert_eq!(group.term_runs, [(101, 5)]);
-    // The same index with another term contradicts: all of it goes.
+    // A base with the same index but another term drops the whole log.
     log.append(&[Record::base(GROUP, 6, 101, 78)]).unwrap();
     log.sync().unwrap();
     drop(log);
@@ -536,7 +536,7 @@ fn disk_use_stays_within_its_bound_however_much_is_written() {
         while log.prepare_next().unwrap() == Preparation::More {}
         most = most.max(disk.used_bytes());
     }
-    // At most 50 entries behind the base, and two bases.
+    // At most 50 entries after the base, and two bases.
     let bytes = 50 * record_bytes(BODY as u64) + 2 * record_bytes(0);
     let bound = disk_bound(bytes) + 1024;
     assert!(most <= bound, "{most} of {bound}");

@@ -129,7 +129,7 @@ fn the_place_is_kept_while_segments_are_begun_and_removed() {
     let after = log.scrub_next(4096).unwrap();
     assert_eq!(after.segment, before.segment);
     assert!(after.offset > before.offset);
-    // The segment that is being scrubbed goes, and so does damage in it.
+    // Removing the segment that is being scrubbed also removes its damage.
     disk.flip_bit(&segment_path(1), 600, 0).unwrap();
     log.append(&[Record::base(common::GROUP, 1, 50, 0)])
         .unwrap();

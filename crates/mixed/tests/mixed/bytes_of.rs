@@ -9,7 +9,7 @@ pub(crate) fn encode_read(node: NodeId, number: u64) -> Bytes {
     Bytes::from([node.0.to_le_bytes(), number.to_le_bytes()].concat())
 }
 
-/// Reads back what [`encode_read`] wrote.
+/// Decodes bytes written by [`encode_read`].
 pub(crate) fn decode_read(context: &[u8]) -> Option<(NodeId, u64)> {
     let (&[node, number], []) = context.as_chunks::<8>() else {
         return None;
@@ -22,7 +22,7 @@ pub(crate) fn encode_round(round: Round) -> Bytes {
     Bytes::copy_from_slice(&round.0.to_le_bytes())
 }
 
-/// Reads back what [`encode_round`] wrote; `None` for a context that is no round.
+/// Decodes bytes written by [`encode_round`]. Returns `None` for any other context.
 pub(crate) fn decode_round(context: &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(context.try_into().ok()?))
 }

@@ -24,13 +24,13 @@ pub(crate) struct Checker {
     leaders: BTreeMap<Term, NodeId>,
     /// Each node's vote in each term, as seen in its messages.
     votes: BTreeMap<(NodeId, Term), NodeId>,
-    /// Every entry there ever was, and the one before it.
+    /// Every entry ever written, with its predecessor.
     entries: BTreeMap<EntryId, (Entry, EntryId)>,
     /// The entries applied on any node, starting at index 1.
     pub(crate) committed: Vec<Entry>,
     /// For each committed entry, the term of the node that applied it first.
     committed_by: Vec<Term>,
-    /// Reads under way, and what was committed when they began.
+    /// Pending reads, each with the commit index at its start.
     reads: BTreeMap<u64, LogIndex>,
 }
 
@@ -72,8 +72,7 @@ impl Checker {
         Ok(is_news)
     }
 
-    /// Log Matching: an entry with an id is the same everywhere, and so is the one before it, hence
-    /// all before it.
+    /// Checks Log Matching: entries with equal ids are equal, and have equal predecessors.
     pub(crate) fn written(
         &mut self,
         node: NodeId,
@@ -96,7 +95,7 @@ impl Checker {
         Ok(())
     }
 
-    /// No message claims what is not durable; a node votes once in a term.
+    /// Checks that a message claims only durable state, and that a node votes once per term.
     pub(crate) fn sent(&mut self, envelope: &Envelope, durable: &Durable) -> Result<(), Violation> {
         if !self.looks_at_claims {
             return Ok(());
@@ -143,8 +142,8 @@ impl Checker {
         Ok(())
     }
 
-    /// State Machine Safety, in order and without gaps; and what is committed is durable on a
-    /// majority when it is first applied. The node is in `term`, and has applied `before` entries.
+    /// Checks State Machine Safety. Entries are applied in order, and only once they are durable on
+    /// a majority. The node is in `term`, and has applied `before` entries.
     pub(crate) fn applied<'a>(
         &mut self,
         node: NodeId,
@@ -184,7 +183,7 @@ impl Checker {
             .insert(token, LogIndex(self.committed.len() as u64));
     }
 
-    /// Linearizable reads: one sees all that was committed before it began.
+    /// Checks that a read sees every entry committed before it began.
     pub(crate) fn read_served(&mut self, token: u64, index: LogIndex) -> Result<(), Violation> {
         match self.reads.remove(&token) {
             Some(least) if index < least => {

@@ -15,7 +15,7 @@ use crate::swarm::Swarm;
 use crate::theirs::Theirs;
 use crate::translate::{Translator, Wire};
 
-/// The most messages under way; links hold only so much.
+/// The most messages in flight.
 const MESSAGES_MAX: usize = 2_000;
 
 /// A scheduled event.
@@ -96,7 +96,7 @@ impl Cluster {
         cluster
     }
 
-    /// Lets time go on until `until_us`.
+    /// Advances time to `until_us`.
     pub(crate) fn run_until(&mut self, until_us: u64) -> Result<(), Violation> {
         while let Some(entry) = self.events.first_entry()
             && entry.key().0 <= until_us
@@ -248,7 +248,7 @@ impl Cluster {
         self.drain(to)
     }
 
-    /// The process goes on.
+    /// Resumes a suspended process.
     pub(crate) fn resume(&mut self, node: usize) -> Result<(), Violation> {
         let seat = &mut self.seats[node];
         seat.is_paused = false;

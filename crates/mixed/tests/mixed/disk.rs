@@ -101,7 +101,8 @@ impl Write {
             + self.entries.len()
     }
 
-    /// Does the first `pieces` of it: the hard state, then the truncation, then the entries.
+    /// Applies the first `pieces` of the write: the hard state, then the truncation, then the
+    /// entries.
     fn apply(&self, durable: &mut Durable, pieces: usize) {
         let pieces = if self.atomic && pieces > 0 {
             usize::MAX

@@ -7,9 +7,9 @@ use crate::checker::{Violation, violation};
 use crate::cluster::{Cluster, Event};
 use crate::seat::TICK_US;
 
-/// How long trouble lasts.
+/// The duration of fault injection.
 pub(crate) const TROUBLE_US: u64 = 3_000_000;
-/// How long the group may take to recover from it: some fifteen of the longest election timeouts.
+/// The time limit for recovery: about fifteen maximum election timeouts.
 const RECOVERY_MAX_US: u64 = 6_000_000;
 /// The interval between checks for recovery.
 const POLL_US: u64 = 5 * TICK_US;
@@ -93,7 +93,7 @@ impl Cluster {
         self.trace(|| format!("{id} crashes"));
         self.at(down_us + 1, Event::Start(node));
         for peer in (0..self.seats.len()).filter(|&peer| peer != node) {
-            // A connection that is reset shows it; one that is cut does not.
+            // Peers see a reset, unless their link is cut.
             let is_told = self.tape.chance(process, 600_000);
             let seat = &mut self.seats[peer];
             if is_told && let Some(member) = seat.running() {
@@ -111,7 +111,7 @@ impl Cluster {
         }
     }
 
-    /// Two halves that do not hear each other.
+    /// Partitions the group in two.
     fn split(&mut self) {
         self.stats.partitions += 1;
         let halves = self.fault_below(WHOM, 1 << self.seats.len());
@@ -141,8 +141,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// All trouble ends. Before long there is one leader, all follow it, all apply a last proposal,
-    /// and every node serves a read.
+    /// Ends all faults. The nodes must then agree on a leader, apply a last proposal, and each
+    /// serve a read.
     pub(crate) fn recover(&mut self) -> Result<(), Violation> {
         self.heal()?;
         self.is_calm = true;

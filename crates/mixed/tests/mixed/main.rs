@@ -166,7 +166,7 @@ fn one_seed_makes_one_run() {
     }
 }
 
-/// Seeds within which a deliberate mistake must be found out.
+/// Seeds within which a deliberate mistake must be detected.
 const MISTAKE_SEEDS: u64 = 200;
 
 #[test]

@@ -55,7 +55,7 @@ impl Seat {
         }
     }
 
-    /// The process, if it lives and does not stand still.
+    /// Returns the process, unless it is dead or suspended.
     pub(crate) fn running(&mut self) -> Option<&mut Box<dyn Member>> {
         self.member.as_mut().filter(|_| !self.is_paused)
     }

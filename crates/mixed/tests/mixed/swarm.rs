@@ -16,7 +16,7 @@ pub(crate) struct Swarm {
     pub(crate) client_gap_us: u64,
     pub(crate) election_timeout_ticks: u32,
     pub(crate) heartbeat_ticks: u32,
-    /// Small messages, windows and caches, so that their bounds are felt.
+    /// Small messages, windows and caches, so that their limits are reached.
     pub(crate) is_tiny: bool,
 }
 

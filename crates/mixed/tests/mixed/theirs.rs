@@ -1,8 +1,8 @@
-//! A raft-rs node, driven as its documentation asks for with an asynchronous disk: a leader's
-//! messages leave at once, all others when the `Ready` they came with is durable.
+//! A raft-rs node with an asynchronous disk, driven as its documentation describes. A leader's
+//! messages leave at once, and all others when their `Ready` is durable.
 //!
-//! Its `MemStorage` is what the process sees of its log, writes under way included; what survives
-//! a crash is in [`Durable`](crate::disk::Durable).
+//! Its `MemStorage` includes pending writes. [`Durable`](crate::disk::Durable) holds the state that
+//! survives a crash.
 
 use bytes::Bytes;
 use raft::{Entry, EntryKind, HardState, LogIndex, NodeId, ReadRequestId, Round, Term};

@@ -40,7 +40,7 @@ impl Wire {
     }
 }
 
-/// The interpreter between the two.
+/// Translates between the two implementations.
 #[derive(Debug)]
 pub(crate) struct Translator {
     /// The highest id of our nodes. Higher ids run raft-rs.

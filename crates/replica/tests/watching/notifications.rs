@@ -1,4 +1,4 @@
-//! Subscribers hear what happens to keys: `notify-keyspace-events`.
+//! Keyspace notifications: `notify-keyspace-events`.
 
 use crate::common::{Client, World};
 use crate::{cluster, received, run};
