@@ -4,6 +4,7 @@
 //! its keys are, what it may do (flags, ACL categories), how to describe it (COMMAND DOCS, hints of
 //! the prompt, the README), and how to execute it. The rows themselves are in [`crate::table`].
 
+use std::any::Any;
 use std::borrow::Cow;
 use std::fmt;
 
@@ -20,6 +21,11 @@ use crate::types::stream;
 /// withdrawn.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CommandId(pub u16);
+
+impl CommandId {
+    /// All numbers in a command table are below this limit.
+    pub const LIMIT: u16 = 1_700;
+}
 
 impl fmt::Display for CommandId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -292,6 +298,8 @@ pub struct CommandSpec {
     pub arguments: &'static str,
     /// The code that executes the command.
     pub handler: Handler,
+    /// The schedule and handler of a session command. Only the session layer knows their type.
+    pub session: Option<&'static (dyn Any + Send + Sync)>,
     /// The least feature level of a cluster that serves the command.
     pub feature_level: u32,
     /// The feature level from which the command counts as part of its entry. Below it, the previous
@@ -315,6 +323,31 @@ pub struct Deprecation {
 }
 
 impl CommandSpec {
+    /// Finds a subcommand by name, ignoring case.
+    pub const fn subcommand(&self, name: &[u8]) -> Option<&'static CommandSpec> {
+        let mut rest = self.subcommands;
+        while let [spec, others @ ..] = rest {
+            if spec.is_named(name) {
+                return Some(spec);
+            }
+            rest = others;
+        }
+        None
+    }
+
+    /// Compares the name, ignoring the case of `name`.
+    pub(crate) const fn is_named(&self, name: &[u8]) -> bool {
+        let own = self.name.as_bytes();
+        if own.len() != name.len() {
+            return false;
+        }
+        let mut at = 0;
+        while at < own.len() && own[at] == name[at].to_ascii_lowercase() {
+            at += 1;
+        }
+        at == own.len()
+    }
+
     /// The name by which errors, ACLs and COMMAND INFO call it: `get`, `config|set`.
     pub fn full_name(&self) -> Cow<'static, str> {
         match self.container {

@@ -118,16 +118,17 @@ mod tests {
             wrong_number_of_arguments(get),
             "ERR wrong number of arguments for 'get' command"
         );
-        let kill = lookup_request(&[b"CLIENT", b"KILL"]).expect("a command");
+        let load = lookup_request(&[b"SCRIPT", b"LOAD"]).expect("a command");
         assert_eq!(
-            wrong_number_of_arguments(kill),
-            "ERR wrong number of arguments for 'client|kill' command"
+            wrong_number_of_arguments(load),
+            "ERR wrong number of arguments for 'script|load' command"
         );
     }
 
     #[test]
     fn a_refusal_says_what_to_do_instead() {
-        let meet = lookup_request(&[b"cluster", b"meet"]).expect("a command");
+        let meet = &crate::row::subcommand(716, "cluster", "meet", -4)
+            .refused("start the new node with \"quorate serve --join\"");
         assert_eq!(
             refused(meet).as_deref(),
             Some(

@@ -30,8 +30,8 @@
 //! that order.
 //!
 //! # Scope
-//! Crate `replica` executes the commands about connections, nodes and the cluster. The table marks
-//! them as [`Handler::Session`]. This crate does no I/O.
+//! Crate `replica` declares and executes the commands about connections, nodes and the cluster. It
+//! adds their rows with [`CommandTable::extended`]. This crate does no I/O.
 
 mod command;
 mod commands;
@@ -58,7 +58,6 @@ mod trace;
 mod types;
 mod waits;
 
-pub mod command_docs;
 pub mod error_text;
 mod key_spec;
 mod table;
@@ -90,6 +89,6 @@ pub use settings::{
 };
 pub use snapshot::{BLOCK_BYTES_TARGET, Blocks, Frozen, LoadError, SnapshotLoader};
 pub use store::{DATABASE_COUNT, EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Stats, Store};
-pub use table::{all, by_id, lookup, lookup_full_name, lookup_request, lookup_subcommand};
+pub use table::{CommandTable, DATA_COMMANDS, by_id, lookup, lookup_request, row};
 pub use trace::Trace;
 pub use waits::{ReadWait, UnblockReply, WAIT_NOTE, WaitEvent, WaitId, WaitNote, WaitingClient};

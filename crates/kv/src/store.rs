@@ -21,6 +21,7 @@ use crate::scripts::undo::Journal;
 use crate::scripts::{self, Scripts};
 use crate::settings::SettingValues;
 use crate::snapshot::{Encoding, Frozen};
+use crate::table::{CommandTable, DATA_COMMANDS};
 use crate::trace::Trace;
 use crate::users::{Acting, Users};
 use crate::waits::Waits;
@@ -70,6 +71,8 @@ pub struct Store {
     operation: u64,
     /// See [`Store::set_feature_level`].
     feature_level: u32,
+    /// See [`Store::with_commands`].
+    commands: &'static CommandTable,
     /// Cloned by each frozen view, so the reference count shows whether any exists.
     views: Arc<()>,
     /// The first database and position that may still have patches left by a frozen view.
@@ -109,6 +112,7 @@ impl Store {
             expired: Vec::new(),
             operation: 0,
             feature_level: FEATURE_LEVEL,
+            commands: &DATA_COMMANDS,
             views: Arc::default(),
             unsettled: None,
             counters: Counters::default(),
@@ -125,6 +129,19 @@ impl Store {
             trace: RefCell::default(),
             secret: [0; 16],
         }
+    }
+
+    /// Sets the commands that scripts and ACL rules can name. A new or loaded store knows only
+    /// [`DATA_COMMANDS`]. All replicas must use the same table.
+    #[must_use]
+    pub fn with_commands(mut self, commands: &'static CommandTable) -> Self {
+        self.commands = commands;
+        self.users = Users::of(commands, self.database(SYSTEM_DATABASE));
+        self
+    }
+
+    pub fn commands(&self) -> &'static CommandTable {
+        self.commands
     }
 
     /// Sets the cluster's secret from its first entry. The secret keys the hash that orders keys,
@@ -194,7 +211,7 @@ impl Store {
         time_ms: u64,
     ) -> Self {
         Store {
-            users: Users::of(&databases[usize::from(SYSTEM_DATABASE)]),
+            users: Users::of(&DATA_COMMANDS, &databases[usize::from(SYSTEM_DATABASE)]),
             acting: Acting::default(),
             settings: SettingValues::of(&databases[usize::from(SYSTEM_DATABASE)]),
             memory: MemoryLimit::default(),
@@ -206,6 +223,7 @@ impl Store {
             expired: Vec::new(),
             operation: 0,
             feature_level: FEATURE_LEVEL,
+            commands: &DATA_COMMANDS,
             views: Arc::default(),
             unsettled: None,
             counters: Counters::default(),

@@ -1,6 +1,9 @@
 //! The command table.
 //!
-//! The session layer validates requests against this table, and the log stores its command numbers.
+//! This crate declares the data commands. Crate `replica` adds the session commands at compile time,
+//! and gives the whole table to each store, because scripts and ACL rules can name any command.
+//!
+//! The session layer validates requests against the table, and the log stores its command numbers.
 //! COMMAND, the ACL categories, the prompt's hints and `docs/commands.md` are generated from it.
 //! Clients rely on arity, flags, key positions and categories, so a test compares these with
 //! redis-server 7.0.15.
@@ -8,8 +11,8 @@
 //! # Numbers
 //!
 //! The log and the peer protocol identify a command by number. Never change or reuse a number. A
-//! new command takes the next free number in its family's range. `tests/table.rs` pins all assigned
-//! numbers.
+//! new command takes the next free number in its family's range. A test in crate `replica` pins all
+//! assigned numbers.
 //!
 //! | numbers | family |
 //! | --- | --- |
@@ -32,14 +35,14 @@
 //! | 1600–1699 | geospatial indexes |
 
 mod cluster;
-mod connection;
 mod keys;
 mod pubsub;
 mod quorate;
-pub(crate) mod row;
+pub mod row;
 mod scripting;
 mod server;
-mod transactions;
+
+use std::fmt;
 
 use crate::command::{CommandId, CommandSpec};
 use crate::types::{bitmap, geo, hash, hyperloglog, list, set, stream, string, zset};
@@ -48,10 +51,8 @@ use crate::types::{bitmap, geo, hash, hyperloglog, list, set, stream, string, zs
 static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
     (100, 199, string::ROWS),
     (200, 299, keys::ROWS),
-    (300, 399, connection::ROWS),
     (400, 499, server::ROWS),
     (500, 599, pubsub::ROWS),
-    (600, 699, transactions::ROWS),
     (700, 749, cluster::ROWS),
     (750, 799, quorate::ROWS),
     (800, 899, scripting::ROWS),
@@ -65,82 +66,185 @@ static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
     (1600, 1699, geo::ROWS),
 ];
 
-/// The number of commands, excluding subcommands.
-const COMMAND_COUNT: usize = count_commands();
-/// One more than the largest number in use.
-const ID_LIMIT: usize = 1_700;
 /// The size of the hash table: a power of two, large enough to keep probes short.
 const SLOT_COUNT: usize = 1024;
-/// The length of the longest name: nothing longer needs to be hashed.
-const NAME_BYTES_MAX: usize = longest_name();
-/// A slot without a command.
-const VACANT: u16 = u16::MAX;
+/// The most commands in a table, excluding subcommands.
+const COMMANDS_MAX: usize = SLOT_COUNT / 2;
 
-/// The commands in the order of their names.
-static SORTED: [&CommandSpec; COMMAND_COUNT] = sort_commands();
-/// Commands and subcommands by number.
-static BY_ID: [Option<&CommandSpec>; ID_LIMIT] = index_by_id();
-/// An open-addressing hash table from lower-case names to indexes into [`SORTED`].
-static BY_NAME: [u16; SLOT_COUNT] = index_by_name();
+/// The commands that this crate executes.
+pub static DATA_COMMANDS: CommandTable = CommandTable::of_families();
 
-/// Finds a command by name, ignoring case.
-#[must_use]
-pub fn lookup(name: &[u8]) -> Option<&'static CommandSpec> {
-    if name.len() > NAME_BYTES_MAX {
-        return None;
+/// An immutable index of commands by name and number, built at compile time.
+pub struct CommandTable {
+    /// An open-addressing hash table by lower-case name.
+    by_name: [Option<&'static CommandSpec>; SLOT_COUNT],
+    /// Commands and subcommands by number.
+    by_id: [Option<&'static CommandSpec>; CommandId::LIMIT as usize],
+    /// The length of the longest name. Longer names need no hashing.
+    name_bytes_max: usize,
+    count: usize,
+}
+
+impl CommandTable {
+    /// Returns this table with more rows. A row may replace a container to add subcommands to it:
+    /// see [`row::data_row`].
+    ///
+    /// # Panics
+    /// If two commands share a name or number, or if a container loses a subcommand.
+    #[must_use]
+    pub const fn extended(&self, families: &[&'static [CommandSpec]]) -> CommandTable {
+        let mut table = CommandTable { ..*self };
+        let mut family = 0;
+        while family < families.len() {
+            let mut row = 0;
+            while row < families[family].len() {
+                table.insert(&families[family][row]);
+                row += 1;
+            }
+            family += 1;
+        }
+        table
     }
-    let mut slot = hash_name(name) % SLOT_COUNT;
-    loop {
-        let place = BY_NAME[slot];
-        if place == VACANT {
+
+    /// Finds a command by name, ignoring case.
+    #[must_use]
+    pub fn lookup(&self, name: &[u8]) -> Option<&'static CommandSpec> {
+        if name.len() > self.name_bytes_max {
             return None;
         }
-        let spec = SORTED[usize::from(place)];
-        if spec.name.as_bytes().eq_ignore_ascii_case(name) {
-            return Some(spec);
+        self.by_name[self.slot(name)]
+    }
+
+    /// Finds the command of a request. For a container, finds the subcommand named by the second
+    /// argument.
+    #[must_use]
+    pub fn lookup_request(&self, args: &[&[u8]]) -> Option<&'static CommandSpec> {
+        let command = self.lookup(args.first()?)?;
+        match args.get(1) {
+            Some(name) if !command.subcommands.is_empty() => command.subcommand(name),
+            _ => Some(command),
         }
-        slot = (slot + 1) % SLOT_COUNT;
+    }
+
+    /// Finds a command by its full name, such as `get` or `config|set`, ignoring case.
+    #[must_use]
+    pub fn lookup_full_name(&self, full_name: &[u8]) -> Option<&'static CommandSpec> {
+        match full_name.iter().position(|&byte| byte == b'|') {
+            Some(bar) => self
+                .lookup(&full_name[..bar])?
+                .subcommand(&full_name[bar + 1..]),
+            None => self.lookup(full_name),
+        }
+    }
+
+    /// Finds a command or subcommand by number.
+    #[must_use]
+    #[inline]
+    pub fn by_id(&self, id: CommandId) -> Option<&'static CommandSpec> {
+        self.by_id.get(usize::from(id.0)).copied().flatten()
+    }
+
+    /// Returns all commands in the order of their names, without the subcommands.
+    pub fn all(&self) -> impl ExactSizeIterator<Item = &'static CommandSpec> + use<> {
+        let mut commands: Vec<_> = self.by_name.iter().copied().flatten().collect();
+        commands.sort_unstable_by_key(|spec| spec.name);
+        commands.into_iter()
+    }
+
+    const fn of_families() -> CommandTable {
+        let mut table = CommandTable {
+            by_name: [None; SLOT_COUNT],
+            by_id: [None; CommandId::LIMIT as usize],
+            name_bytes_max: 0,
+            count: 0,
+        };
+        table.insert_id(&crate::users::CHANGE);
+        let mut family = 0;
+        while family < FAMILIES.len() {
+            let (first, last, rows) = FAMILIES[family];
+            let mut row = 0;
+            while row < rows.len() {
+                check_numbers(&rows[row], first, last);
+                table.insert(&rows[row]);
+                row += 1;
+            }
+            family += 1;
+        }
+        table
+    }
+
+    /// Returns the slot that holds a name, or the vacant slot for it.
+    const fn slot(&self, name: &[u8]) -> usize {
+        let mut slot = hash_name(name) % SLOT_COUNT;
+        while let Some(spec) = self.by_name[slot]
+            && !spec.is_named(name)
+        {
+            slot = (slot + 1) % SLOT_COUNT;
+        }
+        slot
+    }
+
+    const fn insert(&mut self, spec: &'static CommandSpec) {
+        let slot = self.slot(spec.name.as_bytes());
+        match self.by_name[slot] {
+            Some(replaced) => self.release_ids(replaced, spec),
+            None => self.count += 1,
+        }
+        assert!(self.count <= COMMANDS_MAX, "the table needs more slots");
+        self.by_name[slot] = Some(spec);
+        self.insert_id(spec);
+        if spec.name.len() > self.name_bytes_max {
+            self.name_bytes_max = spec.name.len();
+        }
+    }
+
+    const fn insert_id(&mut self, spec: &'static CommandSpec) {
+        let id = spec.id.0 as usize;
+        assert!(self.by_id[id].is_none(), "two commands have one number");
+        self.by_id[id] = Some(spec);
+        let mut at = 0;
+        while at < spec.subcommands.len() {
+            self.insert_id(&spec.subcommands[at]);
+            at += 1;
+        }
+    }
+
+    /// Frees the numbers of a replaced row, and checks that its replacement has them all.
+    const fn release_ids(&mut self, old: &CommandSpec, new: &CommandSpec) {
+        assert!(old.id.0 == new.id.0, "two commands have one name");
+        self.by_id[old.id.0 as usize] = None;
+        let mut at = 0;
+        while at < old.subcommands.len() {
+            let subcommand = &old.subcommands[at];
+            let kept = new.subcommand(subcommand.name.as_bytes());
+            self.release_ids(subcommand, kept.expect("a container keeps its subcommands"));
+            at += 1;
+        }
     }
 }
 
-/// Finds a subcommand of `container` by name, ignoring case.
-#[must_use]
-pub fn lookup_subcommand(container: &CommandSpec, name: &[u8]) -> Option<&'static CommandSpec> {
-    container
-        .subcommands
-        .iter()
-        .find(|spec| spec.name.as_bytes().eq_ignore_ascii_case(name))
+impl fmt::Debug for CommandTable {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "CommandTable({} commands)", self.count)
+    }
 }
 
-/// Finds the command of a request. For a container, finds the subcommand named by the second
-/// argument.
+/// Finds one of the [`DATA_COMMANDS`] by name.
+#[must_use]
+pub fn lookup(name: &[u8]) -> Option<&'static CommandSpec> {
+    DATA_COMMANDS.lookup(name)
+}
+
+/// Finds a request's command among the [`DATA_COMMANDS`].
 #[must_use]
 pub fn lookup_request(args: &[&[u8]]) -> Option<&'static CommandSpec> {
-    let command = lookup(args.first()?)?;
-    match args.get(1) {
-        Some(name) if !command.subcommands.is_empty() => lookup_subcommand(command, name),
-        _ => Some(command),
-    }
+    DATA_COMMANDS.lookup_request(args)
 }
 
-/// Finds a command by its full name, such as `get` or `config|set`, ignoring case.
-#[must_use]
-pub fn lookup_full_name(full_name: &[u8]) -> Option<&'static CommandSpec> {
-    match full_name.iter().position(|&byte| byte == b'|') {
-        Some(bar) => lookup_subcommand(lookup(&full_name[..bar])?, &full_name[bar + 1..]),
-        None => lookup(full_name),
-    }
-}
-
-/// Finds a command or subcommand by number.
+/// Finds one of the [`DATA_COMMANDS`] by number.
 #[must_use]
 pub fn by_id(id: CommandId) -> Option<&'static CommandSpec> {
-    BY_ID.get(usize::from(id.0)).copied().flatten()
-}
-
-/// All commands in the order of their names, without the subcommands.
-pub fn all() -> impl ExactSizeIterator<Item = &'static CommandSpec> {
-    SORTED.iter().copied()
+    DATA_COMMANDS.by_id(id)
 }
 
 /// FNV-1a over the lower-case name.
@@ -154,52 +258,6 @@ const fn hash_name(name: &[u8]) -> usize {
     (hash ^ (hash >> 16)) as usize
 }
 
-const fn count_commands() -> usize {
-    let mut count = 0;
-    let mut family = 0;
-    while family < FAMILIES.len() {
-        count += FAMILIES[family].2.len();
-        family += 1;
-    }
-    count
-}
-
-const fn longest_name() -> usize {
-    let mut longest = 0;
-    let mut place = 0;
-    while place < COMMAND_COUNT {
-        if SORTED[place].name.len() > longest {
-            longest = SORTED[place].name.len();
-        }
-        place += 1;
-    }
-    longest
-}
-
-const fn sort_commands() -> [&'static CommandSpec; COMMAND_COUNT] {
-    let mut sorted = [&FAMILIES[0].2[0]; COMMAND_COUNT];
-    let mut count = 0;
-    let mut family = 0;
-    while family < FAMILIES.len() {
-        let (first, last, rows) = FAMILIES[family];
-        let mut row = 0;
-        while row < rows.len() {
-            let spec = &rows[row];
-            check_numbers(spec, first, last);
-            let mut place = count;
-            while place > 0 && is_before(spec.name, sorted[place - 1].name) {
-                sorted[place] = sorted[place - 1];
-                place -= 1;
-            }
-            sorted[place] = spec;
-            count += 1;
-            row += 1;
-        }
-        family += 1;
-    }
-    sorted
-}
-
 const fn check_numbers(spec: &CommandSpec, first: u16, last: u16) {
     let is_mine = first <= spec.id.0 && spec.id.0 <= last;
     assert!(is_mine, "a command has a number of another family");
@@ -208,53 +266,4 @@ const fn check_numbers(spec: &CommandSpec, first: u16, last: u16) {
         check_numbers(&spec.subcommands[sub], first, last);
         sub += 1;
     }
-}
-
-const fn is_before(left: &str, right: &str) -> bool {
-    let (left, right) = (left.as_bytes(), right.as_bytes());
-    let mut at = 0;
-    while at < left.len() && at < right.len() {
-        if left[at] != right[at] {
-            return left[at] < right[at];
-        }
-        at += 1;
-    }
-    left.len() < right.len()
-}
-
-const fn index_by_id() -> [Option<&'static CommandSpec>; ID_LIMIT] {
-    let mut index = [None; ID_LIMIT];
-    enter(&mut index, &crate::users::CHANGE);
-    let mut place = 0;
-    while place < SORTED.len() {
-        let spec = SORTED[place];
-        enter(&mut index, spec);
-        let mut sub = 0;
-        while sub < spec.subcommands.len() {
-            enter(&mut index, &spec.subcommands[sub]);
-            sub += 1;
-        }
-        place += 1;
-    }
-    index
-}
-
-const fn enter(index: &mut [Option<&'static CommandSpec>; ID_LIMIT], spec: &'static CommandSpec) {
-    let id = spec.id.0 as usize;
-    assert!(index[id].is_none(), "two commands have one number");
-    index[id] = Some(spec);
-}
-
-const fn index_by_name() -> [u16; SLOT_COUNT] {
-    let mut index = [VACANT; SLOT_COUNT];
-    let mut place = 0;
-    while place < SORTED.len() {
-        let mut slot = hash_name(SORTED[place].name.as_bytes()) % SLOT_COUNT;
-        while index[slot] != VACANT {
-            slot = (slot + 1) % SLOT_COUNT;
-        }
-        index[slot] = place as u16;
-        place += 1;
-    }
-    index
 }

@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use crate::database::Database;
 use crate::scripts::text_of;
+use crate::table::CommandTable;
 
 pub(crate) use caller::Acting;
 pub use caller::{Caller, Proof};
@@ -73,11 +74,11 @@ pub struct Users {
 
 impl Users {
     /// Reads the users out of the system database.
-    pub(crate) fn of(system: &Database) -> Users {
+    pub(crate) fn of(table: &CommandTable, system: &Database) -> Users {
         let mut users = Users::default();
         for entry in system.keys().entries() {
             if is_users_key(&entry.key) {
-                users.note(&entry.key, &text_of(&entry.value));
+                users.note(table, &entry.key, &text_of(&entry.value));
             }
         }
         users
@@ -120,9 +121,9 @@ impl Users {
     }
 
     /// Takes over the value of a key of the system database.
-    fn note(&mut self, key: &[u8], value: &[u8]) {
+    fn note(&mut self, table: &CommandTable, key: &[u8], value: &[u8]) {
         if let Some(name) = key.strip_prefix(USER_PREFIX) {
-            let user = Arc::new(User::decode(name, value));
+            let user = Arc::new(User::decode(table, name, value));
             self.by_id.insert(user.id(), Arc::clone(&user));
             self.by_name.insert(name.into(), user);
             return;

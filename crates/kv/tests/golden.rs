@@ -9,7 +9,7 @@ mod support;
 
 use std::path::Path;
 
-use kv::{Handler, ReadEnv, ReadOutcome, command_docs, error_text};
+use kv::{Handler, ReadEnv, ReadOutcome, error_text};
 use resp::{Encoder, Protocol};
 use support::Replica;
 
@@ -67,7 +67,7 @@ fn execute(replica: &mut Replica, command: &str) -> String {
             out.error(error_text::wrong_number_of_arguments(spec));
         }
         Some(spec) => match spec.handler {
-            Handler::Session => command_docs::command_reply(&args, &mut out),
+            Handler::Session => panic!("{command} is a session command"),
             Handler::Read(_) => {
                 let env = ReadEnv {
                     wall_ms: NOW_MS,

@@ -125,7 +125,7 @@ fn batch_meaning(payload: &[u8]) -> Option<String> {
         record => record,
     };
     let id = u16::from_le_bytes(*record.first_chunk()?);
-    let first = match kv::by_id(kv::CommandId(id)) {
+    let first = match replica::COMMANDS.by_id(kv::CommandId(id)) {
         _ if id == TRANSACTION => "a transaction".to_owned(),
         Some(spec) => spec.full_name().replace('|', " ").to_ascii_uppercase(),
         None => format!("command {id}, which this release does not know"),
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_batch_says_whose_it_is_and_how_it_begins() {
-        let set = kv::lookup(b"set").expect("a command");
+        let set = replica::COMMANDS.lookup(b"set").expect("a command");
         let mut payload = vec![1];
         for number in [2_u64, 3, 4] {
             payload.extend(number.to_le_bytes());

@@ -28,7 +28,7 @@ fn read(path: &str) -> String {
 fn the_manual_lists_the_commands_of_the_table() {
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     let mut refused = String::new();
-    for spec in kv::all() {
+    for spec in replica::COMMANDS.all() {
         let name = spec.name.to_uppercase();
         match spec.refusal {
             Some(reason) => refused.push_str(&format!("| {name} | {reason} |\n")),

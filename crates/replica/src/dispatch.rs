@@ -25,6 +25,7 @@ use kv::{CommandFlags, CommandSpec, error_text};
 use resp::{Encoder, Limits, RequestParser};
 use smallvec::SmallVec;
 
+use crate::COMMANDS;
 use crate::batch::HEADER_LENGTH;
 use crate::cluster_settings::QUORATE_SET;
 use crate::commands::{self, Begin, Schedule, SessionCommand, run_session_command};
@@ -660,11 +661,11 @@ impl Node<'_> {
 
 /// Looks up a request's command and checks its arity. The error is the reply's text.
 fn find_command(args: &[&[u8]]) -> Result<&'static CommandSpec, Vec<u8>> {
-    let Some(spec) = kv::lookup(args[0]) else {
+    let Some(spec) = COMMANDS.lookup(args[0]) else {
         return Err(error_text::unknown_command(args));
     };
     let spec = match (spec.subcommands.is_empty(), args.get(1)) {
-        (false, Some(name)) => match kv::lookup_subcommand(spec, name) {
+        (false, Some(name)) => match spec.subcommand(name) {
             Some(subcommand) => subcommand,
             None => return Err(error_text::unknown_subcommand(args)),
         },

@@ -8,6 +8,7 @@ use kv::{CommandSpec, ReadEnv, ReadOutcome, WAIT_NOTE, WriteOutcome};
 use raft::LogIndex;
 use resp::{Encoder, Protocol};
 
+use crate::COMMANDS;
 use crate::batch::{BatchReader, Record};
 use crate::cluster_settings::QUORATE_SET;
 use crate::commands::{Schedule, apply_local_config, log_denial, run_session_command};
@@ -731,7 +732,7 @@ impl<'a> Runner<'a> {
         let reply = &self.out[length..];
         if command.id == WAIT_NOTE {
             // Of the notes only CLIENT UNBLOCK has a client.
-            if let Some(spec) = kv::lookup_full_name(b"client|unblock") {
+            if let Some(spec) = COMMANDS.lookup_full_name(b"client|unblock") {
                 self.gateway.stats.count_call(spec.id, reply, false);
             }
             return;
@@ -757,7 +758,10 @@ impl<'a> Runner<'a> {
             self.encoder().error(failure.of_read());
             return ReadOutcome::Done;
         }
-        let Some(spec) = kv::by_id(command.id).filter(|_| self.may_run(&command)) else {
+        let Some(spec) = COMMANDS
+            .by_id(command.id)
+            .filter(|_| self.may_run(&command))
+        else {
             return ReadOutcome::Done;
         };
         let length = self.out.len();
@@ -954,7 +958,9 @@ fn write(
 }
 
 fn checked(command: &Command<'_>) -> Option<&'static CommandSpec> {
-    kv::by_id(command.id).filter(|spec| spec.accepts_argument_count(command.args.len()))
+    COMMANDS
+        .by_id(command.id)
+        .filter(|spec| spec.accepts_argument_count(command.args.len()))
 }
 
 fn watches_hold(group: &Group, watches: &[(u8, &[u8], u64)]) -> bool {

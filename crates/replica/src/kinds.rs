@@ -2,8 +2,10 @@
 
 use std::sync::LazyLock;
 
+use kv::row::GeneratedHelp;
 use kv::{CommandId, CommandSpec, Handler};
 
+use crate::COMMANDS;
 use crate::commands::{self, SessionCommand};
 
 /// The path that a command takes.
@@ -15,51 +17,42 @@ pub(crate) enum Kind {
     Write,
     /// Concerns the connection, the node or the cluster.
     Session(SessionCommand),
-    /// Opens a transaction.
     Multi,
-    /// Executes the transaction.
     Exec,
-    /// Discards the transaction.
     Discard,
-    /// Remembers versions of keys.
     Watch,
-    /// Forgets the watched keys.
     Unwatch,
     /// The command is in the table but has no implementation.
     Unsupported,
 }
 
-static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
-    let mut kinds = Vec::new();
-    set(&mut kinds, &kv::users::CHANGE, None);
-    for spec in kv::all() {
-        set(&mut kinds, spec, None);
-        for subcommand in spec.subcommands {
-            set(&mut kinds, subcommand, Some(spec));
+impl Kind {
+    /// Reads the path from a command's row.
+    fn of(spec: &CommandSpec) -> Kind {
+        match (spec.handler, spec.session) {
+            (Handler::Read(_), _) => Kind::Read,
+            (Handler::Write(_), _) => Kind::Write,
+            (Handler::Session, None) => Kind::Unsupported,
+            (Handler::Session, Some(code)) if code.is::<GeneratedHelp>() => {
+                Kind::Session(commands::HELP)
+            }
+            (Handler::Session, Some(code)) => match code.downcast_ref::<SessionCommand>() {
+                Some(command) => Kind::Session(*command),
+                None => *code
+                    .downcast_ref::<Kind>()
+                    .expect("a row holds a SessionCommand or a Kind"),
+            },
         }
     }
-    kinds
-});
-
-fn set(kinds: &mut Vec<Kind>, spec: &CommandSpec, container: Option<&CommandSpec>) {
-    let index = usize::from(spec.id.0);
-    if index >= kinds.len() {
-        kinds.resize(index + 1, Kind::Unsupported);
-    }
-    kinds[index] = match spec.handler {
-        Handler::Read(_) => Kind::Read,
-        Handler::Write(_) => Kind::Write,
-        Handler::Session if container.is_none() => match spec.name {
-            "multi" => Kind::Multi,
-            "exec" => Kind::Exec,
-            "discard" => Kind::Discard,
-            "watch" => Kind::Watch,
-            "unwatch" => Kind::Unwatch,
-            _ => commands::find(spec).map_or(Kind::Unsupported, Kind::Session),
-        },
-        Handler::Session => commands::find(spec).map_or(Kind::Unsupported, Kind::Session),
-    };
 }
+
+/// [`Kind::of`] for each command number.
+static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
+    let specs = (0..CommandId::LIMIT).map(|id| COMMANDS.by_id(CommandId(id)));
+    specs
+        .map(|spec| spec.map_or(Kind::Unsupported, Kind::of))
+        .collect()
+});
 
 /// Returns the path of the command with this number.
 pub(crate) fn kind(id: CommandId) -> Kind {

@@ -117,6 +117,7 @@ pub use backup::{
     BACKUP_PIECE_BYTES_MAX, BackupAnswer, BackupRequest, BackupStep, HeadSummary, adopt, summary,
 };
 pub use cluster_settings::ClusterSetting;
+pub use commands::COMMANDS;
 pub use config::{
     ClientId, ClientInfo, Config, Disconnect, HostStats, Membership, NodeInfo, Now, PeerInfo,
 };

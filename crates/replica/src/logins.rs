@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kv::users::{CHANGE, DEFAULT_NAME, Sha256, User, UserId};
 use raft::LogIndex;
 
+use crate::COMMANDS;
 use crate::batch::push_caller;
 use crate::config::ClientId;
 use crate::encoding::push_command;
@@ -89,7 +90,9 @@ impl Node<'_> {
             };
         }
         let request = Vec::from_iter(login.blocking_request.iter().map(Vec::as_slice));
-        let waiting = kv::lookup_request(&request).filter(|_| session.waits.is_some());
+        let waiting = COMMANDS
+            .lookup_request(&request)
+            .filter(|_| session.waits.is_some());
         let is_allowed = channels.all(|channel| user.allows_channel(channel, false))
             && session
                 .patterns

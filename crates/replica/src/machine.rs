@@ -55,7 +55,7 @@ pub(crate) enum Admission {
 impl Machine {
     pub(crate) fn new() -> Self {
         Machine {
-            store: Store::new(),
+            store: Store::new().with_commands(&crate::COMMANDS),
             gateways: BTreeMap::new(),
             bootstrap: None,
             roster: Roster::default(),
@@ -66,7 +66,7 @@ impl Machine {
     pub(crate) fn of_snapshot(head: Head, mut store: Store) -> Self {
         store.set_feature_level(head.feature_level);
         Machine {
-            store,
+            store: store.with_commands(&crate::COMMANDS),
             gateways: head.gateways,
             bootstrap: Some(head.bootstrap),
             roster: head.roster,

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use kv::CommandFlags;
 
+use crate::COMMANDS;
 use crate::session::Session;
 use crate::settings::Settings;
 
@@ -52,7 +53,7 @@ impl Slowlog {
         if threshold < 0 || duration_us < threshold as u64 || settings.slowlog_entries_max == 0 {
             return;
         }
-        let spec = kv::lookup_request(args);
+        let spec = COMMANDS.lookup_request(args);
         if spec.is_some_and(|spec| spec.flags.contains(CommandFlags::SKIP_SLOWLOG)) {
             return;
         }

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 
 use kv::{CommandFlags, CommandId};
 
+use crate::COMMANDS;
 use crate::config::{HostStats, Now};
 use crate::errors::Failure;
 use crate::settings::Settings;
@@ -176,7 +177,9 @@ impl Stats {
         command.durations.add(duration_us);
         let duration_ms = duration_us / 1_000;
         if settings.latency_threshold_ms > 0 && duration_ms >= settings.latency_threshold_ms {
-            let is_fast = kv::by_id(id).is_some_and(|spec| spec.flags.contains(CommandFlags::FAST));
+            let is_fast = COMMANDS
+                .by_id(id)
+                .is_some_and(|spec| spec.flags.contains(CommandFlags::FAST));
             let event = if is_fast { "fast-command" } else { "command" };
             self.latency.add(event, wall_ms / 1_000, duration_ms);
         }

@@ -2,9 +2,12 @@
 //! versions are compared when that entry is applied.
 
 use bytes::Bytes;
-use kv::CommandFlags;
+use kv::row::flag::{ALLOW_BUSY, FAST, LOADING, NOSCRIPT, SKIP_SLOWLOG, STALE};
+use kv::row::{access, category, command, keys};
+use kv::{CommandFlags, CommandSpec};
 use resp::Encoder;
 
+use crate::COMMANDS;
 use crate::batch::{BatchReader, push_transaction};
 use crate::config::ClientId;
 use crate::encoding::{Command, Reader};
@@ -13,6 +16,52 @@ use crate::kinds::{Kind, kind};
 use crate::node::Node;
 use crate::plan::{Plan, Step};
 use crate::session::{Multi, Watch};
+
+pub(crate) static ROWS: &[CommandSpec] = &[
+    command(600, "multi", 1)
+        .in_group(kv::Group::Transactions, "1.2.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
+        .categories(&[category::TRANSACTION])
+        .docs("Begins to gather commands into a transaction.", "O(1)", "")
+        .session(&Kind::Multi),
+    command(601, "exec", 1)
+        .in_group(kv::Group::Transactions, "1.2.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, SKIP_SLOWLOG])
+        .categories(&[category::TRANSACTION])
+        .docs(
+            "Executes the gathered commands as one entry of the log.",
+            "Depends on the commands",
+            "",
+        )
+        .session(&Kind::Exec),
+    command(602, "discard", 1)
+        .in_group(kv::Group::Transactions, "2.0.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
+        .categories(&[category::TRANSACTION])
+        .docs(
+            "Throws the gathered commands away.",
+            "O(N), N being the number of gathered commands",
+            "",
+        )
+        .session(&Kind::Discard),
+    command(603, "watch", -2)
+        .in_group(kv::Group::Transactions, "2.2.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
+        .categories(&[category::TRANSACTION])
+        .keys(&[keys(1, -1, 1, access::INSPECT)])
+        .docs(
+            "Makes the next EXEC depend on keys staying as they are.",
+            "O(N), N being the number of keys",
+            "key [key ...]",
+        )
+        .session(&Kind::Watch),
+    command(604, "unwatch", 1)
+        .in_group(kv::Group::Transactions, "2.2.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
+        .categories(&[category::TRANSACTION])
+        .docs("Forgets the watched keys.", "O(1)", "")
+        .session(&Kind::Unwatch),
+];
 
 /// EXEC after a command was refused while queueing.
 pub(crate) const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
@@ -34,7 +83,7 @@ pub(crate) fn exceeds_memory(group: &Group, batch: &mut BatchReader<'_>, writes:
     }
     let start = batch.position();
     let commands = (0..writes).map_while(|_| batch.next_command().ok());
-    let mut specs = commands.filter_map(|command| kv::by_id(command.id));
+    let mut specs = commands.filter_map(|command| COMMANDS.by_id(command.id));
     let can_grow = specs.any(|spec| spec.flags.contains(CommandFlags::DENYOOM));
     batch.go_to(start);
     can_grow
@@ -44,7 +93,9 @@ pub(crate) fn exceeds_memory(group: &Group, batch: &mut BatchReader<'_>, writes:
 pub(crate) fn is_paused_as_write(multi: &Multi, store: &kv::Store) -> bool {
     let mut reader = Reader::new(&multi.commands);
     std::iter::from_fn(|| reader.command().ok()).any(|command| {
-        kv::by_id(command.id).is_some_and(|spec| store.is_paused_as_write(spec, &command.args))
+        COMMANDS
+            .by_id(command.id)
+            .is_some_and(|spec| store.is_paused_as_write(spec, &command.args))
     })
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use kv::{CommandFlags, CommandId, CommandSpec, KeyEvent, Store, Trace};
 
+use crate::COMMANDS;
 use crate::config::ClientId;
 use crate::gateway::Gateway;
 use crate::monitor::Source;
@@ -105,7 +106,9 @@ impl Gateway {
 
     /// Shows a finished command to the monitors, and remembers the keys that it has read.
     pub(crate) fn watch_call(&mut self, client: ClientId, id: CommandId, args: &[&[u8]]) {
-        let Some(spec) = kv::by_id(id) else { return };
+        let Some(spec) = COMMANDS.by_id(id) else {
+            return;
+        };
         if !spec.flags.contains(CommandFlags::ADMIN) {
             self.show_monitors(client, Source::Client, args);
         }
@@ -198,12 +201,15 @@ impl Gateway {
         for (database, call) in &trace.calls {
             let call: Vec<&[u8]> = call.iter().map(Vec::as_slice).collect();
             self.show_monitors(client, Source::Script(*database), &call);
-            if let Some(spec) = kv::lookup_request(&call).filter(|spec| reads_keys(spec)) {
+            if let Some(spec) = COMMANDS
+                .lookup_request(&call)
+                .filter(|spec| reads_keys(spec))
+            {
                 self.remember_keys(client, spec, &call);
                 has_read = true;
             }
         }
-        if has_read && let Some(spec) = kv::lookup_request(args) {
+        if has_read && let Some(spec) = COMMANDS.lookup_request(args) {
             self.remember_keys(client, spec, args);
         }
         if trace.is_truncated() && self.tracker(client).is_some_and(Tracker::remembers) {

@@ -372,7 +372,7 @@ fn at_level_1_the_password_belongs_to_the_node() {
 fn an_old_copy_of_a_file_undoes_nothing_and_a_revert_does() {
     let (mut world, admin, _) = with_ann("+ping");
     let mut users_after = |node, text: &str| {
-        let file = Ok(UsersFile::parse(text.as_bytes()).expect("a good file"));
+        let file = Ok(UsersFile::parse(&replica::COMMANDS, text.as_bytes()).expect("a good file"));
         world
             .replica(node)
             .user_news(UserNews::File { file, request: 0 });

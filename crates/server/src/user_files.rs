@@ -72,7 +72,9 @@ pub(crate) fn read_users(path: &Path) -> Result<UsersFile, String> {
 
 fn parse_users(path: &Path, contents: Contents) -> Result<UsersFile, String> {
     let text = contents.map_err(|kind| kind.to_string());
-    let users = text.and_then(|text| UsersFile::parse(&text).map_err(|error| error.to_string()));
+    let users = text.and_then(|text| {
+        UsersFile::parse(&replica::COMMANDS, &text).map_err(|error| error.to_string())
+    });
     users.map_err(|reason| format!("cannot take the users from {}: {reason}", path.display()))
 }
 

@@ -13,7 +13,7 @@ use crate::events::KeyEvent;
 use crate::keyspace::{Key, Position, SLOT_COUNT};
 use crate::number::parse_integer;
 use crate::store::{DATABASE_COUNT, Store};
-use crate::{error_text, errors, table};
+use crate::{error_text, errors};
 
 /// Where a script's commands are executed.
 pub(super) trait Target {
@@ -51,7 +51,7 @@ const LOCAL: [&str; 4] = [
 impl<T: Target> Commands<T> {
     /// The command that a script asks for, or why it may not be called.
     fn find(&self, args: &[&[u8]]) -> Result<&'static CommandSpec, String> {
-        let Some(spec) = table::lookup_request(args) else {
+        let Some(spec) = self.target.store().commands().lookup_request(args) else {
             return Err("ERR Unknown Redis command called from script".into());
         };
         let is_refused = spec.flags.contains(CommandFlags::NOSCRIPT)
@@ -141,7 +141,12 @@ impl<T: Target> Host for Commands<T> {
 
     fn postpones(&mut self, args: &[&[u8]]) -> bool {
         let is_first_write = self.gate == Gate::Closed
-            && table::lookup_request(args).is_some_and(CommandSpec::is_write);
+            && self
+                .target
+                .store()
+                .commands()
+                .lookup_request(args)
+                .is_some_and(CommandSpec::is_write);
         if is_first_write {
             self.gate = Gate::Reached;
         }
@@ -149,7 +154,7 @@ impl<T: Target> Host for Commands<T> {
     }
 
     fn may_call(&mut self, args: &[&[u8]]) -> Option<bool> {
-        let spec = table::lookup_request(args)?;
+        let spec = self.target.store().commands().lookup_request(args)?;
         Some(self.target.store().check_acting(spec, args).is_ok())
     }
 

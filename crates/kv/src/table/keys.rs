@@ -3,11 +3,9 @@
 use crate::command::{AclCategories, CommandSpec, Group};
 use crate::commands::{dump, expire, keys, scan, server_data, sort};
 use crate::key_spec::KeySpec;
-use crate::table::row::flag::{
-    DENYOOM, FAST, LOADING, MOVABLEKEYS, NOSCRIPT, READONLY, STALE, WRITE,
-};
+use crate::table::row::flag::{DENYOOM, FAST, LOADING, MOVABLEKEYS, READONLY, STALE, WRITE};
 use crate::table::row::{
-    access, category, command, keys, keys_after, noted, subcommand, unknown_keys,
+    GeneratedHelp, access, category, command, keys, keys_after, noted, subcommand, unknown_keys,
 };
 
 /// The rows of this family, numbers 200 to 299.
@@ -276,7 +274,8 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::Generic, "6.2.0")
                 .flags(&[LOADING, STALE])
                 .categories(&[category::KEYSPACE])
-                .docs("Describes the subcommands.", "O(1)", ""),
+                .docs("Describes the subcommands.", "O(1)", "")
+                .session(&GeneratedHelp),
             subcommand(225, "object", "idletime", 3)
                 .in_group(Group::Generic, "2.2.3")
                 .flags(&[READONLY])
@@ -302,28 +301,6 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 )
                 .reads(server_data::object_refcount),
         ]),
-    command(227, "wait", 3)
-        .in_group(Group::Generic, "3.0.0")
-        .flags(&[NOSCRIPT])
-        .categories(&[category::CONNECTION])
-        .tips(&["request_policy:all_shards", "response_policy:agg_min"])
-        .docs(
-            "Waits until earlier writes are on other nodes, which they always are \
-             when they are acknowledged.",
-            "O(1)",
-            "numreplicas timeout",
-        ),
-    command(228, "waitaof", 4)
-        .in_group(Group::Generic, "7.2.0")
-        .flags(&[NOSCRIPT])
-        .categories(&[category::CONNECTION])
-        .tips(&["request_policy:all_shards", "response_policy:agg_min"])
-        .docs(
-            "Waits until earlier writes are on disks, which they always are when \
-             they are acknowledged.",
-            "O(1)",
-            "numlocal numreplicas timeout",
-        ),
     command(229, "migrate", -6)
         .in_group(Group::Generic, "2.6.0")
         .flags(&[WRITE, MOVABLEKEYS])

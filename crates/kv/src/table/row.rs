@@ -1,18 +1,44 @@
 //! A compile-time builder for rows of the command table.
 
+use std::any::Any;
+
+use super::DATA_COMMANDS;
 use crate::command::{
     AclCategories, ArgumentsLevel, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
     Handler, ReadHandler, WriteHandler,
 };
 use crate::key_spec::{BeginSearch, FindKeys, KeyFlags, KeySpec, legacy_range};
 
+/// Marks a HELP subcommand. The session layer generates its reply from the container's rows.
+#[derive(Debug)]
+pub struct GeneratedHelp;
+
+/// Copies a row of [`DATA_COMMANDS`], for a container that also has session subcommands.
+/// `container` is empty for the container's own row.
+///
+/// # Panics
+/// If the row does not exist.
+pub const fn data_row(container: &str, name: &str) -> CommandSpec {
+    let top = if container.is_empty() {
+        name
+    } else {
+        container
+    };
+    let top = DATA_COMMANDS.by_name[DATA_COMMANDS.slot(top.as_bytes())].expect("a data command");
+    let row = match container.is_empty() {
+        true => top,
+        false => top.subcommand(name.as_bytes()).expect("a data subcommand"),
+    };
+    CommandSpec { ..*row }
+}
+
 /// Begins the row of a command.
-pub(crate) const fn command(id: u16, name: &'static str, arity: i32) -> CommandSpec {
+pub const fn command(id: u16, name: &'static str, arity: i32) -> CommandSpec {
     subcommand(id, "", name, arity)
 }
 
 /// Begins the row of a subcommand. The arity counts the container's name, too.
-pub(crate) const fn subcommand(
+pub const fn subcommand(
     id: u16,
     container: &'static str,
     name: &'static str,
@@ -38,6 +64,7 @@ pub(crate) const fn subcommand(
         subcommands: &[],
         arguments: "",
         handler: Handler::Session,
+        session: None,
         feature_level: 1,
         counted_from: 1,
         arguments_level: None,
@@ -46,7 +73,7 @@ pub(crate) const fn subcommand(
 }
 
 /// Keys that begin at `first`; `last` is counted from there, or from the end when negative.
-pub(crate) const fn keys(first: i32, last: i32, step: i32, flags: KeyFlags) -> KeySpec {
+pub const fn keys(first: i32, last: i32, step: i32, flags: KeyFlags) -> KeySpec {
     KeySpec {
         flags,
         notes: None,
@@ -59,13 +86,13 @@ pub(crate) const fn keys(first: i32, last: i32, step: i32, flags: KeyFlags) -> K
 }
 
 /// The same keys with a note for people.
-pub(crate) const fn noted(mut key_spec: KeySpec, notes: &'static str) -> KeySpec {
+pub const fn noted(mut key_spec: KeySpec, notes: &'static str) -> KeySpec {
     key_spec.notes = Some(notes);
     key_spec
 }
 
 /// Keys that no specification can find.
-pub(crate) const fn unknown_keys(flags: KeyFlags) -> KeySpec {
+pub const fn unknown_keys(flags: KeyFlags) -> KeySpec {
     KeySpec {
         flags,
         notes: None,
@@ -78,7 +105,7 @@ pub(crate) const fn unknown_keys(flags: KeyFlags) -> KeySpec {
 }
 
 /// Keys that follow their count, which is at index `count_at`.
-pub(crate) const fn counted_keys(count_at: i32, step: i32, flags: KeyFlags) -> KeySpec {
+pub const fn counted_keys(count_at: i32, step: i32, flags: KeyFlags) -> KeySpec {
     KeySpec {
         flags,
         notes: None,
@@ -92,7 +119,7 @@ pub(crate) const fn counted_keys(count_at: i32, step: i32, flags: KeyFlags) -> K
 }
 
 /// Keys that follow the word `keyword`, which is looked for from `start_from` on.
-pub(crate) const fn keys_after(
+pub const fn keys_after(
     keyword: &'static str,
     start_from: i32,
     last: i32,
@@ -114,91 +141,90 @@ pub(crate) const fn keys_after(
 }
 
 /// The flags under short names, so that a row stays readable.
-pub(crate) mod flag {
+pub mod flag {
     use crate::command::CommandFlags;
 
-    pub(crate) const WRITE: CommandFlags = CommandFlags::WRITE;
-    pub(crate) const READONLY: CommandFlags = CommandFlags::READONLY;
-    pub(crate) const DENYOOM: CommandFlags = CommandFlags::DENYOOM;
-    pub(crate) const BLOCKING: CommandFlags = CommandFlags::BLOCKING;
-    pub(crate) const ADMIN: CommandFlags = CommandFlags::ADMIN;
-    pub(crate) const PUBSUB: CommandFlags = CommandFlags::PUBSUB;
-    pub(crate) const NOSCRIPT: CommandFlags = CommandFlags::NOSCRIPT;
-    pub(crate) const LOADING: CommandFlags = CommandFlags::LOADING;
-    pub(crate) const STALE: CommandFlags = CommandFlags::STALE;
-    pub(crate) const SKIP_SLOWLOG: CommandFlags = CommandFlags::SKIP_SLOWLOG;
-    pub(crate) const FAST: CommandFlags = CommandFlags::FAST;
-    pub(crate) const NO_AUTH: CommandFlags = CommandFlags::NO_AUTH;
-    pub(crate) const NO_ASYNC_LOADING: CommandFlags = CommandFlags::NO_ASYNC_LOADING;
-    pub(crate) const NO_MULTI: CommandFlags = CommandFlags::NO_MULTI;
-    pub(crate) const SKIP_MONITOR: CommandFlags = CommandFlags::SKIP_MONITOR;
-    pub(crate) const NO_MANDATORY_KEYS: CommandFlags = CommandFlags::NO_MANDATORY_KEYS;
-    pub(crate) const MOVABLEKEYS: CommandFlags = CommandFlags::MOVABLEKEYS;
-    pub(crate) const ALLOW_BUSY: CommandFlags = CommandFlags::ALLOW_BUSY;
+    pub const WRITE: CommandFlags = CommandFlags::WRITE;
+    pub const READONLY: CommandFlags = CommandFlags::READONLY;
+    pub const DENYOOM: CommandFlags = CommandFlags::DENYOOM;
+    pub const BLOCKING: CommandFlags = CommandFlags::BLOCKING;
+    pub const ADMIN: CommandFlags = CommandFlags::ADMIN;
+    pub const PUBSUB: CommandFlags = CommandFlags::PUBSUB;
+    pub const NOSCRIPT: CommandFlags = CommandFlags::NOSCRIPT;
+    pub const LOADING: CommandFlags = CommandFlags::LOADING;
+    pub const STALE: CommandFlags = CommandFlags::STALE;
+    pub const SKIP_SLOWLOG: CommandFlags = CommandFlags::SKIP_SLOWLOG;
+    pub const FAST: CommandFlags = CommandFlags::FAST;
+    pub const NO_AUTH: CommandFlags = CommandFlags::NO_AUTH;
+    pub const NO_ASYNC_LOADING: CommandFlags = CommandFlags::NO_ASYNC_LOADING;
+    pub const NO_MULTI: CommandFlags = CommandFlags::NO_MULTI;
+    pub const SKIP_MONITOR: CommandFlags = CommandFlags::SKIP_MONITOR;
+    pub const NO_MANDATORY_KEYS: CommandFlags = CommandFlags::NO_MANDATORY_KEYS;
+    pub const MOVABLEKEYS: CommandFlags = CommandFlags::MOVABLEKEYS;
+    pub const ALLOW_BUSY: CommandFlags = CommandFlags::ALLOW_BUSY;
 }
 
 /// The ACL categories that no flag implies.
-pub(crate) mod category {
+pub mod category {
     use crate::command::AclCategories;
 
-    pub(crate) const KEYSPACE: AclCategories = AclCategories::KEYSPACE;
-    pub(crate) const STRING: AclCategories = AclCategories::STRING;
-    pub(crate) const BITMAP: AclCategories = AclCategories::BITMAP;
-    pub(crate) const HYPERLOGLOG: AclCategories = AclCategories::HYPERLOGLOG;
-    pub(crate) const SET: AclCategories = AclCategories::SET;
-    pub(crate) const GEO: AclCategories = AclCategories::GEO;
-    pub(crate) const SORTEDSET: AclCategories = AclCategories::SORTEDSET;
-    pub(crate) const HASH: AclCategories = AclCategories::HASH;
-    pub(crate) const LIST: AclCategories = AclCategories::LIST;
-    pub(crate) const STREAM: AclCategories = AclCategories::STREAM;
-    pub(crate) const CONNECTION: AclCategories = AclCategories::CONNECTION;
-    pub(crate) const TRANSACTION: AclCategories = AclCategories::TRANSACTION;
-    pub(crate) const SCRIPTING: AclCategories = AclCategories::SCRIPTING;
-    pub(crate) const DANGEROUS: AclCategories = AclCategories::DANGEROUS;
-    pub(crate) const ADMIN: AclCategories = AclCategories::ADMIN;
+    pub const KEYSPACE: AclCategories = AclCategories::KEYSPACE;
+    pub const STRING: AclCategories = AclCategories::STRING;
+    pub const BITMAP: AclCategories = AclCategories::BITMAP;
+    pub const HYPERLOGLOG: AclCategories = AclCategories::HYPERLOGLOG;
+    pub const SET: AclCategories = AclCategories::SET;
+    pub const GEO: AclCategories = AclCategories::GEO;
+    pub const SORTEDSET: AclCategories = AclCategories::SORTEDSET;
+    pub const HASH: AclCategories = AclCategories::HASH;
+    pub const LIST: AclCategories = AclCategories::LIST;
+    pub const STREAM: AclCategories = AclCategories::STREAM;
+    pub const CONNECTION: AclCategories = AclCategories::CONNECTION;
+    pub const TRANSACTION: AclCategories = AclCategories::TRANSACTION;
+    pub const SCRIPTING: AclCategories = AclCategories::SCRIPTING;
+    pub const DANGEROUS: AclCategories = AclCategories::DANGEROUS;
+    pub const ADMIN: AclCategories = AclCategories::ADMIN;
 }
 
 /// The combinations of key flags that occur.
-pub(crate) mod access {
+pub mod access {
     use crate::key_spec::KeyFlags;
 
     /// Looks at the key, and not at the data in it.
-    pub(crate) const INSPECT: KeyFlags = KeyFlags::RO;
+    pub const INSPECT: KeyFlags = KeyFlags::RO;
     /// Shows data to the client.
-    pub(crate) const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
+    pub const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
     /// Changes data, and shows some of it.
-    pub(crate) const MODIFY: KeyFlags =
-        KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
+    pub const MODIFY: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
     /// SET: anything from overwriting to comparing, depending on the options.
-    pub(crate) const SET: KeyFlags = MODIFY.union(KeyFlags::VARIABLE_FLAGS);
+    pub const SET: KeyFlags = MODIFY.union(KeyFlags::VARIABLE_FLAGS);
     /// Changes data, and shows none of it.
-    pub(crate) const ALTER: KeyFlags = KeyFlags::RW.union(KeyFlags::UPDATE);
+    pub const ALTER: KeyFlags = KeyFlags::RW.union(KeyFlags::UPDATE);
     /// Adds data to what is there.
-    pub(crate) const EXTEND: KeyFlags = KeyFlags::RW.union(KeyFlags::INSERT);
+    pub const EXTEND: KeyFlags = KeyFlags::RW.union(KeyFlags::INSERT);
     /// Shows data, and may change how it is kept.
-    pub(crate) const ESTIMATE: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS);
+    pub const ESTIMATE: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS);
     /// Adds data to what is there, after looking at it.
-    pub(crate) const MERGE: KeyFlags = ESTIMATE.union(KeyFlags::INSERT);
+    pub const MERGE: KeyFlags = ESTIMATE.union(KeyFlags::INSERT);
     /// Replaces whatever is there.
-    pub(crate) const OVERWRITE: KeyFlags = KeyFlags::OW.union(KeyFlags::UPDATE);
+    pub const OVERWRITE: KeyFlags = KeyFlags::OW.union(KeyFlags::UPDATE);
     /// Creates the key, and leaves one that exists alone.
-    pub(crate) const CREATE: KeyFlags = KeyFlags::OW.union(KeyFlags::INSERT);
+    pub const CREATE: KeyFlags = KeyFlags::OW.union(KeyFlags::INSERT);
     /// Deletes a part of the data, and shows none of it.
-    pub(crate) const CUT: KeyFlags = KeyFlags::RW.union(KeyFlags::DELETE);
+    pub const CUT: KeyFlags = KeyFlags::RW.union(KeyFlags::DELETE);
     /// Deletes the key without returning its data.
-    pub(crate) const REMOVE: KeyFlags = KeyFlags::RM.union(KeyFlags::DELETE);
+    pub const REMOVE: KeyFlags = KeyFlags::RM.union(KeyFlags::DELETE);
     /// Takes some data away, and shows none of it.
-    pub(crate) const REDUCE: KeyFlags = KeyFlags::RW.union(KeyFlags::DELETE);
+    pub const REDUCE: KeyFlags = KeyFlags::RW.union(KeyFlags::DELETE);
     /// Shows the data, and deletes the key.
-    pub(crate) const TAKE: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
+    pub const TAKE: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
     /// Like [`TAKE`], of some of the keys.
-    pub(crate) const TAKE_SOME: KeyFlags = TAKE.union(KeyFlags::INCOMPLETE);
+    pub const TAKE_SOME: KeyFlags = TAKE.union(KeyFlags::INCOMPLETE);
     /// Is a shard channel, routed like a key.
-    pub(crate) const CHANNEL: KeyFlags = KeyFlags::NOT_KEY;
+    pub const CHANNEL: KeyFlags = KeyFlags::NOT_KEY;
 }
 
 impl CommandSpec {
-    pub(crate) const fn in_group(mut self, group: Group, since: &'static str) -> Self {
+    pub const fn in_group(mut self, group: Group, since: &'static str) -> Self {
         self.group = group;
         self.since = since;
         self
@@ -206,7 +232,7 @@ impl CommandSpec {
 
     /// Sets the flags, and with them the ACL categories that they imply, as Redis'
     /// `setImplicitACLCategories` does.
-    pub(crate) const fn flags(mut self, flags: &[CommandFlags]) -> Self {
+    pub const fn flags(mut self, flags: &[CommandFlags]) -> Self {
         let mut at = 0;
         while at < flags.len() {
             self.flags = self.flags.union(flags[at]);
@@ -240,7 +266,7 @@ impl CommandSpec {
     }
 
     /// Adds the ACL categories that the flags do not imply.
-    pub(crate) const fn categories(mut self, categories: &[AclCategories]) -> Self {
+    pub const fn categories(mut self, categories: &[AclCategories]) -> Self {
         let mut at = 0;
         while at < categories.len() {
             self.acl = self.acl.union(categories[at]);
@@ -253,23 +279,23 @@ impl CommandSpec {
         self
     }
 
-    pub(crate) const fn keys(mut self, key_specs: &'static [KeySpec]) -> Self {
+    pub const fn keys(mut self, key_specs: &'static [KeySpec]) -> Self {
         (self.first_key, self.last_key, self.key_step) = legacy_range(key_specs);
         self.key_specs = key_specs;
         self
     }
 
-    pub(crate) const fn tips(mut self, tips: &'static [&'static str]) -> Self {
+    pub const fn tips(mut self, tips: &'static [&'static str]) -> Self {
         self.tips = tips;
         self
     }
 
-    pub(crate) const fn deprecated(mut self, since: &'static str, instead: &'static str) -> Self {
+    pub const fn deprecated(mut self, since: &'static str, instead: &'static str) -> Self {
         self.deprecation = Some(Deprecation { since, instead });
         self
     }
 
-    pub(crate) const fn docs(
+    pub const fn docs(
         mut self,
         summary: &'static str,
         complexity: &'static str,
@@ -281,26 +307,32 @@ impl CommandSpec {
         self
     }
 
-    pub(crate) const fn reads(mut self, handler: ReadHandler) -> Self {
+    pub const fn reads(mut self, handler: ReadHandler) -> Self {
         self.handler = Handler::Read(handler);
         self
     }
 
-    pub(crate) const fn writes(mut self, handler: WriteHandler) -> Self {
+    pub const fn writes(mut self, handler: WriteHandler) -> Self {
         self.handler = Handler::Write(handler);
+        self
+    }
+
+    /// Attaches the schedule and handler of a session command.
+    pub const fn session(mut self, code: &'static (dyn Any + Send + Sync)) -> Self {
+        self.session = Some(code);
         self
     }
 
     /// Sets the feature level that the command needs. A new command needs a level that the previous
     /// release does not support.
-    pub(crate) const fn level(mut self, feature_level: u32) -> Self {
+    pub const fn level(mut self, feature_level: u32) -> Self {
         self.feature_level = feature_level;
         self
     }
 
     /// Marks a command that the previous release serves without the log. Below `feature_level`,
     /// members may still run that release.
-    pub(crate) const fn counted_from(mut self, feature_level: u32) -> Self {
+    pub const fn counted_from(mut self, feature_level: u32) -> Self {
         self.counted_from = feature_level;
         self
     }
@@ -308,18 +340,18 @@ impl CommandSpec {
     /// Declares new arguments of an existing command. `level_of` returns the feature level that a
     /// request needs, or 1 if the previous release handles it identically. That release must refuse
     /// all other requests without effect.
-    pub(crate) const fn newer_arguments(mut self, level_of: ArgumentsLevel) -> Self {
+    pub const fn newer_arguments(mut self, level_of: ArgumentsLevel) -> Self {
         self.arguments_level = Some(level_of);
         self
     }
 
     /// Marks a Redis command as unsupported. `reason` says why, and what to do instead.
-    pub(crate) const fn refused(mut self, reason: &'static str) -> Self {
+    pub const fn refused(mut self, reason: &'static str) -> Self {
         self.refusal = Some(reason);
         self
     }
 
-    pub(crate) const fn subcommands(mut self, subcommands: &'static [CommandSpec]) -> Self {
+    pub const fn subcommands(mut self, subcommands: &'static [CommandSpec]) -> Self {
         self.subcommands = subcommands;
         self
     }

@@ -4,8 +4,7 @@ use crate::command::{CommandFlags, CommandSpec, Group};
 use crate::functions;
 use crate::scripts;
 use crate::table::row::flag::{
-    ALLOW_BUSY, DENYOOM, LOADING, MOVABLEKEYS, NO_MANDATORY_KEYS, NOSCRIPT, READONLY, SKIP_MONITOR,
-    STALE, WRITE,
+    DENYOOM, MOVABLEKEYS, NO_MANDATORY_KEYS, NOSCRIPT, READONLY, SKIP_MONITOR, STALE, WRITE,
 };
 use crate::table::row::{access, category, command, counted_keys, noted, subcommand};
 
@@ -31,11 +30,6 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 )
                 .counted_from(2)
                 .writes(functions::flush),
-            subcommand(802, "function", "help", 2)
-                .in_group(Group::Scripting, "7.0.0")
-                .flags(&[LOADING, STALE])
-                .categories(&[category::SCRIPTING])
-                .docs("Describes the subcommands.", "O(1)", ""),
             subcommand(803, "function", "list", -2)
                 .in_group(Group::Scripting, "7.0.0")
                 .flags(&[NOSCRIPT])
@@ -47,20 +41,6 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "[LIBRARYNAME library-name-pattern] [WITHCODE]",
                 )
                 .reads(functions::list),
-            subcommand(804, "function", "stats", 2)
-                .in_group(Group::Scripting, "7.0.0")
-                .flags(&[NOSCRIPT, ALLOW_BUSY])
-                .categories(&[category::SCRIPTING])
-                .tips(&[
-                    "nondeterministic_output",
-                    "request_policy:all_shards",
-                    "response_policy:special",
-                ])
-                .docs(
-                    "Describes the function that runs, and the engines.",
-                    "O(1)",
-                    "",
-                ),
             subcommand(817, "function", "load", -3)
                 .in_group(Group::Scripting, "7.0.0")
                 .flags(&[WRITE, DENYOOM, NOSCRIPT])
@@ -108,12 +88,6 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 )
                 .level(2)
                 .writes(functions::restore),
-            subcommand(819, "function", "kill", 2)
-                .in_group(Group::Scripting, "7.0.0")
-                .flags(&[NOSCRIPT, ALLOW_BUSY])
-                .categories(&[category::SCRIPTING])
-                .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
-                .docs("Stops the function that runs.", "O(1)", ""),
         ]),
     command(805, "script", -2)
         .in_group(Group::Scripting, "2.6.0")
@@ -149,11 +123,6 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 )
                 .counted_from(2)
                 .writes(scripts::flush),
-            subcommand(808, "script", "help", 2)
-                .in_group(Group::Scripting, "5.0.0")
-                .flags(&[LOADING, STALE])
-                .categories(&[category::SCRIPTING])
-                .docs("Describes the subcommands.", "O(1)", ""),
             subcommand(813, "script", "load", 3)
                 .in_group(Group::Scripting, "2.6.0")
                 .flags(&[NOSCRIPT, STALE])
@@ -166,12 +135,6 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 )
                 .level(2)
                 .writes(scripts::load),
-            subcommand(814, "script", "kill", 2)
-                .in_group(Group::Scripting, "2.6.0")
-                .flags(&[NOSCRIPT, ALLOW_BUSY])
-                .categories(&[category::SCRIPTING])
-                .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
-                .docs("Stops the script that runs.", "O(1)", ""),
         ]),
     command(809, "eval", -3)
         .in_group(Group::Scripting, "2.6.0")

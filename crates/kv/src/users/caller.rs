@@ -7,7 +7,6 @@ use smallvec::SmallVec;
 use super::{CHANGE, Context, Denial, Reason, Sha256, UserId, Users};
 use crate::command::CommandSpec;
 use crate::store::Store;
-use crate::table;
 
 /// The most refusals of one script that are kept for ACL LOG.
 const SCRIPT_DENIALS_MAX: usize = 16;
@@ -108,7 +107,9 @@ impl Store {
         let writer = self.acting.writer;
         if spec.id == CHANGE.id {
             // The arguments name the client's command. A node's own change names none, and needs no right.
-            return table::lookup_request(args)
+            return self
+                .commands()
+                .lookup_request(args)
                 .map_or(Ok(()), |sent| self.authorize(writer, sent, args));
         }
         self.authorize(writer, spec, args)
@@ -116,7 +117,9 @@ impl Store {
                 // The leader writes its configuration under an empty name, which no client can send.
                 "quorate|set" if matches!(args, [b"", ..]) => Ok(()),
                 // A gateway turns CONFIG SET of a cluster's setting into this command.
-                "quorate|set" => table::lookup_full_name(b"config|set")
+                "quorate|set" => self
+                    .commands()
+                    .lookup_full_name(b"config|set")
                     .map_or(Err(denial), |sent| self.authorize(writer, sent, args)),
                 _ => Err(denial),
             })

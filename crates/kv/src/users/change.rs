@@ -24,6 +24,7 @@ use crate::errors;
 use crate::events::KeyEvent;
 use crate::scripts::text_of;
 use crate::store::{SYSTEM_DATABASE, Store};
+use crate::table::CommandTable;
 use crate::table::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
 use crate::table::row::subcommand;
 
@@ -105,7 +106,7 @@ impl Store {
 ///
 /// # Errors
 /// The reply, if a rule is wrong for every user. Such a rule stays out of the log: it may be a mistyped password.
-pub fn hide_passwords(args: &[&[u8]]) -> Result<Vec<Vec<u8>>, Vec<u8>> {
+pub fn hide_passwords(table: &CommandTable, args: &[&[u8]]) -> Result<Vec<Vec<u8>>, Vec<u8>> {
     let (head, words) = args.split_at(3);
     if !is_one_word(head[2]) {
         return Err(b"ERR Usernames can't contain spaces or null characters".into());
@@ -113,7 +114,7 @@ pub fn hide_passwords(args: &[&[u8]]) -> Result<Vec<Vec<u8>>, Vec<u8>> {
     let mut hidden: Vec<Vec<u8>> = head.iter().map(|word| word.to_vec()).collect();
     let mut scratch = User::default();
     for rule in join_selectors(words) {
-        match scratch.apply(&rule) {
+        match scratch.apply(table, &rule) {
             Ok(()) | Err(RuleError::NoSuchPassword) => {}
             Err(error) => return Err(rule_reply(&rule, error)),
         }
@@ -138,12 +139,13 @@ fn rule_reply(rule: &[u8], error: RuleError) -> Vec<u8> {
 }
 
 fn apply(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let table = context.store().commands();
     let mut editor = Editor(context.in_database(SYSTEM_DATABASE));
     match (&args[1].to_ascii_lowercase()[..], &args[2..]) {
         (b"setuser", [name, rules @ ..]) => {
             let mut user = editor.user(name);
             for rule in rules {
-                if let Err(error) = user.apply(rule) {
+                if let Err(error) = user.apply(table, rule) {
                     return out.error(rule_reply(rule, error));
                 }
             }
@@ -207,7 +209,7 @@ impl Editor<'_> {
             }
         }
         for pair in users.chunks_exact(2) {
-            self.save(User::decode(pair[0], pair[1]));
+            self.save(User::decode(self.0.store().commands(), pair[0], pair[1]));
         }
         self.set(FILE_NAMES_KEY, &names.join(&b' '));
         self.remember(FILES_KEY, digest);
@@ -248,7 +250,8 @@ impl Editor<'_> {
 
     fn set(&mut self, key: &[u8], value: &[u8]) {
         self.0.set(KeyEvent::SET, key, value, Expiry::Clear);
-        self.0.store_mut().users.note(key, value);
+        let table = self.0.store().commands();
+        self.0.store_mut().users.note(table, key, value);
     }
 
     /// A copy of the user of a name, or a new user.

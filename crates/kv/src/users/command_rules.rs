@@ -5,7 +5,7 @@
 
 use super::{RuleError, is_one_word};
 use crate::command::{AclCategories, CommandSpec};
-use crate::table;
+use crate::table::CommandTable;
 
 /// The command rules of one selector.
 #[derive(Clone, Debug, Default)]
@@ -35,8 +35,13 @@ impl CommandRules {
     }
 
     /// Adds `+name` or `-name`, and drops the rules that it makes useless.
-    pub(super) fn add(&mut self, allows: bool, name: &[u8]) -> Result<(), RuleError> {
-        let target = Target::parse(allows, name)?;
+    pub(super) fn add(
+        &mut self,
+        table: &CommandTable,
+        allows: bool,
+        name: &[u8],
+    ) -> Result<(), RuleError> {
+        let target = Target::parse(table, allows, name)?;
         self.rules.retain(|(_, earlier)| !target.contains(earlier));
         let is_useless = self.allows_others == allows
             && self
@@ -75,17 +80,19 @@ impl CommandRules {
 }
 
 impl Target {
-    fn parse(allows: bool, name: &[u8]) -> Result<Target, RuleError> {
+    fn parse(table: &CommandTable, allows: bool, name: &[u8]) -> Result<Target, RuleError> {
         if let Some(category) = name.strip_prefix(b"@") {
             let category = AclCategories::by_redis_name(category);
             return category.map(Target::Category).ok_or(RuleError::UnknownName);
         }
-        if let Some(spec) = table::lookup_full_name(name) {
+        if let Some(spec) = table.lookup_full_name(name) {
             return Ok(Target::Command(spec));
         }
         let bar = name.iter().rposition(|&byte| byte == b'|');
         let bar = bar.filter(|_| allows).ok_or(RuleError::UnknownName)?;
-        let spec = table::lookup_full_name(&name[..bar]).ok_or(RuleError::UnknownName)?;
+        let spec = table
+            .lookup_full_name(&name[..bar])
+            .ok_or(RuleError::UnknownName)?;
         let argument = &name[bar + 1..];
         if !spec.container.is_empty() {
             return Err(RuleError::ArgumentOfSubcommand);

@@ -6,6 +6,7 @@ use thiserror::Error;
 
 use super::user::join_selectors;
 use super::{DEFAULT_NAME, RuleError, Sha256, User, is_one_word};
+use crate::table::CommandTable;
 
 /// The users of a file, with their passwords hashed.
 #[derive(Clone, Debug)]
@@ -37,7 +38,7 @@ impl UsersFile {
     ///
     /// # Errors
     /// If any line is wrong.
-    pub fn parse(text: &[u8]) -> Result<UsersFile, FileError> {
+    pub fn parse(table: &CommandTable, text: &[u8]) -> Result<UsersFile, FileError> {
         let mut users = BTreeMap::new();
         for (number, line) in (1..).zip(text.split(|&byte| byte == b'\n')) {
             let words = line.split(u8::is_ascii_whitespace);
@@ -49,7 +50,7 @@ impl UsersFile {
             };
             let mut user = User::new(name);
             for (place, rule) in (1..).zip(join_selectors(rules)) {
-                user.apply(&rule)
+                user.apply(table, &rule)
                     .map_err(|error| FileError::Rule(number, place, error))?;
             }
             if users.insert(name.to_vec(), user).is_some() {

@@ -8,6 +8,7 @@ use super::{Reason, RuleError, is_one_word, request};
 use crate::command::{CommandFlags, CommandSpec};
 use crate::glob;
 use crate::key_spec::KeyFlags;
+use crate::table::CommandTable;
 
 /// One set of rights. A request is allowed if one selector of its user allows all of it.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +42,7 @@ impl Selector {
     }
 
     /// Applies one rule about commands, keys or channels.
-    pub(super) fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
+    pub(super) fn apply(&mut self, table: &CommandTable, rule: &[u8]) -> Result<(), RuleError> {
         match &rule.to_ascii_lowercase()[..] {
             b"allkeys" | b"~*" => (self.has_all_keys, self.keys) = (true, Vec::new()),
             b"resetkeys" => (self.has_all_keys, self.keys) = (false, Vec::new()),
@@ -57,7 +58,7 @@ impl Selector {
                 self.add_keys(Access::all(), &rule[4..])?
             }
             [b'&', ..] => self.add_channels(&rule[1..])?,
-            [sign @ (b'+' | b'-'), ..] => self.commands.add(*sign == b'+', &rule[1..])?,
+            [sign @ (b'+' | b'-'), ..] => self.commands.add(table, *sign == b'+', &rule[1..])?,
             _ => return Err(RuleError::Syntax),
         }
         Ok(())

@@ -1,7 +1,17 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::table;
+use crate::row::flag::{ADMIN, FAST};
+use crate::row::{command, subcommand};
+
+static TABLE: CommandTable = crate::DATA_COMMANDS.extended(&[&[
+    command(306, "select", 2).flags(&[FAST]),
+    command(409, "config", -2).subcommands(&[
+        subcommand(410, "config", "get", -3).flags(&[ADMIN]),
+        subcommand(411, "config", "help", 2),
+        subcommand(414, "config", "set", -4).flags(&[ADMIN]),
+    ]),
+]]);
 
 fn words(line: &str) -> Vec<&[u8]> {
     line.split(' ').map(str::as_bytes).collect()
@@ -10,7 +20,7 @@ fn words(line: &str) -> Vec<&[u8]> {
 fn user(rules: &str) -> User {
     let mut user = User::new(b"u");
     for rule in user::join_selectors(&words(rules)) {
-        user.apply(&rule).expect("a rule");
+        user.apply(&TABLE, &rule).expect("a rule");
     }
     user
 }
@@ -18,7 +28,7 @@ fn user(rules: &str) -> User {
 /// The object that is refused, or "" if the request is allowed.
 fn refused(user: &User, request: &str) -> String {
     let args = words(request);
-    let spec = table::lookup_request(&args).expect("a command");
+    let spec = TABLE.lookup_request(&args).expect("a command");
     let denial = user.check_to_run(spec, &args).err();
     String::from_utf8(denial.map(|denial| denial.object).unwrap_or_default()).expect("text")
 }
@@ -59,7 +69,7 @@ fn the_stored_forms_are_pinned() {
         %R~a) resetchannels &c -@all +@read -keys\n~b resetchannels -@all +set";
     assert_eq!(user.encode(), stored.as_bytes());
     assert_eq!(
-        User::decode(b"u", stored.as_bytes()).describe(),
+        User::decode(&TABLE, b"u", stored.as_bytes()).describe(),
         user.describe()
     );
     let caller = Caller {
@@ -73,7 +83,7 @@ fn the_stored_forms_are_pinned() {
 #[test]
 fn a_wrong_file_is_refused_by_line_without_quoting_it() {
     let error = |text: &str| {
-        UsersFile::parse(text.as_bytes())
+        UsersFile::parse(&TABLE, text.as_bytes())
             .expect_err(text)
             .to_string()
     };
@@ -123,9 +133,9 @@ proptest! {
         let mut whole = user("~*");
         for (allows, target) in &rules {
             let sign = if *allows { '+' } else { '-' };
-            whole.apply(format!("{sign}{target}").as_bytes()).expect("a rule");
+            whole.apply(&TABLE, format!("{sign}{target}").as_bytes()).expect("a rule");
         }
-        let whole = User::decode(b"u", &whole.encode());
+        let whole = User::decode(&TABLE, b"u", &whole.encode());
         for request in REQUESTS {
             let covers = |target| refused(&user(&format!("~* +{target}")), request).is_empty();
             let last = rules.iter().rfind(|(_, target)| covers(*target));
@@ -137,8 +147,8 @@ proptest! {
     fn any_rules_survive_being_stored(rules in prop::collection::vec("[(%~&+<>#!-]?[RW~*|@a\"\n ]{0,4}\\)?", 0..12)) {
         let mut user = User::new(b"u");
         for rule in rules {
-            let _ = user.apply(rule.as_bytes());
+            let _ = user.apply(&TABLE, rule.as_bytes());
         }
-        prop_assert_eq!(User::decode(b"u", &user.encode()).describe(), user.describe());
+        prop_assert_eq!(User::decode(&TABLE, b"u", &user.encode()).describe(), user.describe());
     }
 }

@@ -6,6 +6,7 @@ use thiserror::Error;
 use super::selector::Selector;
 use super::{DEFAULT_NAME, Denial, Reason, Sha256, UserId, request};
 use crate::command::CommandSpec;
+use crate::table::CommandTable;
 
 /// A user. A new one is off and has no password and no rights.
 #[derive(Clone, Debug, Default)]
@@ -82,7 +83,7 @@ impl User {
     }
 
     /// Reads the bytes of [`User::encode`]. A selector with a rule that cannot be read grants nothing.
-    pub(super) fn decode(name: &[u8], bytes: &[u8]) -> User {
+    pub(super) fn decode(table: &CommandTable, name: &[u8], bytes: &[u8]) -> User {
         fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> {
             line.split(|&byte| byte == b' ')
         }
@@ -92,16 +93,17 @@ impl User {
             ..User::new(name)
         };
         let mut lines = text.split(|&byte| byte == b'\n');
-        let login = words(lines.next().unwrap_or_default()).try_for_each(|rule| user.apply(rule));
+        let login =
+            words(lines.next().unwrap_or_default()).try_for_each(|rule| user.apply(table, rule));
         user.is_on &= login.is_ok();
-        let mut selectors = lines.map(|line| selector_of(words(line)).unwrap_or_default());
+        let mut selectors = lines.map(|line| selector_of(table, words(line)).unwrap_or_default());
         user.root = selectors.next().unwrap_or_default();
         user.others = selectors.collect();
         user
     }
 
     /// Applies one rule of ACL SETUSER. A selector is one rule: see [`join_selectors`].
-    pub(super) fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
+    pub(super) fn apply(&mut self, table: &CommandTable, rule: &[u8]) -> Result<(), RuleError> {
         let digest = || match rule[0] {
             b'>' | b'<' => Ok(Sha256::of(&rule[1..])),
             _ => Sha256::from_hex(&rule[1..]).ok_or(RuleError::BadDigest),
@@ -139,10 +141,10 @@ impl User {
                 let rules =
                     resp::split_args(&rule[1..rule.len() - 1]).map_err(|_| RuleError::Syntax)?;
                 self.others
-                    .push(selector_of(rules.iter().map(Vec::as_slice))?);
+                    .push(selector_of(table, rules.iter().map(Vec::as_slice))?);
             }
             [b'(', ..] => return Err(RuleError::OpenSelector),
-            _ => self.root.apply(rule)?,
+            _ => self.root.apply(table, rule)?,
         }
         Ok(())
     }
@@ -283,9 +285,12 @@ impl User {
     }
 }
 
-fn selector_of<'a>(mut rules: impl Iterator<Item = &'a [u8]>) -> Result<Selector, RuleError> {
+fn selector_of<'a>(
+    table: &CommandTable,
+    mut rules: impl Iterator<Item = &'a [u8]>,
+) -> Result<Selector, RuleError> {
     let mut selector = Selector::default();
-    rules.try_for_each(|rule| selector.apply(rule))?;
+    rules.try_for_each(|rule| selector.apply(table, rule))?;
     Ok(selector)
 }
 

@@ -2,8 +2,19 @@
 
 #![allow(dead_code, reason = "each test file uses a part")]
 
+use kv::row::{command, flag};
 use kv::{CommandSpec, Effects, Handler, KeyEvent, ReadEnv, ReadOutcome, Store, WriteOutcome};
 use resp::{Encoder, Protocol};
+
+/// The data commands, and the session commands that the scripts of these tests call.
+static TABLE: kv::CommandTable = kv::DATA_COMMANDS.extended(&[&[
+    command(300, "ping", -1),
+    command(301, "echo", 2),
+    command(306, "select", 2),
+    command(409, "config", -2).flags(&[flag::NOSCRIPT]),
+    command(418, "time", 1),
+    command(500, "subscribe", -2).flags(&[flag::NOSCRIPT]),
+]]);
 
 const SECRET: [u8; 16] = *b"0123456789abcdef";
 
@@ -67,7 +78,7 @@ impl Replica {
     }
 
     pub(crate) fn with_secret(secret: [u8; 16]) -> Self {
-        let mut store = Store::new();
+        let mut store = Store::new().with_commands(&TABLE);
         store.bootstrap(secret);
         Replica {
             store,
@@ -92,7 +103,7 @@ impl Replica {
             loader.block(&block).expect("our own block");
         }
         Replica {
-            store: loader.finish(),
+            store: loader.finish().with_commands(&TABLE),
             index: self.index,
             time_ms: self.time_ms,
             ..Replica::new()

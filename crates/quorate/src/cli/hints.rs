@@ -7,11 +7,11 @@ pub(super) fn hint(line: &str) -> Option<String> {
     let is_word_open = !line.ends_with(' ');
     let words: Vec<&str> = line.split_whitespace().collect();
     let name = words.first()?;
-    let (syntax, typed) = match kv::lookup(name.as_bytes()) {
+    let (syntax, typed) = match replica::COMMANDS.lookup(name.as_bytes()) {
         Some(spec) if spec.subcommands.is_empty() => (spec.arguments, words.len() - 1),
         Some(spec) => match words.get(1) {
             Some(word) => {
-                let subcommand = kv::lookup_subcommand(spec, word.as_bytes())?;
+                let subcommand = spec.subcommand(word.as_bytes())?;
                 (subcommand.arguments, words.len() - 2)
             }
             None => ("subcommand [argument ...]", 0),
@@ -77,12 +77,15 @@ pub(super) fn complete(line: &str) -> (usize, Vec<String>) {
     let word = &line[start..];
     let before: Vec<&str> = line[..start].split_whitespace().collect();
     let names: Vec<&str> = match before.as_slice() {
-        [] => kv::all()
+        [] => replica::COMMANDS
+            .all()
             .map(|spec| spec.name)
             .chain(PLAIN_WORDS.iter().map(|word| word.name))
             .collect(),
-        [help] if help.eq_ignore_ascii_case("help") => kv::all().map(|spec| spec.name).collect(),
-        [container] | [_, container] => match kv::lookup(container.as_bytes()) {
+        [help] if help.eq_ignore_ascii_case("help") => {
+            replica::COMMANDS.all().map(|spec| spec.name).collect()
+        }
+        [container] | [_, container] => match replica::COMMANDS.lookup(container.as_bytes()) {
             Some(spec) => spec.subcommands.iter().map(|spec| spec.name).collect(),
             None => Vec::new(),
         },

@@ -490,10 +490,8 @@ fn expects_push(command: &Command) -> bool {
 }
 
 fn spec_of(command: &Command) -> Option<&'static kv::CommandSpec> {
-    let spec = kv::lookup(&command[0])?;
-    let subcommand = command
-        .get(1)
-        .and_then(|name| kv::lookup_subcommand(spec, name));
+    let spec = replica::COMMANDS.lookup(&command[0])?;
+    let subcommand = command.get(1).and_then(|name| spec.subcommand(name));
     Some(subcommand.unwrap_or(spec))
 }
 

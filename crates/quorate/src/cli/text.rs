@@ -54,11 +54,11 @@ pub(super) fn help(words: &[String], colours: Colours) -> String {
     let Some(first) = words.first() else {
         return overview(colours);
     };
-    let spec = kv::lookup(first.as_bytes());
+    let spec = replica::COMMANDS.lookup(first.as_bytes());
     if let Some(spec) = spec {
         let subcommand = words
             .get(1)
-            .and_then(|word| kv::lookup_subcommand(spec, word.as_bytes()));
+            .and_then(|word| spec.subcommand(word.as_bytes()));
         return describe(subcommand.unwrap_or(spec), colours);
     }
     if let Some(word) = PLAIN_WORDS
@@ -74,7 +74,10 @@ pub(super) fn help(words: &[String], colours: Colours) -> String {
     }
     let group = first.trim_start_matches('@').to_ascii_lowercase();
     let mut text = String::new();
-    for spec in kv::all().filter(|spec| spec.group.redis_name() == group) {
+    for spec in replica::COMMANDS
+        .all()
+        .filter(|spec| spec.group.redis_name() == group)
+    {
         text.push_str(&short_line(spec, colours));
     }
     if text.is_empty() {
@@ -91,7 +94,7 @@ fn overview(colours: Colours) -> String {
         text.push_str(&format!("  {syntax:24} {}\n", word.summary));
     }
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for spec in kv::all() {
+    for spec in replica::COMMANDS.all() {
         groups
             .entry(spec.group.redis_name())
             .or_default()

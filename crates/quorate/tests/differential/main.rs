@@ -353,7 +353,7 @@ fn every_command_of_the_table_answers_alike_to_any_number_of_arguments() {
                 connection.batch(&[command, command!["PING"]], report);
             }
         };
-        for spec in kv::all() {
+        for spec in replica::COMMANDS.all() {
             if DANGEROUS.contains(&spec.name) {
                 continue;
             }
@@ -387,7 +387,7 @@ fn the_table_describes_commands_as_redis_does() {
     for name in ["RESP2", "RESP3"] {
         let mut connection = Tracked::open(&servers, name);
         let mut specs: Vec<&CommandSpec> = Vec::new();
-        for spec in kv::all() {
+        for spec in replica::COMMANDS.all() {
             specs.push(spec);
             specs.extend(spec.subcommands);
         }

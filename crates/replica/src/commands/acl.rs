@@ -2,40 +2,140 @@
 
 use std::sync::Arc;
 
+use kv::row::flag::{ADMIN, LOADING, NOSCRIPT, STALE};
+use kv::row::{GeneratedHelp, command, subcommand};
 use kv::users::{DEFAULT_NAME, User};
-use kv::{AclCategories, CommandSpec};
+use kv::{AclCategories, CommandSpec, Group};
 use resp::Encoder;
 
+use crate::COMMANDS;
 use crate::config::ClientId;
 use crate::node::Node;
 
+use super::in_place;
 use super::password::hex_digest;
 use super::reply::{NOT_AN_INTEGER, error_about, integer, is, key, wrong_arguments};
-use super::{SessionCommand, command, in_place};
+
+pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
+    .in_group(Group::Server, "6.0.0")
+    .docs(
+        "Looks at users and at what they may do.",
+        "Depends on the subcommand",
+        "",
+    )
+    .subcommands(&[
+        subcommand(455, "acl", "cat", -2)
+            .in_group(Group::Server, "6.0.0")
+            .flags(&[NOSCRIPT, LOADING, STALE])
+            .docs(
+                "Lists the categories of commands, or the commands of one.",
+                "O(N), N being the number of commands",
+                "[categoryname]",
+            )
+            .session(&in_place(cat)),
+        subcommand(472, "acl", "deluser", -3)
+            .in_group(Group::Server, "6.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .docs("Deletes users.", "O(1)", "username [username ...]")
+            .session(&in_place(deluser)),
+        subcommand(473, "acl", "dryrun", -4)
+            .in_group(Group::Server, "7.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .docs(
+                "Tells whether a user may run a command, without running it.",
+                "O(1)",
+                "username command [arg [arg ...]]",
+            )
+            .session(&in_place(dryrun)),
+        subcommand(474, "acl", "genpass", -2)
+            .in_group(Group::Server, "6.0.0")
+            .flags(&[NOSCRIPT, LOADING, STALE])
+            .docs(
+                "Makes up a password that nobody can guess.",
+                "O(1)",
+                "[bits]",
+            )
+            .session(&in_place(genpass)),
+        subcommand(456, "acl", "getuser", 3)
+            .in_group(Group::Server, "6.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .docs(
+                "Describes a user.",
+                "O(N), N being the number of the user's rules",
+                "username",
+            )
+            .session(&in_place(getuser)),
+        subcommand(457, "acl", "help", 2)
+            .in_group(Group::Server, "6.0.0")
+            .flags(&[LOADING, STALE])
+            .docs("Describes the subcommands.", "O(1)", "")
+            .session(&GeneratedHelp),
+        subcommand(458, "acl", "list", 2)
+            .in_group(Group::Server, "6.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .docs(
+                "Lists the users as rules.",
+                "O(N), N being the number of users",
+                "",
+            )
+            .session(&in_place(list)),
+        subcommand(475, "acl", "load", 2)
+            .in_group(Group::Server, "6.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .docs(
+                "Reads the users from a file.",
+                "O(N), N being the number of users",
+                "",
+            )
+            .session(&in_place(load)),
+        subcommand(476, "acl", "log", -2)
+            .in_group(Group::Server, "6.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .docs(
+                "Lists what was refused for lack of rights.",
+                "O(N), N being the number of entries shown",
+                "[count | RESET]",
+            )
+            .session(&in_place(log)),
+        subcommand(477, "acl", "save", 2)
+            .in_group(Group::Server, "6.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .docs(
+                "Writes the users into a file.",
+                "O(N), N being the number of users",
+                "",
+            )
+            .session(&in_place(save)),
+        // Dispatch turns this command into a write: see `kv::users::CHANGE`.
+        subcommand(459, "acl", "setuser", -3)
+            .in_group(Group::Server, "6.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .docs(
+                "Creates or changes a user.",
+                "O(N), N being the number of rules given",
+                "username [rule [rule ...]]",
+            ),
+        subcommand(460, "acl", "users", 2)
+            .in_group(Group::Server, "6.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .docs(
+                "Lists the names of the users.",
+                "O(N), N being the number of users",
+                "",
+            )
+            .session(&in_place(users)),
+        subcommand(461, "acl", "whoami", 2)
+            .in_group(Group::Server, "6.0.0")
+            .flags(&[NOSCRIPT, LOADING, STALE])
+            .docs("Replies the user of this connection.", "O(1)", "")
+            .session(&in_place(whoami)),
+    ])];
 
 /// The most bits of ACL GENPASS, as in Redis.
 const PASSWORD_BITS_MAX: i64 = 4_096;
 
 /// The entries that ACL LOG shows without a count, as in Redis.
 const LOG_ENTRIES_SHOWN: usize = 10;
-
-pub(super) fn find(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "cat" => in_place(cat),
-        "deluser" => in_place(deluser),
-        "dryrun" => in_place(dryrun),
-        "genpass" => in_place(genpass),
-        "getuser" => in_place(getuser),
-        "help" => in_place(command::help),
-        "list" => in_place(list),
-        "load" => in_place(load),
-        "log" => in_place(log),
-        "save" => in_place(save),
-        "users" => in_place(users),
-        "whoami" => in_place(whoami),
-        _ => return None,
-    })
-}
 
 /// `ACL WHOAMI`
 fn whoami(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -104,7 +204,8 @@ fn cat(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_
     let Some(category) = AclCategories::by_redis_name(name) else {
         return error_about(out, "ERR Unknown category '", name, "'");
     };
-    let commands: Vec<&CommandSpec> = kv::all()
+    let commands: Vec<&CommandSpec> = COMMANDS
+        .all()
         .flat_map(|spec| std::iter::once(spec).chain(spec.subcommands))
         .filter(|spec| spec.subcommands.is_empty() && spec.acl.contains(category))
         .collect();
@@ -152,7 +253,7 @@ fn dryrun(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<
     let Some(user) = node.user(args[2]) else {
         return error_about(out, "ERR User '", args[2], "' not found");
     };
-    match kv::lookup_request(&args[3..]) {
+    match COMMANDS.lookup_request(&args[3..]) {
         None => error_about(out, "ERR Command '", args[3], "' not found"),
         Some(spec) if !spec.accepts_argument_count(args.len() - 3) => {
             out.error(kv::error_text::wrong_number_of_arguments(spec));

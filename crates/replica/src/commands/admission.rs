@@ -42,12 +42,13 @@ mod tests {
     use super::*;
 
     fn spec(args: &[&[u8]]) -> &'static CommandSpec {
-        kv::lookup_request(args).expect("in the table")
+        crate::COMMANDS.lookup_request(args).expect("in the table")
     }
 
     #[test]
     fn only_four_commands_need_no_authentication() {
-        let allowed: Vec<_> = kv::all()
+        let allowed: Vec<_> = crate::COMMANDS
+            .all()
             .filter(|spec| allowed_without_authentication(spec))
             .map(|spec| spec.name)
             .collect();

@@ -1,7 +1,9 @@
 //! The CLIENT command. LIST and KILL have their own modules.
 
 use bytes::Bytes;
-use kv::{UnblockReply, WaitId};
+use kv::row::flag::{ADMIN, LOADING, NOSCRIPT, STALE};
+use kv::row::{GeneratedHelp, category, command, subcommand};
+use kv::{CommandSpec, Group, UnblockReply, WaitId};
 use resp::Encoder;
 
 use crate::config::ClientId;
@@ -12,36 +14,179 @@ use crate::session::{ReplyMode, SessionWait};
 
 use super::reply::{NOT_AN_INTEGER, SYNTAX, error_about, integer, is, switch, wrong_arguments};
 use super::wait::UNBLOCKED;
-use super::{SessionCommand, alone, client_kill, client_list, command, in_place, tracking};
+use super::{alone, client_kill, client_list, in_place, tracking};
+
+pub(super) static ROWS: &[CommandSpec] = &[
+    command(307, "client", -2)
+        .in_group(Group::Connection, "2.4.0")
+        .docs(
+            "Looks at connections and manages them.",
+            "Depends on the subcommand",
+            "",
+        )
+        .subcommands(&[
+            subcommand(323, "client", "caching", 3)
+                .in_group(Group::Connection, "6.0.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Tells whether to track the keys of the next command.", "O(1)", "<YES | NO>")
+                .session(&in_place(tracking::caching)),
+            subcommand(308, "client", "capa", -3)
+                .in_group(Group::Connection, "8.0.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Tells the server what the client can do beyond the protocol (Valkey \
+                     8.0).",
+                    "O(1)",
+                    "capability [capability ...]",
+                )
+                .session(&in_place(capa)),
+            subcommand(309, "client", "getname", 2)
+                .in_group(Group::Connection, "2.6.9")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Replies the name of this connection.", "O(1)", "")
+                .session(&in_place(getname)),
+            subcommand(324, "client", "getredir", 2)
+                .in_group(Group::Connection, "6.0.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Replies where invalidation messages go.", "O(1)", "")
+                .session(&in_place(tracking::getredir)),
+            subcommand(310, "client", "help", 2)
+                .in_group(Group::Connection, "5.0.0")
+                .flags(&[LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Describes the subcommands.", "O(1)", "")
+                .session(&GeneratedHelp),
+            subcommand(311, "client", "id", 2)
+                .in_group(Group::Connection, "5.0.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Replies the number of this connection.", "O(1)", "")
+                .session(&in_place(id)),
+            subcommand(312, "client", "info", 2)
+                .in_group(Group::Connection, "6.2.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .tips(&["nondeterministic_output"])
+                .docs("Describes this connection.", "O(1)", "")
+                .session(&in_place(client_list::info)),
+            subcommand(313, "client", "kill", -3)
+                .in_group(Group::Connection, "2.4.0")
+                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Closes connections.",
+                    "O(N), N being the number of connections",
+                    "ip:port | [ID client-id] [TYPE type] [USER username] [ADDR ip:port] \
+                     [LADDR ip:port] [SKIPME yes | no]",
+                )
+                .session(&alone(client_kill::kill)),
+            subcommand(314, "client", "list", -2)
+                .in_group(Group::Connection, "2.4.0")
+                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .tips(&["nondeterministic_output"])
+                .docs(
+                    "Describes the connections of this node.",
+                    "O(N), N being the number of connections",
+                    "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id \
+                     ...]]",
+                )
+                .session(&in_place(client_list::list)),
+            subcommand(315, "client", "no-evict", 3)
+                .in_group(Group::Connection, "7.0.0")
+                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Exempts this connection from being closed when memory is short.",
+                    "O(1)",
+                    "<ON | OFF>",
+                )
+                .session(&in_place(no_evict)),
+            subcommand(316, "client", "no-touch", 3)
+                .in_group(Group::Connection, "7.2.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Keeps this connection's reads from counting as use of the keys.",
+                    "O(1)",
+                    "<ON | OFF>",
+                )
+                .session(&in_place(no_touch)),
+            subcommand(317, "client", "pause", -3)
+                .in_group(Group::Connection, "2.9.50")
+                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Holds back the commands of all connections of this node for a while.",
+                    "O(1)",
+                    "timeout [WRITE | ALL]",
+                )
+                .session(&alone(pause)),
+            subcommand(318, "client", "reply", 3)
+                .in_group(Group::Connection, "3.2.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Turns replies off and on.", "O(1)", "<ON | OFF | SKIP>")
+                .session(&alone(reply)),
+            subcommand(319, "client", "setinfo", 4)
+                .in_group(Group::Connection, "7.2.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+                .docs(
+                    "Tells the server the name or version of the client library.",
+                    "O(1)",
+                    "<LIB-NAME libname | LIB-VER libver>",
+                )
+                .session(&in_place(setinfo)),
+            subcommand(320, "client", "setname", 3)
+                .in_group(Group::Connection, "2.6.9")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Names this connection.", "O(1)", "connection-name")
+                .session(&in_place(setname)),
+            subcommand(325, "client", "tracking", -3)
+                .in_group(Group::Connection, "6.0.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Tells whether this connection wants to hear of changed keys.", "O(1)", "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]")
+                .session(&in_place(tracking::tracking)),
+            subcommand(326, "client", "trackinginfo", 2)
+                .in_group(Group::Connection, "6.2.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Describes what this connection tracks.", "O(1)", "")
+                .session(&in_place(tracking::info)),
+            subcommand(321, "client", "unblock", -3)
+                .in_group(Group::Connection, "5.0.0")
+                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Ends the wait of a blocked connection.",
+                    "O(1)",
+                    "client-id [TIMEOUT | ERROR]",
+                )
+                .session(&in_place(unblock)),
+            subcommand(322, "client", "unpause", 2)
+                .in_group(Group::Connection, "6.2.0")
+                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Ends CLIENT PAUSE.",
+                    "O(N), N being the number of held connections",
+                    "",
+                )
+                .session(&in_place(unpause)),
+        ]),
+];
 
 /// The error for a name that would break the lines of CLIENT LIST.
 pub(super) const BAD_NAME: &str =
     "ERR Client names cannot contain spaces, newlines or special characters.";
-
-pub(super) fn find(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "caching" => in_place(tracking::caching),
-        "capa" => in_place(capa),
-        "getname" => in_place(getname),
-        "getredir" => in_place(tracking::getredir),
-        "help" => in_place(command::help),
-        "id" => in_place(id),
-        "info" => in_place(client_list::info),
-        "kill" => alone(client_kill::kill),
-        "list" => in_place(client_list::list),
-        "no-evict" => in_place(no_evict),
-        "no-touch" => in_place(no_touch),
-        "pause" => alone(pause),
-        "reply" => alone(reply),
-        "setinfo" => in_place(setinfo),
-        "setname" => in_place(setname),
-        "tracking" => in_place(tracking::tracking),
-        "trackinginfo" => in_place(tracking::info),
-        "unblock" => in_place(unblock),
-        "unpause" => in_place(unpause),
-        _ => return None,
-    })
-}
 
 /// Returns true if `text` has only visible ASCII characters.
 pub(super) fn is_printable(text: &[u8]) -> bool {

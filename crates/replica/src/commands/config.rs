@@ -1,6 +1,8 @@
 //! CONFIG.
 
-use kv::{Setting, glob};
+use kv::row::flag::{ADMIN, LOADING, NOSCRIPT, STALE};
+use kv::row::{GeneratedHelp, command, subcommand};
+use kv::{CommandSpec, Group, Setting, glob};
 use resp::Encoder;
 
 use crate::config::ClientId;
@@ -10,18 +12,55 @@ use crate::settings::Settings;
 use crate::stats::Base;
 
 use super::reply::SYNTAX;
-use super::{SessionCommand, command, in_place, parameters};
+use super::{in_place, parameters};
 
-pub(super) fn find(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "get" => in_place(get),
-        "help" => in_place(command::help),
-        "resetstat" => in_place(resetstat),
-        "rewrite" => in_place(rewrite),
-        "set" => in_place(set),
-        _ => return None,
-    })
-}
+pub(super) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
+    .in_group(Group::Server, "2.0.0")
+    .docs(
+        "Reads and changes settings.",
+        "Depends on the subcommand",
+        "",
+    )
+    .subcommands(&[
+        subcommand(410, "config", "get", -3)
+            .in_group(Group::Server, "2.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .docs(
+                "Replies the settings whose names match.",
+                "O(N), N being the number of settings",
+                "parameter [parameter ...]",
+            )
+            .session(&in_place(get)),
+        subcommand(411, "config", "help", 2)
+            .in_group(Group::Server, "5.0.0")
+            .flags(&[LOADING, STALE])
+            .docs("Describes the subcommands.", "O(1)", "")
+            .session(&GeneratedHelp),
+        subcommand(412, "config", "resetstat", 2)
+            .in_group(Group::Server, "2.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .docs("Sets the counters of INFO back to zero.", "O(1)", "")
+            .session(&in_place(resetstat)),
+        subcommand(413, "config", "rewrite", 2)
+            .in_group(Group::Server, "2.8.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .docs(
+                "Writes the settings in force to the configuration file.",
+                "O(1)",
+                "",
+            )
+            .session(&in_place(rewrite)),
+        subcommand(414, "config", "set", -4)
+            .in_group(Group::Server, "2.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+            .docs(
+                "Changes settings while the node runs.",
+                "O(N), N being the number of settings given",
+                "parameter value [parameter value ...]",
+            )
+            .session(&in_place(set)),
+    ])];
 
 /// `CONFIG GET pattern [pattern ...]`. A literal name is echoed as typed, and unknown names are
 /// ignored.

@@ -1,7 +1,9 @@
 //! PING, ECHO, QUIT, RESET, HELLO, AUTH, SELECT.
 
 use bytes::Bytes;
-use kv::DATABASE_COUNT;
+use kv::row::flag::{ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE};
+use kv::row::{category, command};
+use kv::{CommandSpec, DATABASE_COUNT, Group};
 use resp::{Encoder, Protocol};
 
 use crate::config::ClientId;
@@ -14,6 +16,70 @@ use super::cluster::is_standalone;
 use super::password::{WRONGPASS, authenticate};
 use super::reply::{NOT_AN_INTEGER, SYNTAX, error_about, integer, is, key};
 use super::server::{REDIS_VERSION, is_leader};
+use super::{alone, in_place};
+
+pub(super) static ROWS: &[CommandSpec] = &[
+    command(300, "ping", -1)
+        .in_group(Group::Connection, "1.0.0")
+        .flags(&[FAST])
+        .categories(&[category::CONNECTION])
+        .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+        .docs("Replies PONG, or what it was given.", "O(1)", "[message]")
+        .session(&in_place(ping)),
+    command(301, "echo", 2)
+        .in_group(Group::Connection, "1.0.0")
+        .flags(&[LOADING, STALE, FAST])
+        .categories(&[category::CONNECTION])
+        .docs("Replies what it was given.", "O(1)", "message")
+        .session(&in_place(echo)),
+    command(302, "quit", -1)
+        .in_group(Group::Connection, "1.0.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, NO_AUTH, ALLOW_BUSY])
+        .categories(&[category::CONNECTION])
+        .docs(
+            "Closes the connection after the replies that are due.",
+            "O(1)",
+            "",
+        )
+        .session(&alone(quit)),
+    command(303, "reset", 1)
+        .in_group(Group::Connection, "6.2.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, NO_AUTH, ALLOW_BUSY])
+        .categories(&[category::CONNECTION])
+        .docs(
+            "Brings the connection back to the state it began in.",
+            "O(1)",
+            "",
+        )
+        .session(&alone(reset)),
+    command(304, "hello", -1)
+        .in_group(Group::Connection, "6.0.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, NO_AUTH, ALLOW_BUSY])
+        .categories(&[category::CONNECTION])
+        .docs(
+            "Picks the protocol version, and may authenticate and name the \
+             connection.",
+            "O(1)",
+            "[protover [AUTH username password] [SETNAME clientname]]",
+        )
+        .session(&alone(hello)),
+    command(305, "auth", -2)
+        .in_group(Group::Connection, "1.0.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, NO_AUTH, ALLOW_BUSY])
+        .categories(&[category::CONNECTION])
+        .docs(
+            "Authenticates the connection.",
+            "O(1)",
+            "[username] password",
+        )
+        .session(&alone(auth)),
+    command(306, "select", 2)
+        .in_group(Group::Connection, "1.0.0")
+        .flags(&[LOADING, STALE, FAST])
+        .categories(&[category::CONNECTION])
+        .docs("Picks the database that commands work on.", "O(1)", "index")
+        .session(&alone(select)),
+];
 
 /// The reply to HELLO before authentication.
 const HELLO_NOAUTH: &str = "NOAUTH HELLO must be called with the client already authenticated, \

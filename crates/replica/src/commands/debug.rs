@@ -1,29 +1,44 @@
 //! The supported DEBUG subcommands. Those that read keys are in `kv`.
 
+use kv::row::flag::{ADMIN, LOADING, NOSCRIPT, STALE};
+use kv::row::{GeneratedHelp, data_row, subcommand};
+use kv::{CommandSpec, Group};
 use resp::Encoder;
 
+use super::{alone, in_place};
 use crate::config::ClientId;
 use crate::deferred::Deferred;
 use crate::gateway::Gateway;
 use crate::node::Node;
 
-use super::{SessionCommand, command, deferred, in_place};
+pub(super) static ROWS: &[CommandSpec] = &[data_row("", "debug").subcommands(&[
+    data_row("debug", "digest"),
+    data_row("debug", "digest-value"),
+    subcommand(450, "debug", "help", 2)
+        .in_group(Group::Server, "5.0.0")
+        .flags(&[LOADING, STALE])
+        .docs("Describes the subcommands.", "O(1)", "")
+        .session(&GeneratedHelp),
+    data_row("debug", "object"),
+    subcommand(452, "debug", "set-active-expire", 3)
+        .in_group(Group::Server, "3.0.0")
+        .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        .docs(
+            "Turns the removal of expired keys in the background off and on.",
+            "O(1)",
+            "<0 | 1>",
+        )
+        .session(&in_place(set_active_expire)),
+    subcommand(453, "debug", "sleep", 3)
+        .in_group(Group::Server, "2.4.0")
+        .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        .docs("Makes the node stand still for a while.", "O(1)", "seconds")
+        .session(&alone(sleep_in_transaction).deferring(sleep)),
+])];
 
 /// The longest DEBUG SLEEP, in seconds: an hour.
 const SLEEP_SECONDS_MAX: f64 = 3_600.0;
 const TOO_LONG: &str = "ERR DEBUG SLEEP takes at most 3600 seconds";
-
-pub(super) fn find(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "help" => in_place(command::help),
-        "set-active-expire" => in_place(set_active_expire),
-        "sleep" => SessionCommand {
-            handler: sleep_in_transaction,
-            ..deferred(sleep)
-        },
-        _ => return None,
-    })
-}
 
 /// Parses the duration of DEBUG SLEEP, or returns `None` if it is too long. As in Redis, a
 /// malformed number counts as 0.

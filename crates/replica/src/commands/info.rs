@@ -5,18 +5,39 @@
 
 use std::fmt::{Display, Write as _};
 
+use kv::row::flag::{LOADING, STALE};
+use kv::row::{category, command};
+use kv::{CommandSpec, Group};
 use raft::Role;
 use resp::Encoder;
 
+use crate::COMMANDS;
 use crate::config::ClientId;
 use crate::group::Member;
 use crate::node::Node;
 
 use super::cluster::{is_standalone, shard_name};
+use super::in_place;
 use super::memory::{client_bytes, percentage};
 use super::persistence;
 use super::reply::{host_and_port, is, text};
 use super::server::{REDIS_VERSION, is_leader, peers, replica_offset};
+
+pub(super) static ROWS: &[CommandSpec] = &[command(408, "info", -1)
+    .in_group(Group::Server, "1.0.0")
+    .flags(&[LOADING, STALE])
+    .categories(&[category::DANGEROUS])
+    .tips(&[
+        "nondeterministic_output",
+        "request_policy:all_shards",
+        "response_policy:special",
+    ])
+    .docs(
+        "Reports the state of the server.",
+        "O(1)",
+        "[section [section ...]]",
+    )
+    .session(&in_place(info))];
 
 /// A section: its name in INFO's arguments, its heading, and whether INFO shows it unasked.
 struct Section {
@@ -396,7 +417,9 @@ fn cpu(node: &Node, fields: &mut Fields) {
 
 fn commandstats(node: &Node, fields: &mut Fields) {
     for (id, stats) in node.gateway.stats.commands() {
-        let Some(spec) = kv::by_id(id) else { continue };
+        let Some(spec) = COMMANDS.by_id(id) else {
+            continue;
+        };
         if stats.calls == 0 && stats.rejected == 0 {
             continue;
         }
@@ -422,7 +445,9 @@ fn errorstats(node: &Node, fields: &mut Fields) {
 
 fn latencystats(node: &Node, fields: &mut Fields) {
     for (id, stats) in node.gateway.stats.commands() {
-        let Some(spec) = kv::by_id(id) else { continue };
+        let Some(spec) = COMMANDS.by_id(id) else {
+            continue;
+        };
         if stats.calls == 0 {
             continue;
         }

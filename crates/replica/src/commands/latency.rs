@@ -3,30 +3,100 @@
 
 use std::fmt::Write as _;
 
+use kv::row::flag::{ADMIN, LOADING, NOSCRIPT, STALE};
+use kv::row::{GeneratedHelp, command, subcommand};
+use kv::{CommandSpec, Group};
 use resp::Encoder;
 
+use crate::COMMANDS;
 use crate::config::ClientId;
 use crate::node::Node;
 use crate::stats::{CommandStats, LatencyEvent};
 
+use super::in_place;
 use super::reply::{error_about, key, text};
-use super::{SessionCommand, command, in_place};
+
+pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
+    .in_group(Group::Server, "2.8.13")
+    .docs(
+        "Looks at what made the node slow.",
+        "Depends on the subcommand",
+        "",
+    )
+    .subcommands(&[
+        subcommand(434, "latency", "doctor", 2)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&[
+                "nondeterministic_output",
+                "request_policy:all_nodes",
+                "response_policy:special",
+            ])
+            .docs("Comments on what made the node slow.", "O(1)", "")
+            .session(&in_place(doctor)),
+        subcommand(435, "latency", "graph", 3)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&[
+                "nondeterministic_output",
+                "request_policy:all_nodes",
+                "response_policy:special",
+            ])
+            .docs("Draws the latency of an event over time.", "O(1)", "event")
+            .session(&in_place(graph)),
+        subcommand(436, "latency", "help", 2)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[LOADING, STALE])
+            .docs("Describes the subcommands.", "O(1)", "")
+            .session(&GeneratedHelp),
+        subcommand(437, "latency", "histogram", -2)
+            .in_group(Group::Server, "7.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&[
+                "nondeterministic_output",
+                "request_policy:all_nodes",
+                "response_policy:special",
+            ])
+            .docs(
+                "Replies how long commands took, as histograms.",
+                "O(N), N being the number of commands asked for",
+                "[command [command ...]]",
+            )
+            .session(&in_place(histogram)),
+        subcommand(438, "latency", "history", 3)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&[
+                "nondeterministic_output",
+                "request_policy:all_nodes",
+                "response_policy:special",
+            ])
+            .docs("Replies the latency samples of an event.", "O(1)", "event")
+            .session(&in_place(history)),
+        subcommand(439, "latency", "latest", 2)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&[
+                "nondeterministic_output",
+                "request_policy:all_nodes",
+                "response_policy:special",
+            ])
+            .docs(
+                "Replies the latest latency sample of each event.",
+                "O(1)",
+                "",
+            )
+            .session(&in_place(latest)),
+        subcommand(440, "latency", "reset", -2)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+            .docs("Forgets latency samples.", "O(1)", "[event [event ...]]")
+            .session(&in_place(reset)),
+    ])];
 
 /// The width of the longest bar in LATENCY GRAPH.
 const BAR_WIDTH: u64 = 60;
-
-pub(super) fn find(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "doctor" => in_place(doctor),
-        "graph" => in_place(graph),
-        "help" => in_place(command::help),
-        "histogram" => in_place(histogram),
-        "history" => in_place(history),
-        "latest" => in_place(latest),
-        "reset" => in_place(reset),
-        _ => return None,
-    })
-}
 
 /// `LATENCY LATEST`
 fn latest(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -149,7 +219,7 @@ fn histogram(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encod
         .stats
         .commands()
         .filter(|(_, stats)| stats.calls > 0)
-        .filter_map(|(id, stats)| kv::by_id(id).map(|spec| (spec, stats)))
+        .filter_map(|(id, stats)| COMMANDS.by_id(id).map(|spec| (spec, stats)))
         .map(|(spec, stats)| (spec.full_name().into_owned(), spec.container, stats))
         .filter(|(name, container, _)| is_wanted(name, container))
         .map(|(name, _, stats)| (name, stats))

@@ -1,23 +1,56 @@
 //! The MEMORY command. MEMORY USAGE reads a key and is in `kv`.
 
+use kv::row::flag::{LOADING, STALE};
+use kv::row::{GeneratedHelp, data_row, subcommand};
+use kv::{CommandSpec, Group};
 use resp::Encoder;
 
 use crate::config::ClientId;
 use crate::node::Node;
 
+use super::in_place;
 use super::reply::{key, text};
-use super::{SessionCommand, command, in_place};
 
-pub(super) fn find(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "doctor" => in_place(doctor),
-        "help" => in_place(command::help),
-        "malloc-stats" => in_place(malloc_stats),
-        "purge" => in_place(purge),
-        "stats" => in_place(stats),
-        _ => return None,
-    })
-}
+pub(super) static ROWS: &[CommandSpec] = &[data_row("", "memory").subcommands(&[
+    subcommand(422, "memory", "doctor", 2)
+        .in_group(Group::Server, "4.0.0")
+        .tips(&[
+            "nondeterministic_output",
+            "request_policy:all_shards",
+            "response_policy:special",
+        ])
+        .docs("Comments on the use of memory.", "O(1)", "")
+        .session(&in_place(doctor)),
+    subcommand(423, "memory", "help", 2)
+        .in_group(Group::Server, "4.0.0")
+        .flags(&[LOADING, STALE])
+        .docs("Describes the subcommands.", "O(1)", "")
+        .session(&GeneratedHelp),
+    subcommand(424, "memory", "malloc-stats", 2)
+        .in_group(Group::Server, "4.0.0")
+        .tips(&[
+            "nondeterministic_output",
+            "request_policy:all_shards",
+            "response_policy:special",
+        ])
+        .docs("Reports the counters of the allocator.", "O(1)", "")
+        .session(&in_place(malloc_stats)),
+    subcommand(425, "memory", "purge", 2)
+        .in_group(Group::Server, "4.0.0")
+        .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+        .docs("Asks the allocator to give back what it can.", "O(1)", "")
+        .session(&in_place(purge)),
+    subcommand(426, "memory", "stats", 2)
+        .in_group(Group::Server, "4.0.0")
+        .tips(&[
+            "nondeterministic_output",
+            "request_policy:all_shards",
+            "response_policy:special",
+        ])
+        .docs("Reports what memory is used for.", "O(1)", "")
+        .session(&in_place(stats)),
+    data_row("memory", "usage"),
+])];
 
 /// Bytes that buffers of clients hold.
 pub(super) fn client_bytes(node: &Node) -> u64 {

@@ -1,9 +1,10 @@
 //! Session commands: those that concern the connection, the node or the cluster, not the keyspace.
 //! Each runs on the gateway alone, in its place among the connection's other commands.
 //!
-//! Replies and error texts are those of Redis 7.0, byte for byte, wherever they mean the same here.
-//! Where they cannot, the reply says what is so here: INFO has no field without a true value,
-//! CONFIG SET reports the parameters that have no effect.
+//! Each file declares its commands in `ROWS`. A row holds the description, schedule and handler.
+//!
+//! Replies and error texts match Redis 7.0 wherever they have the same meaning. INFO omits fields
+//! that have no true value here, and CONFIG SET reports parameters that have no effect.
 
 mod acl;
 mod admission;
@@ -48,7 +49,7 @@ pub(crate) use persistence::SAVE_IN_PROGRESS;
 pub(crate) use scripting::reply_kill;
 pub(crate) use wait::waits_for_copies;
 
-use kv::CommandSpec;
+use kv::CommandTable;
 use resp::Encoder;
 
 use crate::config::ClientId;
@@ -56,6 +57,28 @@ use crate::deferred::Deferred;
 use crate::encoding::Command;
 use crate::kinds::{Kind, kind};
 use crate::node::Node;
+
+/// All commands of the server: the data commands of [`kv`], and the session commands.
+pub static COMMANDS: CommandTable = kv::DATA_COMMANDS.extended(&[
+    acl::ROWS,
+    client::ROWS,
+    cluster::ROWS,
+    command::ROWS,
+    config::ROWS,
+    connection::ROWS,
+    debug::ROWS,
+    info::ROWS,
+    latency::ROWS,
+    memory::ROWS,
+    persistence::ROWS,
+    pubsub::ROWS,
+    quorate::ROWS,
+    scripting::ROWS,
+    server::ROWS,
+    slowlog::ROWS,
+    crate::transaction::ROWS,
+    wait::ROWS,
+]);
 
 /// Runs a session command for a connected client. The arguments begin with the command and
 /// subcommand names, and their arity has been checked.
@@ -90,118 +113,51 @@ pub(crate) struct SessionCommand {
     pub(crate) is_push: bool,
 }
 
-/// Returns the implementation of a session command, or `None` for other commands. It is called once
-/// per command at startup.
-pub(crate) fn find(spec: &CommandSpec) -> Option<SessionCommand> {
-    match spec.container {
-        "" => top_level(spec.name),
-        "acl" => acl::find(spec.name),
-        "client" => client::find(spec.name),
-        "cluster" => cluster::find(spec.name),
-        "command" => command::find(spec.name),
-        "config" => config::find(spec.name),
-        "debug" => debug::find(spec.name),
-        "function" => scripting::find_function(spec.name),
-        "latency" => latency::find(spec.name),
-        "memory" => memory::find(spec.name),
-        "module" => server::find_module(spec.name),
-        "object" | "xgroup" | "xinfo" => (spec.name == "help").then(|| in_place(command::help)),
-        "pubsub" => pubsub::find(spec.name),
-        "quorate" => quorate::find(spec.name),
-        "script" => scripting::find_script(spec.name),
-        "slowlog" => slowlog::find(spec.name),
-        _ => None,
+impl SessionCommand {
+    const fn new(schedule: Schedule, handler: Handler) -> Self {
+        SessionCommand {
+            schedule,
+            handler,
+            begin: None,
+            is_push: false,
+        }
+    }
+
+    /// Answers later through `begin`. The handler then runs only in a transaction.
+    const fn deferring(mut self, begin: Begin) -> Self {
+        self.begin = Some(begin);
+        self
     }
 }
 
-fn top_level(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "ping" => in_place(connection::ping),
-        "echo" => in_place(connection::echo),
-        "quit" => alone(connection::quit),
-        "reset" => alone(connection::reset),
-        "hello" => alone(connection::hello),
-        "auth" => alone(connection::auth),
-        "select" => alone(connection::select),
-        "subscribe" => push(read_alone(pubsub::subscribe)),
-        "unsubscribe" => push(alone(pubsub::unsubscribe)),
-        "psubscribe" => push(read_alone(pubsub::psubscribe)),
-        "punsubscribe" => push(alone(pubsub::punsubscribe)),
-        "ssubscribe" => push(read_alone(pubsub::ssubscribe)),
-        "sunsubscribe" => push(alone(pubsub::sunsubscribe)),
-        "command" => in_place(command::command),
-        "info" => in_place(info::info),
-        "time" => in_place(server::time),
-        "role" => in_place(server::role),
-        "lastsave" => in_place(persistence::lastsave),
-        "bgsave" => in_place(persistence::bgsave),
-        "save" => deferred(persistence::save),
-        "lolwut" => in_place(server::lolwut),
-        "shutdown" => alone(server::shutdown),
-        "wait" => after_copies(wait::wait),
-        "waitaof" => after_copies(wait::waitaof),
-        "monitor" => alone(crate::monitor::monitor),
-        "readonly" => in_place(cluster::readonly),
-        "readwrite" => in_place(cluster::readwrite),
-        "asking" => in_place(cluster::acknowledge),
-        _ => return None,
-    })
+/// The HELP subcommand of any container.
+pub(crate) const HELP: SessionCommand = in_place(command::help);
+
+const fn in_place(handler: Handler) -> SessionCommand {
+    SessionCommand::new(Schedule::InPlace, handler)
 }
 
-/// A command that runs in its place.
-fn in_place(handler: Handler) -> SessionCommand {
-    SessionCommand {
-        schedule: Schedule::InPlace,
-        handler,
-        begin: None,
-        is_push: false,
-    }
+const fn alone(handler: Handler) -> SessionCommand {
+    SessionCommand::new(Schedule::Alone, handler)
 }
 
-/// A command that runs at a confirmed point of the log, and holds back what follows it.
-fn read_alone(handler: Handler) -> SessionCommand {
-    SessionCommand {
-        schedule: Schedule::ReadAlone,
-        handler,
-        begin: None,
-        is_push: false,
-    }
+const fn read_alone(handler: Handler) -> SessionCommand {
+    SessionCommand::new(Schedule::ReadAlone, handler)
+}
+
+const fn after_copies(handler: Handler) -> SessionCommand {
+    SessionCommand::new(Schedule::AfterCopies, handler)
 }
 
 /// A command that runs alone and is answered later. A transaction cannot wait for it.
-fn deferred(begin: Begin) -> SessionCommand {
-    SessionCommand {
-        begin: Some(begin),
-        ..alone(|_, _, _, out| out.error("ERR Command not allowed inside a transaction"))
-    }
-}
-
-/// A command that runs alone, after its copies were made.
-fn after_copies(handler: Handler) -> SessionCommand {
-    SessionCommand {
-        schedule: Schedule::AfterCopies,
-        handler,
-        begin: None,
-        is_push: false,
-    }
-}
-
-/// A command that runs while nothing else of its connection is in flight.
-fn alone(handler: Handler) -> SessionCommand {
-    SessionCommand {
-        schedule: Schedule::Alone,
-        handler,
-        begin: None,
-        is_push: false,
-    }
+const fn deferred(begin: Begin) -> SessionCommand {
+    alone(|_, _, _, out| out.error("ERR Command not allowed inside a transaction")).deferring(begin)
 }
 
 /// A command whose replies are pushes.
-fn push(command: SessionCommand) -> SessionCommand {
-    SessionCommand {
-        is_push: true,
-        ..command
-    }
+const fn push(mut command: SessionCommand) -> SessionCommand {
+    command.is_push = true;
+    command
 }
 
 /// Runs a session command in its place.

@@ -3,6 +3,9 @@
 //! Saving takes a snapshot on this node, which shortens the log and the next start. Durability does
 //! not depend on it, because acknowledged writes are in a majority's logs.
 
+use kv::row::flag::{ADMIN, FAST, LOADING, NO_ASYNC_LOADING, NO_MULTI, NOSCRIPT, STALE};
+use kv::row::{category, command};
+use kv::{CommandSpec, Group};
 use resp::Encoder;
 
 use crate::config::ClientId;
@@ -12,6 +15,40 @@ use crate::node::Node;
 
 use super::info::Fields;
 use super::reply::{SYNTAX, is};
+use super::{deferred, in_place};
+
+pub(super) static ROWS: &[CommandSpec] = &[
+    command(420, "lastsave", 1)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[LOADING, STALE, FAST])
+        .categories(&[category::ADMIN, category::DANGEROUS])
+        .tips(&["nondeterministic_output"])
+        .docs(
+            "Replies when the data set was last written to disk.",
+            "O(1)",
+            "",
+        )
+        .session(&in_place(lastsave)),
+    command(463, "save", 1)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
+        .docs("Writes a snapshot of the data set to this node's disk.", "O(N)", "")
+        .session(&deferred(save)),
+    command(464, "bgsave", -1)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
+        .docs(
+            "Writes a snapshot of the data set to this node's disk in the background.",
+            "O(1)",
+            "[SCHEDULE]",
+        )
+        .session(&in_place(bgsave)),
+    command(465, "bgrewriteaof", 1)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
+        .docs("Compacts the log in the background.", "O(1)", "")
+        .refused("there is no append-only file beside the log, and the log is cut behind snapshots by itself"),
+];
 
 pub(crate) const SAVE_IN_PROGRESS: &str = "ERR Background save already in progress";
 

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kv::row::flag::{LOADING, NOSCRIPT, PUBSUB, STALE};
+use kv::row::{GeneratedHelp, access, command, keys, subcommand};
+use kv::{CommandSpec, Group};
 use resp::Encoder;
 
 use crate::config::ClientId;
@@ -12,18 +15,121 @@ use crate::pubsub::{Topic, count_of, names_of};
 use crate::subscriber_counts::Query;
 
 use super::reply::wrong_arguments;
-use super::{SessionCommand, command, in_place};
+use super::{alone, in_place, push, read_alone};
 
-pub(super) fn find(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "channels" | "numsub" | "numpat" | "shardchannels" | "shardnumsub" => SessionCommand {
-            begin: Some(count_everywhere),
-            ..in_place(count_here)
-        },
-        "help" => in_place(command::help),
-        _ => return None,
-    })
-}
+pub(super) static ROWS: &[CommandSpec] = &[
+    command(500, "subscribe", -2)
+        .in_group(Group::PubSub, "2.0.0")
+        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+        .docs(
+            "Listens to channels.",
+            "O(N), N being the number of channels",
+            "channel [channel ...]",
+        )
+        .session(&push(read_alone(subscribe))),
+    command(501, "unsubscribe", -1)
+        .in_group(Group::PubSub, "2.0.0")
+        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+        .docs(
+            "Stops listening to channels.",
+            "O(N), N being the number of channels",
+            "[channel [channel ...]]",
+        )
+        .session(&push(alone(unsubscribe))),
+    command(502, "psubscribe", -2)
+        .in_group(Group::PubSub, "2.0.0")
+        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+        .docs(
+            "Listens to the channels that match patterns.",
+            "O(N), N being the number of patterns",
+            "pattern [pattern ...]",
+        )
+        .session(&push(read_alone(psubscribe))),
+    command(503, "punsubscribe", -1)
+        .in_group(Group::PubSub, "2.0.0")
+        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+        .docs(
+            "Stops listening to the channels that match patterns.",
+            "O(N), N being the number of patterns",
+            "[pattern [pattern ...]]",
+        )
+        .session(&push(alone(punsubscribe))),
+    command(504, "ssubscribe", -2)
+        .in_group(Group::PubSub, "7.0.0")
+        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+        .keys(&[keys(1, -1, 1, access::CHANNEL)])
+        .docs(
+            "Listens to shard channels.",
+            "O(N), N being the number of channels",
+            "shardchannel [shardchannel ...]",
+        )
+        .session(&push(read_alone(ssubscribe))),
+    command(505, "sunsubscribe", -1)
+        .in_group(Group::PubSub, "7.0.0")
+        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+        .keys(&[keys(1, -1, 1, access::CHANNEL)])
+        .docs(
+            "Stops listening to shard channels.",
+            "O(N), N being the number of channels",
+            "[shardchannel [shardchannel ...]]",
+        )
+        .session(&push(alone(sunsubscribe))),
+    command(508, "pubsub", -2)
+        .in_group(Group::PubSub, "2.8.0")
+        .docs(
+            "Looks at what is listened to on this node.",
+            "Depends on the subcommand",
+            "",
+        )
+        .subcommands(&[
+            subcommand(509, "pubsub", "channels", -2)
+                .in_group(Group::PubSub, "2.8.0")
+                .flags(&[PUBSUB, LOADING, STALE])
+                .docs(
+                    "Lists the channels that are listened to.",
+                    "O(N), N being the number of channels",
+                    "[pattern]",
+                )
+                .session(&in_place(count_here).deferring(count_everywhere)),
+            subcommand(510, "pubsub", "help", 2)
+                .in_group(Group::PubSub, "6.2.0")
+                .flags(&[LOADING, STALE])
+                .docs("Describes the subcommands.", "O(1)", "")
+                .session(&GeneratedHelp),
+            subcommand(511, "pubsub", "numpat", 2)
+                .in_group(Group::PubSub, "2.8.0")
+                .flags(&[PUBSUB, LOADING, STALE])
+                .docs("Counts the patterns that are listened to.", "O(1)", "")
+                .session(&in_place(count_here).deferring(count_everywhere)),
+            subcommand(512, "pubsub", "numsub", -2)
+                .in_group(Group::PubSub, "2.8.0")
+                .flags(&[PUBSUB, LOADING, STALE])
+                .docs(
+                    "Counts the listeners of channels.",
+                    "O(N), N being the number of channels asked for",
+                    "[channel [channel ...]]",
+                )
+                .session(&in_place(count_here).deferring(count_everywhere)),
+            subcommand(513, "pubsub", "shardchannels", -2)
+                .in_group(Group::PubSub, "7.0.0")
+                .flags(&[PUBSUB, LOADING, STALE])
+                .docs(
+                    "Lists the shard channels that are listened to.",
+                    "O(N), N being the number of channels",
+                    "[pattern]",
+                )
+                .session(&in_place(count_here).deferring(count_everywhere)),
+            subcommand(514, "pubsub", "shardnumsub", -2)
+                .in_group(Group::PubSub, "7.0.0")
+                .flags(&[PUBSUB, LOADING, STALE])
+                .docs(
+                    "Counts the listeners of shard channels.",
+                    "O(N), N being the number of channels asked for",
+                    "[shardchannel [shardchannel ...]]",
+                )
+                .session(&in_place(count_here).deferring(count_everywhere)),
+        ]),
+];
 
 /// `SUBSCRIBE channel [channel ...]`
 pub(super) fn subscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {

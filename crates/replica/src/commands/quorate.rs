@@ -1,5 +1,8 @@
 //! Parses the QUORATE command and formats its replies. The group carries out membership changes.
 
+use kv::CommandSpec;
+use kv::row::flag::{ADMIN, ALLOW_BUSY, LOADING, NO_MULTI, NOSCRIPT, STALE};
+use kv::row::{GeneratedHelp, data_row, subcommand};
 use raft::NodeId;
 use resp::Encoder;
 
@@ -12,16 +15,102 @@ use crate::membership::{ADDRESS_BYTES_MAX, Intent, is_address};
 use crate::node::Node;
 
 use super::reply::{SYNTAX, integer, is, key};
-use super::{SessionCommand, command, deferred, in_place};
+use super::{deferred, in_place};
 
-pub(super) fn find(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "help" => in_place(command::help),
-        "members" => in_place(members),
-        "backup" => deferred(crate::backup::begin),
-        _ => deferred(change_members),
-    })
-}
+pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&[
+    subcommand(751, "quorate", "add-node", -3)
+        .in_group(kv::Group::Cluster, "7.0.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+        .docs(
+            "Adds a node, which votes as soon as it has caught up; replies its id.",
+            "O(N), N being the number of nodes",
+            "peer-address [ID id] [LEARNER]",
+        )
+        .session(&deferred(change_members)),
+    subcommand(770, "quorate", "backup", -3)
+        .in_group(kv::Group::Cluster, "7.0.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+        .docs(
+            "Hands out the node's newest snapshot, piece by piece: see \"quorate backup\".",
+            "O(N), N being the number of bytes",
+            "BEGIN | READ offset count",
+        )
+        .session(&deferred(crate::backup::begin)),
+    subcommand(752, "quorate", "demote", -3)
+        .in_group(kv::Group::Cluster, "7.0.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+        .docs(
+            "Takes a member's vote; it goes on receiving the log.",
+            "O(N), N being the number of nodes",
+            "id [FORCE]",
+        )
+        .session(&deferred(change_members)),
+    subcommand(753, "quorate", "help", 2)
+        .in_group(kv::Group::Cluster, "7.0.0")
+        .flags(&[LOADING, STALE])
+        .docs(
+            "Describes the subcommands.",
+            "O(N), N being the number of nodes",
+            "",
+        )
+        .session(&GeneratedHelp),
+    subcommand(754, "quorate", "join", -4)
+        .in_group(kv::Group::Cluster, "7.0.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+        .docs(
+            "Asks for an id as a new node; sent by a node that joins.",
+            "O(N), N being the number of nodes",
+            "peer-address token [REPLACE id] [LEARNER] [LEVELS least newest]",
+        )
+        .session(&deferred(change_members)),
+    subcommand(755, "quorate", "members", 2)
+        .in_group(kv::Group::Cluster, "7.0.0")
+        .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        .docs(
+            "Lists the members, what each may do, and how far it is.",
+            "O(N), N being the number of nodes",
+            "",
+        )
+        .session(&in_place(members)),
+    subcommand(756, "quorate", "promote", 3)
+        .in_group(kv::Group::Cluster, "7.0.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+        .docs(
+            "Gives a learner that has caught up a vote.",
+            "O(N), N being the number of nodes",
+            "id",
+        )
+        .session(&deferred(change_members)),
+    subcommand(757, "quorate", "remove-node", -3)
+        .in_group(kv::Group::Cluster, "7.0.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+        .docs(
+            "Removes a member for good; its id is never used again.",
+            "O(N), N being the number of nodes",
+            "id [FORCE]",
+        )
+        .session(&deferred(change_members)),
+    subcommand(758, "quorate", "replace", -4)
+        .in_group(kv::Group::Cluster, "7.0.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+        .docs(
+            "Adds a node in the place of one that does not come back.",
+            "O(N), N being the number of nodes",
+            "id peer-address",
+        )
+        .session(&deferred(change_members)),
+    data_row("quorate", "set"),
+    subcommand(759, "quorate", "transfer", 3)
+        .in_group(kv::Group::Cluster, "7.0.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+        .docs(
+            "Hands the leadership to a member.",
+            "O(N), N being the number of nodes",
+            "id",
+        )
+        .session(&deferred(change_members)),
+    data_row("quorate", "upload"),
+])];
 
 /// QUORATE ADD-NODE and the other commands that change the members.
 fn change_members(node: &mut Node, deferred: Deferred) {

@@ -1,6 +1,8 @@
 //! The parts of SCRIPT and FUNCTION that concern the running script.
 
-use kv::Kill;
+use kv::row::flag::{ALLOW_BUSY, LOADING, NOSCRIPT, STALE};
+use kv::row::{GeneratedHelp, category, data_row, subcommand};
+use kv::{CommandSpec, Group, Kill};
 use resp::Encoder;
 
 use crate::config::ClientId;
@@ -9,31 +11,65 @@ use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
 use crate::gateway::GroupRequest;
 use crate::node::Node;
 
+use super::in_place;
 use super::reply::key;
-use super::{SessionCommand, command, in_place};
 
-pub(super) fn find_function(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "stats" => in_place(function_stats),
-        "kill" => SessionCommand {
-            begin: Some(begin_kill),
-            ..in_place(kill)
-        },
-        "help" => in_place(command::help),
-        _ => return None,
-    })
-}
-
-pub(super) fn find_script(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "kill" => SessionCommand {
-            begin: Some(begin_kill),
-            ..in_place(kill)
-        },
-        "help" => in_place(command::help),
-        _ => return None,
-    })
-}
+pub(super) static ROWS: &[CommandSpec] = &[
+    data_row("", "function").subcommands(&[
+        data_row("function", "flush"),
+        subcommand(802, "function", "help", 2)
+            .in_group(Group::Scripting, "7.0.0")
+            .flags(&[LOADING, STALE])
+            .categories(&[category::SCRIPTING])
+            .docs("Describes the subcommands.", "O(1)", "")
+            .session(&GeneratedHelp),
+        data_row("function", "list"),
+        subcommand(804, "function", "stats", 2)
+            .in_group(Group::Scripting, "7.0.0")
+            .flags(&[NOSCRIPT, ALLOW_BUSY])
+            .categories(&[category::SCRIPTING])
+            .tips(&[
+                "nondeterministic_output",
+                "request_policy:all_shards",
+                "response_policy:special",
+            ])
+            .docs(
+                "Describes the function that runs, and the engines.",
+                "O(1)",
+                "",
+            )
+            .session(&in_place(function_stats)),
+        data_row("function", "load"),
+        data_row("function", "delete"),
+        data_row("function", "dump"),
+        data_row("function", "restore"),
+        subcommand(819, "function", "kill", 2)
+            .in_group(Group::Scripting, "7.0.0")
+            .flags(&[NOSCRIPT, ALLOW_BUSY])
+            .categories(&[category::SCRIPTING])
+            .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
+            .docs("Stops the function that runs.", "O(1)", "")
+            .session(&in_place(kill).deferring(begin_kill)),
+    ]),
+    data_row("", "script").subcommands(&[
+        data_row("script", "exists"),
+        data_row("script", "flush"),
+        subcommand(808, "script", "help", 2)
+            .in_group(Group::Scripting, "5.0.0")
+            .flags(&[LOADING, STALE])
+            .categories(&[category::SCRIPTING])
+            .docs("Describes the subcommands.", "O(1)", "")
+            .session(&GeneratedHelp),
+        data_row("script", "load"),
+        subcommand(814, "script", "kill", 2)
+            .in_group(Group::Scripting, "2.6.0")
+            .flags(&[NOSCRIPT, ALLOW_BUSY])
+            .categories(&[category::SCRIPTING])
+            .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
+            .docs("Stops the script that runs.", "O(1)", "")
+            .session(&in_place(kill).deferring(begin_kill)),
+    ]),
+];
 
 /// `FUNCTION STATS`
 fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {

@@ -3,6 +3,11 @@
 
 use std::fmt::Write as _;
 
+use kv::row::flag::{
+    ADMIN, ALLOW_BUSY, FAST, LOADING, NO_ASYNC_LOADING, NO_MULTI, NOSCRIPT, READONLY, STALE,
+};
+use kv::row::{GeneratedHelp, category, command, subcommand};
+use kv::{CommandSpec, Group};
 use raft::{NodeId, Role};
 use resp::Encoder;
 
@@ -12,7 +17,142 @@ use crate::node::Node;
 use crate::output::Shutdown;
 
 use super::reply::{NOT_AN_INTEGER, SYNTAX, host_and_port, integer, is, text};
-use super::{SessionCommand, command, in_place};
+use super::{alone, in_place};
+
+pub(super) static ROWS: &[CommandSpec] = &[
+    command(418, "time", 1)
+        .in_group(Group::Server, "2.6.0")
+        .flags(&[LOADING, STALE, FAST])
+        .tips(&["nondeterministic_output"])
+        .docs("Replies the time of the node's clock.", "O(1)", "")
+        .session(&in_place(time)),
+    command(419, "role", 1)
+        .in_group(Group::Server, "2.8.12")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST])
+        .categories(&[category::ADMIN, category::DANGEROUS])
+        .docs("Replies the role of the node in its cluster.", "O(1)", "")
+        .session(&in_place(role)),
+    command(441, "module", -2)
+        .in_group(Group::Server, "4.0.0")
+        .docs(
+            "Looks at loaded modules, of which there are none.",
+            "Depends on the subcommand",
+            "",
+        )
+        .subcommands(&[
+            subcommand(442, "module", "help", 2)
+                .in_group(Group::Server, "5.0.0")
+                .flags(&[LOADING, STALE])
+                .docs("Describes the subcommands.", "O(1)", "")
+                .session(&GeneratedHelp),
+            subcommand(443, "module", "list", 2)
+                .in_group(Group::Server, "4.0.0")
+                .flags(&[ADMIN, NOSCRIPT])
+                .tips(&["nondeterministic_output_order"])
+                .docs("Lists the loaded modules.", "O(1)", "")
+                .session(&in_place(module_list)),
+            subcommand(444, "module", "load", -3)
+                .in_group(Group::Server, "4.0.0")
+                .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
+                .docs("Loads a module.", "O(1)", "path [arg [arg ...]]")
+                .refused("modules are not supported"),
+            subcommand(445, "module", "loadex", -3)
+                .in_group(Group::Server, "7.0.0")
+                .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
+                .docs(
+                    "Loads a module with settings.",
+                    "O(1)",
+                    "path [CONFIG name value [CONFIG name value ...]] [ARGS arg [args ...]]",
+                )
+                .refused("modules are not supported"),
+            subcommand(446, "module", "unload", 3)
+                .in_group(Group::Server, "4.0.0")
+                .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
+                .docs("Unloads a module.", "O(1)", "name")
+                .refused("modules are not supported; none is loaded"),
+        ]),
+    command(462, "shutdown", -1)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[ADMIN, NOSCRIPT, LOADING, STALE, NO_MULTI, ALLOW_BUSY])
+        .docs(
+            "Stops the node, after handing over leadership and finishing what is in \
+             flight.",
+            "O(1)",
+            "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
+        )
+        .session(&alone(shutdown)),
+    command(466, "replicaof", 3)
+        .in_group(Group::Server, "5.0.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE, NO_ASYNC_LOADING])
+        .docs(
+            "Makes a server a copy of another.",
+            "O(1)",
+            "<host port | NO ONE>",
+        )
+        .refused(
+            "nodes replicate through the log of their cluster; start one with \
+             \"quorate serve --cluster\"",
+        ),
+    command(467, "slaveof", 3)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE, NO_ASYNC_LOADING])
+        .deprecated("5.0.0", "REPLICAOF")
+        .docs(
+            "Makes a server a copy of another.",
+            "O(1)",
+            "<host port | NO ONE>",
+        )
+        .refused(
+            "nodes replicate through the log of their cluster; start one with \
+             \"quorate serve --cluster\"",
+        ),
+    command(468, "sync", 1)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
+        .docs("Copies the data set to a replica, the old way.", "O(1)", "")
+        .refused(
+            "nodes replicate through the log of their cluster; read the data with \
+             SCAN and GET",
+        ),
+    command(469, "psync", -3)
+        .in_group(Group::Server, "2.8.0")
+        .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
+        .docs(
+            "Copies the data set to a replica.",
+            "O(1)",
+            "replicationid offset",
+        )
+        .refused(
+            "nodes replicate through the log of their cluster; read the data with \
+             SCAN and GET",
+        ),
+    command(470, "failover", -1)
+        .in_group(Group::Server, "6.2.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE])
+        .docs(
+            "Hands the primary's part to a replica.",
+            "O(1)",
+            "[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]",
+        )
+        .refused(
+            "leadership moves by itself when the leader stops, which hands over first if \
+             told to stop by SIGTERM",
+        ),
+    command(499, "monitor", 1)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        .docs("Streams the commands of this node's clients.", "O(1)", "")
+        .session(&alone(crate::monitor::monitor)),
+    command(478, "lolwut", -1)
+        .in_group(Group::Server, "5.0.0")
+        .flags(&[READONLY, FAST])
+        .docs(
+            "Draws the cluster.",
+            "O(N), N being the number of nodes",
+            "[VERSION version]",
+        )
+        .session(&in_place(lolwut)),
+];
 
 /// The Redis version whose behaviour clients may expect. They switch features by it: Sidekiq needs
 /// 7.0, CLIENT SETINFO came with 7.2. Valkey reports the same.
@@ -36,14 +176,6 @@ pub(super) fn peers<'a>(node: &'a Node) -> impl Iterator<Item = (NodeId, &'a Mem
 /// Returns a follower's replication offset, capped at the commit index like the leader's.
 pub(super) fn replica_offset(node: &Node, member: &Member) -> u64 {
     member.matched.min(node.group.consensus.commit.0)
-}
-
-pub(super) fn find_module(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "list" => in_place(module_list),
-        "help" => in_place(command::help),
-        _ => return None,
-    })
 }
 
 /// `MODULE LIST`

@@ -1,25 +1,63 @@
 //! SLOWLOG.
 
+use kv::row::flag::{ADMIN, LOADING, STALE};
+use kv::row::{GeneratedHelp, command, subcommand};
+use kv::{CommandSpec, Group};
 use resp::Encoder;
 
 use crate::config::ClientId;
 use crate::node::Node;
 
+use super::in_place;
 use super::reply::{integer, wrong_arguments};
-use super::{SessionCommand, command, in_place};
+
+pub(super) static ROWS: &[CommandSpec] = &[command(428, "slowlog", -2)
+    .in_group(Group::Server, "2.2.12")
+    .docs(
+        "Looks at the log of slow commands.",
+        "Depends on the subcommand",
+        "",
+    )
+    .subcommands(&[
+        subcommand(429, "slowlog", "get", -2)
+            .in_group(Group::Server, "2.2.12")
+            .flags(&[ADMIN, LOADING, STALE])
+            .tips(&["request_policy:all_nodes", "nondeterministic_output"])
+            .docs(
+                "Replies the latest entries of the slow log.",
+                "O(N), N being the number of entries replied",
+                "[count]",
+            )
+            .session(&in_place(get)),
+        subcommand(430, "slowlog", "help", 2)
+            .in_group(Group::Server, "6.2.0")
+            .flags(&[LOADING, STALE])
+            .docs("Describes the subcommands.", "O(1)", "")
+            .session(&GeneratedHelp),
+        subcommand(431, "slowlog", "len", 2)
+            .in_group(Group::Server, "2.2.12")
+            .flags(&[ADMIN, LOADING, STALE])
+            .tips(&[
+                "request_policy:all_nodes",
+                "response_policy:agg_sum",
+                "nondeterministic_output",
+            ])
+            .docs("Counts the entries of the slow log.", "O(1)", "")
+            .session(&in_place(len)),
+        subcommand(432, "slowlog", "reset", 2)
+            .in_group(Group::Server, "2.2.12")
+            .flags(&[ADMIN, LOADING, STALE])
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+            .docs(
+                "Empties the slow log.",
+                "O(N), N being the number of entries",
+                "",
+            )
+            .session(&in_place(reset)),
+    ])];
 
 /// The default count of SLOWLOG GET.
 const SHOWN_BY_DEFAULT: usize = 10;
-
-pub(super) fn find(name: &str) -> Option<SessionCommand> {
-    Some(match name {
-        "get" => in_place(get),
-        "len" => in_place(len),
-        "reset" => in_place(reset),
-        "help" => in_place(command::help),
-        _ => return None,
-    })
-}
 
 /// `SLOWLOG GET [count]`; -1 shows all.
 fn get(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {

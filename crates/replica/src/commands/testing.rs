@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use raft::{ClusterId, LogIndex, NodeId, Role, Term};
 use resp::{Encoder, Protocol};
 
+use crate::COMMANDS;
 use crate::config::{ClientId, ClientInfo, Config, NodeInfo, Now};
 use crate::gateway::Gateway;
 use crate::group::{Consensus, Group, Member};
@@ -120,8 +121,8 @@ impl TestNode {
         let mut reply = Vec::new();
         let session = self.session(client);
         let mut out = Encoder::new(&mut reply, session.protocol);
-        let Some(spec) = kv::lookup_request(args) else {
-            let text = match kv::lookup(args[0]) {
+        let Some(spec) = COMMANDS.lookup_request(args) else {
+            let text = match COMMANDS.lookup(args[0]) {
                 Some(_) => kv::error_text::unknown_subcommand(args),
                 None => kv::error_text::unknown_command(args),
             };
@@ -149,7 +150,9 @@ impl TestNode {
             assert_eq!(outcome, kv::ReadOutcome::Done);
             return reply;
         }
-        let command = super::find(spec).expect("a session command");
+        let super::Kind::Session(command) = super::kind(spec.id) else {
+            panic!("{} is no session command", spec.name)
+        };
         (command.handler)(&mut self.view(), client, args, &mut out);
         reply
     }

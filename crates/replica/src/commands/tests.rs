@@ -45,12 +45,12 @@ fn replies_are_those_of_redis() {
 
 #[test]
 fn every_session_command_of_the_table_is_run_by_something() {
-    const TRANSACTIONS: [&str; 5] = ["discard", "exec", "multi", "unwatch", "watch"];
-    let missing: Vec<_> = kv::all()
+    let missing: Vec<_> = COMMANDS
+        .all()
         .flat_map(|spec| std::iter::once(spec).chain(spec.subcommands))
         .filter(|spec| matches!(spec.handler, Handler::Session))
         .filter(|spec| spec.subcommands.is_empty() && spec.refusal.is_none())
-        .filter(|spec| !TRANSACTIONS.contains(&spec.name) && find(spec).is_none())
+        .filter(|spec| matches!(kind(spec.id), Kind::Unsupported))
         .map(|spec| spec.full_name())
         // Dispatch always turns this one into a write.
         .filter(|name| *name != kv::users::CHANGE.full_name())
@@ -72,8 +72,10 @@ fn what_changes_the_session_runs_alone() {
         ("unsubscribe", Schedule::Alone),
     ];
     for (name, schedule) in expected {
-        let spec = kv::lookup(name.as_bytes()).expect("in the table");
-        let command = find(spec).expect("a session command");
+        let spec = COMMANDS.lookup(name.as_bytes()).expect("in the table");
+        let Kind::Session(command) = kind(spec.id) else {
+            panic!("{name} is no session command")
+        };
         assert_eq!(command.schedule, schedule, "{name}");
     }
 }
@@ -375,7 +377,7 @@ fn info_of_a_follower_points_to_the_leader() {
 #[test]
 fn info_counts_commands_and_errors() {
     let mut node = TestNode::alone();
-    let get = kv::lookup(b"get").expect("in the table").id;
+    let get = COMMANDS.lookup(b"get").expect("in the table").id;
     node.gateway.stats.count_call(get, b"$-1\r\n", false);
     node.gateway
         .stats
@@ -465,7 +467,7 @@ fn latency_is_sampled_above_the_threshold() {
     let mut node = TestNode::alone();
     let client = node.connect();
     node.reply(client, "CONFIG SET latency-monitor-threshold 20");
-    let keys = kv::lookup(b"keys").expect("in the table").id;
+    let keys = COMMANDS.lookup(b"keys").expect("in the table").id;
     for duration_us in [19_999, 20_000, 30_000] {
         let wall_ms = node.gateway.now.wall_ms;
         node.gateway

@@ -1,12 +1,43 @@
 //! WAIT and WAITAOF. A write is on the disks of a majority before it is acknowledged; they wait for more.
 
+use kv::row::flag::NOSCRIPT;
+use kv::row::{category, command};
+use kv::{CommandSpec, Group};
 use resp::Encoder;
 
 use crate::config::ClientId;
 use crate::copies::{Wait, WaitEnd};
 use crate::node::Node;
 
+use super::after_copies;
 use super::reply::{NOT_AN_INTEGER, integer};
+
+pub(super) static ROWS: &[CommandSpec] = &[
+    command(227, "wait", 3)
+        .in_group(Group::Generic, "3.0.0")
+        .flags(&[NOSCRIPT])
+        .categories(&[category::CONNECTION])
+        .tips(&["request_policy:all_shards", "response_policy:agg_min"])
+        .docs(
+            "Waits until earlier writes are on other nodes, which they always are \
+             when they are acknowledged.",
+            "O(1)",
+            "numreplicas timeout",
+        )
+        .session(&after_copies(wait)),
+    command(228, "waitaof", 4)
+        .in_group(Group::Generic, "7.2.0")
+        .flags(&[NOSCRIPT])
+        .categories(&[category::CONNECTION])
+        .tips(&["request_policy:all_shards", "response_policy:agg_min"])
+        .docs(
+            "Waits until earlier writes are on disks, which they always are when \
+             they are acknowledged.",
+            "O(1)",
+            "numlocal numreplicas timeout",
+        )
+        .session(&after_copies(waitaof)),
+];
 
 /// The reply to a wait that CLIENT UNBLOCK … ERROR has ended.
 pub(super) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";

@@ -217,7 +217,7 @@ impl Node<'_> {
                 if has_users && args[2] == DEFAULT_NAME {
                     self.send_requirepass();
                 }
-                hide_passwords(args)
+                hide_passwords(&commands::COMMANDS, args)
             }
             ("acl", "deluser") if has_users => Ok(words.collect()),
             ("acl", "load") if self.gateway.access.sources.has_file() => {

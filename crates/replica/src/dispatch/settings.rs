@@ -5,6 +5,7 @@
 
 use kv::{CommandSpec, Setting};
 
+use crate::COMMANDS;
 use crate::cluster_settings::QUORATE_SET;
 use crate::commands::check_config;
 use crate::config::ClientId;
@@ -37,7 +38,7 @@ impl Node<'_> {
         if self.group.machine.feature_level() == 1 && change.of_cluster.is_none() {
             return None;
         }
-        Some((kv::by_id(QUORATE_SET)?, write))
+        Some((COMMANDS.by_id(QUORATE_SET)?, write))
     }
 
     /// Keeps the node's own parameters of a request that becomes QUORATE SET. Returns false if the

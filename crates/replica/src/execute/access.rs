@@ -4,6 +4,7 @@ use kv::users::{CHANGE, Context, Denial, NodeChange};
 use kv::{CommandFlags, Store};
 use raft::LogIndex;
 
+use crate::COMMANDS;
 use crate::commands::log_denial;
 use crate::encoding::Command;
 use crate::node::Node;
@@ -13,7 +14,7 @@ use super::Runner;
 /// Checks a write by the caller of its record. A paused command was checked when it began.
 #[inline]
 pub(super) fn authorize_write(store: &Store, command: &Command<'_>) -> Result<(), Denial> {
-    match kv::by_id(command.id) {
+    match COMMANDS.by_id(command.id) {
         Some(spec) if !store.is_paused() => store.authorize_write(spec, &command.args),
         _ => Ok(()),
     }
@@ -35,7 +36,7 @@ pub(super) fn note_change(node: &mut Node<'_>, command: &Command<'_>) {
 
 /// The command under which a call is counted: for a change of users, the one that the client sent.
 pub(super) fn counted_id(command: &Command<'_>) -> kv::CommandId {
-    let sent = (command.id == CHANGE.id).then(|| kv::lookup_request(&command.args));
+    let sent = (command.id == CHANGE.id).then(|| COMMANDS.lookup_request(&command.args));
     sent.flatten().map_or(command.id, |spec| spec.id)
 }
 
@@ -59,7 +60,7 @@ impl Runner<'_> {
         let session = self
             .client
             .and_then(|client| self.gateway.sessions.find(client));
-        let (Some(session), Some(spec)) = (session, kv::by_id(command.id)) else {
+        let (Some(session), Some(spec)) = (session, COMMANDS.by_id(command.id)) else {
             return true;
         };
         if store.is_paused() || spec.flags.contains(CommandFlags::NO_AUTH) {

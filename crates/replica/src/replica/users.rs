@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kv::users::{CHANGE, NodeChange};
 use raft::EntryKind;
 
+use crate::COMMANDS;
 use crate::users::sources::UserNews;
 
 use super::Replica;
@@ -66,7 +67,7 @@ impl Replica {
     fn report_users(&mut self) {
         let default = self.node().default_user();
         let users = self.group.machine.store.users();
-        let setuser = kv::lookup_full_name(b"acl|setuser");
+        let setuser = COMMANDS.lookup_full_name(b"acl|setuser");
         let mut present = users
             .iter()
             .chain([&default])

@@ -2,6 +2,7 @@
 
 use kv::{CommandFlags, CommandSpec};
 
+use crate::COMMANDS;
 use crate::replica::Replica;
 
 /// The commands that this node has answered since its start, or since CONFIG RESETSTAT.
@@ -34,7 +35,9 @@ impl Replica {
         let stats = &self.gateway.stats;
         let mut traffic = Traffic::default();
         for (id, command) in stats.commands().filter(|(_, command)| command.calls > 0) {
-            let Some(spec) = kv::by_id(id) else { continue };
+            let Some(spec) = COMMANDS.by_id(id) else {
+                continue;
+            };
             let latencies = traffic.latencies_of(spec);
             latencies.total_us += command.total_us;
             for (sum, count) in latencies.counts.iter_mut().zip(command.durations.counts) {

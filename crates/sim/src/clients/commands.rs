@@ -137,8 +137,11 @@ impl<'a> Author<'a> {
     /// Sends commands as a script. Some scripts loop for longer than any limit that clients set.
     fn scripted(&mut self, commands: Vec<Command>, requests: &mut Requests<'_>) {
         // Judges expect an operation in the log only if it has a write.
-        let is_write =
-            |command: &Command| kv::lookup(&command[0]).is_some_and(|spec| spec.is_write());
+        let is_write = |command: &Command| {
+            replica::COMMANDS
+                .lookup(&command[0])
+                .is_some_and(|spec| spec.is_write())
+        };
         // A long reply counts as steps. Only the loop may bring a script to its limit.
         let is_long = |command: &Command| match &command[0][..] {
             b"HGETALL" | b"SMEMBERS" | b"XRANGE" => true,

@@ -6,7 +6,7 @@ use crate::key_spec::{BeginSearch, FindKeys, KeySpec};
 use crate::table::row::flag::{
     BLOCKING, DENYOOM, FAST, LOADING, MOVABLEKEYS, READONLY, STALE, WRITE,
 };
-use crate::table::row::{access, category, command, keys, noted, subcommand};
+use crate::table::row::{GeneratedHelp, access, category, command, keys, noted, subcommand};
 
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
@@ -161,7 +161,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::Stream, "5.0.0")
                 .flags(&[LOADING, STALE])
                 .categories(&[category::STREAM])
-                .docs("Describes the subcommands.", "O(1)", ""),
+                .docs("Describes the subcommands.", "O(1)", "")
+                .session(&GeneratedHelp),
             subcommand(1314, "xgroup", "setid", -5)
                 .level(2)
                 .in_group(Group::Stream, "5.0.0")
@@ -277,7 +278,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::Stream, "5.0.0")
                 .flags(&[LOADING, STALE])
                 .categories(&[category::STREAM])
-                .docs("Describes the subcommands.", "O(1)", ""),
+                .docs("Describes the subcommands.", "O(1)", "")
+                .session(&GeneratedHelp),
             subcommand(1324, "xinfo", "stream", -3)
                 .level(2)
                 .in_group(Group::Stream, "5.0.0")

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use kv::command_docs::{command_reply, help_reply};
 use resp::{Encoder, Protocol, ReplyParser, Value};
+
+use super::{command_reply, help_reply};
+use crate::commands::testing::TestNode;
 
 fn reply(line: &str, protocol: Protocol) -> Value {
     let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
@@ -50,7 +52,7 @@ fn every_reply_is_one_well_formed_value_in_both_protocols() {
 
 #[test]
 fn the_bare_command_the_count_and_the_list_agree() {
-    let count = kv::all().count();
+    let count = crate::COMMANDS.all().count();
     let entries = reply("COMMAND", Protocol::Resp2);
     assert_eq!(entries.as_slice().expect("an array").len(), count);
     let info = reply("COMMAND INFO", Protocol::Resp2);
@@ -65,7 +67,8 @@ fn the_bare_command_the_count_and_the_list_agree() {
         .iter()
         .map(text)
         .collect();
-    let all: BTreeSet<String> = kv::all()
+    let all: BTreeSet<String> = crate::COMMANDS
+        .all()
         .flat_map(|spec| std::iter::once(spec).chain(spec.subcommands))
         .map(|spec| spec.full_name().into_owned())
         .collect();
@@ -77,7 +80,7 @@ fn docs_of_every_command_have_the_fields_that_redis_cli_reads() {
     let Value::Map(commands) = reply("COMMAND DOCS", Protocol::Resp3) else {
         panic!("a map of commands");
     };
-    assert_eq!(commands.len(), kv::all().count());
+    assert_eq!(commands.len(), crate::COMMANDS.all().count());
     for (name, fields) in &commands {
         let Value::Map(fields) = fields else {
             panic!("a map of fields for {}", text(name));
@@ -117,7 +120,10 @@ fn the_docs_of_a_command_are_as_in_redis() {
 
 #[test]
 fn help_lists_what_a_container_offers() {
-    for spec in kv::all().filter(|spec| !spec.subcommands.is_empty()) {
+    for spec in crate::COMMANDS
+        .all()
+        .filter(|spec| !spec.subcommands.is_empty())
+    {
         let help = parse(Protocol::Resp2, |out| help_reply(spec.name, out));
         let lines: Vec<String> = help
             .as_slice()
@@ -155,5 +161,31 @@ fn hostile_arguments_get_an_error_and_no_panic() {
     ];
     for args in lines {
         parse(Protocol::Resp3, |out| command_reply(args, out));
+    }
+}
+
+/// The fixtures have the format of `kv/tests/golden`.
+#[test]
+fn descriptions_and_refusals_are_those_of_redis() {
+    let script = concat!(
+        include_str!("../fixtures/command.txt"),
+        include_str!("../fixtures/requests.txt")
+    );
+    let mut node = TestNode::alone();
+    for (client, mark) in [(node.connect(), "2 "), (node.connect_resp3(), "3 ")] {
+        let (mut request, mut compared) = ("", 0);
+        for line in script.lines() {
+            if let Some(text) = line.strip_prefix("> ") {
+                request = text;
+            } else if let Some(expected) = line.strip_prefix("= ").or(line.strip_prefix(mark)) {
+                assert_eq!(
+                    node.reply(client, request).replace("\\r\\n", "|"),
+                    expected,
+                    "{request}"
+                );
+                compared += 1;
+            }
+        }
+        assert_eq!(compared, script.matches("\n> ").count());
     }
 }

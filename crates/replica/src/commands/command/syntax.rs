@@ -172,7 +172,6 @@ fn value_type(name: &str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table::all;
 
     /// The tree, printed: `name:type`, with the token in front, `?` for optional, `*` for multiple.
     fn print(arguments: &[Argument<'_>]) -> String {
@@ -235,7 +234,10 @@ mod tests {
 
     #[test]
     fn every_line_of_the_table_has_balanced_brackets_and_parses() {
-        for spec in all().flat_map(|spec| std::iter::once(spec).chain(spec.subcommands)) {
+        for spec in crate::COMMANDS
+            .all()
+            .flat_map(|spec| std::iter::once(spec).chain(spec.subcommands))
+        {
             let line = spec.arguments;
             let count = |bracket: char| line.matches(bracket).count();
             assert_eq!(count('['), count(']'), "{line}");

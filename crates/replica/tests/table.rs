@@ -7,7 +7,9 @@ use kv::{BeginSearch, CommandSpec, FindKeys, Handler, KeysError};
 
 /// Commands and subcommands.
 fn everything() -> impl Iterator<Item = &'static CommandSpec> {
-    kv::all().flat_map(|spec| std::iter::once(spec).chain(spec.subcommands))
+    replica::COMMANDS
+        .all()
+        .flat_map(|spec| std::iter::once(spec).chain(spec.subcommands))
 }
 
 #[test]
@@ -155,24 +157,30 @@ fn the_numbers_on_disk_are_the_ones_that_were_given_and_new_commands_need_a_new_
 
 #[test]
 fn every_name_and_every_number_leads_back_to_its_row() {
-    for spec in kv::all() {
+    for spec in replica::COMMANDS.all() {
         for name in [spec.name.to_owned(), spec.name.to_uppercase()] {
-            let found = kv::lookup(name.as_bytes()).expect("a name of the table");
+            let found = replica::COMMANDS
+                .lookup(name.as_bytes())
+                .expect("a name of the table");
             assert_eq!(found.id, spec.id);
         }
         assert_eq!(spec.container, "");
         for subcommand in spec.subcommands {
             assert_eq!(subcommand.container, spec.name);
             let upper = subcommand.name.to_uppercase();
-            let found = kv::lookup_subcommand(spec, upper.as_bytes()).expect("a subcommand");
+            let found = spec.subcommand(upper.as_bytes()).expect("a subcommand");
             assert_eq!(found.id, subcommand.id);
             let full_name = subcommand.full_name();
-            let found = kv::lookup_full_name(full_name.as_bytes()).expect("a full name");
+            let found = replica::COMMANDS
+                .lookup_full_name(full_name.as_bytes())
+                .expect("a full name");
             assert_eq!(found.id, subcommand.id);
         }
     }
     for spec in everything() {
-        let found = kv::by_id(spec.id).expect("a number of the table");
+        let found = replica::COMMANDS
+            .by_id(spec.id)
+            .expect("a number of the table");
         assert_eq!(found.full_name(), spec.full_name());
     }
     for unknown in [
@@ -184,15 +192,18 @@ fn every_name_and_every_number_leads_back_to_its_row() {
         "get\0",
         "a-name-of-great-length-that-nobody-has",
     ] {
-        assert!(kv::lookup(unknown.as_bytes()).is_none(), "{unknown:?}");
+        assert!(
+            replica::COMMANDS.lookup(unknown.as_bytes()).is_none(),
+            "{unknown:?}"
+        );
     }
-    assert!(kv::by_id(kv::CommandId(0)).is_none());
-    assert!(kv::by_id(kv::CommandId(u16::MAX)).is_none());
+    assert!(replica::COMMANDS.by_id(kv::CommandId(0)).is_none());
+    assert!(replica::COMMANDS.by_id(kv::CommandId(u16::MAX)).is_none());
 }
 
 #[test]
 fn all_comes_in_the_order_of_names_and_each_once() {
-    let names: Vec<&str> = kv::all().map(|spec| spec.name).collect();
+    let names: Vec<&str> = replica::COMMANDS.all().map(|spec| spec.name).collect();
     assert!(names.is_sorted_by(|left, right| left < right));
 }
 
@@ -235,7 +246,7 @@ fn refusals_name_only_commands_of_the_program_that_exist() {
 fn keys_are_found_where_redis_finds_them() {
     let keys = |line: &str| {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let spec = kv::lookup_request(&args).expect("a command");
+        let spec = replica::COMMANDS.lookup_request(&args).expect("a command");
         kv::command_keys(spec, &args)
     };
     assert_eq!(keys("get k"), Ok(vec![1]));
@@ -264,7 +275,7 @@ fn keys_are_found_where_redis_finds_them() {
 fn set_says_what_it_does_to_its_key_only_after_its_options() {
     let flags = |line: &str| {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let spec = kv::lookup_request(&args).expect("a command");
+        let spec = replica::COMMANDS.lookup_request(&args).expect("a command");
         let keys = kv::command_keys_and_flags(spec, &args).expect("keys");
         keys[0].1.redis_names().collect::<Vec<_>>().join(" ")
     };

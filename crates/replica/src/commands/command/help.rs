@@ -2,16 +2,18 @@
 
 use resp::Encoder;
 
-use crate::table::lookup;
+use crate::COMMANDS;
 
 /// Replies to `<container> HELP` in the form of Redis: a line for each subcommand with its syntax,
 /// and what it does below. Subcommands that are refused here are left out.
-pub fn help_reply(container: &str, out: &mut Encoder<'_>) {
+pub(super) fn help_reply(container: &str, out: &mut Encoder<'_>) {
     let upper = container.to_ascii_uppercase();
     let mut lines = vec![format!(
         "{upper} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
     )];
-    let subcommands = lookup(container.as_bytes()).map_or(&[][..], |spec| spec.subcommands);
+    let subcommands = COMMANDS
+        .lookup(container.as_bytes())
+        .map_or(&[][..], |spec| spec.subcommands);
     let offered = subcommands
         .iter()
         .filter(|spec| spec.refusal.is_none() && spec.name != "help");

@@ -1,16 +1,16 @@
 //! COMMAND INFO: the data that clients need for routing.
 
+use kv::{BeginSearch, CommandSpec, FindKeys, KeySpec};
 use resp::Encoder;
 
+use crate::COMMANDS;
+
 use super::{find, reply_names};
-use crate::command::CommandSpec;
-use crate::key_spec::{BeginSearch, FindKeys, KeySpec};
-use crate::table::all;
 
 /// `COMMAND` and `COMMAND INFO` without names.
 pub(super) fn reply_all(out: &mut Encoder<'_>) {
-    out.array(all().len());
-    for spec in all() {
+    out.array(COMMANDS.all().len());
+    for spec in COMMANDS.all() {
         reply_one(spec, out);
     }
 }

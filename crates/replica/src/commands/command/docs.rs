@@ -1,17 +1,17 @@
 //! COMMAND DOCS: descriptions and argument syntax.
 
+use kv::{BeginSearch, CommandSpec};
 use resp::Encoder;
+
+use crate::COMMANDS;
 
 use super::syntax::{Argument, ArgumentKind, parse_syntax};
 use super::{find, reply_names};
-use crate::command::CommandSpec;
-use crate::key_spec::BeginSearch;
-use crate::table::all;
 
 /// `COMMAND DOCS [command-name ...]`: names that do not exist are left out.
 pub(super) fn reply(names: &[&[u8]], out: &mut Encoder<'_>) {
     let specs: Vec<_> = if names.is_empty() {
-        all().collect()
+        COMMANDS.all().collect()
     } else {
         find(names).flatten().collect()
     };
