@@ -1,9 +1,10 @@
-//! The bugs that the simulator must notice.
+//! The bugs that the simulator must catch.
 
-/// Declares the canaries: name, row of the catalogue, what the mistake is.
+/// Declares the canaries: description, name and row.
 macro_rules! canaries {
     ($($(#[doc = $doc:literal])+ $name:ident = $row:literal;)+) => {
-        /// A known mistake, kept as a switch. Mistakes of one kind share a row number.
+        /// A known mistake, added by `crates/sim/mistakes/NAME.patch`.
+        /// Mistakes of one kind share a row number.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Canary {
@@ -11,24 +12,24 @@ macro_rules! canaries {
         }
 
         impl Canary {
-            /// All of them, in the order of the catalogue.
+            /// All canaries, ordered by row.
             pub const ALL: &[Canary] = &[$(Canary::$name),+];
 
-            /// The row of the catalogue it belongs to.
+            /// Returns the number of its kind of mistake.
             pub fn row(self) -> u32 {
                 match self {
                     $(Canary::$name => $row,)+
                 }
             }
 
-            /// Its name, as it is typed on a command line.
+            /// Returns the name used on the command line.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Canary::$name => stringify!($name),)+
                 }
             }
 
-            /// What the mistake is, in a line.
+            /// Returns a one-line description.
             pub fn summary(self) -> &'static str {
                 match self {
                     $(Canary::$name => concat!($($doc),+).trim_ascii(),)+
@@ -41,7 +42,7 @@ macro_rules! canaries {
 canaries! {
     /// A vote is answered before it is durable.
     VoteBeforeDurable = 1;
-    /// A node that steps down within a term forgets whom it voted for.
+    /// A node that steps down within a term forgets its vote.
     VoteForgottenOnStepDown = 1;
     /// A candidate counts its vote for itself before its disk has it.
     OwnVoteBeforeDurable = 1;
@@ -57,13 +58,13 @@ canaries! {
     LearnerRefusesVote = 6;
     /// A candidate that is only in the old half of a joint configuration does not vote for itself.
     CandidateOfOldHalfNoSelfVote = 7;
-    /// A node that hears its leader helps to replace it all the same.
+    /// A node votes for a candidate although it still hears its leader.
     LiveLeaderDeposed = 8;
     /// Leadership is handed over before the target has all of the log.
     TransferBeforeMatch = 9;
     /// The leader goes on taking proposals while it hands leadership over.
     ProposeDuringTransfer = 9;
-    /// A transfer that does not succeed is never given up: writes are blocked for ever.
+    /// A transfer that fails never times out, so writes stay blocked.
     TransferNeverEnds = 10;
     /// Nodes that stop together hand leadership to each other until the last one is gone.
     StoppingNodeTakesOver = 10;
@@ -71,7 +72,7 @@ canaries! {
     NoCheckQuorum = 11;
     /// A leader whose disk hangs goes on leading.
     HungDiskLeads = 12;
-    /// One follower that does not answer keeps the leader from sending to those behind it.
+    /// One silent follower keeps the leader from sending to the remaining followers.
     SilentPeerBlocksOthers = 13;
     /// A new leader serves reads at the commit index it happens to know.
     ReadBeforeOwnTermCommit = 14;
@@ -81,7 +82,7 @@ canaries! {
     ReadByEarlierRound = 15;
     /// An answer to an earlier round counts for the present one.
     LateAnswerConfirmsRound = 16;
-    /// All requests for a read index have one name: an answer to an earlier one confirms a later one.
+    /// All read index requests share one id, so an old answer confirms a new request.
     ReadRequestsShareAName = 16;
     /// A follower serves a read at its own commit index, not at the leader's.
     ReadAtOwnCommit = 17;
@@ -91,7 +92,7 @@ canaries! {
     ReadBeforeApplied = 23;
     /// An entry of an earlier term is committed by counting copies (figure 8 of the paper).
     OldTermCommittedByCount = 24;
-    /// An append that was overtaken truncates what followed it.
+    /// A delayed append truncates newer entries.
     LateAppendTruncates = 25;
     /// A follower commits entries that the append did not compare.
     CommitBeyondAppend = 26;
@@ -101,11 +102,11 @@ canaries! {
     WipedNodeTakenBack = 27;
     /// A node without data founds a cluster at once, and turns members of the first one away as unknown.
     SecondClusterFounded = 27;
-    /// A write that was cut back while under way makes what replaced it count as durable.
+    /// A finished write of truncated entries marks their replacements as durable.
     WriteOfDroppedEntriesCounts = 28;
-    /// The entry cache keeps what the log has dropped.
+    /// The entry cache keeps truncated entries.
     CacheKeepsDropped = 29;
-    /// The disk is not told to drop what the log has dropped.
+    /// A truncation of the log is not written to the disk.
     TruncationNotWritten = 30;
     /// The leader counts its own entry before its own disk has it.
     OwnMatchBeforeDurable = 31;
@@ -113,9 +114,9 @@ canaries! {
     AcceptedBeforeDurable = 32;
     /// Entries are applied before they are committed.
     AppliedBeforeCommit = 33;
-    /// What was lost on the way to a follower is never sent again.
+    /// A lost append is never sent again.
     LostAppendNotRepaired = 34;
-    /// A follower to which a snapshot could not be brought is never sent another.
+    /// A failed snapshot transfer is never retried.
     SnapshotProgressStuck = 34;
     /// Proposals are taken without bound while nothing is committed.
     UncommittedWithoutBound = 35;
@@ -123,7 +124,7 @@ canaries! {
     ChangeBeforeOwnTermCommit = 36;
     /// Members are changed while an earlier change is not committed.
     TwoChangesAtOnce = 37;
-    /// A leader that removes itself counts its own disk all the same.
+    /// A leader that removes itself still counts towards the quorum.
     RemovedLeaderCountsItself = 38;
     /// The leader forgets a node as soon as it has appended its removal.
     PeerDroppedBeforeCommit = 39;
@@ -135,21 +136,21 @@ canaries! {
     LearnerCounts = 42;
     /// A read is confirmed by a single follower, whatever the size of the cluster.
     ReadQuorumTooSmall = 42;
-    /// A learner is promoted that has not been heard from, or is far behind.
+    /// An unreachable or lagging learner is promoted.
     DeadLearnerPromoted = 44;
-    /// Commitment is not looked at again when the leader's own disk catches up.
+    /// The commit index is not updated when the leader's own disk catches up.
     OwnDiskNotRecounted = 45;
     /// An acceptance from an earlier term counts in this one.
     AcceptanceOfOldTermCounts = 47;
     /// An answer from before a member left and joined again counts.
     LateAnswerOfOldSession = 47;
-    /// After a restart what was committed counts as applied, though its effects are gone.
+    /// After a restart, committed entries count as applied although their effects are gone.
     AppliedWithoutEffects = 49;
     /// The commit index on disk may be ahead of the log on disk.
     CommitBeyondDurable = 50;
-    /// What a segment begins with does not say where the logs of the groups begin.
+    /// A new segment does not record where each group's log begins.
     BaseNotCarried = 50;
-    /// A log that contradicts a snapshot keeps what stands behind the place.
+    /// A log on disk that conflicts with a snapshot keeps its later entries.
     BaseKeepsOtherTail = 50;
     /// A snapshot that contradicts the log is installed, and the rest of that log kept.
     InstallKeepsConflictingLog = 50;
@@ -159,13 +160,13 @@ canaries! {
     LogCutBeforeSnapshotDurable = 53;
     /// A small file is renamed into place before its bytes are durable.
     RenamedBeforeDurable = 53;
-    /// Segments are removed before the record is durable that says they are not needed.
+    /// Segments are removed before the record that makes them obsolete is durable.
     SegmentsRemovedBeforeBase = 53;
     /// A log that is damaged is removed, and a new one begun.
     DamagedLogBegunAnew = 54;
-    /// What applying an entry does depends on what this node has served before.
+    /// The version of a written key depends on the reads that the node has served.
     ApplyUsesLocalState = 55;
-    /// The limit of a script's steps begins anew in each turn of the node that runs it.
+    /// A script's step limit starts again after each pause.
     LimitForEachTurn = 55;
     /// A setting that a script has made in its engine is still there in the next run.
     ScriptStateSurvives = 55;
@@ -191,7 +192,7 @@ canaries! {
     DamageCutAsTornTail = 60;
     /// A torn write at the end of the log is taken for damage: the node does not start.
     TornTailRefused = 60;
-    /// What stood behind a torn write is left there, and found again behind newer records.
+    /// A torn write is not erased, so its remains reappear after newer records.
     TornTailLeftInPlace = 61;
     /// The name of a new segment is not made durable.
     DirectoryNotSynced = 62;
@@ -199,7 +200,7 @@ canaries! {
     FullDiskIgnored = 63;
     /// The bodies of records are not compared with their checksums.
     ChecksumNotCompared = 64;
-    /// A write that was handed over and may take effect is reported as certainly not done.
+    /// A forwarded write that may still take effect is reported as not executed.
     UncertainCalledNever = 65;
     /// A batch that was sent again is applied again.
     ResentBatchAppliedAgain = 66;
@@ -213,7 +214,7 @@ canaries! {
     ReadOvertakesWrites = 68;
     /// A batch that was refused is answered before those that were sent before it.
     RefusalOvertakesReplies = 68;
-    /// EXEC does not compare what WATCH saw: other writes come in between.
+    /// EXEC ignores changes to watched keys.
     WatchIgnored = 69;
     /// The undo of a stopped script forgets all keys but the first two.
     UndoForgetsKey = 70;
@@ -221,9 +222,9 @@ canaries! {
     CursorSkipsAfterSplit = 71;
     /// A leaf is changed in place although a snapshot shares it.
     SharedLeafChanged = 72;
-    /// An element that was taken for a client who has just left does not go back.
+    /// An element reserved for a client that has left is not put back.
     UnclaimedElementLost = 73;
-    /// An element that a waiting client has got goes back too.
+    /// An element is delivered to a waiting client and also put back.
     DeliveredElementReturned = 73;
     /// The client that began to wait last is served first.
     NewestWaitServed = 74;

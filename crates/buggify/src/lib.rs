@@ -1,19 +1,15 @@
-//! Switches by which the simulator bends production code. A release build has none of them.
+//! Switches that let the simulator steer production code. A release build has none of them.
 //!
-//! Two kinds of places in the production crates ask this crate a question:
+//! Production code calls [`point`] where it may do something rare but legal, such as closing a batch
+//! after one command. This makes rare states common. FoundationDB calls such places BUGGIFY.
 //!
-//! - [`point`]: "may I do something rare but legal here?" A batch of one command, an election at the
-//!   shortest timeout, a segment that is full early. What follows must be correct; it only makes rare
-//!   states common. (FoundationDB calls these places BUGGIFY.)
-//! - [`canary`]: "am I to make this mistake?" Each [`Canary`] is a bug that a serious system shipped.
-//!   The simulator turns one on and must notice: a checker that has never fired proves nothing.
+//! A [`Canary`] names a known bug that the simulator must catch. The bugs are not in the production
+//! code: the patches in `crates/sim/mistakes` add them to a copy of it.
 //!
-//! Without the feature `on` both answers are the constant `false`, and the compiler removes the
-//! question and what hangs on it. With it, the answers come from the thread's own switches, because
-//! the simulator runs one world a thread. Only the crate `sim` asks for the feature, and `quorate`
-//! does not compile in release mode with it ([`ENABLED`]).
+//! Without the feature `on`, [`point`] is the constant `false`, and the compiler removes the rare
+//! path. With it, each thread has its own switches, because each thread simulates its own cluster.
+//! `quorate` refuses to compile in release mode with the feature ([`ENABLED`]).
 
-pub mod alias;
 mod canary;
 mod point;
 #[cfg(feature = "on")]
@@ -22,24 +18,15 @@ mod switches;
 pub use crate::canary::Canary;
 pub use crate::point::Point;
 #[cfg(feature = "on")]
-pub use crate::switches::{Armed, arm, is_active};
+pub use crate::switches::{Armed, arm, canary, is_active};
 
-/// Whether the switches are compiled in.
+/// True if the switches are compiled in.
 pub const ENABLED: bool = cfg!(feature = "on");
 
-/// Whether the code that asks is to make this mistake.
-#[inline(always)]
-pub fn canary(canary: Canary) -> bool {
-    #[cfg(feature = "on")]
-    return switches::is_canary(canary);
-    #[cfg(not(feature = "on"))]
-    {
-        let _ = canary;
-        false
-    }
-}
+/// True only in the copy of the source that `crates/sim/mistakes/run` patches.
+pub const HAS_CANARIES: bool = false;
 
-/// Whether the code that asks is to do the rare thing that is legal here.
+/// Returns true if the caller should take its rare path.
 #[inline(always)]
 pub fn point(point: Point) -> bool {
     #[cfg(feature = "on")]
@@ -51,7 +38,7 @@ pub fn point(point: Point) -> bool {
     }
 }
 
-/// Whether a rare thing may happen at all in this run: judges that know the rare thing allow for it.
+/// Returns true if the point may fire in this run, so that judges can allow for it.
 #[cfg(not(feature = "on"))]
 #[inline(always)]
 pub fn is_active(point: Point) -> bool {

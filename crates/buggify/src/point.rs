@@ -12,17 +12,17 @@ macro_rules! points {
         }
 
         impl Point {
-            /// All of them. At most 64: they are the bits of a word.
+            /// All points. There are at most 64, because they are the bits of a word.
             pub const ALL: &[Point] = &[$(Point::$name),+];
 
-            /// Its name.
+            /// Returns the point's name.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Point::$name => stringify!($name),)+
                 }
             }
 
-            /// What happens there, in a line.
+            /// Returns a one-line description.
             pub fn summary(self) -> &'static str {
                 match self {
                     $(Point::$name => concat!($($doc),+).trim_ascii(),)+
@@ -73,7 +73,7 @@ points! {
     ReadersClosed;
     /// `kv`: a segment of keys is cut in two although it is not full.
     KeySegmentCutEarly;
-    /// `kv`: what emptied databases held is not freed yet.
+    /// `kv`: the keys of flushed databases are not freed yet.
     FreeingPutOff;
     /// `replica`: a batch is closed before it is full.
     BatchClosedEarly;
@@ -99,7 +99,7 @@ points! {
     CampaignUnasked;
     /// `replica`: a snapshot is taken although it is not due, a few entries after the last.
     SnapshotUnasked;
-    /// `replica`: the rest of a run of reads waits until the replies that were made are taken.
+    /// `replica`: the rest of a run of reads waits until the client has read its pending replies.
     ReadsPutAside;
     /// `replica`: a script pauses after a few steps.
     LongCommandPaused;

@@ -15,7 +15,7 @@ thread_local! {
 /// Decides whether an active point fires this time.
 type Decide = Box<dyn FnMut(Point) -> bool>;
 
-/// Switches that are set. Dropping it turns all of them off.
+/// A guard that turns all switches off when it is dropped.
 #[derive(Debug)]
 #[must_use = "the switches are off again when this is dropped"]
 pub struct Armed {
@@ -23,8 +23,8 @@ pub struct Armed {
     not_send: PhantomData<*const ()>,
 }
 
-/// Sets this thread's switches: the mistake to make, if any, the points that may fire, and who
-/// decides whether one does.
+/// Sets this thread's switches: the mistake to make, if any, the points that may fire, and the
+/// function that decides when they do.
 pub fn arm(canary: Option<Canary>, active: &[Point], decide: Decide) -> Armed {
     CANARY.set(canary);
     ACTIVE.set(active.iter().fold(0, |bits, &point| bits | bit(point)));
@@ -34,7 +34,7 @@ pub fn arm(canary: Option<Canary>, active: &[Point], decide: Decide) -> Armed {
     }
 }
 
-/// Whether a point may fire in this run. Nothing is decided by asking.
+/// Returns true if the point may fire in this run. This draws no random choice.
 pub fn is_active(point: Point) -> bool {
     ACTIVE.get() & bit(point) != 0
 }
@@ -47,8 +47,9 @@ impl Drop for Armed {
     }
 }
 
+/// Returns true if the mistake is switched on. Only patched code calls this.
 #[inline]
-pub(crate) fn is_canary(canary: Canary) -> bool {
+pub fn canary(canary: Canary) -> bool {
     CANARY.get() == Some(canary)
 }
 
@@ -76,9 +77,9 @@ mod tests {
         assert!(!fires(point));
         let armed = arm(Some(Canary::ALL[0]), &[point], Box::new(|_| true));
         assert!(fires(point));
-        assert!(is_canary(Canary::ALL[0]) && !is_canary(Canary::ALL[1]));
+        assert!(canary(Canary::ALL[0]) && !canary(Canary::ALL[1]));
         drop(armed);
-        assert!(!fires(point) && !is_canary(Canary::ALL[0]));
+        assert!(!fires(point) && !canary(Canary::ALL[0]));
     }
 
     #[test]

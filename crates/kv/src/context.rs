@@ -7,7 +7,6 @@ use std::any::Any;
 use std::cell::Cell;
 use std::ops::Range;
 
-use buggify::Canary;
 use resp::Encoder;
 
 use crate::database::{Database, Expiry, Updated};
@@ -160,9 +159,6 @@ impl<'a> ReadContext<'a> {
         let next_expiry = entry.value.next_expiry(self.store.time_ms());
         let has_due = next_expiry.is_some_and(|expiry| expiry <= self.env.wall_ms);
         if has_due || entry.is_expired(self.env.wall_ms) {
-            if buggify::canary(Canary::ExpiredByLocalClock) {
-                return false;
-            }
             self.due.set(true);
         }
         true

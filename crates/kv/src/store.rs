@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell, RefMut};
 use std::hash::Hasher;
 use std::sync::Arc;
 
-use buggify::{Canary, Point};
+use buggify::Point;
 use siphasher::sip::SipHasher13;
 
 use crate::database::Database;
@@ -177,10 +177,7 @@ impl Store {
         self.operation = 0;
         // A malformed batch may have ended within a transaction.
         self.waits.is_in_transaction = false;
-        self.time_ms = match buggify::canary(Canary::LogTimeGoesBack) {
-            false => self.time_ms.max(time_ms),
-            true => time_ms,
-        };
+        self.time_ms = self.time_ms.max(time_ms);
         self.expire_due();
         let evicted = self.evict_before_entry();
         self.expired.extend(evicted);
@@ -519,9 +516,6 @@ impl Store {
         let mut hasher = SipHasher13::new_with_key(&self.secret);
         hasher.write_u64(version);
         hasher.write_u64(draw);
-        if buggify::canary(Canary::PickByLocalState) {
-            hasher.write_u64(self.counters.hits.get());
-        }
         hasher.finish()
     }
 
@@ -552,11 +546,7 @@ impl Store {
     /// million commands in one entry. Only an EXEC in that same entry could notice.
     pub(crate) fn current_version(&self) -> u64 {
         let operation_max = (1 << VERSION_OPERATION_BITS) - 1;
-        let operation = match buggify::canary(Canary::ApplyUsesLocalState) {
-            false => self.operation,
-            true => self.counters.hits.get(),
-        };
-        self.applied << VERSION_OPERATION_BITS | operation.min(operation_max)
+        self.applied << VERSION_OPERATION_BITS | self.operation.min(operation_max)
     }
 
     fn expire_due(&mut self) {

@@ -191,11 +191,6 @@ impl<L: Layout> Tree<L> {
         self.root.heap_bytes
     }
 
-    /// Returns true if there is more than one leaf.
-    pub(crate) fn is_split(&self) -> bool {
-        matches!(self.root.node, Node::Inner(_))
-    }
-
     fn of_root(root: Child<L>) -> Self {
         Tree { root }
     }

@@ -236,11 +236,7 @@ impl Waits {
     /// The first wait for a key from `from` on.
     fn next_for(&self, database: u8, key: &[u8], from: WaitId) -> Option<WaitId> {
         let queue = self.queues.get(usize::from(database))?.get(key)?;
-        let mut waits = queue.waits.range(from..).copied();
-        match buggify::canary(buggify::Canary::NewestWaitServed) {
-            false => waits.next(),
-            true => waits.next_back(),
-        }
+        queue.waits.range(from..).next().copied()
     }
 }
 

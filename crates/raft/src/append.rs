@@ -1,6 +1,6 @@
 //! The follower's side of replication (paper, section 5.3).
 
-use buggify::{Canary, Point};
+use buggify::Point;
 
 use crate::error::StepError;
 use crate::message::{
@@ -65,10 +65,7 @@ impl Raft {
         self.take_entries(entries);
         let match_index = end.max(self.log.base().index);
         // Commit only as far as this message proves a match. Later entries may be stale.
-        match buggify::canary(Canary::CommitBeyondAppend) {
-            false => self.commit_up_to(commit.min(match_index)),
-            true => self.commit_up_to(commit.min(self.log.last().index)),
-        }
+        self.commit_up_to(commit.min(match_index));
         if match_index > self.log.durable() {
             self.echo_round_early(from, round, session);
             if self.owes_acceptance(match_index) {
@@ -94,11 +91,7 @@ impl Raft {
     fn take_entries(&mut self, entries: Vec<Entry>) {
         let last = self.log.last().index;
         let base = self.log.base().index;
-        let is_held = |entry: &Entry| {
-            let is_equal =
-                self.log.contains(entry.id) && !buggify::canary(Canary::LateAppendTruncates);
-            entry.id.index <= base || is_equal
-        };
+        let is_held = |entry: &Entry| entry.id.index <= base || self.log.contains(entry.id);
         let starts_at_end = entries.first().is_none_or(|first| first.id.index > last);
         let held = if starts_at_end {
             0

@@ -8,14 +8,10 @@
 //! - A snapshot that replaces the whole log replaces the whole history. Otherwise a phantom voter
 //!   could remain (openraft issue 1808).
 
-use std::borrow::Cow;
-
-use buggify::Canary;
-
 use crate::config::{ConfigError, Recovered};
 use crate::log::Log;
 use crate::membership::ConfState;
-use crate::types::{LogIndex, NodeId};
+use crate::types::LogIndex;
 
 /// Invariant: indexes increase, and all lie above the base index.
 #[derive(Clone, Debug, Hash)]
@@ -71,16 +67,6 @@ impl ConfHistory {
     /// The configuration in force: the latest in the log.
     pub(crate) fn latest(&self) -> &ConfState {
         self.later.last().map_or(&self.base.1, |(_, conf)| conf)
-    }
-
-    /// Returns the configuration whose quorum commits entries. A leader that removes itself does
-    /// not count towards that quorum (thesis, section 4.2.2).
-    pub(crate) fn counted_by(&self, leader: NodeId) -> Cow<'_, ConfState> {
-        let mut conf = Cow::Borrowed(self.latest());
-        if buggify::canary(Canary::RemovedLeaderCountsItself) {
-            conf.to_mut().voters.insert(leader);
-        }
-        conf
     }
 
     /// Returns the index of the latest configuration, which may be the base index.
@@ -141,6 +127,7 @@ impl ConfHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::NodeId;
 
     fn conf(voters: u64) -> ConfState {
         ConfState::of_voters((1..=voters).map(NodeId))

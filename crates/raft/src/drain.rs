@@ -1,7 +1,5 @@
 //! Collects the effects of all inputs into a [`Ready`].
 
-use buggify::Canary;
-
 use crate::message::{AppendOutcome, Envelope, Message};
 use crate::raft::Raft;
 use crate::ready::{Persist, Ready, SoftState};
@@ -47,14 +45,10 @@ impl Raft {
         }
         // The commit index is written only along with other data. It is capped at the durable
         // index, so that it never points past the end of the log after a torn write.
-        let durable = match buggify::canary(Canary::CommitBeyondDurable) {
-            false => self.log.durable(),
-            true => self.log.last().index,
-        };
         let commit = self
             .log
             .commit()
-            .min(durable)
+            .min(self.log.durable())
             .max(self.writes.written_commit());
         let hard_state_changed = promise_changed || commit > self.writes.written_commit();
         let hard_state = hard_state_changed.then(|| {
@@ -88,16 +82,14 @@ impl Raft {
         let (term, durable) = (self.term, self.log.durable());
         let must_wait = |envelope: &Envelope| match &envelope.message {
             Message::AppendEntriesResponse(response) => match response.outcome {
-                AppendOutcome::Accepted { match_index } => {
-                    match_index > durable && !buggify::canary(Canary::AcceptedBeforeDurable)
-                }
+                AppendOutcome::Accepted { match_index } => match_index > durable,
                 AppendOutcome::Rejected { .. } => false,
             },
             _ => false,
         };
         let envelopes = &mut self.outbox.envelopes;
         envelopes.retain(|envelope| envelope.message.term() >= term);
-        if !promise_is_durable && !buggify::canary(Canary::VoteBeforeDurable) {
+        if !promise_is_durable {
             return std::mem::take(envelopes);
         }
         if !envelopes.iter().any(must_wait) {

@@ -3,8 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use buggify::Canary;
-
 use crate::membership::ConfState;
 use crate::message::{
     AppendEntriesResponse, AppendOutcome, Envelope, HeartbeatResponse, Message, RequestPreVote,
@@ -69,9 +67,6 @@ impl Raft {
         if !may_stand || self.is_leader() || !promise_is_durable {
             return;
         }
-        if buggify::canary(Canary::NoPreVote) {
-            return self.start_campaign(false);
-        }
         self.change_state(State::PreCandidate(Votes::new()));
         self.ask_voters(RequestPreVote {
             term: self.term.next(),
@@ -91,9 +86,6 @@ impl Raft {
             last: self.log.last(),
             transfer,
         });
-        if buggify::canary(Canary::OwnVoteBeforeDurable) {
-            self.on_vote(self.config.id, true);
-        }
     }
 
     fn ask_voters(&mut self, request: impl Into<Message> + Copy) {
@@ -107,9 +99,6 @@ impl Raft {
     /// Returns true if this node believes that a leader is alive. It then ignores vote requests and
     /// their terms (thesis, section 4.2.3).
     pub(crate) fn follows_live_leader(&self) -> bool {
-        if buggify::canary(Canary::LiveLeaderDeposed) {
-            return self.is_leader();
-        }
         match &self.state {
             State::Leader(_) => true,
             State::Follower(Follower {
@@ -129,9 +118,7 @@ impl Raft {
         };
         if message.term <= self.term {
             // Tell the sender the current term, or it could block all elections (etcd issue 8243).
-            if !buggify::canary(Canary::LowerTermPreVoteIgnored) {
-                self.outbox.send(from, refusal);
-            }
+            self.outbox.send(from, refusal);
             return;
         }
         if self.follows_live_leader() {
@@ -140,7 +127,7 @@ impl Raft {
             }
             return;
         }
-        if self.is_up_to_date(message.last) && !self.refuses_as_learner() {
+        if self.is_up_to_date(message.last) {
             let grant = RequestPreVoteResponse {
                 term: message.term,
                 granted: true,
@@ -195,7 +182,7 @@ impl Raft {
             Some(vote) => vote == from,
             None => self.leader().is_none(),
         };
-        let granted = is_free && self.is_up_to_date(message.last) && !self.refuses_as_learner();
+        let granted = is_free && self.is_up_to_date(message.last);
         if granted {
             self.vote = Some(from);
             match self.state {
@@ -234,12 +221,6 @@ impl Raft {
         {
             self.on_vote(self.config.id, true);
         }
-    }
-
-    /// A deliberate bug for the simulator: refuses to vote unless the local configuration, which
-    /// may be outdated, lists this node as a voter.
-    fn refuses_as_learner(&self) -> bool {
-        buggify::canary(Canary::LearnerRefusesVote) && !self.confs.latest().is_voter(self.config.id)
     }
 
     /// Returns true if a log that ends with `last` is at least as up to date as ours (paper,
@@ -294,9 +275,6 @@ impl Raft {
     /// ahead of the leader's could never rejoin (etcd pull request 5468).
     pub(crate) fn answer_lower_term(&mut self, from: NodeId, message: &Message) {
         let term = self.term;
-        if message.is_from_leader() && buggify::canary(Canary::LowerTermLeaderIgnored) {
-            return;
-        }
         match message {
             Message::RequestVote(_) => {
                 self.outbox.send(
@@ -346,10 +324,6 @@ impl Raft {
 /// A refusal never overrides a grant. A refused pre-vote does not identify its request, so it may
 /// answer an older one.
 fn note_vote(votes: &mut Votes, from: NodeId, granted: bool, conf: &ConfState, id: NodeId) {
-    let is_of_old_half = from == id && !conf.voters.contains(&id);
-    if is_of_old_half && buggify::canary(Canary::CandidateOfOldHalfNoSelfVote) {
-        return;
-    }
     if conf.is_voter(from) || from == id {
         *votes.entry(from).or_default() |= granted;
     }

@@ -16,7 +16,7 @@ mod recover;
 
 use std::collections::VecDeque;
 
-use buggify::{Canary, Point};
+use buggify::Point;
 
 use crate::types::{Entry, EntryId, LogIndex, Term};
 
@@ -93,7 +93,6 @@ impl Log {
             .cache
             .back()
             .is_some_and(|entry| entry.id.index >= index)
-            && !buggify::canary(Canary::CacheKeepsDropped)
         {
             if let Some(entry) = self.cache.pop_back() {
                 self.cache_bytes -= entry.size_bytes();
@@ -175,11 +174,7 @@ impl Log {
 
     /// The next committed entries to apply, if they are cached.
     pub(crate) fn take_committed(&mut self, bytes_max: usize) -> Option<Vec<Entry>> {
-        let commit = match buggify::canary(Canary::AppliedBeforeCommit) {
-            false => self.commit,
-            true => self.last.index,
-        };
-        let entries = self.cached(self.applying.next(), commit, bytes_max)?;
+        let entries = self.cached(self.applying.next(), self.commit, bytes_max)?;
         self.applying_to(entries.last()?.id.index);
         Some(entries)
     }

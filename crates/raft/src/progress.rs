@@ -21,7 +21,7 @@
 
 use std::collections::VecDeque;
 
-use buggify::{Canary, Point};
+use buggify::Point;
 
 use crate::types::{LogIndex, ReadRequestId, Round, Session};
 
@@ -252,7 +252,7 @@ impl Progress {
         }
         if is_installed {
             self.probe_from(last);
-        } else if !buggify::canary(Canary::SnapshotProgressStuck) {
+        } else {
             self.state = ProgressState::Snapshot(Delivery::Failed(patience_ticks));
         }
     }
@@ -304,22 +304,15 @@ impl Progress {
 
     /// Records a response to `round`. `latest` is the leader's current round.
     pub(crate) fn answered(&mut self, round: Round, latest: Round) {
-        let round = match buggify::canary(Canary::LateAnswerConfirmsRound) {
-            false => round.min(latest),
-            true => latest,
-        };
-        self.round = self.round.max(round);
+        self.round = self.round.max(round.min(latest));
     }
 
     pub(crate) fn is_of_session(&self, session: Session) -> bool {
-        session == self.session || buggify::canary(Canary::LateAnswerOfOldSession)
+        session == self.session
     }
 
     /// Triggers the repair chosen at the last periodic heartbeat.
     pub(crate) fn heartbeat_answered(&mut self) {
-        if buggify::canary(Canary::LostAppendNotRepaired) {
-            return;
-        }
         let due = std::mem::replace(
             &mut self.on_heartbeat_response,
             OnHeartbeatResponse::Nothing,

@@ -6,8 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use buggify::Canary;
-
 use crate::membership::ConfState;
 use crate::types::NodeId;
 
@@ -16,10 +14,7 @@ const VOTERS_ON_STACK_MAX: usize = 9;
 
 /// Returns the highest value that a quorum has reached. `value` gives each voter's value.
 pub(crate) fn reached<T: Ord + Copy + Default>(conf: &ConfState, value: impl Fn(NodeId) -> T) -> T {
-    let incoming = match buggify::canary(Canary::LearnerCounts) {
-        false => reached_by_majority(&conf.voters, &value),
-        true => reached_by_majority(&(&conf.voters | &conf.learners), &value),
-    };
+    let incoming = reached_by_majority(&conf.voters, &value);
     let outgoing = reached_by_majority(&conf.voters_outgoing, &value);
     match (incoming, outgoing) {
         (Some(incoming), Some(outgoing)) => incoming.min(outgoing),

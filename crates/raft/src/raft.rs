@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use buggify::{Canary, Point};
+use buggify::Point;
 use bytes::Bytes;
 
 use crate::conf_history::ConfHistory;
@@ -214,9 +214,7 @@ impl Raft {
         if let Some(index) = self.writes.complete(write) {
             self.log.durable_to(index);
             self.count_own_vote();
-            if !buggify::canary(Canary::OwnDiskNotRecounted) {
-                self.advance_commit();
-            }
+            self.advance_commit();
         }
         self.check();
     }
@@ -362,7 +360,7 @@ impl Raft {
             }
             _ => {}
         }
-        if term < self.term && !takes_old_answer(&envelope.message) {
+        if term < self.term {
             self.answer_lower_term(from, &envelope.message);
             return Ok(());
         }
@@ -456,7 +454,7 @@ impl Raft {
             self.term
         );
         assert!(leader != Some(self.config.id), "nobody follows itself");
-        if term > self.term || buggify::canary(Canary::VoteForgottenOnStepDown) {
+        if term > self.term {
             self.term = term;
             self.vote = None;
         }
@@ -512,11 +510,6 @@ impl Raft {
     pub(crate) fn change_state(&mut self, next: State) {
         let last = std::mem::replace(&mut self.state, next);
         match last {
-            State::Leader(leader) if buggify::canary(Canary::ReadsServedOnStepDown) => {
-                let tokens = leader.reads.into_local_tokens();
-                self.reads_ready
-                    .extend(tokens.map(|token| (token, self.log.commit())));
-            }
             State::Leader(leader) => self.reads_failed.extend(leader.reads.into_local_tokens()),
             State::Follower(follower) => self.reads_failed.extend(follower.reads.into_tokens()),
             State::PreCandidate(_) | State::Candidate(_) => {}
@@ -551,10 +544,7 @@ impl Raft {
             term: self.term,
             index: self.log.last().index.next(),
         };
-        let time_ms = match buggify::canary(Canary::LogTimeGoesBack) {
-            false => self.wall_ms.max(self.log.last_time_ms()),
-            true => self.wall_ms,
-        };
+        let time_ms = self.wall_ms.max(self.log.last_time_ms());
         self.log.append(Entry {
             id,
             kind,
@@ -570,7 +560,7 @@ impl Raft {
             .config
             .election_timeout_ticks_max
             .saturating_mul(DISK_PATIENCE_TIMEOUTS);
-        self.writes.stalled_ticks() > patience && !buggify::canary(Canary::HungDiskLeads)
+        self.writes.stalled_ticks() > patience
     }
 
     fn tick_leader(&mut self) {
@@ -590,9 +580,8 @@ impl Raft {
             voter == id
                 || progress.is_some_and(|peer| peer.quiet_ticks < election_timeout_ticks_min)
         };
-        let hears_quorum = quorum::reached(self.confs.latest(), heard)
-            || buggify::point(Point::LeaderKeepsOffice)
-            || buggify::canary(Canary::NoCheckQuorum);
+        let hears_quorum =
+            quorum::reached(self.confs.latest(), heard) || buggify::point(Point::LeaderKeepsOffice);
         let is_alone = self.confs.latest().is_only_voter(id);
         if !hears_quorum || (disk_hangs && !is_alone) {
             // CheckQuorum (thesis, section 6.2): a leader that cannot make progress steps down.
@@ -607,15 +596,6 @@ impl Raft {
         {
             self.send_heartbeats();
         }
-    }
-}
-
-/// A deliberate bug for the simulator: accepts responses from an earlier term.
-fn takes_old_answer(message: &Message) -> bool {
-    match message {
-        Message::RequestVoteResponse(_) => buggify::canary(Canary::VoteOfOldTermCounts),
-        Message::AppendEntriesResponse(_) => buggify::canary(Canary::AcceptanceOfOldTermCounts),
-        _ => false,
     }
 }
 

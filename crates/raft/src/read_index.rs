@@ -24,8 +24,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use buggify::Canary;
-
 use crate::error::{ReadError, StepError};
 use crate::membership::ConfState;
 use crate::message::{ReadIndex, ReadIndexResponse};
@@ -248,12 +246,8 @@ impl Raft {
             && follower.leader == Some(from)
         {
             let tokens = follower.reads.answered(message.request);
-            let index = match buggify::canary(Canary::ReadAtOwnCommit) {
-                false => message.index,
-                true => self.log.commit(),
-            };
             self.reads_ready
-                .extend(tokens.into_iter().map(|token| (token, index)));
+                .extend(tokens.into_iter().map(|token| (token, message.index)));
         }
     }
 
@@ -266,17 +260,13 @@ impl Raft {
             return;
         }
         let id = self.config.id;
-        let mut confirmed = quorum::reached(self.confs.latest(), |voter| {
+        let confirmed = quorum::reached(self.confs.latest(), |voter| {
             let round = leader
                 .progress
                 .get(&voter)
                 .map_or(Round(0), |progress| progress.round);
             if voter == id { Round(u64::MAX) } else { round }
         });
-        if buggify::canary(Canary::ReadQuorumTooSmall) {
-            let answered = leader.progress.values().map(|progress| progress.round);
-            confirmed = answered.max().unwrap_or(confirmed);
-        }
         leader.round_confirmed(confirmed);
         while let Some((index, origin)) = leader.reads.pop_confirmed(confirmed) {
             match origin {
@@ -319,9 +309,8 @@ impl Raft {
             Some((&latest, _)) if gathered.is_empty() => latest,
             _ => {
                 let request = self.next_read_request;
-                self.next_read_request +=
-                    u64::from(!buggify::canary(Canary::ReadRequestsShareAName));
-                reads.asked.entry(request).or_default().extend(gathered);
+                self.next_read_request += 1;
+                reads.asked.insert(request, gathered);
                 request
             }
         };
@@ -393,19 +382,11 @@ impl Leader {
 
     /// Returns the first round that can confirm a read that arrives now.
     fn round_after_arrival(&self) -> Round {
-        if buggify::canary(Canary::ReadWithoutRound) {
-            return Round(0);
-        }
-        if buggify::canary(Canary::ReadByEarlierRound) {
-            return self.round;
-        }
         Round(self.round.0 + 1)
     }
 
     /// Returns `commit` if an entry of this term is committed. Before that, it may be outdated.
     fn known_commit(&self, commit: LogIndex) -> Option<LogIndex> {
-        let is_known =
-            commit >= self.term_start || buggify::canary(Canary::ReadBeforeOwnTermCommit);
-        is_known.then_some(commit)
+        (commit >= self.term_start).then_some(commit)
     }
 }

@@ -21,7 +21,6 @@
 
 use std::collections::BTreeMap;
 
-use buggify::Canary;
 use bytes::Bytes;
 
 use crate::conf_change::{ConfChange, MembershipChange};
@@ -99,14 +98,11 @@ impl Raft {
     /// already used. After a restart, that state may lag far behind the commit index.
     fn refuse_second_change(&self) -> Result<(), MembershipError> {
         let commit = self.log.commit();
-        let knows_all =
-            self.knows_all_members() || buggify::canary(Canary::ChangeBeforeOwnTermCommit);
-        if !knows_all {
+        if !self.knows_all_members() {
             return Err(MembershipError::NewLeader { term: self.term });
         }
         let index = self.confs.latest_index();
-        let is_under_way = index > commit && !buggify::canary(Canary::TwoChangesAtOnce);
-        if is_under_way || self.confs.latest().is_joint() {
+        if index > commit || self.confs.latest().is_joint() {
             return Err(MembershipError::InProgress { index });
         }
         Ok(())
@@ -116,9 +112,6 @@ impl Raft {
     fn refuse_unready(&self, leader: &Leader, next: &ConfState) -> Result<(), MembershipError> {
         let patience = self.config.election_timeout_ticks_min;
         let last = self.log.last().index;
-        if buggify::canary(Canary::DeadLearnerPromoted) {
-            return Ok(());
-        }
         for id in next.voters.difference(&self.confs.latest().voters).copied() {
             let Some(peer) = leader.progress.get(&id) else {
                 return Err(MembershipError::NotALearner { id });
@@ -202,9 +195,6 @@ impl Raft {
         };
         let mut joining = conf.members();
         joining.remove(&self.config.id);
-        if buggify::canary(Canary::PeerDroppedBeforeCommit) {
-            leader.progress.retain(|node, _| joining.contains(node));
-        }
         for (node, progress) in &mut leader.progress {
             if !joining.contains(node) {
                 progress.leaving.get_or_insert(Leaving { index, ticks: 0 });
@@ -230,10 +220,8 @@ impl Raft {
             return;
         }
         let conf = self.confs.latest();
-        let is_forgotten = self.confs.latest_index() < leader.term_start
-            && buggify::canary(Canary::AutoLeaveForgotten);
         if conf.is_joint() {
-            if conf.auto_leave && leader.transfer.is_none() && !is_forgotten {
+            if conf.auto_leave && leader.transfer.is_none() {
                 self.append_conf(conf.left(), Bytes::new());
             }
         } else if !conf.is_voter(self.config.id) {

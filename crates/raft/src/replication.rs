@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use buggify::{Canary, Point};
+use buggify::Point;
 use bytes::Bytes;
 
 use crate::config::Config;
@@ -82,9 +82,7 @@ impl Raft {
         if matches!(kind, EntryKind::Bootstrap | EntryKind::Membership) {
             return Err(ProposeError::Kind { kind });
         }
-        if let Some(transfer) = &leader.transfer
-            && !buggify::canary(Canary::ProposeDuringTransfer)
-        {
+        if let Some(transfer) = &leader.transfer {
             return Err(ProposeError::Transferring { to: transfer.to });
         }
         let bytes = payload.len() + Entry::OVERHEAD_BYTES;
@@ -93,7 +91,7 @@ impl Raft {
         // large one.
         let is_full =
             uncommitted_bytes > 0 && uncommitted_bytes >= self.config.uncommitted_bytes_max;
-        if is_full && !buggify::canary(Canary::UncommittedWithoutBound) {
+        if is_full {
             return Err(ProposeError::UncommittedFull { uncommitted_bytes });
         }
         leader.uncommitted.add(self.log.last().index.next(), bytes);
@@ -136,9 +134,6 @@ impl Raft {
             };
             if is_asked && !appended {
                 sender.heartbeat(node, progress);
-            }
-            if progress.is_silent() && buggify::canary(Canary::SilentPeerBlocksOthers) {
-                break;
             }
         }
         self.hand_over();
@@ -246,11 +241,9 @@ impl Raft {
             return;
         };
         let id = self.config.id;
-        let durable = match buggify::canary(Canary::OwnMatchBeforeDurable) {
-            false => self.log.durable(),
-            true => self.log.last().index,
-        };
-        let held = quorum::reached(&self.confs.counted_by(id), |voter| {
+        let durable = self.log.durable();
+        // A leader that removes itself does not count towards the quorum (thesis, section 4.2.2).
+        let held = quorum::reached(self.confs.latest(), |voter| {
             let matched = leader
                 .progress
                 .get(&voter)
@@ -259,8 +252,7 @@ impl Raft {
         });
         let commit = self.log.commit();
         let is_own_term = self.log.term(held) == Some(self.term);
-        let is_news =
-            held > commit && (is_own_term || buggify::canary(Canary::OldTermCommittedByCount));
+        let is_news = held > commit && is_own_term;
         if is_news {
             self.log.commit_to(held);
             if commit < leader.term_start {
@@ -439,10 +431,7 @@ impl Sender<'_> {
     }
 
     fn heartbeat(&mut self, node: NodeId, progress: &mut Progress) {
-        let commit = match buggify::canary(Canary::CommitBeyondMatch) {
-            false => self.log.commit().min(progress.match_index),
-            true => self.log.commit(),
-        };
+        let commit = self.log.commit().min(progress.match_index);
         progress.commit_sent = progress.commit_sent.max(commit);
         self.outbox.send(
             node,

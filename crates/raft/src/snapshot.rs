@@ -36,7 +36,7 @@
 //! | 8. reset the state machine, load the configuration | [`Raft::install_snapshot`] loads the configuration; the caller resets the state machine |
 //! | the response | an [`AppendEntriesResponse`] that accepts the last included entry |
 
-use buggify::{Canary, Point};
+use buggify::Point;
 
 use crate::membership::ConfState;
 use crate::message::{AppendEntriesResponse, AppendOutcome};
@@ -137,7 +137,7 @@ impl Raft {
         let commit = self.log.commit();
         // A leader's log holds everything that is committed.
         if last.index <= commit || self.is_leader() {
-            return last != EntryId::ZERO && buggify::canary(Canary::SnapshotRollsBack);
+            return false;
         }
         if self.is_absurd(last) {
             return false;
@@ -146,10 +146,7 @@ impl Raft {
             // The snapshot proves that this term had a leader.
             self.become_follower(last.term, None);
         }
-        let conf = match buggify::canary(Canary::SnapshotKeepsOldConf) {
-            false => snapshot.conf.clone(),
-            true => self.confs.latest().clone(),
-        };
+        let conf = snapshot.conf.clone();
         if self.log.install(last, time_ms) {
             self.confs.replace_to(last.index, conf);
         } else {

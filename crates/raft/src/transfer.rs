@@ -8,8 +8,6 @@
 //! A stopping node is never the target. Otherwise nodes that stop together would pass leadership
 //! around, with a new term each time.
 
-use buggify::Canary;
-
 use crate::error::TransferError;
 use crate::message::TimeoutNow;
 use crate::raft::{Leader, Raft, State};
@@ -36,9 +34,6 @@ impl Raft {
     /// Tells the leader that `peer` is stopping and must not become its successor. Repeat this for
     /// each new leader and each new connection, because the peer may have restarted.
     pub fn peer_stops(&mut self, peer: NodeId) {
-        if buggify::canary(Canary::StoppingNodeTakesOver) {
-            return;
-        }
         if let State::Leader(leader) = &mut self.state
             && let Some(progress) = leader.progress.get_mut(&peer)
         {
@@ -56,9 +51,7 @@ impl Raft {
 
     /// Returns false if this node is stopping and another voter exists.
     pub(crate) fn may_lead(&self) -> bool {
-        !self.is_stopping
-            || self.confs.latest().is_only_voter(self.config.id)
-            || buggify::canary(Canary::StoppingNodeTakesOver)
+        !self.is_stopping || self.confs.latest().is_only_voter(self.config.id)
     }
 
     /// Starts a leadership transfer and returns its target.
@@ -126,7 +119,6 @@ impl Raft {
         let caught_up = progress
             .get(&transfer.to)
             .is_some_and(|peer| peer.match_index == last);
-        let caught_up = caught_up || buggify::canary(Canary::TransferBeforeMatch);
         if caught_up && !transfer.told {
             transfer.told = true;
             self.outbox
@@ -140,7 +132,7 @@ impl Leader {
     pub(crate) fn tick_transfer(&mut self, ticks_max: u32) {
         if let Some(transfer) = &mut self.transfer {
             transfer.ticks += 1;
-            if transfer.ticks >= ticks_max && !buggify::canary(Canary::TransferNeverEnds) {
+            if transfer.ticks >= ticks_max {
                 self.transfer = None;
             }
         }

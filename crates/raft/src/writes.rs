@@ -7,8 +7,6 @@
 
 use std::collections::VecDeque;
 
-use buggify::Canary;
-
 use crate::types::{HardState, LogIndex, NodeId, Term, WriteId};
 
 /// A write under way.
@@ -104,9 +102,6 @@ impl Writes {
 
     /// Caps pending writes at `kept` after a truncation.
     pub(crate) fn truncated(&mut self, kept: LogIndex) {
-        if buggify::canary(Canary::WriteOfDroppedEntriesCounts) {
-            return;
-        }
         for write in self
             .under_way
             .iter_mut()

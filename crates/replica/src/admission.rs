@@ -40,7 +40,6 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use buggify::Canary;
 use raft::{ClusterId, NodeId};
 use wal::PeerRun;
 
@@ -223,9 +222,6 @@ pub fn judge_hello(
             ),
         }));
     }
-    if buggify::canary(Canary::SecondClusterFounded) {
-        judge_membership(ours, members, hello).map_err(Denial::Refuse)?;
-    }
     let run = judge_history(ours, members, known, hello)?;
     judge_membership(ours, members, hello).map_err(Denial::Refuse)?;
     Ok(run)
@@ -269,7 +265,7 @@ fn is_second_cluster(ours: &Hello, members: &MemberList, theirs: &Hello) -> bool
     let is_alone = members.is_only(ours.node);
     let is_other = ours.history != 0 && theirs.history != 0 && ours.history != theirs.history;
     let is_looked_for = theirs.target != ours.node && theirs.remembered.is_some();
-    let is_known = theirs.cluster == ours.cluster && !buggify::canary(Canary::SecondClusterFounded);
+    let is_known = theirs.cluster == ours.cluster;
     is_alone && is_other && is_looked_for && is_known
 }
 

@@ -20,7 +20,7 @@ mod unblock;
 
 use std::ops::ControlFlow;
 
-use buggify::{Canary, Point};
+use buggify::Point;
 use kv::{CommandFlags, CommandSpec, error_text};
 use resp::{Encoder, Limits, RequestParser};
 use smallvec::SmallVec;
@@ -434,9 +434,7 @@ impl Node<'_> {
 
     /// Returns true if a request other than a write may join the run.
     fn may_join(&mut self, client: ClientId, run: &Run) -> bool {
-        run.target != Target::Undecided
-            || self.session(client).runs_in_flight == 0
-            || buggify::canary(Canary::ReadOvertakesWrites)
+        run.target != Target::Undecided || self.session(client).runs_in_flight == 0
     }
 
     /// Returns true if a write may join the run. It may follow writes in flight, but not reads.

@@ -2,7 +2,6 @@
 
 mod access;
 
-use buggify::Canary;
 use kv::users::{CHANGE, Context};
 use kv::{CommandSpec, ReadEnv, ReadOutcome, WAIT_NOTE, WriteOutcome};
 use raft::LogIndex;
@@ -964,9 +963,6 @@ fn checked(command: &Command<'_>) -> Option<&'static CommandSpec> {
 }
 
 fn watches_hold(group: &Group, watches: &[(u8, &[u8], u64)]) -> bool {
-    if buggify::canary(Canary::WatchIgnored) {
-        return true;
-    }
     let store = &group.machine.store;
     watches
         .iter()

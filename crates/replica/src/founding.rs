@@ -32,7 +32,6 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use buggify::Canary;
 use raft::{ClusterId, ConfState, NodeId};
 
 use crate::admission::{Hello, PROTOCOL_VERSION_QUESTION};
@@ -248,5 +247,5 @@ impl Founding {
 /// voter needs no votes to lead, but its log may be an old copy from before the cluster grew.
 /// `has_peer_port` is false for a node that never had peers.
 pub fn must_listen(conf: &ConfState, node: NodeId, has_peer_port: bool) -> bool {
-    has_peer_port && conf.is_only_voter(node) && !buggify::canary(Canary::SecondClusterFounded)
+    has_peer_port && conf.is_only_voter(node)
 }

@@ -25,7 +25,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use buggify::Canary;
 use raft::NodeId;
 
 use crate::config::Now;
@@ -133,9 +132,6 @@ impl LogClock {
 
     /// The log's time; `None` if this node does not know it yet.
     pub(crate) fn time_ms(&self) -> Option<u64> {
-        if buggify::canary(Canary::StampedByWallClock) {
-            return Some(self.now.wall_ms);
-        }
         let time_us = self.now.mono_us.saturating_add_signed(self.ahead_us?);
         Some(time_us / 1_000)
     }

@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 
-use buggify::Canary;
 use kv::Store;
 use raft::{ConfState, LogIndex, NodeId, SnapshotMeta};
 use siphasher::sip::SipHasher13;
@@ -193,10 +192,7 @@ impl Machine {
     /// Decides whether a batch takes effect, and remembers it if so.
     pub(crate) fn admit(&mut self, header: &BatchHeader) -> Admission {
         let batch = LastBatch {
-            incarnation: match buggify::canary(Canary::IncarnationIgnored) {
-                false => header.incarnation,
-                true => 0,
-            },
+            incarnation: header.incarnation,
             sequence: header.sequence,
         };
         let admission = match self.gateways.get(&header.gateway) {
@@ -207,15 +203,8 @@ impl Machine {
                 1 => Admission::Apply,
                 _ => Admission::Gap,
             },
-            Some(last)
-                if batch.sequence <= last.sequence
-                    && buggify::canary(Canary::ResentBatchAppliedAgain) =>
-            {
-                return Admission::Apply;
-            }
             Some(last) if batch.sequence <= last.sequence => Admission::Seen,
             Some(last) if batch.sequence == last.sequence + 1 => Admission::Apply,
-            Some(_) if buggify::canary(Canary::GapAdmitted) => Admission::Apply,
             Some(_) => Admission::Gap,
         };
         if admission == Admission::Apply {

@@ -12,7 +12,7 @@
 
 use std::collections::VecDeque;
 
-use buggify::{Canary, Point};
+use buggify::Point;
 use bytes::Bytes;
 use kv::{WAIT_NOTE, WaitNote};
 use raft::{EntryKind, NodeId, Raft, Term};
@@ -420,11 +420,10 @@ impl Outbox {
         if self.refused_count == 0 {
             return None;
         }
-        let overtakes = buggify::canary(Canary::RefusalOvertakesReplies);
-        let unanswered = |batch: &&mut Unapplied| {
-            batch.plan.is_some() && (batch.refused.is_some() || !overtakes)
-        };
-        let batch = self.unapplied.iter_mut().find(unanswered)?;
+        let batch = self
+            .unapplied
+            .iter_mut()
+            .find(|batch| batch.plan.is_some())?;
         let failure = batch.refused?;
         self.refused_count -= 1;
         batch.plan.take().map(|plan| (plan, failure))
@@ -470,9 +469,6 @@ impl Outbox {
             let failure = match (batch.refused, batch.hands) {
                 (Some(failure), _) => failure,
                 (None, 0) => Failure::NeverHanded { waited_ms },
-                (None, _) if buggify::canary(Canary::UncertainCalledNever) => {
-                    Failure::NeverHanded { waited_ms }
-                }
                 (None, _) => Failure::Uncertain { waited_ms },
             };
             if let Some(plan) = batch.plan.take() {

@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use buggify::{Canary, Point};
+use buggify::Point;
 use raft::{LogIndex, Raft, ReadToken};
 
 use crate::errors::Failure;
@@ -139,10 +139,6 @@ impl Reads {
         if let Some(begun) = self.begun.pop_front() {
             return Some(begun);
         }
-        let applied = match buggify::canary(Canary::ReadBeforeApplied) {
-            false => applied,
-            true => LogIndex(u64::MAX),
-        };
         let ready = self.waiting.iter().position(
             |waiting| matches!(waiting.stage, Stage::Confirmed(index) if index <= applied),
         )?;

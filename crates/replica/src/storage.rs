@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use buggify::Canary;
 use bytes::Bytes;
 use raft::{
     ConfChange, ConfState, Entry, EntryId, EntryKind, GroupId, HardState, LogIndex, NodeId,
@@ -63,9 +62,7 @@ pub(crate) fn records(group: GroupId, persist: &Persist, snapshot_time_ms: u64) 
         let EntryId { term, index } = base;
         records.push(Record::base(group.0, term.0, index.0, snapshot_time_ms));
     }
-    if let Some(first_dropped) = persist.truncate_from
-        && !buggify::canary(Canary::TruncationNotWritten)
-    {
+    if let Some(first_dropped) = persist.truncate_from {
         records.push(Record::truncate(group.0, first_dropped.0));
     }
     records.extend(persist.entries.iter().map(|entry| {
@@ -211,10 +208,6 @@ pub fn recovered(log: Option<&GroupLog>) -> Result<Recovered, StorageError> {
         }
         None => HardState::default(),
     };
-    let applied = match buggify::canary(Canary::AppliedWithoutEffects) {
-        false => LogIndex(0),
-        true => hard_state.commit,
-    };
     Ok(Recovered {
         hard_state,
         base: EntryId {
@@ -231,7 +224,7 @@ pub fn recovered(log: Option<&GroupLog>) -> Result<Recovered, StorageError> {
             index: LogIndex(log.last.1),
         },
         last_time_ms: log.last_stamp,
-        applied,
+        applied: LogIndex(0),
         confs: changes(log).map(conf).collect::<Result<_, _>>()?,
         snapshot: None,
     })

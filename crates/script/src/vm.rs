@@ -409,9 +409,7 @@ impl Vm {
         self.paused = None;
         (self.steps, self.pause_at, self.random) = (0, 0, 0);
         self.protocol = 2;
-        if !buggify::canary(buggify::Canary::ScriptStateSurvives) {
-            self.json = JsonSettings::default();
-        }
+        self.json = JsonSettings::default();
     }
 
     /// Prepares the call of a function. [`Vm::run`] executes it.

@@ -43,6 +43,19 @@ pub fn take_place() -> Option<String> {
     PLACE.take()
 }
 
+/// Returns the location and message of a caught panic.
+pub fn describe(panic: &(dyn std::any::Any + Send)) -> String {
+    let text = panic
+        .downcast_ref::<String>()
+        .map(String::as_str)
+        .or_else(|| panic.downcast_ref::<&str>().copied());
+    let text = text.unwrap_or("without a message");
+    match take_place() {
+        Some(place) => format!("{place}: {text}"),
+        None => text.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::thread;

@@ -1,8 +1,11 @@
 //! The program, as people call it.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::process::{Command, Output};
+
+use buggify::Canary;
 
 fn simulator(directory: &Path, arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_quorate-sim"))
@@ -70,6 +73,8 @@ fn wrong_use_is_one_line_and_exit_code_2() {
     for (arguments, reason) in [
         ("run --profile wild", "no profile \"wild\""),
         ("run --canary Tweety", "no canary \"Tweety\""),
+        ("run --canary WatchIgnored", "crates/sim/mistakes/run"),
+        ("canaries --quick", "crates/sim/mistakes/run"),
         ("run --seeds 0", "0"),
         (
             "run --trace nowhere/run.html",
@@ -102,5 +107,29 @@ fn lists_are_there_to_choose_from() {
         let output = simulator(directory.path(), &words);
         assert_eq!(output.status.code(), Some(0), "{arguments}");
         assert!(text(&output.stdout).contains(part), "{arguments}");
+    }
+}
+
+#[test]
+fn every_patch_applies() {
+    match Command::new("python3")
+        .args(["mistakes/run", "--check"])
+        .output()
+    {
+        Err(error) if error.kind() == ErrorKind::NotFound => eprintln!("skipped: no python3"),
+        output => {
+            let output = output.unwrap();
+            assert!(output.status.success(), "{}", text(&output.stderr));
+        }
+    }
+}
+
+#[test]
+fn every_canary_has_a_patch() {
+    for canary in Canary::ALL {
+        let path = format!("mistakes/{}.patch", canary.name());
+        let patch = fs::read_to_string(&path).expect(&path);
+        assert_eq!(patch.lines().next(), Some(canary.summary()), "{path}");
+        assert!(patch.contains("MISTAKE"), "{path} has no switch");
     }
 }

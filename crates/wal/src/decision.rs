@@ -20,8 +20,6 @@
 //! One case remains undecidable. No later record proves the very last sync, so damage there that
 //! looks like unwritten sectors counts as a torn write. The other nodes' copies repair it.
 
-use buggify::Canary;
-
 use crate::damage::Why;
 
 /// The content of a segment's first sector.
@@ -180,11 +178,7 @@ pub fn judge_stop(seen: StopSeen) -> StopVerdict {
         Next::Contradicts if is_at_rest => return StopVerdict::Damaged(Why::NextContradicts),
         Next::Contradicts | Next::None => {}
     }
-    if buggify::canary(Canary::DamageCutAsTornTail) && seen.next == Next::None && !is_at_rest {
-        return StopVerdict::CutTornTail;
-    }
     let may_be_torn = seen.next == Next::None && seen.behind != Behind::Proof && seen.is_torn_shape;
-    let may_be_torn = may_be_torn && !buggify::canary(Canary::TornTailRefused);
     match seen.stop {
         Stop::End | Stop::Zeros if is_at_rest => StopVerdict::Clean,
         Stop::End => StopVerdict::Damaged(Why::BytesBehindEnd),

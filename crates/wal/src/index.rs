@@ -1,6 +1,5 @@
 //! The in-memory index of a group's entries.
 
-use buggify::Canary;
 use bytes::Bytes;
 
 use crate::WalError;
@@ -166,9 +165,6 @@ impl GroupIndex {
             .is_some_and(|absent| id.index > self.base().id.index && id.index <= absent.last)
         {
             return None;
-        }
-        if buggify::canary(Canary::BaseKeepsOtherTail) {
-            return Some(self.term_at(id.index).is_some());
         }
         Some(self.term_at(id.index) == Some(id.term))
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use buggify::{Canary, Point};
+use buggify::Point;
 use bytes::Bytes;
 use vfs::Vfs;
 
@@ -15,7 +15,7 @@ use crate::format::{
 use crate::index::{GroupIndex, Id};
 use crate::order::OrderCheck;
 use crate::readback::Readback;
-use crate::recovery::{self, Examination, ExamineError, failed};
+use crate::recovery::{self, Examination, failed};
 use crate::remove::Segments;
 use crate::reserve::{PrepareError, Reserve};
 use crate::rotate::create_first;
@@ -125,15 +125,10 @@ impl Wal {
         }
         let mut examination = Examination::keeping(options.keep_tags);
         if vfs.exists(dir).map_err(failed("look up", dir))? {
-            match recovery::examine(vfs.as_ref(), dir, identity, Some(bytes), &mut examination) {
-                Err(ExamineError::Damaged(_)) if buggify::canary(Canary::DamagedLogBegunAnew) => {
-                    examination = Examination::discarding(dir, &examination.files);
-                }
-                examined => examined.map_err(|error| error.into_open_error(dir))?,
-            }
+            recovery::examine(vfs.as_ref(), dir, identity, Some(bytes), &mut examination)
+                .map_err(|error| error.into_open_error(dir))?;
         }
-        let must_exist = options.must_exist && !buggify::canary(Canary::DamagedLogBegunAnew);
-        if examination.segments.is_empty() && must_exist {
+        if examination.segments.is_empty() && options.must_exist {
             return Err(OpenError::LogMissing {
                 dir: dir.to_path_buf(),
             });
@@ -193,7 +188,6 @@ impl Wal {
         }
         match self.ensure(&needed) {
             Ok(()) => {}
-            Err(PrepareError::NoSpace) if buggify::canary(Canary::FullDiskIgnored) => return Ok(()),
             Err(PrepareError::NoSpace) => {
                 self.make_short_for(&needed)?;
                 is_full_early = true;
@@ -224,11 +218,7 @@ impl Wal {
             self.writer.durable = self.writer.end;
             return Ok(());
         }
-        let mut result = self.writer.sync();
-        if result.is_err() && buggify::canary(Canary::SyncTriedAgain) {
-            result = self.writer.sync();
-        }
-        result.map_err(|source| {
+        self.writer.sync().map_err(|source| {
             self.is_latched = true;
             WalError::Sync {
                 segment: self.writer.segment,

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use buggify::{Canary, Point};
+use buggify::Point;
 use bytes::Bytes;
 use vfs::{File, Vfs};
 
@@ -155,8 +155,7 @@ fn entry_in(bytes: &Bytes, start: u64, spot: &Spot, seed: u32) -> Option<Record>
         return None;
     }
     let body = bytes.slice(body_at..body_end);
-    let is_intact = crc32c::crc32c(&body) == header.body_checksum
-        || buggify::canary(Canary::ChecksumNotCompared);
+    let is_intact = crc32c::crc32c(&body) == header.body_checksum;
     is_intact.then_some(Record {
         kind: RecordKind::Entry,
         group: header.group,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use vfs::Vfs;
 
 use crate::decision::{Behind, Next, Stop, StopSeen, StopVerdict, judge_stop};
-use crate::format::{FORMAT_VERSION, SegmentHeader, segment_name, segment_seed};
+use crate::format::{FORMAT_VERSION, SegmentHeader, segment_seed};
 use crate::index::GroupIndex;
 use crate::oldest::{self, OLDEST_NAME};
 use crate::recovery::files::{SegmentFile, judge_files, list_files, oldest_needed};
@@ -308,17 +308,6 @@ pub(crate) fn failed(operation: &'static str, path: &Path) -> impl FnOnce(io::Er
 }
 
 impl Examination {
-    /// Returns an examination that discards all these segments.
-    pub(crate) fn discarding(dir: &Path, segments: &[u64]) -> Examination {
-        Examination {
-            discards: segments
-                .iter()
-                .map(|&n| dir.join(segment_name(n)))
-                .collect(),
-            ..Examination::default()
-        }
-    }
-
     /// The segments before the last one in use.
     fn closed(&self) -> VecDeque<Closed> {
         let before_last = self.segments.len().saturating_sub(1);

@@ -27,8 +27,6 @@
 use std::collections::VecDeque;
 use std::io;
 
-use buggify::Canary;
-
 use crate::WalError;
 use crate::format::{VERSION_WITH_BASES, segment_name};
 use crate::log::Wal;
@@ -121,14 +119,6 @@ impl Wal {
             return Ok(true);
         }
         let oldest = self.oldest_for_next();
-        if buggify::canary(Canary::SegmentsRemovedBeforeBase)
-            && let Some(first) = self.segments.closed.front().copied()
-            && first.segment < oldest
-        {
-            self.unlink(first.segment)?;
-            self.segments.closed.pop_front();
-            return Ok(true);
-        }
         if oldest == self.segments.oldest {
             return Ok(false);
         }

@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use buggify::Canary;
 use vfs::{File, Vfs};
 
 use crate::format::{preparing_name, segment_name};
@@ -153,10 +152,7 @@ impl Reserve {
             .file
             .sync_data()
             .and_then(|()| self.vfs.rename(&from, &to))
-            .and_then(|()| match buggify::canary(Canary::DirectoryNotSynced) {
-                false => self.vfs.sync_dir(&self.dir),
-                true => Ok(()),
-            });
+            .and_then(|()| self.vfs.sync_dir(&self.dir));
         match completed {
             Ok(()) => {
                 self.ready.push_back(spare);

@@ -158,50 +158,6 @@ fn a_base_that_is_not_durable_removes_nothing() {
 }
 
 #[test]
-fn segments_removed_before_the_base_is_durable_are_missed() {
-    let _armed = buggify::arm(
-        Some(buggify::Canary::SegmentsRemovedBeforeBase),
-        &[],
-        Box::new(|_| false),
-    );
-    let disk = removal_cut_short(3, Crash::LoseUnsynced).expect("segments are removed");
-    assert_eq!(refused(&disk), (1, 0, Why::Missing));
-}
-
-#[test]
-fn a_base_that_is_not_carried_is_missed() {
-    let armed = buggify::arm(
-        Some(buggify::Canary::BaseNotCarried),
-        &[],
-        Box::new(|_| false),
-    );
-    let disk = MemVfs::new(1);
-    let mut log = with_base(&disk);
-    append(&mut log, 61..=80);
-    remove_all(&mut log);
-    drop((log, armed));
-    let (_, _, why) = refused(&disk);
-    assert_eq!(why, Why::RecordContent, "what is carried contradicts");
-}
-
-#[test]
-fn a_tail_that_contradicts_a_base_and_stays_is_in_the_way() {
-    let disk = MemVfs::new(1);
-    let mut log = with_base(&disk);
-    let _armed = buggify::arm(
-        Some(buggify::Canary::BaseKeepsOtherTail),
-        &[],
-        Box::new(|_| false),
-    );
-    log.append(&[Record::base(GROUP, 9, 58, 0)]).unwrap();
-    let error = log.append(&[entry_of(9, 59, 10)]).unwrap_err();
-    assert!(
-        matches!(error, WalError::OutOfOrder { expected: 61, .. }),
-        "{error}"
-    );
-}
-
-#[test]
 fn an_interrupted_removal_goes_on_at_the_next_start() {
     let disk = MemVfs::new(1);
     let mut log = with_base(&disk);

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::panic::resume_unwind;
 
-use buggify::Canary;
 use resp::Encoder;
 use script::{Engine, Outcome, Stop};
 use smallvec::SmallVec;
@@ -304,10 +303,7 @@ fn go_on<T: Target>(
     let engine = runner.engine();
     let before = engine.steps();
     let store = commands.target.store();
-    let steps_max = match buggify::canary(Canary::LimitForEachTurn) {
-        false => store.setting(&SCRIPT_STEPS_MAX),
-        true => before + store.setting(&SCRIPT_STEPS_MAX),
-    };
+    let steps_max = store.setting(&SCRIPT_STEPS_MAX);
     let pause_at = before.saturating_add(store.work().steps_left());
     let mut pause_at = pause_at.min(steps_max);
     if before < KILLABLE_AFTER_STEPS {

@@ -5,8 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use buggify::Canary;
-
 use crate::database::Database;
 use crate::keyspace::{Entry, Key};
 
@@ -44,8 +42,7 @@ impl Journal {
             true => !self.recent_keys().any(|noted| noted == (number, key)),
             false => self.noted.insert((number, name.clone())),
         };
-        let is_forgotten = buggify::canary(Canary::UndoForgetsKey) && self.changes.len() == 2;
-        if is_new && !is_forgotten {
+        if is_new {
             let entry = database.raw(key).cloned();
             self.changes.push(Change::Key(number, name, entry));
         }

@@ -6,8 +6,6 @@ use std::marker::PhantomData;
 use std::ops::Range;
 use std::sync::Arc;
 
-use buggify::alias;
-
 use super::layout::Layout;
 use super::record;
 use super::sum::{Change, Sum};
@@ -110,7 +108,8 @@ impl<L: Layout> Strip<L> {
     /// The bytes that the elements take, with their lengths and without unused room.
     #[inline]
     pub fn packed_bytes(&self) -> usize {
-        let used = alias::read(&self.bytes)
+        let used = self
+            .bytes
             .first_chunk()
             .map(|used| u32::from_le_bytes(*used));
         used.unwrap_or(0) as usize
@@ -162,7 +161,7 @@ impl<L: Layout> Strip<L> {
 
     #[inline]
     pub(super) fn sum(&self) -> Sum {
-        let Some(head) = alias::read(&self.bytes).first_chunk::<HEAD_BYTES>() else {
+        let Some(head) = self.bytes.first_chunk::<HEAD_BYTES>() else {
             return Sum::default();
         };
         let [_, _, _, _, c0, c1, c2, c3, hash @ ..] = *head;
@@ -178,7 +177,7 @@ impl<L: Layout> Strip<L> {
     pub(super) fn records(&self) -> &[u8] {
         match self.packed_bytes() {
             0 => &[],
-            used => &alias::read(&self.bytes)[HEAD_BYTES..HEAD_BYTES + used],
+            used => &self.bytes[HEAD_BYTES..HEAD_BYTES + used],
         }
     }
 
@@ -239,7 +238,6 @@ impl<L: Layout> Strip<L> {
         let fits = needed <= room && (added >= removed || needed >= room / 2);
         let behind = HEAD_BYTES + at.offset + removed..HEAD_BYTES + used;
         let place = HEAD_BYTES + at.offset..HEAD_BYTES + at.offset + added;
-        let shared = alias::shared(&self.bytes);
         let bytes = match Arc::get_mut(&mut self.bytes) {
             Some(bytes) if fits => {
                 if added != removed {
@@ -262,7 +260,6 @@ impl<L: Layout> Strip<L> {
             change.added = Sum::of_record(record);
         }
         write_head(bytes, needed, change.apply::<L::Order>(total));
-        alias::overwrite(shared, bytes);
         change
     }
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use buggify::Canary;
 use resp::{Encoder, Protocol};
 
 use super::record::Record;
@@ -41,10 +40,9 @@ impl Store {
 
     /// Ends the waits whose time is over, in the order of (time, wait). Belongs behind [`Store::begin_entry`].
     pub fn end_due_waits(&mut self, effects: &mut dyn Effects) {
-        let early_ms = 50 * u64::from(buggify::canary(Canary::WaitEndsEarly));
         for _ in 0..ENDED_PER_ENTRY_MAX {
             match self.waits.deadlines.first() {
-                Some(&(until_ms, wait)) if until_ms <= self.time_ms() + early_ms => {
+                Some(&(until_ms, wait)) if until_ms <= self.time_ms() => {
                     self.end_wait(wait, effects, |out| out.null_array());
                 }
                 _ => break,
@@ -264,12 +262,8 @@ impl Store {
         let Some(bytes) = self.take_record(wait) else {
             return;
         };
-        if buggify::canary(Canary::DeliveredElementReturned) {
-            self.return_parcel(&bytes, effects);
-        }
         let event = match effects.waiting_client(gateway, wait) {
             WaitingClient::Elsewhere => return,
-            WaitingClient::Gone if buggify::canary(Canary::UnclaimedElementLost) => return,
             WaitingClient::Gone => WaitEvent::Unclaimed(bytes),
             client @ WaitingClient::Here(_) => {
                 let mut reply = Vec::new();

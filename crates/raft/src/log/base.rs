@@ -8,8 +8,6 @@
 //! The disk applies the same rule when it receives [`Persist::base`](crate::Persist::base).
 //! `handed_out` and `truncate_from` track the disk's log, so that both sides reach the same result.
 
-use buggify::Canary;
-
 use super::{Log, TermRun};
 use crate::types::{EntryId, LogIndex};
 
@@ -33,9 +31,7 @@ impl Log {
     /// Installs a snapshot that ends with `last`. Returns true if the log contains `last`, in which
     /// case the later entries stay.
     pub(crate) fn install(&mut self, last: EntryId, time_ms: u64) -> bool {
-        let contradicts =
-            last.index < self.last.index && buggify::canary(Canary::InstallKeepsConflictingLog);
-        let holds_last = self.contains(last) || contradicts;
+        let holds_last = self.contains(last);
         if holds_last {
             self.last_time_ms = self.last_time_ms.max(time_ms);
             self.move_base(last);

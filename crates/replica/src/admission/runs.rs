@@ -5,7 +5,6 @@
 //! ([`wal::KnownPeers`]) and compare. A new directory has another directory id. An older copy has a
 //! lower incarnation, or the same one in another process.
 
-use buggify::Canary;
 use raft::LogIndex;
 use thiserror::Error;
 use wal::PeerRun;
@@ -56,7 +55,7 @@ pub enum LostHistory {
 /// # Errors
 /// Fails if the member has lost data since its known run.
 pub fn judge(known: Option<PeerRun>, met: PeerRun) -> Result<Option<PeerRun>, LostHistory> {
-    let Some(known) = known.filter(|_| !buggify::canary(Canary::WipedNodeTakenBack)) else {
+    let Some(known) = known else {
         return Ok(Some(met));
     };
     if known.directory != 0 && met.directory != known.directory {

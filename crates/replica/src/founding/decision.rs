@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use buggify::Canary;
 use raft::{ClusterId, NodeId};
 
 use super::{Answer, Founding, KnownCluster, LISTEN_US};
@@ -37,10 +36,6 @@ pub struct Place {
 impl Founding {
     /// Decides, or returns what the node waits for.
     pub(super) fn decide(&self, now_us: u64) -> Result<Decision, Option<String>> {
-        let is_founder = self.plan.founders.contains_key(&self.plan.node);
-        if is_founder && buggify::canary(Canary::SecondClusterFounded) {
-            return Ok(Decision::Found);
-        }
         let answers: Vec<&Answer> = self.answers(now_us).collect();
         let mut clusters: Vec<(NodeId, &KnownCluster)> = answers
             .iter()
@@ -51,7 +46,7 @@ impl Founding {
         if let Some((_, newest)) = clusters.last() {
             return self.decide_in(&answers, &clusters, newest);
         }
-        if !is_founder {
+        if !self.plan.founders.contains_key(&self.plan.node) {
             return Ok(Decision::Join);
         }
         if let Some((node, visitor)) = self.visitors.iter().next() {
@@ -127,8 +122,7 @@ impl Founding {
             let member = cluster.members.get(&node);
             member.is_some_and(|member| member.was_met)
         });
-        let is_believed = !buggify::canary(Canary::WipedNodeTakenBack);
-        if let Some((witness, cluster)) = witness.filter(|_| is_believed) {
+        if let Some((witness, cluster)) = witness {
             return Ok(Decision::Stop(format!(
                 "node {node} has run before, says node {witness}, and its data directory is empty now: mount or \
                  restore the data; if it is lost for good, run `quorate replace-node {node} --cluster {at}` and \

@@ -1,6 +1,5 @@
 //! Exchanges state hashes with the other members: see [`crate::consistency`].
 
-use buggify::Canary;
 use raft::{LogIndex, NodeId};
 
 use crate::consistency::{SCHEME, StateHash, Verdict};
@@ -55,9 +54,6 @@ impl Group {
     }
 
     fn compare_states(&mut self, index: LogIndex) {
-        if buggify::canary(Canary::DifferenceUnseen) {
-            return;
-        }
         let own = self.config.node;
         let conf = self.raft.conf();
         let verdict = self.consistency.compare(own, conf, index);

@@ -1,6 +1,5 @@
 //! Takes snapshots of the state machine, and compacts the log.
 
-use buggify::Canary;
 use bytes::Bytes;
 use raft::{LogIndex, SnapshotMeta};
 
@@ -43,9 +42,6 @@ impl Group {
             return;
         };
         self.compaction.begin(meta.last, now);
-        if buggify::canary(Canary::LogCutBeforeSnapshotDurable) {
-            self.raft.snapshot_taken(meta.clone(), meta.last.index);
-        }
         output.snapshot = Some(Snapshot {
             head: Bytes::from(head.encode()),
             frozen: store.freeze(),

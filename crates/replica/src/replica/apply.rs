@@ -1,8 +1,7 @@
 //! Applies committed entries. Every replica makes the same changes, and the client's node also
 //! replies.
 
-use buggify::Canary;
-use raft::{Entry, EntryKind, LogIndex, NodeId};
+use raft::{Entry, EntryKind};
 
 use crate::batch::BatchReader;
 use crate::bootstrap::Bootstrap;
@@ -28,11 +27,9 @@ impl Replica {
         if self.group.fatal.is_some() {
             return;
         }
-        let time_ms = match buggify::canary(Canary::TimeReadAtApply) {
-            false => entry.time_ms,
-            true => self.gateway.now.wall_ms,
-        };
-        self.group.machine.begin_entry(entry.id.index, time_ms);
+        self.group
+            .machine
+            .begin_entry(entry.id.index, entry.time_ms);
         effects::notify_expired(&mut self.gateway, &mut self.group);
         effects::end_due_waits(&mut self.gateway, &mut self.group);
         self.gateway.stats.entries_applied += 1;
@@ -81,16 +78,8 @@ impl Replica {
                     OwnBatch::Next(None) | OwnBatch::Unknown => self.apply_silently(entry, None),
                 }
             }
-            Admission::Apply if self.skips_effects(entry.id.index) => {}
             Admission::Apply => self.apply_silently(entry, None),
         }
-    }
-
-    /// Returns true only when the simulator injects a known mistake.
-    fn skips_effects(&self, index: LogIndex) -> bool {
-        let is_wrong =
-            buggify::canary(Canary::EffectsSkipped) || buggify::canary(Canary::DifferenceUnseen);
-        is_wrong && self.gateway.config.node == NodeId(2) && index.0 % 64 == 15
     }
 
     /// Answers batches that were refused, as soon as those before them are answered.

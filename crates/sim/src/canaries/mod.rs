@@ -5,6 +5,7 @@
 //! may be lucky; the report gives the first and the median. A canary that no seed of the first
 //! start catches is not tried from the others.
 
+pub mod scenarios;
 pub mod table;
 
 use std::collections::VecDeque;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use buggify::Canary;
 use clap::{Args, value_parser};
-use sim::canaries::{self, Plan, table};
+use sim::canaries::{self, Plan, scenarios, table};
 use sim::profile::Profile;
 use sim::report::RunOptions;
 
@@ -45,11 +45,13 @@ pub(crate) struct CanariesArguments {
 }
 
 pub(crate) fn run(arguments: &CanariesArguments) -> Result<Exit, WrongUse> {
+    cli::require_canaries()?;
     if let Some(path) = &arguments.markdown {
         files::must_be_writable(path)?;
     }
     let stop = run::stop_flag()?;
     let plan = plan(arguments);
+    let scenarios_pass = run_scenarios(&arguments.names);
     let sought = canaries::run(&plan, &cli::world, &stop, &mut |canary, start, hunt| {
         eprintln!("{}", table::line(canary, start, hunt));
     });
@@ -57,8 +59,23 @@ pub(crate) fn run(arguments: &CanariesArguments) -> Result<Exit, WrongUse> {
     if let Some(path) = &arguments.markdown {
         files::write_text(path, &table::markdown(&sought))?;
     }
-    let is_caught = sought.iter().all(|canary| canary.is_caught());
+    let is_caught = scenarios_pass && sought.iter().all(|canary| canary.is_caught());
     Ok(if is_caught { Exit::Fine } else { Exit::Broke })
+}
+
+/// Runs the scenarios of these canaries, or all scenarios. Returns true if they pass.
+fn run_scenarios(names: &[Canary]) -> bool {
+    let mut all_pass = true;
+    for scenario in scenarios::ALL {
+        if names.is_empty() || names.contains(&scenario.canary) {
+            let (row, canary) = (scenario.canary.row(), scenario.canary.name());
+            let failure = scenario.run().err().map(|error| format!("FAILED: {error}"));
+            all_pass &= failure.is_none();
+            let outcome = failure.as_deref().unwrap_or("ok");
+            println!("{row:>3} {canary:<28} {}: {outcome}", scenario.name);
+        }
+    }
+    all_pass
 }
 
 fn plan(arguments: &CanariesArguments) -> Plan {
@@ -73,6 +90,8 @@ fn plan(arguments: &CanariesArguments) -> Plan {
     };
     if !arguments.names.is_empty() {
         plan.canaries.clone_from(&arguments.names);
+        plan.canaries
+            .retain(|canary| !table::WITHOUT_WORLD.contains(canary));
     }
     plan.starts = arguments.starts.map_or(plan.starts, usize::from);
     plan.first_seed = arguments.seed.unwrap_or(plan.first_seed);

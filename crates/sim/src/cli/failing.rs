@@ -12,7 +12,7 @@ use sim::tape_file::TapeFile;
 use sim::trace::text;
 
 use crate::cli::totals::count;
-use crate::cli::{WrongUse, commit_or_version, files, replay_command, world};
+use crate::cli::{WrongUse, commit_or_version, files, program, replay_command, world};
 
 /// How many events are shown.
 const EVENTS_SHOWN: usize = 200;
@@ -142,7 +142,8 @@ pub(crate) fn shrink_to(
     );
     println!("tape      {}", path.display());
     println!(
-        "replay    cargo run -p sim --release -- replay {}",
+        "replay    {} replay {}",
+        program(&shrunk.options),
         path.display()
     );
     Ok(Some(shrunk))

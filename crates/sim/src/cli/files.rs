@@ -10,12 +10,16 @@ use sim::report::{RunOptions, RunReport};
 use sim::tape_file::TapeFile;
 use sim::trace::html;
 
-use crate::cli::{WrongUse, commit_or_version};
+use crate::cli::{WrongUse, commit_or_version, require_canaries};
 
 /// Reads a tape file.
 pub(crate) fn read_tape(path: &Path) -> Result<TapeFile, WrongUse> {
     let text = fs::read_to_string(path).map_err(|error| wrong(path, &error))?;
-    TapeFile::parse(&text).map_err(|error| wrong(path, &error))
+    let tape = TapeFile::parse(&text).map_err(|error| wrong(path, &error))?;
+    if tape.canary.is_some() {
+        require_canaries()?;
+    }
+    Ok(tape)
 }
 
 /// Writes a text.

@@ -26,6 +26,8 @@ use sim::tape_file;
 pub(crate) const EXIT_CODES: &str = "Exit codes: 0 all is well; 1 a property broke; 2 wrong use, \
      or a file that cannot be read; 3 nothing broke, but a check was given up (inconclusive).";
 
+const PATCHED_PROGRAM: &str = "crates/sim/mistakes/run";
+
 /// How the program ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
@@ -96,6 +98,24 @@ pub(crate) fn canary(text: &str) -> Result<Canary, String> {
     tape_file::canary_named(text)
 }
 
+/// Fails unless this build contains the mistakes.
+pub(crate) fn require_canaries() -> Result<(), WrongUse> {
+    if buggify::HAS_CANARIES {
+        return Ok(());
+    }
+    Err(WrongUse(format!(
+        "this build has no canaries: pass the same arguments to {PATCHED_PROGRAM}"
+    )))
+}
+
+/// Returns the command that starts a simulator for these options.
+pub(crate) fn program(options: &RunOptions) -> &'static str {
+    match options.canary {
+        Some(_) => PATCHED_PROGRAM,
+        None => "cargo run -p sim --release --",
+    }
+}
+
 /// Reads a number of seconds, as microseconds.
 pub(crate) fn seconds_as_us(text: &str) -> Result<u64, String> {
     match text.parse::<f64>() {
@@ -116,7 +136,7 @@ pub(crate) fn minutes(text: &str) -> Result<Duration, String> {
 
 /// The command that repeats a run of a seed.
 pub(crate) fn replay_command(options: &RunOptions) -> String {
-    let mut command = format!("cargo run -p sim --release -- run --seed {}", options.seed);
+    let mut command = format!("{} run --seed {}", program(options), options.seed);
     if options.profile != Profile::Default {
         command += &format!(" --profile {}", options.profile.name());
     }
@@ -144,7 +164,9 @@ mod tests {
         let canary = Canary::ALL[0].name();
         assert_eq!(
             replay_command(&options),
-            format!("{plain} --profile ruin --duration 2.5 --canary {canary}")
+            format!(
+                "{PATCHED_PROGRAM} run --seed 7 --profile ruin --duration 2.5 --canary {canary}"
+            )
         );
     }
 

@@ -72,6 +72,9 @@ pub(crate) struct RunArguments {
 }
 
 pub(crate) fn run(arguments: &RunArguments) -> Result<Exit, WrongUse> {
+    if arguments.canary.is_some() {
+        cli::require_canaries()?;
+    }
     for path in [&arguments.trace, &arguments.history].into_iter().flatten() {
         files::must_be_writable(path)?;
     }

@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use buggify::Canary;
 use bytes::Bytes;
 use raft::{
     ConfChange, ConfState, Config, Entry, EntryId, EntryKind, Envelope, HardState, LogIndex,
@@ -91,10 +90,7 @@ impl Disk {
     /// The log begins behind `base`. If it does not hold that entry it is emptied, as by the wal crate.
     fn rebase(&mut self, base: EntryId) {
         let held = self.entries.get(position(base.index)).map(|entry| entry.id);
-        let holds_it = match buggify::canary(Canary::BaseKeepsOtherTail) {
-            false => held == Some(base),
-            true => held.is_some(),
-        };
+        let holds_it = held == Some(base);
         let end = position(base.index.next());
         let behind = match holds_it {
             true => self.entries.split_off(end),

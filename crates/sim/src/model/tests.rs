@@ -1,5 +1,3 @@
-use buggify::Canary;
-
 use super::*;
 
 /// A scope narrow enough for a test that is not optimized.
@@ -81,81 +79,6 @@ fn a_search_is_the_same_each_time() {
     assert_eq!(explore(scope, Limits::NONE), explore(scope, Limits::NONE));
 }
 
-/// Searches with a mistake in the production code. Claims are not checked, so that the search finds
-/// the mistake's consequence.
-fn caught(canary: Canary, mut scope: Scope) -> Found {
-    scope.check_claims = false;
-    let _armed = buggify::arm(Some(canary), &[], Box::new(|_| false));
-    let explored = explore(scope, Limits::NONE);
-    let found = explored.violation;
-    found.unwrap_or_else(|| panic!("{} was not noticed", canary.name()))
-}
-
-#[test]
-fn a_vote_that_is_not_durable_is_given_twice() {
-    let scope = narrow("votes", |scope| scope.crashes = 1);
-    let found = caught(Canary::VoteBeforeDurable, scope);
-    assert_eq!(found.violation.property, "one-vote");
-    assert!(found.steps <= 6, "{:#?}", found.trace);
-    let crash = found.trace.iter().any(|line| line.contains("crashes"));
-    assert!(crash, "{:#?}", found.trace);
-}
-
-#[test]
-fn a_claim_is_noticed_before_its_consequence() {
-    let scope = narrow("votes", |_| ());
-    let _armed = buggify::arm(
-        Some(Canary::AcceptedBeforeDurable),
-        &[],
-        Box::new(|_| false),
-    );
-    let found = explore(scope, Limits::NONE).violation.expect("a claim");
-    assert_eq!(found.violation.property, "durable-claims");
-}
-
-#[test]
-fn an_acceptance_that_is_not_durable_commits_what_is_on_one_disk() {
-    let found = caught(Canary::AcceptedBeforeDurable, narrow("commit", |_| ()));
-    assert_eq!(found.violation.property, "durable-quorum");
-}
-
-#[test]
-fn a_leader_that_counts_its_unwritten_entry_is_stopped() {
-    let found = caught(Canary::OwnMatchBeforeDurable, narrow("commit", |_| ()));
-    assert_eq!(found.violation.property, "sound-inputs");
-}
-
-#[test]
-fn an_entry_of_an_earlier_term_committed_by_count_is_lost() {
-    let found = caught(Canary::OldTermCommittedByCount, narrow("figure-8", |_| ()));
-    assert_eq!(found.violation.property, "leader-completeness");
-    assert!(found.steps <= 15, "{:#?}", found.trace);
-    let last = found.trace.iter().rev().find(|line| line.contains(". "));
-    assert!(last.is_some_and(|line| line.contains("RequestVoteResponse t4 granted")));
-}
-
-#[test]
-fn a_read_without_a_round_is_stale() {
-    let found = caught(Canary::ReadWithoutRound, narrow("reads", |_| ()));
-    assert_eq!(found.violation.property, "read-safety");
-    assert!(found.steps <= 8, "{:#?}", found.trace);
-}
-
-#[test]
-fn a_read_before_the_leaders_own_term_is_committed_is_stale() {
-    let found = caught(Canary::ReadBeforeOwnTermCommit, narrow("reads", |_| ()));
-    assert_eq!(found.violation.property, "read-safety");
-}
-
-#[test]
-fn a_write_of_dropped_entries_that_counts_commits_what_is_on_one_disk() {
-    let found = caught(
-        Canary::WriteOfDroppedEntriesCounts,
-        narrow("slow-disks", |_| ()),
-    );
-    assert_eq!(found.violation.property, "durable-quorum");
-}
-
 #[test]
 fn a_transfer_is_safe() {
     let scope = narrow("transfer", |scope| {
@@ -170,15 +93,6 @@ fn a_demotion_is_safe() {
 }
 
 #[test]
-fn a_leader_that_counts_itself_out_of_office_is_stopped() {
-    let found = caught(
-        Canary::RemovedLeaderCountsItself,
-        narrow("demotion", |_| ()),
-    );
-    assert_eq!(found.violation.property, "sound-inputs");
-}
-
-#[test]
 fn a_reset_of_one_connection_is_safe() {
     holds(
         narrow("takeover", |scope| (scope.timeouts, scope.beats) = (1, 0)),
@@ -190,19 +104,6 @@ fn a_reset_of_one_connection_is_safe() {
 #[test]
 fn an_installation_over_a_log_that_contradicts_it_is_safe() {
     holds(narrow("installation", |_| ()), 3, 3);
-}
-
-#[test]
-fn a_log_that_contradicts_what_was_installed_is_not_kept() {
-    for canary in [
-        Canary::InstallKeepsConflictingLog,
-        Canary::BaseKeepsOtherTail,
-    ] {
-        let found = caught(canary, narrow("installation", |_| ()));
-        assert_eq!(found.violation.property, "sound-inputs", "{canary:?}");
-        let installs = |line: &String| line.contains("has received a snapshot");
-        assert!(found.trace.iter().any(installs), "{:#?}", found.trace);
-    }
 }
 
 #[test]

@@ -112,23 +112,11 @@ pub fn run(options: &RunOptions) -> RunReport {
     if let Err(panic) = outcome {
         world.fail(Violation {
             property: "panic",
-            detail: panic_text(panic.as_ref()),
+            detail: crate::panics::describe(panic.as_ref()),
         });
     }
     let decisions = std::mem::take(&mut *decisions.lock().unwrap_or_else(PoisonError::into_inner));
     world.finish(decisions)
-}
-
-fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
-    let text = panic
-        .downcast_ref::<String>()
-        .map(String::as_str)
-        .or_else(|| panic.downcast_ref::<&str>().copied());
-    let text = text.unwrap_or("without a message");
-    match crate::panics::take_place() {
-        Some(place) => format!("{place}: {text}"),
-        None => text.to_owned(),
-    }
 }
 
 /// Decides which `buggify` points fire. Production code asks without access to the world, so this

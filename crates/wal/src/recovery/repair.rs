@@ -5,7 +5,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use buggify::Canary;
 use vfs::{File, Vfs};
 
 use crate::OpenError;
@@ -84,9 +83,7 @@ fn reopen_last(
     let mut file = vfs.open(&path).map_err(failed("open", &path))?;
     let unproven = if last.records == 0 { 0 } else { last.durable };
     rewrite(file.as_mut(), unproven, last.end).map_err(failed("rewrite", &path))?;
-    if let Some(torn) = torn
-        && !buggify::canary(Canary::TornTailLeftInPlace)
-    {
+    if let Some(torn) = torn {
         cut(file.as_mut(), torn).map_err(failed("cut", &path))?;
     }
     file.sync_data().map_err(failed("sync", &path))?;

@@ -2,7 +2,6 @@
 
 use std::io;
 
-use buggify::Canary;
 use bytes::Bytes;
 use vfs::{File, SECTOR_BYTES};
 
@@ -302,9 +301,7 @@ impl<'a> Reader<'a> {
         let padding = padding_bytes(u64::from(header.body_bytes)) as usize;
         let marks = self.window.at(end, padding)?;
         let is_ended = marks.len() == padding && marks.iter().all(|byte| *byte == END_MARK);
-        let is_intact =
-            checksum == header.body_checksum || buggify::canary(Canary::ChecksumNotCompared);
-        Ok(is_intact && is_ended)
+        Ok(checksum == header.body_checksum && is_ended)
     }
 }
 

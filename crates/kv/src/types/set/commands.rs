@@ -93,8 +93,7 @@ pub(crate) fn sscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
     let (page, next) = match u32::try_from(cursor) {
         Ok(cursor) => {
             let first = tree.rank((cursor, b"")).unwrap_or_else(|rank| rank);
-            let skips = buggify::canary(buggify::Canary::CursorSkipsAfterSplit) && tree.is_split();
-            let members = tree.range(first + usize::from(skips && cursor > 0)..tree.len());
+            let members = tree.range(first..tree.len());
             scan.page(members.map(|(hash, member)| (hash, member, ())))
         }
         Err(_) => (Vec::new(), 0),

@@ -54,9 +54,7 @@ impl Decoder for SetDecoder {
                     let is_new = strip.len() < SMALL_MEMBERS_MAX
                         && member.len() <= SMALL_BYTES_MAX
                         && strip.iter().all(|it| it != member);
-                    if is_new && buggify::canary(buggify::Canary::OrderByHistory) {
-                        strip.insert_at(0, member);
-                    } else if is_new {
+                    if is_new {
                         strip.push(member);
                     }
                     is_new

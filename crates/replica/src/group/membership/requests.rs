@@ -1,6 +1,5 @@
 //! Checks requests for membership changes, and proposes them.
 
-use buggify::Canary;
 use raft::{EntryId, MembershipChange, NodeId};
 
 use crate::commands::quorate::{Request, not_leader, unknown_id};
@@ -85,7 +84,7 @@ impl Group {
             return Ok(Begun::Already(Answer::Joined(id)));
         }
         let is_busy = self.is_changing() || !self.changes.rosters.is_settled();
-        if is_busy && !buggify::canary(Canary::TwoChangesAtOnce) {
+        if is_busy {
             return Err(
                 "ERR a change of members is under way, nothing was changed: try again when it is done"
                     .to_owned(),

@@ -1,5 +1,5 @@
-//! The three schedules by which Raft's changes of one member lost what was committed, until Ongaro
-//! corrected the thesis in 2015: played with the mistake switched on, and without it.
+//! The three schedules in which single-member changes lost committed entries, until Ongaro corrected
+//! the thesis in 2015. They are played with and without the mistake.
 //!
 //! In each, node 1 leads term 1 and appends a change that few hear of. Node 2 is elected without it, and
 //! changes the members as well. Then node 1 wins again, by a majority that has no node in common with the
@@ -8,14 +8,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use buggify::Canary;
 use bytes::Bytes;
 use raft::{
     Config, EntryId, Envelope, Heartbeat, LogIndex, MembershipChange, MembershipError, Message,
     NodeId, Raft, Recovered, Round, Session, Term, TimeoutNow,
 };
 
-/// Nodes with disks that write at once, and what is committed.
+/// Nodes with disks that write at once, and the committed entries.
 struct Group {
     nodes: BTreeMap<NodeId, Raft>,
     network: VecDeque<Envelope>,
@@ -25,7 +24,7 @@ struct Group {
 }
 
 impl Group {
-    /// Voters 1 to 4, led by node 1, and the learners, who have everything.
+    /// Voters 1 to 4, led by node 1, and the learners, which have the whole log.
     fn led(learners: &[u64]) -> Group {
         let voters = (1..=4).map(NodeId);
         let all = voters.clone().chain(learners.iter().copied().map(NodeId));
@@ -72,7 +71,7 @@ impl Group {
         result
     }
 
-    /// Everything that these nodes say to each other arrives; all else is lost.
+    /// Delivers the messages among these nodes, and drops all others.
     fn exchange(&mut self, among: &[u64]) {
         while let Some(envelope) = self.network.pop_front() {
             let is_heard = among.contains(&envelope.from.0) && among.contains(&envelope.to.0);
@@ -96,7 +95,7 @@ impl Group {
         let _ = self.with(to, |raft| raft.step(envelope));
     }
 
-    /// The node campaigns, however lively its leader is, and asks these for their votes.
+    /// Makes a node campaign at once. Only the nodes in `by` take part.
     fn elect(&mut self, id: u64, leader: u64, by: &[u64]) {
         let term = self.nodes[&NodeId(id)].term();
         self.say(leader, id, TimeoutNow { term });
@@ -120,13 +119,13 @@ impl Group {
 
 struct Schedule {
     learners: &'static [u64],
-    /// What node 1 appends, and who hears of it.
+    /// The change of node 1, and the nodes that receive it.
     first: MembershipChange,
     heard_by: &'static [u64],
-    /// What node 2 appends, elected by nodes 2 to 4, and who commits it.
+    /// The change of node 2, and the nodes that commit it.
     second: MembershipChange,
     committed_by: &'static [u64],
-    /// Who elects node 1 again.
+    /// The nodes that elect node 1 again.
     again: &'static [u64],
 }
 
@@ -162,7 +161,7 @@ fn schedules() -> [Schedule; 3] {
 }
 
 impl Schedule {
-    /// Plays it up to the change of node 2, and returns what became of that.
+    /// Plays the schedule up to the change of node 2, and returns its result.
     fn play(&self, group: &mut Group) -> Result<EntryId, MembershipError> {
         group
             .change(1, self.first.clone())
@@ -170,7 +169,7 @@ impl Schedule {
         group.exchange(self.heard_by);
         group.elect(2, 1, &[2, 3, 4]);
         assert!(group.nodes[&NodeId(2)].is_leader());
-        // Who is to vote must have been heard of.
+        // The leader promotes only a learner that has answered.
         if let MembershipChange::Promote(NodeId(learner)) = self.second {
             group.with(2, |raft| (0..2).for_each(|_| raft.tick()));
             group.exchange(&[2, learner]);
@@ -197,13 +196,7 @@ impl Schedule {
     }
 }
 
-#[test]
-fn without_the_rule_what_was_committed_is_lost() {
-    let _armed = buggify::arm(
-        Some(Canary::ChangeBeforeOwnTermCommit),
-        &[],
-        Box::new(|_| false),
-    );
+pub(super) fn committed_entry_is_lost() {
     for (number, schedule) in schedules().iter().enumerate() {
         let mut group = Group::led(schedule.learners);
         schedule
@@ -221,8 +214,7 @@ fn with_the_rule_the_change_waits_and_nothing_is_lost() {
         let refused = schedule.play(&mut group);
         let expected = MembershipError::NewLeader { term: Term(2) };
         assert_eq!(refused, Err(expected), "schedule {number}");
-        // The entry of the own term is committed by a majority of the old members, among them one of
-        // those whom node 1 needs.
+        // A majority of the old members commits the new term's entry. Node 1 needs one of them.
         group.with(2, |raft| (0..2).for_each(|_| raft.tick()));
         group.exchange(&[2, 3, 4]);
         group

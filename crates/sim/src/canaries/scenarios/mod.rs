@@ -1,0 +1,58 @@
+//! Fixed scenarios, each of which asserts the exact consequence of one mistake.
+//!
+//! They need the patched build, so the command `canaries` runs them instead of `cargo test`.
+
+mod divergence;
+mod log;
+mod schedules_of_2015;
+mod search;
+
+use std::panic::catch_unwind;
+
+use buggify::Canary;
+
+use crate::panics;
+
+/// A test that runs with a mistake switched on.
+#[derive(Clone, Copy, Debug)]
+pub struct Scenario {
+    pub canary: Canary,
+    pub name: &'static str,
+    /// Panics unless the mistake has the expected consequence.
+    test: fn(),
+}
+
+impl Scenario {
+    /// Plays the scenario. An error holds the failed assertion.
+    pub fn run(&self) -> Result<(), String> {
+        let _quiet = panics::while_running();
+        let _armed = buggify::arm(Some(self.canary), &[], Box::new(|_| false));
+        catch_unwind(self.test).map_err(|panic| panics::describe(panic.as_ref()))
+    }
+}
+
+macro_rules! scenarios {
+    ($($canary:ident: $test:path;)+) => {
+        &[$(Scenario { canary: Canary::$canary, name: stringify!($test), test: $test }),+]
+    };
+}
+
+pub const ALL: &[Scenario] = scenarios! {
+    VoteBeforeDurable: search::vote_is_given_twice;
+    ReadBeforeOwnTermCommit: search::read_is_stale;
+    ReadWithoutRound: search::read_is_stale_within_eight_steps;
+    OldTermCommittedByCount: search::figure_8_loses_an_entry;
+    WriteOfDroppedEntriesCounts: search::replaced_entry_on_one_disk_is_committed;
+    OwnMatchBeforeDurable: search::leader_counts_its_unwritten_entry;
+    AcceptedBeforeDurable: search::false_claim_is_caught_before_its_consequence;
+    AcceptedBeforeDurable: search::entry_on_one_disk_is_committed;
+    ChangeBeforeOwnTermCommit: schedules_of_2015::committed_entry_is_lost;
+    RemovedLeaderCountsItself: search::demoted_leader_counts_itself;
+    BaseNotCarried: log::recovery_reports_a_wrong_base;
+    BaseKeepsOtherTail: log::stale_tail_blocks_the_next_append;
+    BaseKeepsOtherTail: search::conflicting_log_survives_a_snapshot;
+    InstallKeepsConflictingLog: search::conflicting_log_survives_a_snapshot;
+    SegmentsRemovedBeforeBase: log::recovery_reports_a_missing_segment;
+    EffectsSkipped: divergence::replicas_detect_it;
+    DifferenceUnseen: divergence::only_the_judge_detects_it;
+};
