@@ -15,8 +15,8 @@ class Application:
     client: list
     # Takes jobs from the queue.
     worker: list | None = None
-    # The library delivers a job again if its worker loses the connection.
-    recovers_jobs: bool = False
+    # The jobs that a worker can hold or be fetching, if the library does not soon deliver them again after a lost connection.
+    drops_max: int = 0
     # The worker calls a script instead of a blocking command.
     polls: bool = False
     # The client has the roles `prepare` and `verify`.
@@ -45,6 +45,8 @@ def node(name):
     return ["node", HERE / f"node/{name}.js"]
 
 
+CELERY = "python -m celery -A celery_jobs worker -c 2 --prefetch-multiplier 1 --without-mingle"
+DRAMATIQ = "python -m dramatiq dramatiq_jobs -p 1 -t 2"
 SIDEKIQ = HERE / "ruby/sidekiq_jobs.rb"
 
 APPLICATIONS = {
@@ -53,18 +55,18 @@ APPLICATIONS = {
     "redlock": Application(node("redlock"), judge=one_holder_at_a_time),
     "limits": Application(python("rate_limits"), judge=half_are_granted),
     "rate-limiter-flexible": Application(node("rate-limiter"), judge=half_are_granted),
-    "bullmq": Application(node("bullmq"), [*node("bullmq"), "worker"], recovers_jobs=True),
+    "bullmq": Application(node("bullmq"), [*node("bullmq"), "worker"]),
     "same-as-redis": Application(node("same-as-redis")),
-    "celery": Application(python("celery_jobs"), "python -m celery -A celery_jobs worker -c 2 --without-mingle".split()),
-    "rq": Application(python("rq_jobs"), [*python("rq_jobs"), "worker"]),
-    "sidekiq": Application(["ruby", SIDEKIQ], ["sidekiq", "-c", "3", "-r", SIDEKIQ]),
-    "dramatiq": Application(python("dramatiq_jobs"), "python -m dramatiq dramatiq_jobs -p 1 -t 2".split(), polls=True),
-    "huey": Application(python("huey_jobs"), "python -m huey.bin.huey_consumer huey_jobs.huey -w 2".split()),
+    "celery": Application(python("celery_jobs"), CELERY.split(), drops_max=3),
+    "rq": Application(python("rq_jobs"), [*python("rq_jobs"), "worker"], drops_max=1),
+    "sidekiq": Application(["ruby", SIDEKIQ], ["sidekiq", "-c", "3", "-r", SIDEKIQ], drops_max=3),
+    "dramatiq": Application(python("dramatiq_jobs"), DRAMATIQ.split(), drops_max=4, polls=True),
+    "huey": Application(python("huey_jobs"), "python -m huey.bin.huey_consumer huey_jobs.huey -w 2".split(), drops_max=2),
     "socket.io": Application(node("socket-io"), has_data=True),
     "node-redis-cache": Application(node("client-cache")),
     "django-redis": Application(python("django_cache"), has_data=True),
     "leaderboard": Application(python("leaderboard"), has_data=True),
     "stream-groups": Application(
-        python("stream_groups"), [*python("stream_groups"), "worker"], recovers_jobs=True, has_data=True
+        python("stream_groups"), [*python("stream_groups"), "worker"], has_data=True
     ),
 }

@@ -1,6 +1,7 @@
 """Feeds jobs to an application while nodes die, and judges its journal."""
 
 import collections
+import contextlib
 import os
 import re
 import signal
@@ -11,6 +12,8 @@ from cluster import NODES, Cluster, Failure, info, wait_until
 
 # Jobs arrive at this pace, so that a kill finds some at every stage.
 JOB_INTERVAL_SECONDS = 0.004
+# A job counts as dropped when no job has ended for this long. A slow job can only make that count too high.
+DROPPED_AFTER_SECONDS = 5
 ERROR_LINE = re.compile(r"(?m)^.*(Error|ERROR|Exception|Traceback).*$")
 
 Event = collections.namedtuple("Event", "kind job node")
@@ -41,8 +44,8 @@ class Program:
         self.check()
 
     def kill(self):
-        # The process is not reaped yet, so its group exists even if it has exited.
-        os.killpg(self.process.pid, signal.SIGKILL)
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self.process.pid, signal.SIGKILL)
         self.process.wait()
 
     def check(self):
@@ -62,8 +65,10 @@ class Scenario:
         self.cluster = Cluster(folder)
         self.clients = []
         self.workers = {}
-        # Jobs that may run again, because their worker lost its node before it could acknowledge them.
-        self.repeatable = set()
+        # The node that was killed during each job's round.
+        self.victims = {}
+        # Jobs that a worker dropped with its connection, and that a client submitted again.
+        self.resubmitted = set()
 
     def run(self, job_count, round_count):
         """Returns a summary, or raises a Failure."""
@@ -76,16 +81,21 @@ class Scenario:
             for program in [self.start("verify", node) for node in NODES]:
                 program.finish()
         self.cluster.check()
-        runs = collections.Counter(event.job for event in self.events("end"))
-        repeated = {job for job, count in runs.items() if count > 1}
-        if repeated - self.repeatable:
-            raise Failure(f"jobs {sorted(repeated - self.repeatable)} ran twice")
+        runs = collections.Counter((event.kind, event.job) for event in self.events("begin", "end"))
+        repeated = {job for (_, job), count in runs.items() if count > 1}
+        cut_off = {event.job for event in self.events("begin") if event.node == self.victims[event.job]}
+        if unexplained := repeated - cut_off - self.resubmitted:
+            raise Failure(f"jobs {sorted(unexplained)} ran twice")
         if self.application.judge:
             self.application.judge(self.events("begin", "end", "granted"), job_count)
-        return f"{len(runs)} jobs, {self.cluster.kills} kills, {len(repeated)} repeated after a lost connection"
+        summary = f"{job_count} jobs, {self.cluster.kills} kills"
+        if self.application.worker:
+            summary += f"; workers of killed nodes ran {len(cut_off)}, dropped {len(self.resubmitted)}, repeated {len(repeated)}"
+        return summary
 
     def round(self, victim, jobs):
-        """Kills the victim twice as the leader: while its worker waits, and while jobs flow."""
+        """Kills the victim twice as the leader: while its worker waits, and while it works."""
+        self.victims |= dict.fromkeys(jobs, victim)
         ready = len(self.events("ready"))
         self.clients = [self.start("client", node) for node in NODES if node != victim]
         self.start_workers()
@@ -94,32 +104,61 @@ class Scenario:
 
         self.cluster.elect(victim)
         self.kill(victim)
+        if self.application.drops_max:
+            self.workers.pop(victim).kill()
         self.feed(jobs[:third])
-        if not self.application.recovers_jobs:
+        if self.application.drops_max:
             self.wait_for_jobs(jobs[:third])
         self.cluster.start(victim)
-        if self.application.recovers_jobs:
+        if self.application.worker:
+            self.start_workers()
             self.wait_for_worker(victim)
 
         self.cluster.elect(victim)
         self.feed(jobs[third : 2 * third])
+        if self.application.worker:
+            self.wait_until_busy(victim, jobs[third : 2 * third])
         self.kill(victim)
+        # This worker may reconnect or exit. The next round starts a new one.
+        cut_off = self.workers.pop(victim) if self.application.drops_max else None
         self.feed(jobs[2 * third :])
         self.cluster.start(victim)
+        if cut_off:
+            self.resubmit_dropped(jobs[third : 2 * third])
         self.wait_for_jobs(jobs)
+        if cut_off:
+            cut_off.kill()
         for client in self.clients:
             client.finish()
-        if victim in self.workers:
-            self.repeatable |= {event.job for event in self.events("end") if event.node == victim}
 
     def kill(self, victim):
-        worker = self.workers.get(victim)
-        if worker:
+        if worker := self.workers.get(victim):
             worker.check()
             worker.was_cut_off = True
         self.cluster.kill(victim)
-        if worker and not self.application.recovers_jobs:
-            self.workers.pop(victim).kill()
+
+    def wait_until_busy(self, node, jobs):
+        """Waits until the node's worker has begun one of the jobs, unless the other workers take them all."""
+
+        def has_begun():
+            return any(event.node == node and event.job in jobs for event in self.events("begin"))
+
+        self.wait(f"a job at node {node}", lambda: has_begun() or not self.missing(jobs))
+
+    def resubmit_dropped(self, jobs):
+        """Submits the jobs again that the victim's worker had in hand. Fails if more are missing than it can hold."""
+        limit = self.application.drops_max
+        first_seen = {}
+
+        def is_settled():
+            since = first_seen.setdefault(len(self.events("end")), time.monotonic())
+            is_quiet = time.monotonic() > since + DROPPED_AFTER_SECONDS
+            return len(self.missing(jobs)) <= (limit if is_quiet else 0)
+
+        self.wait(f"all but {limit} jobs to be done", is_settled)
+        dropped = self.missing(jobs)
+        self.resubmitted |= dropped
+        self.feed(dropped)
 
     def start(self, role, node):
         command = self.application.worker if role == "worker" else [*self.application.client, role]
@@ -145,7 +184,10 @@ class Scenario:
             time.sleep(JOB_INTERVAL_SECONDS)
 
     def wait_for_jobs(self, jobs):
-        self.wait("every job to be done", lambda: set(jobs) <= {event.job for event in self.events("end")})
+        self.wait("every job to be done", lambda: not self.missing(jobs))
+
+    def missing(self, jobs):
+        return set(jobs) - {event.job for event in self.events("end")}
 
     def wait(self, what, condition):
         def checked():

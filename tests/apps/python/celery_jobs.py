@@ -2,7 +2,7 @@
 
 from celery import Celery
 
-from driver import URL, perform
+from driver import URL, checks_result, perform
 
 app = Celery(broker=URL, backend=URL)
 app.conf.broker_transport_options = {"socket_timeout": 600}
@@ -11,5 +11,5 @@ task = app.task(perform)
 
 def submit(job):
     result = task.delay(job)
-    if job % 10 == 0:
+    if checks_result(job):
         assert result.get() == job

@@ -27,6 +27,11 @@ def perform(job):
     return job
 
 
+def checks_result(job):
+    """Selects jobs that are done before a busy worker loses its node. Later results may never be stored."""
+    return job % 5 == 0 and job < JOBS // 4
+
+
 def main(name, role):
     module = importlib.import_module(name)
     if role != "client":

@@ -2,7 +2,7 @@
 
 from huey import RedisHuey
 
-from driver import connect, perform
+from driver import checks_result, connect, perform
 
 huey = RedisHuey(connection_pool=connect().connection_pool)
 task = huey.task()(perform)
@@ -10,5 +10,5 @@ task = huey.task()(perform)
 
 def submit(job):
     result = task(job)
-    if job % 10 == 0:
+    if checks_result(job):
         assert result.get(blocking=True) == job
