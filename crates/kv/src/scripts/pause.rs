@@ -12,6 +12,8 @@ impl Store {
     pub fn is_paused_as_write(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
         let flags = match (spec.container, spec.name) {
             ("script", "load") => return false,
+            // Redis holds it back because it may store the estimate.
+            ("", "pfcount") => return true,
             ("", "eval") => declared_flags(args[1]),
             ("", "evalsha") => {
                 let digest = sources::digest_of(args[1]);

@@ -237,6 +237,8 @@ fn memory(node: &Node, fields: &mut Fields) {
         "used_memory_dataset_perc",
         format_args!("{dataset_percentage:.2}%"),
     );
+    let not_counted = host.rss_bytes.saturating_sub(dataset);
+    fields.add("mem_not_counted_for_evict", not_counted);
     fields.add_bytes("total_system_memory", host.system_memory_bytes);
     fields.add_bytes("used_memory_lua", 0);
     let scripts = node.group.machine.store.script_count();
