@@ -84,8 +84,8 @@ pub use notifications::Notifications;
 pub use request_keys::{KeysError, command_keys, command_keys_and_flags};
 pub use scripts::{Kill, KillableScript, Verdict, is_panic_caught};
 pub use settings::{
-    CONFIGURED_PREFIX, MAXMEMORY, MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS, REDIS_MODE,
-    SCRIPT_STEPS_MAX, SETTINGS, Setting,
+    CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, MAXMEMORY, MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS,
+    REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting,
 };
 pub use snapshot::{BLOCK_BYTES_TARGET, Blocks, Frozen, LoadError, SnapshotLoader};
 pub use store::{DATABASE_COUNT, EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Stats, Store};

@@ -28,6 +28,8 @@ pub struct Setting {
     pub name: &'static str,
     /// The value until it is first set.
     pub default: u64,
+    /// The lowest feature level at which it can be set.
+    pub feature_level: u32,
     /// The index in [`SETTINGS`].
     index: usize,
     syntax: Syntax,
@@ -55,6 +57,7 @@ enum Syntax {
 pub const SCRIPT_STEPS_MAX: Setting = Setting {
     name: "script-steps-max",
     default: 300_000_000,
+    feature_level: 2,
     index: 0,
     syntax: Syntax::Count { least: 1_000 },
 };
@@ -63,6 +66,7 @@ pub const SCRIPT_STEPS_MAX: Setting = Setting {
 pub const MAXMEMORY: Setting = Setting {
     name: "maxmemory",
     default: 0,
+    feature_level: 2,
     index: 1,
     syntax: Syntax::Size,
 };
@@ -71,6 +75,7 @@ pub const MAXMEMORY: Setting = Setting {
 pub const MAXMEMORY_POLICY: Setting = Setting {
     name: "maxmemory-policy",
     default: 0,
+    feature_level: 2,
     index: 2,
     syntax: Syntax::Choice {
         words: POLICIES,
@@ -82,6 +87,7 @@ pub const MAXMEMORY_POLICY: Setting = Setting {
 pub const NOTIFY_KEYSPACE_EVENTS: Setting = Setting {
     name: "notify-keyspace-events",
     default: 0,
+    feature_level: 2,
     index: 3,
     syntax: Syntax::EventClasses,
 };
@@ -90,9 +96,22 @@ pub const NOTIFY_KEYSPACE_EVENTS: Setting = Setting {
 pub const REDIS_MODE: Setting = Setting {
     name: "redis-mode",
     default: 0,
+    feature_level: 2,
     index: 4,
     syntax: Syntax::Choice {
         words: &["cluster", "standalone"],
+        note: "",
+    },
+};
+
+/// Sets elements aside until the waiting client's node confirms that the client is connected.
+pub const CONFIRM_BLOCKING_POPS: Setting = Setting {
+    name: "confirm-blocking-pops",
+    default: 1,
+    feature_level: 3,
+    index: 5,
+    syntax: Syntax::Choice {
+        words: &["no", "yes"],
         note: "",
     },
 };
@@ -104,6 +123,7 @@ pub const SETTINGS: &[Setting] = &[
     MAXMEMORY_POLICY,
     NOTIFY_KEYSPACE_EVENTS,
     REDIS_MODE,
+    CONFIRM_BLOCKING_POPS,
 ];
 
 impl Setting {
@@ -221,6 +241,7 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
     if !pairs.len().is_multiple_of(2) {
         return out.error(errors::SYNTAX);
     }
+    let level = context.store().feature_level();
     let mut changes: Vec<(&Setting, u64, bool)> = Vec::new();
     for pair in pairs.chunks_exact(2) {
         let configured = pair[0].strip_prefix(CONFIGURED_PREFIX.as_bytes());
@@ -230,6 +251,11 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
         };
         let parsed = match changes.iter().any(|(other, ..)| other.name == setting.name) {
             true => Err("duplicate parameter".into()),
+            // An older release refuses the name at this same point.
+            false if setting.feature_level > level => Err(format!(
+                "it needs feature level {}, this cluster runs at {level}",
+                setting.feature_level
+            )),
             false => setting.parse(pair[1]),
         };
         match parsed {

@@ -17,6 +17,7 @@
 //! Each wait is an entry of the [system database](crate::store::SYSTEM_DATABASE), so that it is in snapshots and in the state's hash
 //! like a key. [`Waits`] finds them by key, time and node, and is made anew when a snapshot is loaded.
 
+mod dropped;
 mod note;
 mod parcel;
 mod read;
@@ -29,6 +30,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use resp::Protocol;
+use smallvec::SmallVec;
 
 use crate::database::Database;
 use crate::keyspace::Key;
@@ -60,8 +62,8 @@ pub enum WaitingClient {
 /// News of a wait, for the node of its client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WaitEvent {
-    /// The command that was just executed waits.
-    Began,
+    /// The command that was just executed waits until this log time; 0 means no limit.
+    Began(u64),
     /// The wait is over. This is the reply.
     Answered(Vec<u8>),
     /// There are elements for the client. [`WaitNote::Take`] hands them out, [`WaitNote::Forget`] gives them back.
@@ -95,6 +97,8 @@ pub(crate) struct Waits {
     deadlines: BTreeSet<(u64, WaitId)>,
     /// The waits and parcels of each node's clients.
     gateways: BTreeMap<u64, BTreeSet<WaitId>>,
+    /// The dropped waits of each node.
+    dropped: BTreeMap<u64, BTreeSet<WaitId>>,
     /// Keys that have changed and have a queue, in the order of their first change. Empty between commands.
     changed: VecDeque<(u8, Key)>,
     /// The node that the batch being applied comes from.
@@ -126,7 +130,8 @@ impl Waits {
     pub(crate) fn of(system: &Database) -> Waits {
         let mut waits = Waits::default();
         for entry in system.keys().entries() {
-            let Some(id) = id_of(&entry.key) else {
+            let dropped = id_of(dropped::PREFIX, &entry.key);
+            let Some(id) = id_of(PREFIX, &entry.key).or(dropped) else {
                 continue;
             };
             let Some(text) = StringValue::of(&entry.value) else {
@@ -134,7 +139,11 @@ impl Waits {
             };
             text.with_bytes(|bytes| {
                 if let Some(record) = Record::decode(bytes) {
-                    waits.add(id, &record);
+                    if dropped.is_some() {
+                        waits.dropped.entry(record.gateway).or_default().insert(id);
+                    } else {
+                        waits.add(id, &record);
+                    }
                 }
             });
         }
@@ -189,6 +198,11 @@ impl Waits {
                 self.gateways.remove(&record.gateway);
             }
         }
+        self.dequeue(id, record);
+    }
+
+    /// Removes a wait from its queues and cancels its timeout.
+    fn dequeue(&mut self, id: WaitId, record: &Record<'_>) {
         self.deadlines.remove(&(record.until_ms, id));
         let Some(queues) = self.queues.get_mut(usize::from(record.database)) else {
             return;
@@ -240,13 +254,15 @@ impl Waits {
     }
 }
 
-/// The key of a wait in the system database.
-fn name_of(id: WaitId) -> Vec<u8> {
-    [PREFIX, &id.0.to_be_bytes()].concat()
+/// Returns the key of a wait in the system database.
+fn name_of(prefix: &[u8], id: WaitId) -> SmallVec<[u8; 16]> {
+    let mut name = SmallVec::from_slice(prefix);
+    name.extend_from_slice(&id.0.to_be_bytes());
+    name
 }
 
-/// The wait that a key of the system database is.
-fn id_of(name: &[u8]) -> Option<WaitId> {
-    let number = name.strip_prefix(PREFIX)?;
+/// Reverses [`name_of`].
+fn id_of(prefix: &[u8], name: &[u8]) -> Option<WaitId> {
+    let number = name.strip_prefix(prefix)?;
     Some(WaitId(u64::from_be_bytes(number.try_into().ok()?)))
 }

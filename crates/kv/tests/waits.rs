@@ -51,7 +51,7 @@ impl Effects for Node {
 
     fn wait_event(&mut self, gateway: u64, wait: WaitId, event: WaitEvent) {
         match event {
-            WaitEvent::Began => self.began = Some(wait),
+            WaitEvent::Began(_) => self.began = Some(wait),
             _ if gateway != OWN => {}
             WaitEvent::Answered(reply) => {
                 let client = self.clients.remove(&wait).unwrap_or("nobody");
@@ -462,6 +462,49 @@ fn a_node_that_was_only_cut_off_puts_its_clients_in_their_old_places() {
             "c *2|$4|list|$1|4|"
         ]
     );
+}
+
+#[test]
+fn dropped_waits_stay_from_level_3_until_they_are_settled() {
+    for (level, kept) in [(2, 0), (3, 4)] {
+        let mut replica = Replica::new();
+        replica.store.set_feature_level(level);
+        let waits = ["a", "b", "c"].map(|client| replica.wait(client, "BLPOP list 0"));
+        replica.wait_at(OTHER, "", "BLPOP list 0");
+        replica.note(OTHER, WaitNote::Gone(OWN, 1));
+        replica.note(OWN, WaitNote::Gone(OTHER, 1));
+        replica.reload();
+        replica.note(OTHER, WaitNote::Discard(waits[0]));
+        assert_eq!(replica.store.total_key_count(), kept);
+        replica.note(OWN, WaitNote::Discard(waits[0]));
+        replica.note(OWN, WaitNote::Removed(OTHER));
+        assert_eq!(replica.store.total_key_count(), kept / 2);
+        replica.store.forget_gateway(OWN, &mut replica.node);
+        assert_eq!(replica.store.total_key_count(), 0);
+        assert_eq!(replica.store.dropped_gateways().count(), 0);
+    }
+}
+
+#[test]
+fn without_confirmation_the_push_answers_the_client() {
+    let mut replica = Replica::new();
+    let set = "QUORATE SET confirm-blocking-pops no";
+    replica.store.set_feature_level(2);
+    assert!(replica.run(set).contains("needs feature level 3"));
+    assert_eq!(replica.store.total_key_count(), 0);
+    replica.store.set_feature_level(3);
+    assert_eq!(replica.run(set), "+OK|");
+    replica.wait("a", "BLPOP list 0");
+    replica.wait("b", "BLMOVE list to LEFT LEFT 0");
+    let left = replica.wait("c", "BLPOP list 0");
+    replica.node.clients.remove(&left);
+    replica.reload();
+    replica.run("RPUSH list 1 2 3");
+    assert_eq!(replica.node.answers, ["a *2|$4|list|$1|1|", "b $1|2|"]);
+    assert_eq!(replica.store.waiting_gateways().count(), 0);
+    let record = replica.node.unclaimed.pop().expect("its client is gone");
+    replica.note(OWN, WaitNote::Return(record));
+    assert_eq!(replica.run("LRANGE list 0 -1"), "*1|$1|3|");
 }
 
 #[test]

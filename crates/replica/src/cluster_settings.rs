@@ -46,13 +46,15 @@ impl Replica {
 
     /// Called every tick. Until the values are applied it writes them again, which has no effect.
     pub(crate) fn write_configured_settings(&mut self) {
-        let may_write = self.group.raft.is_leader()
-            && self.group.machine.feature_level() >= 2
-            && !self.group.consensus.disk_full;
+        let may_write = self.group.raft.is_leader() && !self.group.consensus.disk_full;
         if !may_write || !self.is_ready() {
             return;
         }
-        let pairs = self.changed_settings().flat_map(|it| {
+        let level = self.group.machine.feature_level();
+        let settings = self
+            .changed_settings()
+            .filter(|it| it.setting.feature_level <= level);
+        let pairs = settings.flat_map(|it| {
             [
                 format!("{CONFIGURED_PREFIX}{}", it.setting.name),
                 it.text.clone(),

@@ -134,7 +134,6 @@ pub(crate) fn fail_rest(
     paused: Option<PausedPlan>,
     failure: Failure,
 ) {
-    gateway.waits.note_loss();
     Runner::new(gateway, group, plan, Point::Failed(failure), None).run(paused, None);
 }
 

@@ -18,10 +18,12 @@ use kv::{WAIT_NOTE, WaitNote};
 use raft::{EntryKind, NodeId, Raft, Term};
 
 use crate::batch::{BatchHeader, HEADER_LENGTH};
-use crate::encoding::push_command;
+use crate::config::Config;
+use crate::encoding::{encoded_length, push_command};
 use crate::errors::Failure;
 use crate::message::{Forward, ForwardRefused, PeerMessage, Refusal};
 use crate::plan::Plan;
+use crate::waits::NOBODY;
 
 /// Writes being gathered and batches not yet applied.
 #[derive(Debug)]
@@ -60,6 +62,10 @@ pub(crate) struct Outbox {
     target_disk_full: bool,
     /// The number of refused batches whose clients are not answered yet.
     refused_count: usize,
+    /// Notes that exceed the entry size limit of `target`. They wait for the next leader.
+    oversized: Vec<WaitNote>,
+    /// The term in which the last of them was refused.
+    oversized_term: Term,
 }
 
 /// See [`Outbox::patience_us`].
@@ -69,6 +75,10 @@ const PATIENCE_GROWTH_MAX: u64 = 8;
 /// backlog from delaying heartbeats on the same connection.
 const HANDED_BYTES_MAX: u64 = 4 << 20;
 
+/// The limit on the notes of one batch. Every leader accepts this much, because it is the lowest
+/// `max-entry-size`. A larger note gets a batch of its own.
+const NOTE_BYTES_MAX: usize = 16 << 10;
+
 /// The batch that commands are being added to.
 #[derive(Debug, Default)]
 pub(crate) struct Gathering {
@@ -77,7 +87,9 @@ pub(crate) struct Gathering {
     /// The steps that answer the clients at apply.
     pub(crate) plan: Plan,
     /// The notes about waiting clients among the records.
-    pub(crate) notes: Vec<WaitNote>,
+    notes: Vec<WaitNote>,
+    /// The encoded size of the notes.
+    note_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -161,6 +173,8 @@ impl Outbox {
             target_resigned: false,
             target_disk_full: false,
             refused_count: 0,
+            oversized: Vec::new(),
+            oversized_term: Term(0),
         }
     }
 
@@ -192,7 +206,43 @@ impl Outbox {
     /// Returns the notes about waiting clients that are not applied.
     pub(crate) fn notes(&self) -> impl Iterator<Item = &WaitNote> {
         let closed = self.unapplied.iter().flat_map(|batch| &batch.notes);
-        closed.chain(&self.gathering.notes)
+        closed.chain(&self.gathering.notes).chain(&self.oversized)
+    }
+
+    /// Adds a note about a waiting client. Elements that exceed one entry are spread over several.
+    pub(crate) fn push_note(&mut self, note: WaitNote, config: &Config, now_us: u64) {
+        let args = note.to_args();
+        let args = args.iter().map(Vec::as_slice);
+        let bytes = encoded_length(args.clone());
+        if bytes > config.entry_bytes_max
+            && let Some(halves) = note.split()
+        {
+            for half in halves {
+                self.push_note(half, config, now_us);
+            }
+            return;
+        }
+        let timeout_us = config.request_timeout_ms * 1000;
+        if self.gathering.bytes() + bytes > config.batch_bytes_max
+            || self.gathering.note_bytes + bytes > NOTE_BYTES_MAX
+        {
+            self.close_batch(now_us, timeout_us);
+        }
+        self.gathering.plan.write(NOBODY);
+        push_command(self.gathering.records(), WAIT_NOTE, 0, args);
+        self.gathering.notes.push(note);
+        self.gathering.note_bytes += bytes;
+        if bytes > NOTE_BYTES_MAX {
+            self.close_batch(now_us, timeout_us);
+        }
+    }
+
+    /// Takes the notes that an earlier leader refused as too large.
+    pub(crate) fn take_oversized(&mut self) -> Vec<WaitNote> {
+        match self.target {
+            Some((_, term)) if term > self.oversized_term => std::mem::take(&mut self.oversized),
+            _ => Vec::new(),
+        }
     }
 
     /// Closes the batch being gathered, if there is anything in it.
@@ -406,9 +456,17 @@ impl Outbox {
         if batch.hands > 1 || batch.refused.is_none() {
             return;
         }
-        if batch.refused == Some(Failure::TooLarge) {
-            // The notes may be the part that is too large, and would block every later batch.
-            batch.notes.clear();
+        if batch.refused == Some(Failure::TooLarge)
+            && let [note] = &batch.notes[..]
+            && encoded_length(note.to_args().iter().map(Vec::as_slice)) > NOTE_BYTES_MAX
+        {
+            // The note would block every later batch.
+            tracing::warn!(
+                leader = from.0,
+                "a blocking command's data exceeds the leader's max-entry-size and waits for the next leader: raise that setting"
+            );
+            self.oversized.append(&mut batch.notes);
+            self.oversized_term = refusal.term;
         }
         // Keep the batch without its commands, so that the sequence has no gap.
         self.unapplied_bytes -= batch.drop_commands();

@@ -132,7 +132,7 @@ fn batches_are_numbered_when_they_are_handed_over_and_kept_until_applied() {
 
 #[test]
 fn a_batch_that_fails_loses_its_commands_and_keeps_its_notes() {
-    for is_refused in [false, true] {
+    for refusal in [None, Some(Refusal::DiskFull), Some(Refusal::Malformed)] {
         let mut world = World::new();
         let note = WaitNote::Return(b"element".to_vec());
         let args = note.to_args();
@@ -145,9 +145,9 @@ fn a_batch_that_fails_loses_its_commands_and_keeps_its_notes() {
         );
         gathering.notes.push(note);
         world.write("command");
-        if is_refused {
+        if let Some(reason) = refusal {
             world.hand_over();
-            world.refuse(1, Refusal::DiskFull);
+            world.refuse(1, reason);
         }
         assert_eq!(world.tick_after(TIMEOUT_US).len(), 1);
         let handed = world.hand_over().concat();

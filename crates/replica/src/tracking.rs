@@ -18,6 +18,9 @@ use crate::session::Sessions;
 /// The channel on which RESP2 clients receive invalidations.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
 
+/// The longest delay of an invalidation that follows the reply to a blocking command.
+const HELD_US_MAX: u64 = 250_000;
+
 /// The options of one connection's CLIENT TRACKING.
 #[derive(Debug, Default)]
 pub(crate) struct Tracker {
@@ -90,6 +93,8 @@ struct Queued {
     by_prefix: BTreeMap<Bytes, BTreeSet<Bytes>>,
     /// The client must drop its whole cache.
     everything: bool,
+    /// The time at which [`Tracking::hold`] first delayed them.
+    held_us: Option<u64>,
 }
 
 impl Tracking {
@@ -217,9 +222,16 @@ impl Tracking {
         Some(client)
     }
 
-    /// Returns a client that has queued invalidations.
-    pub(crate) fn next_queued(&self) -> Option<ClientId> {
-        self.queued.keys().next().copied()
+    /// Delays a client's queued invalidations. Returns false if they must be sent now.
+    pub(crate) fn hold(&mut self, client: ClientId, now_us: u64) -> bool {
+        self.queued.get_mut(&client).is_some_and(|queued| {
+            !queued.everything && now_us < *queued.held_us.get_or_insert(now_us) + HELD_US_MAX
+        })
+    }
+
+    /// Returns the clients that have queued invalidations.
+    pub(crate) fn queued_clients(&self) -> Vec<ClientId> {
+        self.queued.keys().copied().collect()
     }
 
     #[inline]

@@ -8,12 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kv::{UnblockReply, WAIT_NOTE, WaitEvent, WaitId, WaitNote, WaitingClient};
+use kv::{Store, UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient};
 use raft::{LogIndex, NodeId};
 use resp::{Encoder, Protocol};
 
 use crate::config::ClientId;
-use crate::encoding::{encoded_length, push_command};
 use crate::errors::Failure;
 use crate::gateway::Gateway;
 use crate::node::Node;
@@ -38,14 +37,16 @@ pub(crate) struct LocalWaits {
     /// A batch of this run of the node was applied. The waits before it are those of earlier runs, whose clients are gone.
     is_current: bool,
     clients: BTreeMap<WaitId, LocalWait>,
-    /// The command that was just executed waits.
-    began: Option<WaitId>,
+    /// The log times at which the clients' waits end.
+    deadlines: BTreeSet<(u64, WaitId)>,
+    /// The waits whose [`WaitNote::Take`] is under way. Their clients may have left since.
+    claims: BTreeSet<WaitId>,
+    /// The wait that the last command began, and its deadline.
+    began: Option<(WaitId, u64)>,
     /// Replies that are due.
     answers: Vec<(LocalWait, Vec<u8>)>,
     /// Notes for the next batch.
     notes: Vec<WaitNote>,
-    /// Some notes may be lost, or some waits unknown here.
-    is_unsure: bool,
     /// When a node was last said to be gone.
     gone_us: Option<u64>,
 }
@@ -55,6 +56,8 @@ pub(crate) struct LocalWaits {
 struct LocalWait {
     client: ClientId,
     protocol: Protocol,
+    /// The log time at which the wait ends; 0 for never.
+    until_ms: u64,
     /// CLIENT REPLY silences the reply.
     is_silent: bool,
 }
@@ -82,18 +85,32 @@ impl LocalWaits {
             return;
         }
         match event {
-            WaitEvent::Began => self.began = Some(wait),
+            WaitEvent::Began(until_ms) => self.began = Some((wait, until_ms)),
+            WaitEvent::SetAside if !self.clients.contains_key(&wait) => {
+                self.notes.push(WaitNote::Forget(wait));
+            }
+            WaitEvent::SetAside => {
+                if self.claims.insert(wait) {
+                    self.notes.push(WaitNote::Take(wait));
+                }
+            }
             WaitEvent::Answered(reply) => {
-                if let Some(local) = self.clients.remove(&wait) {
+                self.claims.remove(&wait);
+                if let Some(local) = self.remove(wait) {
                     self.answers.push((local, reply));
                 }
             }
-            WaitEvent::SetAside => self.notes.push(match self.clients.contains_key(&wait) {
-                true => WaitNote::Take(wait),
-                false => WaitNote::Forget(wait),
-            }),
-            WaitEvent::Unclaimed(record) => self.notes.push(WaitNote::Return(record)),
-            WaitEvent::Dropped(record) => self.notes.push(WaitNote::Renew(wait, record)),
+            WaitEvent::Unclaimed(record) => {
+                self.claims.remove(&wait);
+                self.notes.push(WaitNote::Return(record));
+            }
+            WaitEvent::Dropped(record) => {
+                self.claims.remove(&wait);
+                self.notes.push(match self.clients.contains_key(&wait) {
+                    true => WaitNote::Renew(wait, record),
+                    false => WaitNote::Discard(wait),
+                });
+            }
         }
     }
 
@@ -102,14 +119,9 @@ impl LocalWaits {
         self.is_current = is_current;
     }
 
-    /// Notes may be lost: everything is told again.
-    pub(crate) fn note_loss(&mut self) {
-        self.is_unsure = true;
-    }
-
     /// The client of a wait has left.
     pub(crate) fn leave(&mut self, wait: WaitId) {
-        if self.clients.remove(&wait).is_some() {
+        if self.remove(wait).is_some() {
             self.notes.push(WaitNote::Forget(wait));
         }
     }
@@ -133,12 +145,33 @@ impl LocalWaits {
     pub(crate) fn clients(&self) -> Vec<ClientId> {
         self.clients.values().map(|local| local.client).collect()
     }
+
+    /// Returns true if a wait has been served and its claim is under way.
+    pub(crate) fn is_claimed(&self, wait: WaitId) -> bool {
+        self.claims.contains(&wait)
+    }
+
+    /// Answers a client with an error, and treats it as gone from then on.
+    fn fail(&mut self, wait: WaitId, failure: Failure) {
+        if let Some(local) = self.remove(wait) {
+            let mut reply = Vec::new();
+            Encoder::new(&mut reply, local.protocol).error(failure.of_write());
+            self.answers.push((local, reply));
+            self.notes.push(WaitNote::Forget(wait));
+        }
+    }
+
+    fn remove(&mut self, wait: WaitId) -> Option<LocalWait> {
+        let local = self.clients.remove(&wait)?;
+        self.deadlines.remove(&(local.until_ms, wait));
+        Some(local)
+    }
 }
 
 impl Gateway {
     /// Looks whether the command that was just executed waits. If its client is not there, the wait is forgotten.
     pub(crate) fn note_began(&mut self, client: Option<ClientId>, is_silent: bool) {
-        let Some(wait) = self.waits.began.take() else {
+        let Some((wait, until_ms)) = self.waits.began.take() else {
             return;
         };
         let session = client.and_then(|client| self.sessions.find_mut(client));
@@ -149,8 +182,12 @@ impl Gateway {
         let local = LocalWait {
             client,
             protocol: session.protocol,
+            until_ms,
             is_silent,
         };
+        if until_ms > 0 {
+            self.waits.deadlines.insert((until_ms, wait));
+        }
         self.waits.clients.insert(wait, local);
     }
 }
@@ -195,136 +232,143 @@ impl Node<'_> {
         }
     }
 
-    /// Answers clients whose time has been over for long: no majority confirms it.
+    /// Fails the waits whose timeout or claim no majority has confirmed by `request-timeout` after their deadline.
     fn end_uncertain_waits(&mut self) {
         let waited_ms = self.gateway.config.request_timeout_ms;
-        let until_ms = self.group.due_ms().saturating_sub(waited_ms);
-        let overdue: Vec<WaitId> = self.group.machine.store.waits_until(until_ms).collect();
-        for wait in overdue {
-            if let Some(local) = self.gateway.waits.clients.remove(&wait) {
-                let mut reply = Vec::new();
-                let text = Failure::Uncertain { waited_ms }.of_write();
-                Encoder::new(&mut reply, local.protocol).error(text);
-                self.end_session_wait(local.client, &reply, local.is_silent);
-                self.gateway.waits.notes.push(WaitNote::Forget(wait));
-            }
+        let overdue_ms = self.group.due_ms().saturating_sub(waited_ms);
+        while let Some(&(until_ms, wait)) = self.gateway.waits.deadlines.first()
+            && until_ms <= overdue_ms
+        {
+            self.gateway
+                .waits
+                .fail(wait, Failure::Uncertain { waited_ms });
+            self.answer_waits();
         }
     }
 
-    /// Compares the waits of this node's clients with the state, and writes the notes that are due and not under way.
-    fn recheck_waits(&mut self) {
-        let gateway = self.gateway.waits.gateway;
-        let in_state: BTreeMap<WaitId, bool> = self.group.machine.store.waits_of(gateway).collect();
-        let waits = &mut self.gateway.waits;
-        let [mut taken, mut forgotten, mut renewed] = [const { BTreeSet::new() }; 3];
-        for note in self.gateway.outbox.notes().chain(&waits.notes) {
-            match note {
-                WaitNote::Take(wait) => taken.insert(*wait),
-                WaitNote::Forget(wait) => forgotten.insert(*wait),
-                WaitNote::Renew(wait, _) => renewed.insert(*wait),
-                _ => false,
-            };
+    /// Derives the events that an installed snapshot has skipped. `old` is the state that it replaced.
+    pub(crate) fn recover_waits(&mut self, old: &Store) {
+        let (waits, store) = (&mut self.gateway.waits, &self.group.machine.store);
+        if !waits.is_current {
+            return;
         }
-        for (&wait, &is_set_aside) in &in_state {
-            match waits.clients.contains_key(&wait) {
-                true if is_set_aside && !taken.contains(&wait) => {
-                    waits.notes.push(WaitNote::Take(wait))
-                }
-                false if !forgotten.contains(&wait) => waits.notes.push(WaitNote::Forget(wait)),
-                _ => {}
+        let gateway = waits.gateway;
+        // A wait is renewed only once for each drop, or its command could take effect twice.
+        let notes = self.gateway.outbox.notes().chain(&waits.notes);
+        let renewed = notes.filter_map(|note| match note {
+            WaitNote::Renew(wait, _) => Some(*wait),
+            _ => None,
+        });
+        let mut open: BTreeSet<WaitId> = renewed.collect();
+        for (wait, record) in store.dropped_waits_of(gateway) {
+            if open.insert(wait) {
+                waits.event(gateway, wait, WaitEvent::Dropped(record));
             }
         }
-        // A wait is never renewed a second time: its command may have taken effect since.
-        let is_missing = |wait: &WaitId| !in_state.contains_key(wait) && !renewed.contains(wait);
-        let missing: Vec<WaitId> = waits.clients.keys().copied().filter(is_missing).collect();
-        for wait in missing {
-            if let Some(local) = self.gateway.waits.clients.remove(&wait) {
-                // Only a snapshot hides how a wait ended.
-                let mut reply = Vec::new();
-                let text = Failure::ContainedInSnapshot.of_write();
-                Encoder::new(&mut reply, local.protocol).error(text);
-                self.gateway.waits.answers.push((local, reply));
+        for (wait, is_set_aside) in store.waits_of(gateway) {
+            open.insert(wait);
+            if is_set_aside {
+                waits.event(gateway, wait, WaitEvent::SetAside);
+            } else if !waits.clients.contains_key(&wait) {
+                waits.notes.push(WaitNote::Forget(wait));
             }
+        }
+        // Only a drop can defeat a claim. These claims therefore took the elements that the old state holds.
+        for wait in &waits.claims - &open {
+            waits.claims.remove(&wait);
+            if old.keeps_dropped_waits()
+                && let Some(event) = old.claim_event(wait, waits.client(gateway, wait))
+            {
+                waits.event(gateway, wait, event);
+            }
+        }
+        let ended = waits.clients.keys().filter(|wait| !open.contains(wait));
+        for wait in ended.copied().collect::<Vec<_>>() {
+            waits.fail(wait, Failure::ContainedInSnapshot);
         }
         self.answer_waits();
     }
 }
 
 impl Replica {
-    /// Returns the nodes that have waits in the replicated state.
+    /// Returns the nodes that have waits in the replicated state, dropped ones included. A node may appear twice.
     pub fn waiting_gateways(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.group.machine.store.waiting_gateways().map(NodeId)
+        let store = &self.group.machine.store;
+        store
+            .waiting_gateways()
+            .chain(store.dropped_gateways())
+            .map(NodeId)
     }
 
-    /// Looks after waits whose notes may be lost, and, as the leader, after those of dead nodes. Called every tick.
+    /// Ends overdue waits, and the waits of earlier runs and of dead nodes.
     pub(crate) fn tick_waits(&mut self) {
         self.node().end_uncertain_waits();
-        if self.group.raft.leader().is_none() || self.is_stopping() || self.is_busy() {
+        let oversized = self.gateway.outbox.take_oversized();
+        self.gateway.waits.notes.extend(oversized);
+        if self.is_stopping() {
+            // These commands were in flight when the shutdown began.
+            for client in self.gateway.waits.clients() {
+                self.gateway.close(client);
+            }
+            return;
+        }
+        if self.group.raft.leader().is_none() || self.is_busy() {
             return;
         }
         if !self.gateway.waits.is_current {
-            self.end_waits_of_the_run_before();
-        } else if std::mem::take(&mut self.gateway.waits.is_unsure) {
-            self.node().recheck_waits();
+            self.end_waits_of_earlier_runs();
         }
         if self.group.raft.is_leader() {
-            self.end_waits_of_the_dead();
+            self.end_waits_of_dead_nodes();
         }
     }
 
-    /// The first batch of a run ends the waits of the run before, whatever is in it.
-    fn end_waits_of_the_run_before(&mut self) {
-        let first = self
-            .group
-            .machine
-            .store
-            .waits_of(self.gateway.waits.gateway)
-            .next();
-        if let Some((wait, _)) = first
-            && self.gateway.outbox.unapplied_count() == 0
+    /// Writes a note without effect, because the first batch of a run ends the waits of earlier runs.
+    fn end_waits_of_earlier_runs(&mut self) {
+        let own = self.gateway.config.node;
+        if self.gateway.outbox.unapplied_count() == 0
+            && self.waiting_gateways().any(|node| node == own)
         {
-            self.gateway.waits.notes.push(WaitNote::Forget(wait));
+            self.gateway.waits.notes.push(WaitNote::Forget(WaitId(0)));
         }
     }
 
-    fn end_waits_of_the_dead(&mut self) {
+    fn end_waits_of_dead_nodes(&mut self) {
+        let (waits, group) = (&mut self.gateway.waits, &self.group);
         let now_us = self.gateway.now.mono_us;
-        let said_us = self.gateway.waits.gone_us;
-        if said_us.is_some_and(|said_us| now_us < said_us + GONE_AGAIN_US) {
+        if waits
+            .gone_us
+            .is_some_and(|gone_us| now_us < gone_us + GONE_AGAIN_US)
+        {
             return;
         }
         let quiet_ms_max = self.gateway.config.election_timeout_ms * 2;
-        let (own, members) = (self.gateway.config.node, &self.group.members);
-        let is_dead = |gateway: &NodeId| {
-            let member = members.get(gateway);
-            *gateway != own && member.is_none_or(|member| member.quiet_ms >= quiet_ms_max)
-        };
-        let gateways = self.group.machine.store.waiting_gateways().map(NodeId);
-        for gateway in gateways.filter(is_dead).collect::<Vec<_>>() {
-            let last = self.group.machine.last_batch(gateway);
-            let incarnation = last.map_or(0, |last| last.incarnation);
-            let note = WaitNote::Gone(gateway.0, incarnation);
-            self.gateway.waits.notes.push(note);
-            self.gateway.waits.gone_us = Some(now_us);
+        for gateway in group.machine.store.waiting_gateways() {
+            let member = group.members.get(&NodeId(gateway));
+            if gateway != waits.gateway && member.is_none_or(|it| it.quiet_ms >= quiet_ms_max) {
+                let last = group.machine.last_batch(NodeId(gateway));
+                let incarnation = last.map_or(0, |last| last.incarnation);
+                waits.notes.push(WaitNote::Gone(gateway, incarnation));
+                waits.gone_us = Some(now_us);
+            }
+        }
+        for node in group.machine.store.dropped_gateways().map(NodeId) {
+            if !group.members.contains_key(&node) && !group.raft.conf_committed().1.contains(node) {
+                waits.notes.push(WaitNote::Removed(node.0));
+                waits.gone_us = Some(now_us);
+            }
         }
     }
 
-    /// Puts notes into the batch that is being gathered.
+    /// Moves the pending notes into batches.
     pub(crate) fn write_wait_notes(&mut self) {
-        let now_us = self.gateway.now.mono_us;
-        let timeout_us = self.gateway.config.request_timeout_ms * 1000;
-        for note in std::mem::take(&mut self.gateway.waits.notes) {
-            let args = note.to_args();
-            let args = args.iter().map(Vec::as_slice);
-            let gathered = self.gateway.outbox.gathering().bytes();
-            let bytes = gathered + encoded_length(args.clone());
-            if gathered > 0 && bytes > self.gateway.config.batch_bytes_max {
-                self.gateway.outbox.close_batch(now_us, timeout_us);
+        let (gateway, store) = (&mut self.gateway, &self.group.machine.store);
+        for note in gateway.waits.notes.drain(..) {
+            if store.keeps_dropped_waits() || !matches!(note, WaitNote::Discard(_)) {
+                gateway
+                    .outbox
+                    .push_note(note, &gateway.config, gateway.now.mono_us);
             }
-            let gathering = self.gateway.outbox.gathering();
-            gathering.plan.write(NOBODY);
-            push_command(gathering.records(), WAIT_NOTE, 0, args);
-            gathering.notes.push(note);
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::COMMANDS;
 use crate::config::ClientId;
 use crate::gateway::Gateway;
 use crate::monitor::Source;
+use crate::session::SessionWait;
 use crate::tracking::{Tracker, Tracking};
 use crate::waits::NOBODY;
 
@@ -165,12 +166,19 @@ impl Gateway {
 
     /// Writes the invalidations of all clients. No command may be paused.
     pub(crate) fn send_invalidations(&mut self) {
+        if !self.watchers.tracking.is_in_use() {
+            return;
+        }
         self.watchers
             .tracking
             .shrink(self.settings.tracked_keys_max, DROPPED_PER_TURN_MAX);
-        while let Some(client) = self.watchers.tracking.next_queued() {
-            if let Some(receiver) = self.watchers.tracking.send(client, &mut self.sessions) {
-                self.flush(receiver);
+        for client in self.watchers.tracking.queued_clients() {
+            // As in Redis, the reply to a blocking command precedes the invalidations that it causes.
+            let wait = self.sessions.find(client).and_then(|it| it.waits.as_ref());
+            let is_served =
+                matches!(wait, Some(SessionWait::Logged(wait)) if self.waits.is_claimed(*wait));
+            if !(is_served && self.watchers.tracking.hold(client, self.now.mono_us)) {
+                self.send_invalidations_to(client);
             }
         }
     }

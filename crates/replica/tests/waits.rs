@@ -3,7 +3,7 @@
 mod common;
 
 use common::{Client, Fate, World, show};
-use replica::PeerMessage;
+use replica::{FeatureLevels, PeerMessage};
 
 /// Sends a command that is to wait, and lets it get into the log.
 fn wait(world: &mut World, node: u64, request: &[&str]) -> Client {
@@ -537,4 +537,236 @@ fn a_restart_that_applies_the_log_again_returns_nothing_twice() {
     world.run_ms(100);
     let client = world.client(1);
     assert_eq!(world.show(client, &["LLEN", "jobs"]), "0");
+}
+
+/// Pushes at the leader and cuts `node` off as it sends its claim. The claim meets `fate`.
+fn cut_off_at_claim(world: &mut World, node: u64, push: &[&str], fate: Fate) -> Client {
+    let mut is_cut = false;
+    world.fate = Box::new(move |from, to, message| {
+        if is_cut && (from == node || to == node) {
+            return Fate::IsLost;
+        }
+        if from == node && matches!(message, PeerMessage::Forward(_)) {
+            is_cut = true;
+            return fate;
+        }
+        Fate::Arrives
+    });
+    let leader = world.leader();
+    let pusher = world.client(leader);
+    world.call(pusher, push);
+    pusher
+}
+
+fn reconnect(world: &mut World) {
+    world.fate = Box::new(|_, _, _| Fate::Arrives);
+    world.heal();
+    world.run_ms(1_000);
+}
+
+fn reconnect_by_snapshot(world: &mut World, node: u64) {
+    let (leader, now) = (world.leader(), world.now);
+    world.replica(leader).request_snapshot(now);
+    world.settle();
+    let stored = world.node(leader).stored.clone().expect("a snapshot");
+    world.install(node, stored);
+    reconnect(world);
+}
+
+#[test]
+fn a_snapshot_that_hides_a_claim_neither_loses_nor_repeats_the_element() {
+    // A late claim follows the entry that drops the wait, and has no effect.
+    for fate in [Fate::Arrives, Fate::IsLate { ms: 2_000 }, Fate::IsLost] {
+        for leaves in [false, true] {
+            let mut world = World::ready(3);
+            let node = world.follower();
+            let worker = wait(&mut world, node, &["BLPOP", "jobs", "0"]);
+            let idle = wait(&mut world, node, &["BLPOP", "other", "0"]);
+            let pusher = cut_off_at_claim(&mut world, node, &["RPUSH", "jobs", "1", "2"], fate);
+            if leaves {
+                disconnect(&mut world, worker);
+            }
+            world.run_ms(2_500);
+            assert!(world.replies(worker).is_empty());
+            reconnect_by_snapshot(&mut world, node);
+            let reply = world.replies(worker).concat();
+            let left = world.show(pusher, &["LRANGE", "jobs", "0", "-1"]);
+            let expected = if leaves {
+                ["", "[1 2]"]
+            } else {
+                ["[jobs 1]", "[2]"]
+            };
+            assert_eq!([reply, left], expected, "{fate:?}");
+            world.call(pusher, &["RPUSH", "other", "3"]);
+            assert_eq!(world.replies(idle), ["[other 3]"]);
+            assert_eq!(world.replica(node).waiting_gateways().count(), 0);
+        }
+    }
+}
+
+#[test]
+fn at_level_2_a_hidden_claim_is_uncertain() {
+    let mut world = World::of_release(
+        FeatureLevels {
+            least: 1,
+            newest: 2,
+        },
+        3,
+        |_| {},
+    );
+    world.await_ready();
+    world.run_ms(100);
+    let node = world.follower();
+    let worker = wait(&mut world, node, &["BLPOP", "jobs", "0"]);
+    let late = Fate::IsLate { ms: 2_000 };
+    let pusher = cut_off_at_claim(&mut world, node, &["RPUSH", "jobs", "1"], late);
+    world.run_ms(2_500);
+    reconnect_by_snapshot(&mut world, node);
+    assert!(world.replies(worker).concat().starts_with("-UNCERTAIN"));
+    assert_eq!(world.show(pusher, &["LLEN", "jobs"]), "1");
+}
+
+#[test]
+fn a_claim_without_a_majority_times_out_and_its_element_goes_back() {
+    for fate in [Fate::Arrives, Fate::IsLost] {
+        let mut world = World::ready(3);
+        let node = world.follower();
+        let worker = wait(&mut world, node, &["BLPOP", "jobs", "1"]);
+        let pusher = cut_off_at_claim(&mut world, node, &["RPUSH", "jobs", "1"], fate);
+        world.run_ms(5_900);
+        assert!(world.replies(worker).is_empty());
+        world.run_ms(200);
+        assert!(world.replies(worker).concat().starts_with("-UNCERTAIN"));
+        reconnect(&mut world);
+        assert_eq!(world.show(pusher, &["LLEN", "jobs"]), "1");
+        assert_eq!(world.replica(node).waiting_gateways().count(), 0);
+    }
+}
+
+#[test]
+fn a_dying_node_loses_an_element_only_if_its_claim_reaches_the_log() {
+    for (request, fate, expected) in [
+        (&["BLPOP", "jobs", "0"][..], Fate::IsLost, "[jobs]"),
+        (&["BLPOP", "jobs", "0"], Fate::Arrives, "[]"),
+        (
+            &["BRPOPLPUSH", "jobs", "taken", "0"],
+            Fate::IsLost,
+            "[jobs]",
+        ),
+        (
+            &["BRPOPLPUSH", "jobs", "taken", "0"],
+            Fate::Arrives,
+            "[taken]",
+        ),
+    ] {
+        let mut world = World::ready(3);
+        let node = world.follower();
+        wait(&mut world, node, request);
+        let pusher = cut_off_at_claim(&mut world, node, &["RPUSH", "jobs", "1"], fate);
+        world.crash(node);
+        world.run_ms(2_000);
+        assert_eq!(world.show(pusher, &["KEYS", "*"]), expected);
+        world.call(pusher, &["QUORATE", "REMOVE-NODE", &node.to_string()]);
+        world.run_ms(1_500);
+        assert_eq!(world.replica(pusher.node).waiting_gateways().count(), 0);
+    }
+}
+
+#[test]
+fn elements_that_exceed_one_entry_go_back_in_order() {
+    for (add, pop, end, range) in [
+        ("'rpush', 'k'", "BLMPOP", "RIGHT", "LRANGE"),
+        ("'zadd', 'k', i", "BZMPOP", "MIN", "ZRANGE"),
+    ] {
+        let mut world = World::ready_with(3, |config| {
+            (config.entry_bytes_max, config.batch_bytes_max) = (16 << 10, 16 << 10);
+        });
+        let node = world.follower();
+        let worker = wait(&mut world, node, &[pop, "0", "1", "k", end, "COUNT", "9"]);
+        let script = format!("for i = 1, 9 do redis.call({add}, string.rep(i, 5000)) end");
+        let pusher = cut_off_at_claim(&mut world, node, &["EVAL", &script, "0"], Fate::Arrives);
+        disconnect(&mut world, worker);
+        reconnect(&mut world);
+        let mut left = world.show(pusher, &[range, "k", "0", "-1"]).into_bytes();
+        left.dedup();
+        assert_eq!(left, b"[1 2 3 4 5 6 7 8 9]");
+    }
+}
+
+#[test]
+fn an_element_that_the_leader_finds_too_large_goes_back_under_the_next_leader() {
+    let mut world = World::ready_with(3, |config| {
+        (config.entry_bytes_max, config.batch_bytes_max) = (16 << 10, 16 << 10);
+    });
+    let node = world.follower();
+    let worker = wait(&mut world, node, &["BLPOP", "k", "0"]);
+    let push = [
+        "EVAL",
+        "redis.call('rpush', 'k', string.rep('x', 40000))",
+        "0",
+    ];
+    let pusher = cut_off_at_claim(&mut world, node, &push, Fate::Arrives);
+    disconnect(&mut world, worker);
+    reconnect(&mut world);
+    let client = world.client(node);
+    assert_eq!(world.show(client, &["RPUSH", "k", "later"]), "1");
+    world.call(pusher, &["QUORATE", "TRANSFER", &node.to_string()]);
+    world.run_ms(100);
+    assert_eq!(world.show(client, &["LLEN", "k"]), "2");
+}
+
+#[test]
+fn a_wait_that_begins_during_a_shutdown_does_not_delay_it() {
+    let mut world = World::ready(3);
+    let (node, now) = (world.follower(), world.now);
+    let worker = world.client(node);
+    world.send(worker, &[&["BLPOP", "jobs", "0"]]);
+    world.replica(node).begin_shutdown(now);
+    world.run_ms(100);
+    assert!(world.replica(node).shutdown_finished());
+}
+
+#[test]
+fn without_confirmation_a_waiting_client_needs_no_claim() {
+    let mut world = World::ready(3);
+    let node = world.follower();
+    let admin = world.client(node);
+    let name = "confirm-blocking-pops";
+    assert_eq!(
+        world.show(admin, &["CONFIG", "GET", name]),
+        format!("[{name} yes]")
+    );
+    assert_eq!(world.show(admin, &["CONFIG", "SET", name, "no"]), "OK");
+    let worker = wait(&mut world, node, &["BZPOPMIN", "jobs", "0"]);
+    cut_off_at_claim(&mut world, node, &["ZADD", "jobs", "1", "a"], Fate::IsLost);
+    assert_eq!(world.replies(worker), ["[jobs a 1]"]);
+}
+
+#[test]
+fn an_invalidation_follows_the_reply_to_a_move_unless_the_claim_is_slow() {
+    for (ms, expected) in [
+        (50, ["1", "[invalidate [to]]"]),
+        (400, ["[invalidate [to]]", "1"]),
+    ] {
+        let mut world = World::ready(3);
+        let (leader, node) = (world.leader(), world.follower());
+        let (pusher, worker) = (world.client(leader), world.client(node));
+        world.pipeline(
+            worker,
+            &[
+                &["HELLO", "3"],
+                &["CLIENT", "TRACKING", "ON"],
+                &["LLEN", "to"],
+            ],
+        );
+        world.send(worker, &[&["BRPOPLPUSH", "jobs", "to", "0"]]);
+        world.settle();
+        world.fate = Box::new(move |_, _, message| match message {
+            PeerMessage::Forward(_) => Fate::IsLate { ms },
+            _ => Fate::Arrives,
+        });
+        world.call(pusher, &["RPUSH", "jobs", "1"]);
+        world.run_ms(500);
+        assert_eq!(world.replies(worker), expected);
+    }
 }

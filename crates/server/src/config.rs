@@ -31,7 +31,7 @@ use replica::FeatureLevels;
 
 use self::table::settings;
 pub use self::{
-    cluster::{EventClasses, EvictionPolicy, MemoryLimit, RedisMode},
+    cluster::{Confirmation, EventClasses, EvictionPolicy, MemoryLimit, RedisMode},
     error::{ConfigError, Problem},
     source::Origin,
     table::Setting,
@@ -143,7 +143,7 @@ settings! {
     "max-batch-size" max_batch_size: ByteSize, "SIZE", "1MiB";
 
     /// Limit for the data of the cluster; 0 for none. Use about 40 % of a node's memory. Like the next
-    /// three settings, it takes effect when it has changed and this node leads.
+    /// four settings, it takes effect when it has changed and this node leads.
     "maxmemory" maxmemory: Option<MemoryLimit>, "SIZE", "";
 
     /// Keys to evict above `maxmemory`: noeviction, volatile-ttl, volatile-random or allkeys-random.
@@ -154,6 +154,10 @@ settings! {
 
     /// Kind of Redis server that INFO and HELLO report.
     "redis-mode" redis_mode: Option<RedisMode>, "cluster|standalone", "";
+
+    /// Keeps an element until its waiting client is known to be connected (yes unless set).
+    /// With no, a dead node's waiting clients lose jobs.
+    "confirm-blocking-pops" confirm_blocking_pops: Option<Confirmation>, "yes|no", "";
 
     /// Client connections at a time.
     "max-clients" max_clients: u32, "COUNT", "10000";

@@ -1,6 +1,7 @@
 //! Internal commands that nodes write to the log about waits.
 
-use super::WaitId;
+use super::record::Record;
+use super::{Parcel, WaitId};
 use crate::command::CommandId;
 
 /// Stands in a batch where the number of a command would. No client can send it.
@@ -23,6 +24,10 @@ pub enum WaitNote {
     /// A node is dead, or does not answer: its clients do not wait any more. The second number is its incarnation; the caller
     /// checks it.
     Gone(u64, u64),
+    /// Removes a dropped wait whose client has left. Needs feature level 3.
+    Discard(WaitId),
+    /// Removes the dropped waits of a former member. Needs feature level 3.
+    Removed(u64),
 }
 
 /// The reply to a client that CLIENT UNBLOCK frees.
@@ -35,6 +40,18 @@ pub enum UnblockReply {
 }
 
 impl WaitNote {
+    /// Splits a [`WaitNote::Return`] of several elements into two notes. Applied in order, they restore the elements' order.
+    pub fn split(&self) -> Option<[WaitNote; 2]> {
+        let WaitNote::Return(bytes) = self else {
+            return None;
+        };
+        let mut record = Record::decode(bytes)?;
+        let rest = record.parcel.as_mut().and_then(Parcel::split_off_half)?;
+        let first = record.encode();
+        record.parcel = Some(rest);
+        Some([record.encode(), first].map(WaitNote::Return))
+    }
+
     /// The arguments of the note in a batch.
     pub fn to_args(&self) -> [Vec<u8>; 3] {
         let (kind, number, rest) = match self {
@@ -47,6 +64,8 @@ impl WaitNote {
             WaitNote::Gone(gateway, incarnation) => {
                 (6, *gateway, incarnation.to_le_bytes().to_vec())
             }
+            WaitNote::Discard(wait) => (7, wait.0, Vec::new()),
+            WaitNote::Removed(gateway) => (8, *gateway, Vec::new()),
         };
         [vec![kind], number.to_le_bytes().to_vec(), rest]
     }
@@ -65,6 +84,8 @@ impl WaitNote {
             [4] => WaitNote::Return(rest.to_vec()),
             [5] => WaitNote::Renew(WaitId(number), rest.to_vec()),
             [6] => WaitNote::Gone(number, u64::from_le_bytes(rest.try_into().ok()?)),
+            [7] => WaitNote::Discard(WaitId(number)),
+            [8] => WaitNote::Removed(number),
             _ => return None,
         })
     }
@@ -85,6 +106,8 @@ mod tests {
             WaitNote::Return(b"record".to_vec()),
             WaitNote::Renew(wait, b"record".to_vec()),
             WaitNote::Gone(3, 7),
+            WaitNote::Discard(wait),
+            WaitNote::Removed(3),
         ];
         for note in notes {
             let args = note.to_args();

@@ -40,6 +40,15 @@ impl Parcel {
         }
     }
 
+    /// Splits off the half of the elements that was taken last. Returns `None` for a single element.
+    pub(super) fn split_off_half(&mut self) -> Option<Parcel> {
+        match self {
+            Parcel::List(popped) => popped.split_off_half().map(Parcel::List),
+            Parcel::SortedSet(popped) => popped.split_off_half().map(Parcel::SortedSet),
+            Parcel::Moved(_) => None,
+        }
+    }
+
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Parcel::List(popped) => {

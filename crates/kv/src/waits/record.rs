@@ -5,8 +5,13 @@
 
 use std::ops::Range;
 
+use smallvec::SmallVec;
+
 use super::Parcel;
 use crate::command::CommandId;
+
+/// The initial capacity for encoding. It holds a command with a small element.
+const USUAL_BYTES: usize = 256;
 
 /// A command that waits, or whose elements are set aside.
 #[derive(Debug)]
@@ -19,7 +24,7 @@ pub(super) struct Record<'a> {
     pub(super) hears_of_loss: bool,
     pub(super) database: u8,
     pub(super) command: CommandId,
-    pub(super) args: Vec<&'a [u8]>,
+    pub(super) args: SmallVec<[&'a [u8]; 8]>,
     /// The arguments that are the keys to wait for.
     pub(super) keys: Range<usize>,
     /// The elements that were taken for the client.
@@ -32,7 +37,7 @@ impl<'a> Record<'a> {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(USUAL_BYTES);
         out.extend_from_slice(&self.gateway.to_le_bytes());
         out.extend_from_slice(&self.until_ms.to_le_bytes());
         out.push(u8::from(self.hears_of_loss));
@@ -60,7 +65,7 @@ impl<'a> Record<'a> {
         let command = CommandId(fields.u16()?);
         let first = fields.u32()? as usize;
         let end = first.checked_add(fields.u32()? as usize)?;
-        let mut args = Vec::new();
+        let mut args = SmallVec::new();
         for _ in 0..fields.u32()? {
             args.push(fields.bytes()?);
         }

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use resp::{Encoder, Protocol};
 
 use super::record::Record;
-use super::{UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient, name_of};
+use super::{PREFIX, UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient, name_of};
 use crate::command::{CommandSpec, Handler};
 use crate::context::{Effects, WriteContext};
 use crate::database::Expiry;
 use crate::keyspace::Key;
+use crate::settings::CONFIRM_BLOCKING_POPS;
 use crate::store::{SYSTEM_DATABASE, Store};
 use crate::table;
 use crate::types::{StringValue, Variant as _};
@@ -58,13 +59,6 @@ impl Store {
         first.map(|(until_ms, _)| *until_ms)
     }
 
-    /// The waits that should have ended by a time, in the order of their ends.
-    pub fn waits_until(&self, until_ms: u64) -> impl Iterator<Item = WaitId> + '_ {
-        let ended = self.waits.deadlines.iter();
-        let ended = ended.take_while(move |(end_ms, _)| *end_ms <= until_ms);
-        ended.map(|(_, wait)| *wait)
-    }
-
     /// The nodes whose clients wait, or have elements set aside for them.
     pub fn waiting_gateways(&self) -> impl Iterator<Item = u64> + '_ {
         self.waits.gateways.keys().copied()
@@ -104,35 +98,16 @@ impl Store {
             }
             WaitNote::Return(record) => self.return_parcel(&record, effects),
             WaitNote::Renew(wait, record) => self.renew(wait, &record),
-            WaitNote::Gone(gateway, _) => self.forget_gateway(gateway, effects),
+            WaitNote::Gone(gateway, _) => self.drop_gateway(gateway, effects),
+            WaitNote::Discard(wait) => self.discard(self.waits.gateway, wait),
+            WaitNote::Removed(gateway) => self.discard_all(gateway),
         }
         self.serve_waits(effects);
     }
 
-    /// Ends all waits of a node's clients, because they are gone. Their parcels go back, the last one first, so that
-    /// the elements are in their old order.
-    pub fn forget_gateway(&mut self, gateway: u64, effects: &mut dyn Effects) {
-        let Some(waits) = self.waits.gateways.remove(&gateway) else {
-            return;
-        };
-        let mut parcels = Vec::new();
-        for wait in waits.into_iter().rev() {
-            let Some(bytes) = self.take_record(wait) else {
-                continue;
-            };
-            if let WaitingClient::Here(_) = effects.waiting_client(gateway, wait)
-                && let Some(record) = Record::decode(&bytes)
-            {
-                let parcel = None;
-                let dropped = Record { parcel, ..record }.encode();
-                effects.wait_event(gateway, wait, WaitEvent::Dropped(dropped));
-            }
-            parcels.push(bytes);
-        }
-        for bytes in parcels {
-            self.return_parcel(&bytes, effects);
-        }
-        self.serve_waits(effects);
+    /// Returns the event that a [`WaitNote::Take`] would cause now, or `None` if no elements are set aside.
+    pub fn claim_event(&self, wait: WaitId, client: WaitingClient) -> Option<WaitEvent> {
+        self.with_record(wait, |record| delivery(record, client))?
     }
 
     /// Begins a wait, if the command that was just executed has asked for one.
@@ -152,7 +127,7 @@ impl Store {
             hears_of_loss: request.hears_of_loss,
             database,
             command: spec.id,
-            args: args.to_vec(),
+            args: args.into(),
             keys: request.keys,
             parcel: None,
         };
@@ -162,7 +137,7 @@ impl Store {
             wait.0 += 1;
         }
         self.put_record(wait, &record);
-        effects.wait_event(record.gateway, wait, WaitEvent::Began);
+        effects.wait_event(record.gateway, wait, WaitEvent::Began(record.until_ms));
     }
 
     /// Serves the clients that wait for keys that have changed. Their commands may change further keys. Each client is
@@ -221,18 +196,14 @@ impl Store {
             // It may have noted that its consumer was there. That is nothing for others who wait.
             return self.waits.forget_changes(changed_count);
         }
-        let event = match self.waits.parcel.take() {
-            Some(parcel) => {
-                self.waits.remove(wait, &record);
-                record.parcel = Some(parcel);
-                self.put_record(wait, &record);
-                WaitEvent::SetAside
-            }
-            None => {
-                self.take_record(wait);
-                WaitEvent::Answered(reply)
-            }
-        };
+        record.parcel = self.waits.parcel.take();
+        if record.parcel.is_some() && self.setting(&CONFIRM_BLOCKING_POPS) != 0 {
+            self.waits.dequeue(wait, &record);
+            self.set_stored(PREFIX, wait, &record.encode());
+            return effects.wait_event(record.gateway, wait, WaitEvent::SetAside);
+        }
+        self.remove_record(wait, &record);
+        let event = delivery(&record, client).unwrap_or(WaitEvent::Answered(reply));
         effects.wait_event(record.gateway, wait, event);
     }
 
@@ -254,30 +225,22 @@ impl Store {
 
     /// Hands out the elements that are set aside.
     fn hand_out(&mut self, wait: WaitId, effects: &mut dyn Effects) {
-        let is_set_aside = self.with_record(wait, |record| record.parcel.is_some());
-        if is_set_aside != Some(true) || !self.is_of_gateway(wait) {
-            return;
-        }
         let gateway = self.waits.gateway;
-        let Some(bytes) = self.take_record(wait) else {
+        let Some(bytes) = self.record_bytes(wait) else {
             return;
         };
-        let event = match effects.waiting_client(gateway, wait) {
-            WaitingClient::Elsewhere => return,
-            WaitingClient::Gone => WaitEvent::Unclaimed(bytes),
-            client @ WaitingClient::Here(_) => {
-                let mut reply = Vec::new();
-                if let Some(parcel) = Record::decode(&bytes).and_then(|record| record.parcel) {
-                    parcel.reply(&mut encoder(client, &mut reply));
-                }
-                WaitEvent::Answered(reply)
-            }
+        let is_claimed = |record: &Record<'_>| record.gateway == gateway && record.parcel.is_some();
+        let Some(record) = Record::decode(&bytes).filter(is_claimed) else {
+            return;
         };
-        effects.wait_event(gateway, wait, event);
+        self.remove_record(wait, &record);
+        if let Some(event) = delivery(&record, effects.waiting_client(gateway, wait)) {
+            effects.wait_event(gateway, wait, event);
+        }
     }
 
     /// Puts the elements of a record back, if it has any.
-    fn return_parcel(&mut self, record: &[u8], effects: &mut dyn Effects) {
+    pub(super) fn return_parcel(&mut self, record: &[u8], effects: &mut dyn Effects) {
         if let Some(record) = Record::decode(record)
             && record.database < SYSTEM_DATABASE
             && let Some(parcel) = record.parcel
@@ -289,23 +252,6 @@ impl Store {
                 version,
                 effects,
             ));
-        }
-    }
-
-    /// Puts a wait in its old place again.
-    fn renew(&mut self, wait: WaitId, record: &[u8]) {
-        let Some(record) = Record::decode(record) else {
-            return;
-        };
-        let is_new = self.with_record(wait, |_| ()).is_none();
-        let is_valid = record.gateway == self.waits.gateway
-            && record.database < SYSTEM_DATABASE
-            && record.parcel.is_none();
-        if is_new && is_valid {
-            self.put_record(wait, &record);
-            for key in record.keys() {
-                self.waits.note_change(record.database, key);
-            }
         }
     }
 
@@ -321,39 +267,70 @@ impl Store {
     }
 
     fn record_bytes(&self, wait: WaitId) -> Option<Vec<u8>> {
-        let entry = self.database(SYSTEM_DATABASE).raw(&name_of(wait))?;
-        StringValue::of(&entry.value).map(|text| text.with_bytes(<[u8]>::to_vec))
+        self.with_stored(PREFIX, wait, <[u8]>::to_vec)
     }
 
-    fn with_record<R>(&self, wait: WaitId, look: impl FnOnce(&Record<'_>) -> R) -> Option<R> {
-        let entry = self.database(SYSTEM_DATABASE).raw(&name_of(wait))?;
-        let text = StringValue::of(&entry.value)?;
-        text.with_bytes(|bytes| Record::decode(bytes).as_ref().map(look))
+    pub(super) fn with_record<R>(
+        &self,
+        wait: WaitId,
+        look: impl FnOnce(&Record<'_>) -> R,
+    ) -> Option<R> {
+        self.with_stored(PREFIX, wait, |bytes| {
+            Record::decode(bytes).as_ref().map(look)
+        })?
     }
 
-    fn put_record(&mut self, wait: WaitId, record: &Record<'_>) {
-        let (version, time_ms) = (self.current_version(), self.time_ms());
-        let bytes = record.encode();
-        self.database_mut(SYSTEM_DATABASE).set(
-            &name_of(wait),
-            bytes.as_slice().into(),
-            Expiry::Clear,
-            version,
-            time_ms,
-        );
+    pub(super) fn put_record(&mut self, wait: WaitId, record: &Record<'_>) {
+        self.set_stored(PREFIX, wait, &record.encode());
         self.waits.add(wait, record);
     }
 
-    /// Takes a record out of the state.
-    fn take_record(&mut self, wait: WaitId) -> Option<Vec<u8>> {
+    /// Removes a wait and returns its record.
+    pub(super) fn take_record(&mut self, wait: WaitId) -> Option<Vec<u8>> {
         let bytes = self.record_bytes(wait)?;
+        self.remove_record(wait, &Record::decode(&bytes)?);
+        Some(bytes)
+    }
+
+    fn remove_record(&mut self, wait: WaitId, record: &Record<'_>) {
+        self.remove_stored(PREFIX, wait);
+        self.waits.remove(wait, record);
+    }
+
+    pub(super) fn with_stored<R>(
+        &self,
+        prefix: &[u8],
+        wait: WaitId,
+        look: impl FnOnce(&[u8]) -> R,
+    ) -> Option<R> {
+        let entry = self.database(SYSTEM_DATABASE).raw(&name_of(prefix, wait))?;
+        Some(StringValue::of(&entry.value)?.with_bytes(look))
+    }
+
+    pub(super) fn set_stored(&mut self, prefix: &[u8], wait: WaitId, bytes: &[u8]) {
+        let (version, time_ms) = (self.current_version(), self.time_ms());
+        let (system, name) = (self.database_mut(SYSTEM_DATABASE), name_of(prefix, wait));
+        system.set(&name, bytes.into(), Expiry::Clear, version, time_ms);
+    }
+
+    pub(super) fn remove_stored(&mut self, prefix: &[u8], wait: WaitId) {
         let time_ms = self.time_ms();
         self.database_mut(SYSTEM_DATABASE)
-            .remove(&name_of(wait), time_ms);
-        if let Some(record) = Record::decode(&bytes) {
-            self.waits.remove(wait, &record);
+            .remove(&name_of(prefix, wait), time_ms);
+    }
+}
+
+/// Returns the event that hands a record's elements to this node, if they are meant for it.
+fn delivery(record: &Record<'_>, client: WaitingClient) -> Option<WaitEvent> {
+    let parcel = record.parcel.as_ref()?;
+    match client {
+        WaitingClient::Elsewhere => None,
+        WaitingClient::Gone => Some(WaitEvent::Unclaimed(record.encode())),
+        WaitingClient::Here(protocol) => {
+            let mut reply = Vec::new();
+            parcel.reply(&mut Encoder::new(&mut reply, protocol));
+            Some(WaitEvent::Answered(reply))
         }
-        Some(bytes)
     }
 }
 

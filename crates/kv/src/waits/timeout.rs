@@ -1,13 +1,20 @@
 //! The timeout of a command that waits: seconds with a fraction.
 
 use crate::extended::Extended;
+use crate::number::parse_integer;
 
 /// Returns the log time at which a wait ends that begins now; 0 for never. Any time above zero is at least a
 /// millisecond. Redis computes with `long double`, and refuses as negative what is too large for it.
 pub(crate) fn parse_timeout(text: &[u8], now_ms: u64) -> Result<u64, &'static str> {
     const NEGATIVE: &str = "ERR timeout is negative";
-    let seconds = Extended::parse(text).ok_or("ERR timeout is not a float or out of range")?;
-    match milliseconds(seconds) {
+    // Whole seconds are exact, so they need no arithmetic on big numbers.
+    let timeout_ms = match parse_integer(text).map(u32::try_from) {
+        Some(Ok(seconds)) => Some(u64::from(seconds) * 1_000),
+        _ => {
+            milliseconds(Extended::parse(text).ok_or("ERR timeout is not a float or out of range")?)
+        }
+    };
+    match timeout_ms {
         None => Err(NEGATIVE),
         Some(0) => Ok(0),
         Some(milliseconds) => Ok(now_ms.saturating_add(milliseconds)),
@@ -55,6 +62,14 @@ fn milliseconds(seconds: Extended) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn whole_seconds_equal_their_decimal_form() {
+        for seconds in [0, 1, 7, 86_400, (1 << 32) - 1, 1_u64 << 32] {
+            let parse = |end| parse_timeout(format!("{seconds}{end}").as_bytes(), 5);
+            assert_eq!(parse(""), parse(".0"), "{seconds}");
+        }
+    }
 
     #[test]
     fn a_timeout_is_rounded_up_to_milliseconds() {

@@ -353,6 +353,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         number(resp::Limits::AUTHENTICATED.bulk_bytes_max)
     }),
     fixed("protected-mode", |_| b"yes".to_vec()),
+    shared(&kv::CONFIRM_BLOCKING_POPS),
     shared(&kv::REDIS_MODE),
     hint("repl-backlog-size", "1048576", Unit::Bytes),
     fixed("replica-announce-ip", |node| {

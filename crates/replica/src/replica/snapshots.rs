@@ -117,7 +117,7 @@ impl Replica {
         let is_current = last.is_some_and(|last| last.incarnation == incarnation);
         self.gateway.waits.set_current(is_current);
         self.node().users_changed();
-        self.gateway.waits.note_loss();
+        self.node().recover_waits(&retired.store);
         self.gateway.read_waits.note_changes();
         self.node().answer_reads();
         self.gateway.watchers.tracking.invalidate_all();

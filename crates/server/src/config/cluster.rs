@@ -42,6 +42,16 @@ cluster_value!(
     <String as Value>::parse
 );
 cluster_value!(RedisMode, "redis-mode", <String as Value>::parse);
+cluster_value!(Confirmation, "confirm-blocking-pops", yes_or_no);
+
+fn yes_or_no(text: &str) -> Result<String, String> {
+    Ok(if <bool as Value>::parse(text)? {
+        "yes"
+    } else {
+        "no"
+    }
+    .to_owned())
+}
 
 fn size_in_bytes(text: &str) -> Result<String, String> {
     Ok(ByteSize::parse(text)?.0.to_string())
@@ -55,6 +65,7 @@ impl Config {
             self.maxmemory_policy.as_ref().map(|it| &it.1),
             self.notify_keyspace_events.as_ref().map(|it| &it.1),
             self.redis_mode.as_ref().map(|it| &it.1),
+            self.confirm_blocking_pops.as_ref().map(|it| &it.1),
         ];
         settings.into_iter().flatten().cloned().collect()
     }

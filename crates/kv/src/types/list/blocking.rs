@@ -161,6 +161,15 @@ impl Popped {
         });
     }
 
+    pub(crate) fn split_off_half(&mut self) -> Option<Self> {
+        let half = self.elements.len() / 2;
+        (half > 0).then(|| Self {
+            key: self.key.clone(),
+            elements: self.elements.split_off(half),
+            ..*self
+        })
+    }
+
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         push_bytes(out, &self.key);
         out.push(u8::from(self.end == End::Right));

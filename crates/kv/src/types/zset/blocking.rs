@@ -121,6 +121,15 @@ impl PoppedMembers {
         });
     }
 
+    pub(crate) fn split_off_half(&mut self) -> Option<Self> {
+        let half = self.members.len() / 2;
+        (half > 0).then(|| Self {
+            key: self.key.clone(),
+            members: self.members.split_off(half),
+            ..*self
+        })
+    }
+
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         push_bytes(out, &self.key);
         out.push(u8::from(self.end == End::Max));

@@ -90,9 +90,9 @@ fn check_log<'a>(
     };
     order::real_time(history, &asked)?;
     order::connection(&asked)?;
-    let replayed = replay::replay(&asked, &entries, &mut stats)?;
+    let replayed = replay::replay(&asked, &entries, skipped, &mut stats)?;
     let found = presence::unwitnessed(&asked, &entries, &replayed.unwitnessed)?;
-    replayed.waits.nothing_lost(&asked, &entries, skipped)?;
+    replayed.waits.nothing_lost(&asked, &entries)?;
     stats.deliveries = deliveries::check(history, &replayed.published)?;
     Ok(Checked { stats, found })
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use raft::NodeId;
+
 use crate::history::Reply;
 use crate::judges::Violation;
 use crate::judges::model::blocking::Blocking;
@@ -28,6 +30,7 @@ pub(super) struct Replayed<'a> {
 pub(super) fn replay<'a>(
     asked: &[Asked<'a>],
     entries: &[Entry<'a>],
+    skipped: &dyn Fn(NodeId, u64) -> bool,
     stats: &mut WitnessStats,
 ) -> Result<Replayed<'a>, Violation> {
     let mut placed: Vec<(Moment, &Asked<'_>)> = Vec::new();
@@ -49,6 +52,7 @@ pub(super) fn replay<'a>(
         scans: Scans::default(),
         is_in_script: false,
         placed: &placed,
+        skipped,
         found: Replayed::default(),
         stats,
     };
@@ -72,6 +76,8 @@ struct Replay<'a, 'b> {
     is_in_script: bool,
     /// Operations whose moment is still to come, in order.
     placed: &'b [(Moment, &'b Asked<'a>)],
+    /// Returns true if a node may have installed a snapshot instead of applying an entry.
+    skipped: &'b dyn Fn(NodeId, u64) -> bool,
     found: Replayed<'a>,
     stats: &'b mut WitnessStats,
 }
@@ -209,7 +215,7 @@ impl<'a, 'b> Replay<'a, 'b> {
             // The log lacks the watches of a read-only transaction, so an abort cannot be judged.
             match this.told() {
                 Told::Replies([reply, ..]) if this.is_write => {
-                    let began = self.found.waits.answered(this, reply)?;
+                    let began = self.found.waits.answered(this, reply, self.skipped)?;
                     self.found.unwitnessed.remove(&began);
                     self.stats.compared_replies += 1;
                 }

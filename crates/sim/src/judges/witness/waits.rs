@@ -153,6 +153,10 @@ impl<'a> Waits<'a> {
                     self.drop_gateway(NodeId(*gateway), keyspace);
                 }
             }
+            WaitNote::Discard(id) => {
+                self.dropped.remove(&id.0);
+            }
+            WaitNote::Removed(_) => {}
             WaitNote::Unblock(..) => {
                 return wrong(
                     "nothing from nowhere",
@@ -164,16 +168,29 @@ impl<'a> Waits<'a> {
     }
 
     /// Checks the reply to a client that waited until this entry. Returns the record with which its wait began.
-    pub(super) fn answered(&mut self, this: &Asked<'a>, told: &Reply) -> Result<Moment, Violation> {
+    ///
+    /// A node that `skipped` the entry with its claim answers when it installs the snapshot.
+    pub(super) fn answered(
+        &mut self,
+        this: &Asked<'a>,
+        told: &Reply,
+        skipped: &dyn Fn(NodeId, u64) -> bool,
+    ) -> Result<Moment, Violation> {
         let told = flatten(told);
         let is_its =
             |wait: &Wait<'a>| wait.gateway.0 == this.operation.node && wait.call == this.calls[0];
         let ended_here = || {
-            self.ended
-                .iter()
-                .filter(|(_, (index, wait))| *index == self.index && is_its(wait))
+            self.ended.iter().filter(|(_, (index, wait))| {
+                let is_hidden = || {
+                    wait.has_parcel()
+                        && skipped(wait.gateway, *index)
+                        && skipped(wait.gateway, self.index)
+                };
+                is_its(wait) && (*index == self.index || is_hidden())
+            })
         };
-        let fitting = ended_here().find(|(_, (_, wait))| wait.reply == told);
+        let fitting = ended_here().filter(|(_, (_, wait))| wait.reply == told);
+        let fitting = fitting.min_by_key(|(_, (index, _))| self.index - index);
         if let Some((id, began)) = fitting.map(|(id, (_, wait))| (*id, wait.began)) {
             self.ended.remove(&id);
             return Ok(began);
@@ -198,16 +215,15 @@ impl<'a> Waits<'a> {
 
     /// Checks that nodes have returned the elements that they took for clients who had left.
     ///
-    /// A node cannot do so if it dies first, or if a snapshot hides the entry from it (`skipped`).
+    /// A node cannot do so if it dies first.
     pub(super) fn nothing_lost(
         &self,
         asked: &[Asked<'_>],
         entries: &[Entry<'_>],
-        skipped: &dyn Fn(NodeId, u64) -> bool,
     ) -> Result<(), Violation> {
         let incarnation = |index: u64| entries[index as usize - 1].incarnation;
         for (index, wait) in self.ended.values() {
-            if !wait.is_abandoned || !wait.has_parcel() || skipped(wait.gateway, *index) {
+            if !wait.is_abandoned || !wait.has_parcel() {
                 continue;
             }
             let later = || {

@@ -19,6 +19,8 @@ type Command = Vec<Vec<u8>>;
 /// A history and a log in the making.
 #[derive(Clone, Default)]
 struct Story {
+    /// True if the nodes have installed snapshots instead of applying the entries.
+    by_snapshot: bool,
     history: History,
     /// Time and payload of each entry.
     log: Vec<(u64, Bytes)>,
@@ -120,7 +122,7 @@ impl Story {
             time_ms: *time_ms,
             payload,
         });
-        check_log(&self.history, log, &|_, _| false)
+        check_log(&self.history, log, &|_, _| self.by_snapshot)
     }
 
     fn passes(&self) {

@@ -79,12 +79,27 @@ fn an_element_for_a_client_that_left_goes_back_once() {
     story.passes();
     story.put(1, "SET k 2", "OK");
     story.breaks("nothing lost", "and kept it");
+    story.by_snapshot = true;
+    story.breaks("nothing lost", "and kept it");
     let back = WaitNote::Return(b"\x01\0\0\0q\x01\0\0\x000\x01\0\0\0a".to_vec());
     story.note(1, &back);
     story.read(2, "LRANGE q 0 -1", "[a]");
     story.passes();
     story.note(1, &back);
     story.breaks("nothing twice", "returned before");
+}
+
+#[test]
+fn only_a_snapshot_delays_the_reply_to_a_claim() {
+    let mut story = Story::default();
+    let (op, wait) = story.wait(1, "BLPOP q 0");
+    story.put(2, "RPUSH q a", "1");
+    story.note(1, &WaitNote::Take(wait));
+    story.put(2, "SET k 1", "OK");
+    story.wake(op, "[q a]");
+    story.breaks("wrong reply", "does not wait there");
+    story.by_snapshot = true;
+    story.passes();
 }
 
 #[test]
