@@ -1,21 +1,21 @@
-//! Clients that wait: BLPOP and its kin.
+//! Replicated state of clients that wait in BLPOP and other blocking commands.
 //!
-//! A client that waits is part of the state. Its command takes effect at one place of the log, at most once, and the
-//! clients that wait for a key are served in the order in which they began, whatever their nodes.
+//! A waiting command takes effect at most once, at one position of the log. The clients of a key
+//! are served in the order in which they began to wait, on whichever node.
 //!
 //! # The life of a wait
 //! 1. A handler finds nothing to take and calls [`WriteContext::wait`](crate::WriteContext). The store keeps the command as a *wait*,
 //!    named by its place in the log ([`WaitId`]).
-//! 2. A command changes a key that has a queue. Behind the command, or behind all of an EXEC or a script, the waits of the
+//! 2. A command changes a key that has a queue. After that command, transaction or script, the waits of the
 //!    changed keys are tried, the oldest first: [`Store::write`](crate::Store::write) executes the command of each again.
-//! 3. Elements that a command takes from a key become a *parcel*: they stay in the state until the client's node has said, in
-//!    an entry, that the client is there ([`WaitNote::Take`]). If it is gone, they go back to where they came from. So a node that dies
-//!    with clients that wait loses no element. XREADGROUP leaves its entries pending, and is answered at once.
-//! 4. A wait ends by log time, too, or by an entry that names it: its client has left, its node has died, CLIENT UNBLOCK.
+//! 3. The elements that the command takes form a *parcel*. It stays in the state until the client's node
+//!    claims it ([`WaitNote::Take`]). If the client or the node is gone before that, the elements go back.
+//!    XREADGROUP leaves its entries pending, and is answered at once.
+//! 4. A wait also ends by its timeout, by CLIENT UNBLOCK, or when its client or node is gone.
 //!
-//! # Where it is
+//! # Storage
 //! Each wait is an entry of the [system database](crate::store::SYSTEM_DATABASE), so that it is in snapshots and in the state's hash
-//! like a key. [`Waits`] finds them by key, time and node, and is made anew when a snapshot is loaded.
+//! like a key. [`Waits`] indexes them by key, time and node, and is rebuilt when a snapshot is loaded.
 
 mod dropped;
 mod note;
@@ -44,7 +44,7 @@ pub(crate) use timeout::parse_timeout;
 
 use record::Record;
 
-/// The name of a wait: the place in the log at which it began. Lower ones are served first.
+/// The log position at which a wait began. Lower ids are served first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct WaitId(pub u64);
 
@@ -59,7 +59,7 @@ pub enum WaitingClient {
     Here(Protocol),
 }
 
-/// News of a wait, for the node of its client.
+/// A change of a wait, reported to its client's node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WaitEvent {
     /// The command that was just executed waits until this log time; 0 means no limit.
@@ -74,26 +74,26 @@ pub enum WaitEvent {
     Dropped(Vec<u8>),
 }
 
-/// The prefix of waits in the system database. Their number follows, the highest byte first.
+/// The prefix of waits in the system database. The big-endian id follows.
 const PREFIX: &[u8] = b"wait:";
 
-/// The wish of a handler to wait.
+/// A handler's request to wait.
 #[derive(Debug)]
 pub(crate) struct Request {
     /// The arguments that are the keys to wait for.
     pub(crate) keys: Range<usize>,
     /// The log time at which the wait ends; 0 for never.
     pub(crate) until_ms: u64,
-    /// The command is executed again, too, when one of the keys has nothing any more.
+    /// True if the command also runs again when one of its keys is deleted or changes its type.
     pub(crate) hears_of_loss: bool,
 }
 
-/// Finds waits. All of it but the entries of the system database is made from them.
+/// An index of the waits in the system database, and the state of the current command.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
     /// The waits for each key, by database.
     queues: Vec<BTreeMap<Key, Queue>>,
-    /// When waits end.
+    /// The log times at which waits end.
     deadlines: BTreeSet<(u64, WaitId)>,
     /// The waits and parcels of each node's clients.
     gateways: BTreeMap<u64, BTreeSet<WaitId>>,
@@ -105,11 +105,11 @@ pub(crate) struct Waits {
     pub(crate) gateway: u64,
     /// A transaction is being applied: nothing waits, and nobody is served before its end.
     pub(crate) is_in_transaction: bool,
-    /// The command being executed is that of a wait.
+    /// True while a waiting command runs again.
     pub(crate) is_serving: bool,
     /// The command being executed wants to wait.
     pub(crate) request: Option<Request>,
-    /// The command of a wait that is being executed has taken these elements.
+    /// The elements that the waiting command has just taken.
     pub(crate) parcel: Option<Parcel>,
     /// The read that was executed last wants to wait. Not part of the state.
     read: RefCell<Option<ReadWait>>,
@@ -119,9 +119,9 @@ pub(crate) struct Waits {
 #[derive(Debug, Default)]
 struct Queue {
     waits: BTreeSet<WaitId>,
-    /// Those of them that hear of the loss of the key.
+    /// The waits that also wake when the key is lost.
     hear_of_loss: BTreeSet<WaitId>,
-    /// The key stands in [`Waits::changed`].
+    /// True if the key is in [`Waits::changed`].
     is_changed: bool,
 }
 
@@ -228,7 +228,7 @@ impl Waits {
         Some((database, key))
     }
 
-    /// Forgets the changes behind the first `count`.
+    /// Forgets all but the first `count` changes.
     fn forget_changes(&mut self, count: usize) {
         for (database, key) in self.changed.drain(count..) {
             let queues = self.queues.get_mut(usize::from(database));
@@ -238,7 +238,7 @@ impl Waits {
         }
     }
 
-    /// The waits that hear of the loss of a key.
+    /// Returns the waits that wake when a key is lost.
     fn hearing_of_loss(&self, database: u8, key: &[u8]) -> Vec<WaitId> {
         let queues = self.queues.get(usize::from(database));
         let queue = queues.and_then(|queues| queues.get(key));
@@ -247,7 +247,7 @@ impl Waits {
         })
     }
 
-    /// The first wait for a key from `from` on.
+    /// Returns a key's first wait with an id of at least `from`.
     fn next_for(&self, database: u8, key: &[u8], from: WaitId) -> Option<WaitId> {
         let queue = self.queues.get(usize::from(database))?.get(key)?;
         queue.waits.range(from..).next().copied()

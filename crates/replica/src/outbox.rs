@@ -192,8 +192,8 @@ impl Outbox {
         self.unapplied.len()
     }
 
-    /// Returns true if the leader has no room on its disk, as far as is known here. Then some batch
-    /// of ours is unapplied and is being handed over again, so that this ends when there is room.
+    /// Returns true if the leader has refused a batch for lack of space. That batch is being
+    /// resent, and applying it clears the flag.
     pub(crate) fn target_disk_full(&self) -> bool {
         self.target_disk_full
     }

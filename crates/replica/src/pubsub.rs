@@ -35,7 +35,7 @@ pub(crate) struct PubSub {
     shard_channels: Listeners,
 }
 
-/// Clients by what they listen to, in an order that is the same in every run: the simulator compares
+/// Subscribers by channel or pattern. The order is deterministic, because the simulator compares
 /// outputs byte by byte.
 type Listeners = BTreeMap<Bytes, BTreeSet<ClientId>>;
 

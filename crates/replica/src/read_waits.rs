@@ -18,7 +18,7 @@ pub(crate) struct ReadWaits {
     clients: BTreeMap<ClientId, Reader>,
     /// The clients that wait for each key, by database.
     keys: BTreeMap<(u8, Vec<u8>), BTreeSet<ClientId>>,
-    /// When waits end, in microseconds.
+    /// The deadlines, in microseconds.
     deadlines: BTreeSet<(u64, ClientId)>,
     /// Clients whose keys have changed.
     changed: BTreeSet<ClientId>,
@@ -84,7 +84,7 @@ impl ReadWaits {
 }
 
 impl Gateway {
-    /// A read of a client waits from now on.
+    /// Blocks a client whose read has found nothing.
     pub(crate) fn begin_read_wait(&mut self, client: ClientId, wait: ReadWait, is_silent: bool) {
         let Some(session) = self.sessions.find_mut(client) else {
             return;
@@ -108,7 +108,7 @@ impl Gateway {
 }
 
 impl Node<'_> {
-    /// Executes the reads again whose keys have changed. Called between entries.
+    /// Repeats the reads whose keys have changed. Called between entries.
     pub(crate) fn answer_reads(&mut self) {
         for client in std::mem::take(&mut self.gateway.read_waits.changed) {
             let Some(reader) = self.gateway.read_waits.clients.get(&client) else {

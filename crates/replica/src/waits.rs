@@ -1,10 +1,8 @@
-//! Clients of this node that wait for keys: BLPOP and its kin. The waits are state of the log (see `kv`); this is the part
-//! that only their node knows, and what it writes into the log about them.
+//! Connects this node's blocked clients with their waits in the replicated state (see `kv`).
 //!
-//! A client waits from the moment at which its command was applied without finding anything. Nothing behind the command is
-//! started. Notes say that a client is there to take its elements, or has left; they are commands without a client in
-//! this node's batches. Each note is applied once: a batch that fails for its clients keeps its notes. A snapshot hides
-//! what happened to waits, so afterwards they are compared with the state.
+//! A client waits once its command was applied and found nothing. Its later commands do not start.
+//! The node reports on its clients in *notes*, which are commands without a client in its batches.
+//! Each note is applied once: a batch that fails for its clients keeps its notes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +18,7 @@ use crate::replica::Replica;
 use crate::session::SessionWait;
 use crate::witness::{AFTER_ENTRY, Witness};
 
-/// How long the leader waits before it says again that a node is gone.
+/// The interval at which the leader repeats its notes about dead nodes.
 const GONE_AGAIN_US: u64 = 1_000_000;
 
 /// No client, for steps that answer nobody.
@@ -34,7 +32,7 @@ pub(crate) const NOBODY: ClientId = ClientId {
 pub(crate) struct LocalWaits {
     /// This node.
     gateway: u64,
-    /// A batch of this run of the node was applied. The waits before it are those of earlier runs, whose clients are gone.
+    /// True once a batch of this run was applied. Older waits belong to earlier runs, whose clients are gone.
     is_current: bool,
     clients: BTreeMap<WaitId, LocalWait>,
     /// The log times at which the clients' waits end.
@@ -47,7 +45,7 @@ pub(crate) struct LocalWaits {
     answers: Vec<(LocalWait, Vec<u8>)>,
     /// Notes for the next batch.
     notes: Vec<WaitNote>,
-    /// When a node was last said to be gone.
+    /// The time of the last note about a dead node.
     gone_us: Option<u64>,
 }
 
@@ -79,7 +77,7 @@ impl LocalWaits {
         }
     }
 
-    /// Takes note of what happens to a wait.
+    /// Queues the reply or the note that an event calls for.
     pub(crate) fn event(&mut self, gateway: u64, wait: WaitId, event: WaitEvent) {
         if gateway != self.gateway || !self.is_current {
             return;
@@ -114,29 +112,29 @@ impl LocalWaits {
         }
     }
 
-    /// Takes note of whether a batch of this run of the node was applied.
+    /// Records whether a batch of this run was applied.
     pub(crate) fn set_current(&mut self, is_current: bool) {
         self.is_current = is_current;
     }
 
-    /// The client of a wait has left.
+    /// Cancels the wait of a client that has left.
     pub(crate) fn leave(&mut self, wait: WaitId) {
         if self.remove(wait).is_some() {
             self.notes.push(WaitNote::Forget(wait));
         }
     }
 
-    /// Frees a client. Whether something else came first is not known before the log says it.
+    /// Unblocks a client, unless the log serves it first.
     pub(crate) fn unblock(&mut self, wait: WaitId, reply: UnblockReply) {
         self.notes.push(WaitNote::Unblock(wait, reply));
     }
 
-    /// Returns true if something is to be written into the log.
+    /// Returns true if notes are pending.
     pub(crate) fn has_notes(&self) -> bool {
         !self.notes.is_empty()
     }
 
-    /// Returns true if clients wait, or the log is to hear of it.
+    /// Returns true if clients wait or notes are pending.
     pub(crate) fn is_in_use(&self) -> bool {
         self.has_notes() || !self.clients.is_empty()
     }
@@ -169,7 +167,7 @@ impl LocalWaits {
 }
 
 impl Gateway {
-    /// Looks whether the command that was just executed waits. If its client is not there, the wait is forgotten.
+    /// Registers the wait that the last command began, if any. Cancels it if the client has left.
     pub(crate) fn note_began(&mut self, client: Option<ClientId>, is_silent: bool) {
         let Some((wait, until_ms)) = self.waits.began.take() else {
             return;
@@ -193,7 +191,7 @@ impl Gateway {
 }
 
 impl Node<'_> {
-    /// Sends the replies to clients whose wait is over, and lets them go on. Called between entries.
+    /// Sends the replies of finished waits. Called between entries.
     pub(crate) fn answer_waits(&mut self) {
         for (local, reply) in std::mem::take(&mut self.gateway.waits.answers) {
             self.end_session_wait(local.client, &reply, local.is_silent);

@@ -4,24 +4,24 @@ use super::record::Record;
 use super::{Parcel, WaitId};
 use crate::command::CommandId;
 
-/// Stands in a batch where the number of a command would. No client can send it.
+/// The command id of a note in a batch. No client can send it.
 pub const WAIT_NOTE: CommandId = CommandId(0xFFFE);
 
-/// A statement about a wait. Except for [`WaitNote::Gone`], it counts only if it comes from the node of the wait's client.
+/// A statement about a wait. A note that names a wait counts only if the client's node wrote it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WaitNote {
-    /// The client is there: it gets the elements that were set aside for it.
+    /// Claims the elements that were set aside for a connected client.
     Take(WaitId),
     /// The client is gone. Elements that were set aside for it go back.
     Forget(WaitId),
     /// CLIENT UNBLOCK: the client gets the reply to a timeout, or an error. The reply to the note is 1, or 0 if the wait was
     /// over before.
     Unblock(WaitId, UnblockReply),
-    /// These elements were handed out to a client that had just gone. They are as [`WaitEvent::Unclaimed`](super::WaitEvent) told them.
+    /// Puts back claimed elements whose client has left. Holds the record from [`WaitEvent::Unclaimed`](super::WaitEvent).
     Return(Vec<u8>),
-    /// The wait goes on. It is as [`WaitEvent::Dropped`](super::WaitEvent) told it.
+    /// Resumes a dropped wait. Holds the record from [`WaitEvent::Dropped`](super::WaitEvent).
     Renew(WaitId, Vec<u8>),
-    /// A node is dead, or does not answer: its clients do not wait any more. The second number is its incarnation; the caller
+    /// Drops the waits of a dead or silent node. The second number is its incarnation; the caller
     /// checks it.
     Gone(u64, u64),
     /// Removes a dropped wait whose client has left. Needs feature level 3.
@@ -33,7 +33,7 @@ pub enum WaitNote {
 /// The reply to a client that CLIENT UNBLOCK frees.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UnblockReply {
-    /// As if its time were over.
+    /// The reply to a timeout.
     Timeout,
     /// An error.
     Error,
@@ -52,7 +52,7 @@ impl WaitNote {
         Some([record.encode(), first].map(WaitNote::Return))
     }
 
-    /// The arguments of the note in a batch.
+    /// Encodes the note as the arguments of a command.
     pub fn to_args(&self) -> [Vec<u8>; 3] {
         let (kind, number, rest) = match self {
             WaitNote::Take(wait) => (0, wait.0, Vec::new()),
@@ -70,7 +70,7 @@ impl WaitNote {
         [vec![kind], number.to_le_bytes().to_vec(), rest]
     }
 
-    /// The note of these arguments, if they are those of one.
+    /// Decodes a note. Returns `None` if the arguments are malformed.
     pub fn of_args(args: &[&[u8]]) -> Option<WaitNote> {
         let [kind, number, rest] = *args else {
             return None;

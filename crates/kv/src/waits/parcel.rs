@@ -15,13 +15,13 @@ pub(crate) enum Parcel {
     Moved(Moved),
 }
 
-/// The numbers of types in a record. Never changed, never used again.
+/// The type tags in a record. Never change or reuse one.
 const LIST: u8 = 1;
 const SORTED_SET: u8 = 2;
 const MOVED: u8 = 3;
 
 impl Parcel {
-    /// Replies the elements.
+    /// Writes the elements as a reply.
     pub(crate) fn reply(&self, out: &mut Encoder<'_>) {
         match self {
             Parcel::List(popped) => popped.reply(out),
@@ -30,8 +30,8 @@ impl Parcel {
         }
     }
 
-    /// Puts the elements back where they were taken. If the key has another type by now, they are gone like
-    /// the value that it had.
+    /// Puts the elements back where they were taken. They are discarded if the key has another
+    /// type by now.
     pub(super) fn give_back(&self, context: &mut WriteContext<'_>) {
         match self {
             Parcel::List(popped) => popped.give_back(context),

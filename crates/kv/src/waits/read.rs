@@ -12,28 +12,28 @@ use crate::store::Store;
 pub struct ReadWait {
     /// The database of the connection.
     pub database: u8,
-    /// The command to be executed again. Its arguments name places in streams, and not "from now on".
+    /// The command to run again. Each `$` is replaced by a stream id.
     pub args: Vec<Vec<u8>>,
     /// The arguments that are keys.
     pub key_places: Range<usize>,
-    /// How long the client waits; 0 for ever.
+    /// The timeout; 0 means no limit.
     pub timeout_ms: u64,
 }
 
 impl ReadWait {
-    /// The keys. A change of one of them is a reason to read again.
+    /// Returns the keys whose changes wake the read.
     pub fn keys(&self) -> &[Vec<u8>] {
         &self.args[self.key_places.clone()]
     }
 }
 
 impl Store {
-    /// Takes the wish to wait of the read that was executed last. Its reply is that of a client that does not wait.
+    /// Takes the last read's request to wait. That read has replied as if it had timed out.
     pub fn take_read_wait(&self) -> Option<ReadWait> {
         self.waits.read.take()
     }
 
-    /// Executes a read that waits again. Returns false if it goes on waiting: then the reply means nothing.
+    /// Runs a waiting read again. Returns false if it keeps waiting; the caller then discards the reply.
     pub fn read_again(&self, wait: &ReadWait, out: &mut Encoder<'_>) -> bool {
         let args: Vec<&[u8]> = wait.args.iter().map(Vec::as_slice).collect();
         let env = ReadEnv {

@@ -1,4 +1,4 @@
-//! A wait as bytes: the value of its key in the system database, and what a node is told of its own waits.
+//! The encoding of a wait, in the system database and in notes.
 //!
 //! `u64 gateway | u64 until_ms | u8 hears_of_loss | u8 database | u16 command | u32 first key, u32 count | u32 count of arguments, (u32 length, bytes)* |
 //! parcel`, little-endian. The parcel is missing while the client waits.
@@ -55,7 +55,7 @@ impl<'a> Record<'a> {
         out
     }
 
-    /// `None` if the bytes are no record.
+    /// Returns `None` if the bytes are malformed.
     pub(super) fn decode(bytes: &'a [u8]) -> Option<Record<'a>> {
         let mut fields = Fields(bytes);
         let gateway = fields.u64()?;

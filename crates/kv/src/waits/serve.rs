@@ -1,4 +1,4 @@
-//! How waits begin, are served and end.
+//! Begins, serves and ends waits.
 
 use std::collections::BTreeSet;
 
@@ -15,14 +15,14 @@ use crate::store::{SYSTEM_DATABASE, Store};
 use crate::table;
 use crate::types::{StringValue, Variant as _};
 
-/// The most waits that end with one entry because their time is over. The others end with the next ones.
+/// The maximum number of waits that time out in one entry. Later entries end the rest.
 const ENDED_PER_ENTRY_MAX: usize = 1_000;
 
 /// The reply to a client that CLIENT UNBLOCK … ERROR frees.
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
 impl Store {
-    /// Says from which node the commands come that follow. Its clients are those that wait.
+    /// Sets the node that sent the following commands.
     pub fn set_gateway(&mut self, gateway: u64) {
         self.waits.gateway = gateway;
     }
@@ -32,14 +32,14 @@ impl Store {
         self.waits.is_in_transaction = true;
     }
 
-    /// Ends a transaction, and serves the clients that wait for what it has changed.
+    /// Ends a transaction, and serves the clients that wait for its keys.
     pub fn end_transaction(&mut self, effects: &mut dyn Effects) {
         self.waits.is_in_transaction = false;
         self.serve_waits(effects);
         self.evict_after_unit(effects);
     }
 
-    /// Ends the waits whose time is over, in the order of (time, wait). Belongs behind [`Store::begin_entry`].
+    /// Times out due waits, ordered by (time, id). Call it after [`Store::begin_entry`].
     pub fn end_due_waits(&mut self, effects: &mut dyn Effects) {
         for _ in 0..ENDED_PER_ENTRY_MAX {
             match self.waits.deadlines.first() {
@@ -53,7 +53,7 @@ impl Store {
         self.serve_waits(effects);
     }
 
-    /// The time at which the next wait ends. When that is due, an entry has to carry the time.
+    /// Returns the earliest deadline. When it is due, an entry must advance the log time.
     pub fn next_wait_end(&self) -> Option<u64> {
         let first = self.waits.deadlines.first();
         first.map(|(until_ms, _)| *until_ms)
@@ -73,7 +73,7 @@ impl Store {
         })
     }
 
-    /// Executes what a node has written about a wait.
+    /// Applies a node's note about a wait.
     pub fn apply_note(&mut self, note: WaitNote, effects: &mut dyn Effects, out: &mut Encoder<'_>) {
         self.next_version();
         match note {
@@ -132,7 +132,7 @@ impl Store {
             parcel: None,
         };
         let mut wait = WaitId(self.current_version());
-        // Only behind a million commands in one entry.
+        // Ids collide only after a million commands in one entry.
         while self.with_record(wait, |_| ()).is_some() {
             wait.0 += 1;
         }
@@ -193,7 +193,7 @@ impl Store {
         handler(&mut context, &record.args, &mut encoder(client, &mut reply));
         self.waits.is_serving = false;
         if self.waits.request.take().is_some() {
-            // It may have noted that its consumer was there. That is nothing for others who wait.
+            // XREADGROUP may have updated its consumer. That change must not wake other waits.
             return self.waits.forget_changes(changed_count);
         }
         record.parcel = self.waits.parcel.take();

@@ -3,8 +3,8 @@
 use crate::extended::Extended;
 use crate::number::parse_integer;
 
-/// Returns the log time at which a wait ends that begins now; 0 for never. Any time above zero is at least a
-/// millisecond. Redis computes with `long double`, and refuses as negative what is too large for it.
+/// Returns the deadline of a wait that begins now; 0 for never. A positive timeout lasts at least a
+/// millisecond. Like Redis, this computes with `long double` and reports an overflow as negative.
 pub(crate) fn parse_timeout(text: &[u8], now_ms: u64) -> Result<u64, &'static str> {
     const NEGATIVE: &str = "ERR timeout is negative";
     // Whole seconds are exact, so they need no arithmetic on big numbers.
