@@ -170,9 +170,10 @@ def describe(folder, systems, quorate):
     memory = int(pathlib.Path("/proc/meminfo").read_text().split()[1])
     kind, device = file_system(folder)
     versions = {"Quorate": output(str(quorate), "--version").removeprefix("quorate ")}
-    if "redis" in systems:
-        words = output("redis-server", "--version").split()
-        versions["Redis"] = next((word[2:] for word in words if word.startswith("v=")), "unknown")
+    for name in ("redis", "valkey"):
+        if name in systems:
+            fields = dict(word.split("=") for word in output(f"{name}-server", "--version").split() if "=" in word)
+            versions[name.capitalize()] = f"{fields.get('v')} (build {fields.get('build')})"
     if "etcd" in systems:
         versions["etcd"] = (output("etcd", "--version").splitlines() or ["unknown"])[0].removeprefix("etcd Version: ")
     changes = output("git", "status", "--porcelain", "--untracked-files=no", "--", "crates", "Cargo.toml", "Cargo.lock")

@@ -5,7 +5,7 @@ import statistics
 
 from .report import LABELS, milliseconds, number, works_done
 
-COLOURS = {"quorate": "#0072b2", "redis": "#d55e00", "etcd": "#009e73"}
+COLOURS = {"quorate": "#0072b2", "redis": "#d55e00", "etcd": "#009e73", "valkey": "#cc79a7"}
 FONT = 'font-family="sans-serif" font-size="12"'
 
 
@@ -37,7 +37,7 @@ def bars(figures, systems, title, value, show):
     panel = len(systems) * (bar + 3) + gap
     out = start(left + width + 145, 56 + len(works) * panel)
     out.append(text(14, 24, title, size=15))
-    out += legend(systems, left + width - 130, 24)
+    out += legend(systems, left + width + 140 - len(systems) * 90, 24)
     for row, work in enumerate(works):
         top = 48 + row * panel
         values = {system: value(figures[(work.name, system)]) for system in systems if (work.name, system) in figures}
@@ -78,7 +78,7 @@ def latency_panels(panels, names, labels=LABELS, colours=COLOURS):
     rows = math.ceil(len(panels) / columns)
     out = start(columns * step_x + 10, top + rows * step_y)
     out.append(text(14, 24, "Latency by percentile, ms", size=15))
-    out += legend(names, columns * step_x - 280, 24, labels, colours)
+    out += legend(names, columns * step_x - max(len(names), 3) * 93, 24, labels, colours)
     nines_max = nines(99.99)
     for at, (title, rows_by_name) in enumerate(panels):
         x0, y0 = left + at % columns * step_x, top + at // columns * step_y

@@ -2,37 +2,30 @@
 
 import statistics
 
+from .disks import SLOW_SYNC_MS
 from .machine import ROOT, Trouble
-from .works import KEYS, TYPES, VALUE_BYTES, WORKS
+from .works import ALL, KEYS, OTHER_DISKS, TYPES, VALUE_BYTES, WORKS
 
 DOCUMENT = ROOT / "docs/benchmarks.md"
 PLOTS_FOLDER = ROOT / "docs/bench"
 BEGIN = "<!-- bench/run: from here to the next mark, it writes this part anew -->"
 END = "<!-- /bench/run -->"
-TYPES_BEGIN = "<!-- bench/run --types: from here to the next mark, it writes this part anew -->"
-TYPES_END = "<!-- /bench/run --types -->"
 METRICS = [
     "throughput", "p50", "p99", "p99.9", "max", "cpu_seconds", "generator_cpu_seconds", "commands", "written_bytes", "network_bytes",
 ]  # fmt: skip
-# What is aimed at: work, metric, of whom at which work, whether more is better, ratio.
-TARGETS = [
-    ("set-1", "p50", "redis", "set-1", False, 1.25),
-    ("set-50", "throughput", "redis", "set-50", True, 1.0),
-    ("set-50", "throughput", "etcd", "set-50", True, 10.0),
-    ("set-256", "throughput", "redis", "set-256", True, 1.0),
-    ("set-50-p16", "throughput", "redis", "set-50-p16", True, 1.0),
-    ("get-50", "throughput", "redis", "get-50", True, 1.0),
-    ("get-50-p16", "throughput", "redis", "get-50-p16", True, 0.8),
-    ("get-follower", "throughput", "quorate", "get-50", True, 0.8),
-]
-# What is counted that should not be, and how it is told.
+# The least throughput as a multiple of Redis's.
+RATE_TARGETS = {work.name: 1.0 for work in TYPES} | {"set-50-p16": 1.0, "get-50": 1.0, "get-50-p16": 0.8}
+RATE_TARGETS |= {work.name: 1.1 for work in WORKS[:3] + OTHER_DISKS if work.connections > 1}
+# The highest median latency of one connection: on a disk as a multiple of Redis's, on tmpfs in microseconds.
+LATENCY_RATIO_TARGET, LATENCY_TMPFS_TARGET_US = 1.25, 80
+# Counters that should be zero, with their descriptions.
 FAULTS = [
     ("errors", "commands failed"),
     ("unanswered", "commands had no reply"),
     ("misses", "reads found no value"),
     ("leader_changes", "turns in which the leader changed"),
 ]
-LABELS = {"quorate": "Quorate", "redis": "Redis", "etcd": "etcd"}
+LABELS = {"quorate": "Quorate", "redis": "Redis", "valkey": "Valkey", "etcd": "etcd"}
 
 
 def summary(turns):
@@ -42,6 +35,7 @@ def summary(turns):
         values = [turn[metric] for turn in turns if turn[metric] is not None]
         figures[metric] = statistics.median(values) if values else None
     rates = [turn["throughput"] for turn in turns]
+    figures["rates"] = rates
     figures["lowest"], figures["highest"] = min(rates), max(rates)
     figures["curve"] = [
         [point[0], statistics.median(turn["curve"][at][1] for turn in turns)] for at, point in enumerate(turns[0]["curve"])
@@ -82,119 +76,91 @@ def per_command(total, commands):
 
 
 def works_done(figures):
-    return [work for work in WORKS + TYPES if any(done == work.name for done, _ in figures)]
+    return [work for work in ALL if any(done == work.name for done, _ in figures)]
 
 
-def main_table(figures, systems):
-    lines = [
-        "| work | system | commands/s | lowest–highest | p50 ms | p99 ms | p99.9 ms | CPU s: servers | CPU s: generator "
-        "| CPU µs/command: servers | to disk, B/command | network, B/command |",
-        "|---|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|",
+def table(head, rows, text_columns=1):
+    """Returns the lines of a table. Columns after the first `text_columns` hold numbers."""
+    rule = "|" + "---|" * text_columns + "---:|" * (len(head) - text_columns)
+    first, *rest = ("| " + " | ".join(cells) + " |" for cells in [head, *rows])
+    return [first, rule, *rest] if rest else []
+
+
+def verdict(target, is_met):
+    return f"{target}: {'met' if is_met else '**missed**'}"
+
+
+def side_by_side(figures, work, systems, show):
+    return [work.title] + [show(figures[work.name, name]) if (work.name, name) in figures else "" for name in systems]
+
+
+def rate_table(figures, systems):
+    rows = []
+    for work in (work for work in works_done(figures) if work.connections > 1):
+        ours, redis = (figures.get((work.name, name)) for name in ("quorate", "redis"))
+        comparison = ["", "", ""]
+        if ours and redis and redis["lowest"]:
+            ratios = [mine / theirs for mine, theirs in zip(ours["rates"], redis["rates"])]
+            ratio, target = ours["throughput"] / redis["throughput"], RATE_TARGETS.get(work.name)
+            comparison = [f"{ratio:.2f}", f"{min(ratios):.2f}–{max(ratios):.2f}", verdict(target, ratio >= target) if target else ""]
+        rows.append(side_by_side(figures, work, systems, lambda row: number(row["throughput"])) + comparison)
+    return table(["commands a second", *(LABELS[name] for name in systems), "× Redis", "by round", "target"], rows)
+
+
+def latency_table(figures, systems):
+    rows = []
+    for work in (work for work in works_done(figures) if work.connections == 1):
+        ours, redis = (figures.get((work.name, name)) for name in ("quorate", "redis"))
+        comparison = ["", ""]
+        if ours and redis and redis["p50"]:
+            ratio = ours["p50"] / redis["p50"]
+            comparison = [f"{ratio:.2f}", verdict(f"{LATENCY_RATIO_TARGET} ×", ratio <= LATENCY_RATIO_TARGET)]
+            if work.disk == "tmpfs":
+                comparison[1] = verdict(f"{LATENCY_TMPFS_TARGET_US / 1000} ms", ours["p50"] <= LATENCY_TMPFS_TARGET_US)
+        rows.append(side_by_side(figures, work, systems, lambda row: f"{row['p50'] / 1000:.3f}") + comparison)
+    return table(["median latency, ms", *(LABELS[name] for name in systems), "× Redis", "target"], rows)
+
+
+def cost_table(figures, systems):
+    rows = [
+        [
+            work.title if name == systems[0] else "",
+            LABELS[name],
+            *(milliseconds(row[percentile]) for percentile in ("p50", "p99", "p99.9")),
+            *(per_command(total, row["commands"]) for total in (row["cpu_seconds"] * 1e6, row["written_bytes"], row["network_bytes"])),
+        ]
+        for work in works_done(figures)
+        for name in systems
+        if (row := figures.get((work.name, name)))
     ]
-    for work in works_done(figures):
-        title = work.title
-        for system in systems:
-            row = figures.get((work.name, system))
-            if row is None:
-                continue
-            cells = [
-                title,
-                LABELS[system],
-                number(row["throughput"]),
-                f"{number(row['lowest'])}–{number(row['highest'])}",
-                *(milliseconds(row[name]) for name in ("p50", "p99", "p99.9")),
-                f"{row['cpu_seconds']:.2f}",
-                f"{row['generator_cpu_seconds']:.2f}",
-                per_command(row["cpu_seconds"] * 1e6, row["commands"]),
-                per_command(row["written_bytes"], row["commands"]),
-                per_command(row["network_bytes"], row["commands"]),
-            ]
-            lines.append("| " + " | ".join(cells) + " |")
-            title = ""
-    return lines
+    return table(["workload", "system", "p50 ms", "p99 ms", "p99.9 ms", "CPU µs", "disk bytes", "network bytes"], rows, 2)
 
 
-def target_table(figures):
-    titles = {work.name: work.title for work in WORKS}
-    lines = ["| work | Quorate | beside | target | measured | |", "|---|---:|---|---:|---:|---|"]
-    for work, metric, other_system, other_work, more_is_better, target in TARGETS:
-        ours, other = figures.get((work, "quorate")), figures.get((other_work, other_system))
-        if not ours or not other or not other[metric]:
-            continue
-        ratio = ours[metric] / other[metric]
-        met = ratio >= target if more_is_better else ratio <= target
-        gap = abs(ratio - target) / target * 100
-        show = (lambda value: number(value) + "/s") if metric == "throughput" else (lambda value: f"p50 {milliseconds(value)} ms")
-        whose = LABELS[other_system] if other_system != "quorate" else "its leader"
-        verdict = "met" if met else f"**missed by {gap:.0f} %**"
-        sign = "≥" if more_is_better else "≤"
-        lines.append(
-            f"| {titles[work]} | {show(ours[metric])} | {whose}: {show(other[metric])} | {sign} {target:g} × | {ratio:.2f} × | {verdict} |"
-        )
-    return lines if len(lines) > 2 else []
+def of_strings(figures):
+    """Returns the figures of SET and GET on the machine's own disk."""
+    return {key: row for key, row in figures.items() if key[0] in (work.name for work in WORKS)}
 
 
 def check_table(figures, systems):
-    lines = [
-        "| work | system | quorate-load | p50 ms | redis-benchmark | p50 ms |",
-        "|---|---|---:|---:|---:|---:|",
-    ]
-    for work in works_done(figures):
-        for system in systems:
-            row = figures.get((work.name, system))
-            if row and row["check"]:
-                check = row["check"]
-                cells = [work.title, LABELS[system], number(row["throughput"]) + "/s", milliseconds(row["p50"])]
-                cells += [number(check["throughput"]) + "/s", milliseconds(check["p50_ms"] * 1000)]
-                lines.append("| " + " | ".join(cells) + " |")
-    return lines if len(lines) > 2 else []
+    systems = [name for name in systems if name != "etcd"]
+
+    def show(row):
+        return number(row["check"]["throughput"]) if row["check"] else ""
+
+    rows = [side_by_side(figures, work, systems, show) for work in works_done(figures)]
+    return table(["commands a second", *(LABELS[name] for name in systems)], rows)
 
 
 def faults(figures):
-    """What makes a row less than it seems."""
+    """Returns a line for each workload with errors or a leader change."""
     lines = []
-    titles = {work.name: work.title for work in WORKS + TYPES}
+    titles = {work.name: work.title for work in ALL}
     for (work, system), row in figures.items():
         for name, words in FAULTS:
             if row[name]:
                 first = f", the first: `{row['first_error']}`" if name == "errors" and row["first_error"] else ""
                 lines.append(f"- {LABELS[system]}, {titles[work]}: {number(row[name])} {words}{first}.")
     return lines
-
-
-def types_table(figures):
-    """A row a command, both systems side by side."""
-    lines = [
-        "| command | Quorate/s | Redis/s | | p50 ms | | p99 ms | | CPU µs: servers | |",
-        "|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|",
-    ]
-    for work in works_done(figures):
-        ours, other = figures.get((work.name, "quorate")), figures.get((work.name, "redis"))
-        if not ours or not other:
-            continue
-        cells = [work.title, number(ours["throughput"]), number(other["throughput"])]
-        cells += [f"{ours['throughput'] / other['throughput']:.2f} ×" if other["throughput"] else "–"]
-        cells += [milliseconds(row[name]) for name in ("p50", "p99") for row in (ours, other)]
-        cells += [per_command(row["cpu_seconds"] * 1e6, row["commands"]) for row in (ours, other)]
-        lines.append("| " + " | ".join(cells) + " |")
-    return lines
-
-
-def types_markdown(results):
-    """The generated part about types."""
-    form, figures = results["form"], summaries(results)
-    out = ["## Commands of the types", ""]
-    out += origin(results["machine"], form["command"])
-    out += paragraph(
-        "Three nodes each, as above, and 50 connections to the leader or master. A command goes to one of 1,000 keys (EVALSHA: the same) at "
-        f"random; values have {VALUE_BYTES} bytes. What is read, popped or overwritten is filled in before. The script of EVALSHA does one GET "
-        f"and one SET. {form['rounds']} round{'s' if form['rounds'] > 1 else ''} of {form['seconds']:g} s; a figure is their median, first "
-        "Quorate's, then Redis's."
-    )
-    out += types_table(figures)
-    out += ["", *faults(figures)]
-    out += [f"- A turn failed and was repeated: {reason}" for reason in results["repeated"]]
-    return "\n".join(out).rstrip() + "\n"
 
 
 def origin(machine, command):
@@ -212,40 +178,32 @@ def markdown(results, plots):
     """The whole generated part."""
     form, systems = results["form"], results["systems"]
     figures = summaries(results)
-    out = ["## Beside Redis and etcd", ""]
+    out = ["## Beside Redis, Valkey and etcd", ""]
     out += origin(results["machine"], form["command"])
     out += paragraph(
-        "Each system is three nodes on this machine; they and the load generator share its cores. Quorate and etcd acknowledge a "
-        "write that a majority has synced, and reads are linearizable. Redis (`appendonly yes`, `appendfsync always`, two replicas) "
-        "acknowledges what it has synced itself: it does not wait for its replicas, and a read may be stale, on a replica and after "
-        "a failover."
+        "Each system runs as three nodes, which share the machine's cores with the load generator. Quorate and etcd acknowledge a write "
+        "after a majority has synced it, and their reads are linearizable. Redis and Valkey run with `appendfsync always` and two replicas. "
+        "They wait for no replica, so a failover can lose writes and a read can be stale."
     )
     out += paragraph(
-        f"A turn: three nodes start with empty data, {number(KEYS)} keys with values of {VALUE_BYTES} bytes are filled in, "
-        f"the nodes finish what they write after that, the work runs for {form['warm_up']:g} s unmeasured and {form['seconds']:g} s measured, the nodes are ended. The systems take turns "
-        f"at each work, {form['rounds']} round{'s' if form['rounds'] > 1 else ''} with the same seeds for all; a figure is the median of the rounds. "
-        "Clients are connected to the leader (Redis: the master) unless the work says otherwise. A pipeline of 16 is 16 commands "
-        "sent together, whose replies are waited for; with etcd, 16 requests side by side on each connection."
+        f"The systems take turns at each workload, for {form['rounds']} rounds with the same seeds. A turn warms up for {form['warm_up']:g} s "
+        f"and measures for {form['seconds']:g} s. The next turn begins when all background writing has ended. A figure is the median of the "
+        f"rounds. SET and GET use {number(KEYS)} keys, and the other commands use 1,000 keys and 50 connections. Values have {VALUE_BYTES} "
+        "bytes. Clients connect to the leader unless the row says otherwise. With etcd, a pipeline of 16 means 16 concurrent requests on each "
+        f"connection. The slow disk is emulated: a preloaded library adds {SLOW_SYNC_MS} ms to each sync."
     )
-    out += main_table(figures, systems)
-    out += [""]
+    out += [*latency_table(figures, systems), "", *rate_table(figures, systems), ""]
+    out += [*faults(figures), ""] if faults(figures) else []
+    out += ["### Latency and cost of a command", ""]
     out += paragraph(
-        "CPU seconds are of one turn, warm-up included, over all three nodes; µs per command are of the servers alone. To disk: what the "
-        "device wrote, with the journal of the file system. Network: all that went over the loopback interface, clients and peers, with headers."
+        "CPU time is the sum of the three nodes. Disk bytes include the file system's metadata. Network bytes include clients, peers and "
+        "packet headers."
     )
-    out += faults(figures)
-    out += [f"- A turn failed and was repeated: {reason}" for reason in results["repeated"]]
-    if out[-1]:
-        out += [""]
+    out += [*cost_table(of_strings(figures), systems), ""]
     for plot, title in plots:
         out += [f"![{title}](bench/{plot})", ""]
-    table = target_table(figures)
-    if table:
-        out += ["### Targets", "", "Ratios are of this run.", "", *table, ""]
-    table = check_table(figures, systems)
-    if table:
-        out += ["### redis-benchmark as a check", ""]
-        out += ["The same servers in the first round, right after the measurement.", "", *table, ""]
+    out += ["### redis-benchmark as a check", "", "One short run against the same servers, in the first round.", ""]
+    out += check_table(of_strings(figures), systems)
     return "\n".join(out).rstrip() + "\n"
 
 

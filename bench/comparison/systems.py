@@ -1,4 +1,4 @@
-"""Redis, etcd and Quorate, each as three nodes on this machine that sync every write."""
+"""Quorate, Redis, Valkey and etcd, each as three nodes on this machine that sync every write."""
 
 import base64
 import ctypes
@@ -17,8 +17,8 @@ from .machine import Trouble
 
 NODES = 3
 START_SECONDS = 40
-# Nodes are quiet if they have written nothing between so many looks; they are given so long to become so.
-QUIET_LOOKS, QUIET_LOOK_SECONDS, QUIET_SECONDS_MAX = 3, 0.15, 8
+# Nodes are quiet once they have written nothing for this many checks.
+QUIET_LOOKS, QUIET_LOOK_SECONDS, QUIET_SECONDS_MAX = 3, 0.06, 8
 PR_SET_PDEATHSIG = 1
 # Whatever proxy the environment names, it is not for this machine.
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -56,6 +56,8 @@ class System:
     name = label = protocol = None
     programs = ()
     elects_leaders = True
+    # Further environment variables of the nodes.
+    environment = {}
 
     def __init__(self, folder):
         self.folder = pathlib.Path(folder)
@@ -86,6 +88,7 @@ class System:
                 stdout=out,
                 stderr=subprocess.STDOUT,
                 cwd=self.folder,
+                env=os.environ | self.environment,
                 preexec_fn=die_with_parent,
             )
         self.processes.append((process, log))
@@ -223,7 +226,7 @@ class Redis(System):
             # Each write is synced on each node, and sent to the replicas, which are not waited for. No other snapshots than
             # the rewriting of the append-only file. The delay only makes replicas begin at once.
             self.spawn(
-                "redis-server", "--port", port, "--bind", "127.0.0.1", "--dir", data, "--daemonize", "no",
+                self.programs[0], "--port", port, "--bind", "127.0.0.1", "--dir", data, "--daemonize", "no",
                 "--appendonly", "yes", "--appendfsync", "always", "--save", "", "--repl-diskless-sync-delay", "0",
                 *([] if port == master else ["--replicaof", f"127.0.0.1 {master}"]),
             )  # fmt: skip
@@ -241,6 +244,11 @@ class Redis(System):
         if any(info(port, "persistence")["aof_rewrite_in_progress"] != "0" for port in self.ports):
             return None
         return master, replicas[0]
+
+
+class Valkey(Redis):
+    name, label = "valkey", "Valkey"
+    programs = ("valkey-server",)
 
 
 class Etcd(System):
@@ -295,4 +303,4 @@ class Etcd(System):
         self.ask(self.ports[self.place(self.leader)], "maintenance/transfer-leadership", targetID=target)
 
 
-SYSTEMS = {system.name: system for system in (Quorate, Redis, Etcd)}
+SYSTEMS = {system.name: system for system in (Quorate, Redis, Valkey, Etcd)}

@@ -1,4 +1,4 @@
-"""The works, and one turn of a system at one of them."""
+"""The workloads, and the measurement of one system under one of them."""
 
 import contextlib
 import dataclasses
@@ -21,7 +21,7 @@ FILL_ETCD = ("--connections", "4", "--pipeline", "2")
 
 @dataclasses.dataclass(frozen=True)
 class Work:
-    """What clients do."""
+    """A workload."""
 
     name: str
     title: str
@@ -34,6 +34,15 @@ class Work:
     filled_by: str | None = None
     keys: int = KEYS
     members: int = 100
+    # True if the command uses up the data, which is then filled in before each round.
+    consumes: bool = False
+    # See `disks.prepared`.
+    disk: str = "fast"
+
+    @property
+    def setup(self):
+        """Workloads with the same setup share their servers."""
+        return self.command, self.disk
 
 
 WORKS = [
@@ -46,6 +55,11 @@ WORKS = [
     Work("get-follower", "GET from a follower, 50 connections", 50, read_share=1, at_follower=True),
 ]
 
+OTHER_DISKS = [
+    dataclasses.replace(work, name=f"{work.name}-{disk}", title=f"{work.title}, {words}", disk=disk)
+    for disk, words in [("tmpfs", "tmpfs"), ("slow", "slow disk")]
+    for work in WORKS[:3]
+]
 
 # The types: 1,000 keys, most of them with 100 elements.
 SCRIPT = "redis.call('GET', KEYS[1]) return redis.call('SET', KEYS[1], ARGV[1])"
@@ -55,7 +69,7 @@ FILLED_HASH = "HSET {key}" + "".join(f" field:{number} {{value}}" for number in 
 FILLED_SORTED_SET = "ZADD {key}" + "".join(f" {number} member:{number}" for number in NUMBERS)
 COMMANDS = {
     "LPUSH": {"command": "LPUSH {key} {value}"},
-    "RPOP": {"command": "RPOP {key}", "filled_by": "RPUSH {key}" + " {member}" * 2000},
+    "RPOP": {"command": "RPOP {key}", "filled_by": "RPUSH {key}" + " {member}" * 1000, "consumes": True},
     "HSET": {"command": "HSET {key} field:{member} {value}", "filled_by": FILLED_HASH},
     "HGET": {"command": "HGET {key} field:{member}", "filled_by": FILLED_HASH},
     "SADD": {"command": "SADD {key} member:{member}", "members": 1_000_000},
@@ -72,6 +86,7 @@ TYPES = [
     for title, fields in COMMANDS.items()
     for suffix, words, pipeline in [("", "", 1), ("-p16", ", pipeline 16", 16)]
 ]
+ALL = WORKS + OTHER_DISKS + TYPES
 
 
 def generate(generator, *flags):
@@ -88,27 +103,16 @@ def generate(generator, *flags):
 
 
 @contextlib.contextmanager
-def started(system_class, folder):
-    """The system, at work in a folder of its own. Leaves nothing behind."""
+def started(system_class, folder, environment=None):
+    """Runs a system in a temporary directory."""
     own = pathlib.Path(tempfile.mkdtemp(prefix=f"{system_class.name}-", dir=folder))
     try:
-        with system_class(own / "nodes") as system:
+        system = system_class(own / "nodes")
+        system.environment = system.environment | (environment or {})
+        with system:
             yield system
     finally:
         shutil.rmtree(own, ignore_errors=True)
-
-
-def turn(system_class, work, folder, generator, seconds, warm_up, seed, check_seconds):
-    """Starts the system, fills the keys in, does the work, and returns the figures.
-
-    redis-benchmark checks them for `check_seconds`, or not at all if that is 0.
-    """
-    with started(system_class, folder) as system:
-        if work.command:
-            fill_types(system, work, generator)
-        else:
-            fill(system, generator)
-        return measure(system, work, generator, seconds, warm_up, seed, check_seconds)
 
 
 def fill(system, generator, keys=KEYS):
