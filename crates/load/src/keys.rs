@@ -2,7 +2,7 @@
 
 use crate::random::Random;
 
-/// How often each key is used.
+/// The distribution of keys.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Distribution {
     /// All keys alike.
@@ -42,9 +42,8 @@ impl KeyChooser {
 /// Zipf's law by rejection-inversion (Hörmann and Derflinger 1996, "Rejection-inversion to generate
 /// variates from monotone discrete distributions"): exact, for any exponent, without a table.
 ///
-/// The chance of rank `k` is in proportion to `h(k) = k^-exponent`. A point is drawn evenly from the
-/// area under `h` as a curve, by the inverse of its integral, and rounded to a rank; it is thrown
-/// away where the curve stands above the step of that rank.
+/// The probability of rank `k` is proportional to `h(k) = k^-exponent`. The sampler draws a uniform
+/// point under the curve `h` and rounds it to a rank. It rejects points above that rank's step.
 #[derive(Clone, Debug)]
 struct Zipf {
     ranks: f64,
@@ -53,7 +52,7 @@ struct Zipf {
     first: f64,
     /// The integral at the upper end of the last rank.
     last: f64,
-    /// How far below its rank a point may lie to be taken without a further look.
+    /// A point at most this far below its rank is accepted at once.
     squeeze: f64,
 }
 

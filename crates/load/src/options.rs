@@ -11,7 +11,7 @@ use crate::keys::Distribution;
 
 /// The most connections. A machine has too few ports for more to one address.
 const CONNECTIONS_MAX: usize = 30_000;
-/// The longest value a Redis takes.
+/// Redis's limit on a value.
 const VALUE_BYTES_MAX: usize = 512 << 20;
 /// The keys that twelve digits can name.
 const KEYS_MAX: u64 = 1_000_000_000_000;
@@ -19,19 +19,18 @@ const KEYS_MAX: u64 = 1_000_000_000_000;
 const IN_FLIGHT_MAX: usize = 1 << 22;
 /// A day. Longer runs are made of several.
 const SECONDS_MAX: f64 = 86_400.0;
-/// Ten commands in a microsecond are more than a thread can send.
+/// More commands a second than one thread can send.
 const RATE_MAX: f64 = 1e7;
 
-/// Loads a key-value store and tells how it did.
+/// Measures the throughput and latency of a key-value store.
 ///
-/// Without --rate the loop is closed: each connection sends as many commands as the pipeline is
-/// deep, waits for all of their replies, and goes on. With --rate it is open: commands are due at
-/// even steps of time, whatever the server does, and a latency counts from when the command was due
-/// and not from when it could be sent.
+/// Without --rate the loop is closed: each connection sends one pipeline, waits for its replies, and
+/// repeats. With --rate it is open: commands are due at fixed intervals, even if the server is slow.
+/// A latency then counts from the time when the command was due.
 #[derive(Debug, Parser)]
 #[command(name = "quorate-load", version, allow_negative_numbers = true)]
 pub(crate) struct Flags {
-    /// The nodes: HOST:PORT, several by commas or by repeating the flag. Connections go round them.
+    /// The nodes: HOST:PORT, separated by commas. Connections are spread evenly over them.
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -39,7 +38,7 @@ pub(crate) struct Flags {
         default_value = "127.0.0.1:7001"
     )]
     target: Vec<String>,
-    /// What the nodes speak.
+    /// The nodes' protocol.
     #[arg(long, value_enum, default_value = "resp")]
     protocol: Protocol,
     /// Connections that are open at the same time.
@@ -51,20 +50,20 @@ pub(crate) struct Flags {
     /// The size of a value, in bytes.
     #[arg(long, value_name = "N", default_value_t = 128)]
     value_bytes: usize,
-    /// How many different keys there are.
+    /// The number of distinct keys.
     #[arg(long, value_name = "N", default_value_t = 100_000)]
     keys: u64,
     /// The share of commands that read (GET), from 0 to 1; the others write (SET).
     #[arg(long, value_name = "SHARE", default_value_t = 0.0)]
     read_share: f64,
-    /// Send this command instead of GET and SET: words with {key}, {value} and {member} for what changes,
-    /// as "HSET {key} field:{member} {value}".
+    /// Send this command instead of GET and SET. It may contain {key}, {value} and {member},
+    /// as in "HSET {key} field:{member} {value}".
     #[arg(long, value_name = "WORDS", conflicts_with = "read_share")]
     command: Option<String>,
-    /// How many different numbers {member} is.
+    /// The number of distinct values of {member}.
     #[arg(long, value_name = "N", default_value_t = 100)]
     members: u64,
-    /// How often each key is used.
+    /// The distribution of keys.
     #[arg(long, value_enum, default_value = "uniform")]
     distribution: Shape,
     /// The exponent of Zipf's law: the n-th key is used n^-S times as often as the first.
@@ -98,22 +97,22 @@ pub(crate) struct Flags {
 pub(crate) enum Protocol {
     /// The protocol of Redis.
     Resp,
-    /// gRPC as etcd v3 speaks it.
+    /// The gRPC API of etcd v3.
     Etcd,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Shape {
-    /// All alike.
+    /// All keys are equally likely.
     Uniform,
-    /// A few very often, most of them seldom.
+    /// A few keys get most commands.
     Zipf,
 }
 
 /// The validated options of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// Where connections go, in turn. Invariant: not empty.
+    /// The nodes to connect to. Invariant: not empty.
     pub(crate) targets: Vec<Target>,
     pub(crate) protocol: Protocol,
     pub(crate) connections: usize,
@@ -136,7 +135,7 @@ pub(crate) struct Plan {
     pub(crate) warm_up: Duration,
     /// The measured window.
     pub(crate) duration: Duration,
-    /// How long replies are waited for after the window.
+    /// The time to wait for replies after the window.
     pub(crate) patience: Duration,
     pub(crate) seed: u64,
     /// Write every key once instead of a timed run.
@@ -145,7 +144,7 @@ pub(crate) struct Plan {
     pub(crate) is_json: bool,
 }
 
-/// A node: what it was called, and its address.
+/// A node's name and address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     /// As it was written on the command line.
@@ -155,7 +154,7 @@ pub(crate) struct Target {
 }
 
 impl Flags {
-    /// Checks what the types could not. The error is one line that names the flag.
+    /// Validates the options. The error is one line that names the flag.
     pub(crate) fn plan(self) -> Result<Plan, String> {
         in_range("--connections", self.connections, 1, CONNECTIONS_MAX)?;
         in_range("--pipeline", self.pipeline, 1, IN_FLIGHT_MAX)?;
@@ -231,7 +230,7 @@ fn in_range<T: Copy + PartialOrd + std::fmt::Display>(
 fn resolve(name: &str) -> Result<Target, String> {
     let addresses = name.to_socket_addrs();
     let mut addresses = addresses
-        .map_err(|error| format!("--target '{name}' is no HOST:PORT that can be found: {error}"))?;
+        .map_err(|error| format!("--target '{name}' cannot be resolved as HOST:PORT: {error}"))?;
     let address = addresses
         .next()
         .ok_or_else(|| format!("--target '{name}' has no address"))?;

@@ -13,15 +13,15 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 /// A malformed or unexpected reply.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("the reply makes no sense: '{start}'")]
-pub(crate) struct Nonsense {
+pub(crate) struct InvalidReply {
     /// Its first bytes, escaped.
     start: String,
 }
 
-impl Nonsense {
-    fn at(input: &[u8]) -> Nonsense {
+impl InvalidReply {
+    fn at(input: &[u8]) -> InvalidReply {
         let start = &input[..input.len().min(40)];
-        Nonsense {
+        InvalidReply {
             start: start.escape_ascii().to_string(),
         }
     }
@@ -29,7 +29,7 @@ impl Nonsense {
 
 /// Looks for one reply at the start of `input`: what it says, and how many bytes it takes. `None` asks
 /// for more bytes.
-pub(crate) fn scan(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, Nonsense> {
+pub(crate) fn scan(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, InvalidReply> {
     match input.first() {
         Some(b'*') => scan_array(input),
         _ => scan_simple(input),
@@ -37,14 +37,14 @@ pub(crate) fn scan(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, Nonsens
 }
 
 /// Scans a flat array. An empty or null array counts as a miss.
-fn scan_array(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, Nonsense> {
+fn scan_array(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, InvalidReply> {
     let Some(line) = line(input)? else {
         return Ok(None);
     };
     let mut end = line.len() + 3;
     let count = match line {
         b"-1" => 0,
-        _ => length(line).ok_or_else(|| Nonsense::at(input))?,
+        _ => length(line).ok_or_else(|| InvalidReply::at(input))?,
     };
     for _ in 0..count {
         let Some((_, bytes)) = scan_simple(&input[end..])? else {
@@ -60,7 +60,7 @@ fn scan_array(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, Nonsense> {
     Ok(Some((outcome, end)))
 }
 
-fn scan_simple(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, Nonsense> {
+fn scan_simple(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, InvalidReply> {
     let Some(&kind) = input.first() else {
         return Ok(None);
     };
@@ -77,36 +77,36 @@ fn scan_simple(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, Nonsense> {
         b'_' if line.is_empty() => Ok(Some((Outcome::Miss, line_bytes))),
         b'$' if line == b"-1" => Ok(Some((Outcome::Miss, line_bytes))),
         b'$' => {
-            let length = length(line).ok_or_else(|| Nonsense::at(input))?;
+            let length = length(line).ok_or_else(|| InvalidReply::at(input))?;
             let end = line_bytes + length;
             match input.get(end..end + 2) {
                 None => Ok(None),
                 Some(b"\r\n") => Ok(Some((Outcome::Done, end + 2))),
-                Some(_) => Err(Nonsense::at(input)),
+                Some(_) => Err(InvalidReply::at(input)),
             }
         }
         b'-' => {
             let text = std::str::from_utf8(line).unwrap_or("an error that is not UTF-8");
             Ok(Some((Outcome::Failed(text), line_bytes)))
         }
-        _ => Err(Nonsense::at(input)),
+        _ => Err(InvalidReply::at(input)),
     }
 }
 
 /// The line after the type byte, without its end, if it is there.
-fn line(input: &[u8]) -> Result<Option<&[u8]>, Nonsense> {
+fn line(input: &[u8]) -> Result<Option<&[u8]>, InvalidReply> {
     let rest = &input[1..];
     match rest
         .iter()
         .take(LINE_BYTES_MAX)
         .position(|byte| *byte == b'\r')
     {
-        None if rest.len() >= LINE_BYTES_MAX => Err(Nonsense::at(input)),
+        None if rest.len() >= LINE_BYTES_MAX => Err(InvalidReply::at(input)),
         None => Ok(None),
         Some(end) => match rest.get(end + 1) {
             None => Ok(None),
             Some(b'\n') => Ok(Some(&rest[..end])),
-            Some(_) => Err(Nonsense::at(input)),
+            Some(_) => Err(InvalidReply::at(input)),
         },
     }
 }
