@@ -54,6 +54,16 @@ impl Connection {
         reply
     }
 
+    /// Reads the keys with one MGET, and returns one value for each.
+    pub fn values<'a>(&mut self, keys: impl IntoIterator<Item = &'a String>) -> Vec<Value> {
+        let mut request = vec!["MGET"];
+        request.extend(keys.into_iter().map(String::as_str));
+        match self.call(&request) {
+            Value::Array(values) if values.len() == request.len() - 1 => values,
+            other => panic!("unexpected reply to MGET: {other:?}"),
+        }
+    }
+
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes)
     }

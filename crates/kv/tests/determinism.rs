@@ -9,8 +9,14 @@ use support::Replica;
 
 /// Generates commands on a few keys, so that they interact.
 fn command() -> impl Strategy<Value = Vec<String>> {
-    let key = || prop_oneof!["[abc]", "\\{t\\}[abc]", "long-key-that-is-not-inline:[abc]"];
-    let value = prop_oneof!["[0-9]{1,4}", "[a-z]{0,60}"];
+    // A plain string as a strategy would parse its pattern again for every value.
+    let text = |pattern| {
+        prop::string::string_regex(pattern)
+            .expect("a pattern")
+            .boxed()
+    };
+    let key = || text("(|\\{t\\}|long-key-that-is-not-inline:)[abc]");
+    let value = text("[0-9]{1,4}|[a-z]{0,60}");
     let time = prop_oneof![-5i64..200, Just(100_000)];
     let database = 0..3u8;
     prop_oneof![

@@ -43,10 +43,13 @@ fn fill(node: &Node) -> BTreeMap<(u8, String), String> {
     let mut expected = BTreeMap::new();
     let mut connection = node.connect();
     for number in 0..KEYS {
-        let (key, value) = (format!("key:{number}"), format!("value {number}"));
-        connection.call(&["SET", &key, &value]);
-        expected.insert((0, key), value);
+        expected.insert((0, format!("key:{number}")), format!("value {number}"));
     }
+    let mut request = vec!["MSET"];
+    for ((_, key), value) in &expected {
+        request.extend([key, value].map(String::as_str));
+    }
+    connection.call(&request);
     let large = "large ".repeat(100_000);
     for (database, key, value) in [
         (0, "large", large.as_str()),
@@ -66,17 +69,16 @@ fn fill(node: &Node) -> BTreeMap<(u8, String), String> {
 /// Looks for everything that [`fill`] wrote.
 fn assert_filled(node: &Node, expected: &BTreeMap<(u8, String), String>) {
     let mut connection = node.connect();
-    for ((database, key), value) in expected {
-        if *database != 0 || key == "large" {
-            connection.call(&["SELECT", &database.to_string()]);
+    let entries: Vec<_> = expected.iter().collect();
+    for entries in entries.chunk_by(|((one, _), _), ((other, _), _)| one == other) {
+        let ((database, _), _) = entries[0];
+        connection.call(&["SELECT", &database.to_string()]);
+        let found = connection.values(entries.iter().map(|((_, key), _)| key));
+        for (((_, key), value), found) in entries.iter().zip(&found) {
+            assert_eq!(text(found), **value, "{database} {key}");
         }
-        assert_eq!(
-            text(&connection.call(&["GET", key])),
-            *value,
-            "{database} {key}"
-        );
-        connection.call(&["SELECT", "0"]);
     }
+    connection.call(&["SELECT", "0"]);
     let left = connection.call(&["TTL", "expires late"]);
     let Value::Integer(left) = left else {
         panic!("{left:?}");

@@ -169,13 +169,8 @@ fn all_three_killed_at_once_keep_everything_acknowledged() {
         }
         cluster.await_ready(&cluster.ids());
         for node in &cluster.nodes {
-            let mut connection = node.connect();
-            let command: Vec<&str> = std::iter::once("MGET")
-                .chain(created.iter().map(String::as_str))
-                .collect();
-            let values = connection.call(&command);
-            let values = values.as_slice().expect("an array");
-            for (name, value) in created.iter().zip(values) {
+            let values = node.connect().values(&created);
+            for (name, value) in created.iter().zip(&values) {
                 assert_eq!(
                     text(value),
                     *name,

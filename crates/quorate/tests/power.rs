@@ -4,7 +4,7 @@
 //! writes in their own memory, so killing them all simulates a power loss.
 
 use harness::{
-    Cluster, PATIENCE, Plan, alone,
+    Cluster, Plan, alone,
     load::{Load, Task},
     poll, text,
 };
@@ -79,13 +79,9 @@ fn cut_power(disk: &str) -> Result<usize, String> {
             .then_some(Ok(()))
     })?;
     for node in &cluster.nodes {
-        let mut connection = node.connect();
-        connection.set_patience(PATIENCE);
-        let missing = acknowledged.iter().filter(|name| {
-            let value = connection.call(&["GET", name]);
-            text(&value) != **name
-        });
-        let missing = missing.count();
+        let values = node.connect().values(&acknowledged);
+        let pairs = acknowledged.iter().zip(&values);
+        let missing = pairs.filter(|(name, value)| text(value) != **name).count();
         if missing > 0 {
             let of = acknowledged.len();
             return Err(format!(

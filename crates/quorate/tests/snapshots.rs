@@ -291,7 +291,7 @@ fn fill(cluster: &Cluster, node: usize, round: u64) {
 
 fn value(number: usize, round: u64) -> String {
     let mut value = format!("{round}:{number}:");
-    value.extend(std::iter::repeat_n('x', VALUE_BYTES - value.len()));
+    value.push_str(&"x".repeat(VALUE_BYTES - value.len()));
     value
 }
 

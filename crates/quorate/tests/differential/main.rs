@@ -64,7 +64,7 @@ struct Report {
     lines: Vec<String>,
     /// The commands before the first difference, for the file named by
     /// `QUORATE_DIFFERENTIAL_TRACE`.
-    history: Vec<String>,
+    history: Option<Vec<String>>,
 }
 
 impl Report {
@@ -73,7 +73,13 @@ impl Report {
             intended: Differences::read(),
             names: BTreeSet::new(),
             lines: Vec::new(),
-            history: Vec::new(),
+            history: std::env::var_os("QUORATE_DIFFERENTIAL_TRACE").map(|_| Vec::new()),
+        }
+    }
+
+    fn trace(&mut self, line: impl FnOnce() -> String) {
+        if let Some(history) = &mut self.history {
+            history.push(line());
         }
     }
 
@@ -82,9 +88,10 @@ impl Report {
             return;
         }
         if self.lines.is_empty()
+            && let Some(history) = &self.history
             && let Some(path) = std::env::var_os("QUORATE_DIFFERENTIAL_TRACE")
         {
-            std::fs::write(path, self.history.join("\n")).expect("the trace can be written");
+            std::fs::write(path, history.join("\n")).expect("the trace can be written");
         }
         let words = command
             .iter()
@@ -135,19 +142,17 @@ impl Tracked {
     /// Sends commands to both servers and compares the replies.
     fn batch(&mut self, commands: &[Command], report: &mut Report) {
         self.pair.send(commands);
-        report.history.push(format!(
-            "{}: {} commands in one write",
-            self.name,
-            commands.len()
-        ));
+        report.trace(|| format!("{}: {} commands in one write", self.name, commands.len()));
         for command in commands {
             let (redis, quorate) = self.pair.receive(command);
-            report.history.push(format!(
-                "{}: {} -> {}",
-                self.name,
-                show_command(command),
-                show(&redis.1)
-            ));
+            report.trace(|| {
+                format!(
+                    "{}: {} -> {}",
+                    self.name,
+                    show_command(command),
+                    show(&redis.1)
+                )
+            });
             let mode = mode(command);
             let queued = self.queued.as_deref().unwrap_or_default();
             if mode == Mode::Transaction

@@ -13,7 +13,7 @@ use std::{
     },
 };
 
-use harness::{Cluster, Connection, FakeServer, Plan, Redis, Reply, encode, text};
+use harness::{Cluster, Connection, FakeServer, Output, Plan, Redis, Reply, encode, text};
 use resp::Value;
 
 /// A time that no test lives to see: the year 2100.
@@ -21,28 +21,8 @@ const FAR_MS: &str = "4102444800000";
 /// Keys that are made in one go.
 const MANY: usize = 3000;
 
-struct Output {
-    code: i32,
-    stdout: String,
-    stderr: String,
-}
-
 fn import(arguments: &[&str], cluster: &Cluster) -> Output {
-    let to = format!("127.0.0.1:{}", cluster.node(1).port);
-    let output = harness::quorate()
-        .arg("import")
-        .args(arguments)
-        .args(["--to", &to])
-        .env_remove("REDISCLI_AUTH")
-        .env_remove("QUORATE_FROM_PASSWORD")
-        .stdin(Stdio::null())
-        .output()
-        .expect("the binary runs");
-    Output {
-        code: output.status.code().unwrap_or(-1),
-        stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
-        stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-    }
+    quorate_import(arguments, cluster.node(1).port)
 }
 
 fn import_file(path: &Path, more: &[&str], cluster: &Cluster) -> Output {
@@ -530,14 +510,15 @@ fn redis_restores_what_quorate_dumps() {
     assert_eq!(source.call(&groups), target.call(&groups));
 }
 
-/// A value of each type that does not go into one command.
+/// Writes a value of each type that exceeds 1 MiB, the size of one piece.
 fn fill_large(redis: &mut Connection) {
-    let script = "for i = 1, 40000 do \
-        redis.call('RPUSH', 'list', 'an element of the list ' .. i % 1000) \
-        redis.call('SADD', 'set', 'a member of the set ' .. i) \
-        redis.call('ZADD', 'zset', i / 8, 'a member of the sorted set ' .. i) \
-        redis.call('HSET', 'hash', 'a field ' .. i, 'with a value ' .. i) \
-        redis.call('XADD', 'stream', i .. '-1', 'field', 'the value of an entry ' .. i) \
+    let script = "for i = 1, 5000 do \
+        local pad = string.rep('.', 240) \
+        redis.call('RPUSH', 'list', pad .. i % 1000) \
+        redis.call('SADD', 'set', pad .. i) \
+        redis.call('ZADD', 'zset', i / 8, pad .. i) \
+        redis.call('HSET', 'hash', 'a field ' .. i, pad .. i) \
+        redis.call('XADD', 'stream', i .. '-1', 'field', pad .. i) \
         end return redis.call('PEXPIREAT', 'list', ARGV[1])";
     let made = redis.call(&["EVAL", script, "0", FAR_MS]);
     assert_eq!(made, Value::Integer(1));
@@ -656,19 +637,8 @@ fn import_from(path: &Path, flag: &str, port: u16) -> Output {
 }
 
 fn quorate_import(arguments: &[&str], port: u16) -> Output {
-    let output = harness::quorate()
-        .arg("import")
-        .args(arguments)
-        .arg("--to")
-        .arg(format!("127.0.0.1:{port}"))
-        .stdin(Stdio::null())
-        .output()
-        .expect("the binary runs");
-    Output {
-        code: output.status.code().unwrap_or(-1),
-        stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
-        stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-    }
+    let to = ["--to", &format!("127.0.0.1:{port}")];
+    harness::output(harness::quorate().arg("import").args(arguments).args(to))
 }
 
 /// Imports three keys into a server whose answers to SET are given by the count of SETs before.

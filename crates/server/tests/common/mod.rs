@@ -12,7 +12,6 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::Instant;
 
 use resp::{ReplyBuffer, Value, encode_request};
 use server::{Config, OnFailure, Options, ServeError, Server, Stopper};
@@ -218,14 +217,9 @@ impl<S: Read + Write> Client<S> {
 
     /// Calls until the reply is as wanted, for at most [`PATIENCE`].
     pub fn call_until(&mut self, args: &[&str], wanted: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let reply = self.call(args);
-            if wanted(&reply) {
-                return reply;
-            }
-            assert!(Instant::now() < deadline, "{args:?} still gives {reply:?}");
-        }
+        harness::poll(&format!("the expected reply to {args:?}"), || {
+            Some(self.call(args)).filter(&wanted)
+        })
     }
 }
 
