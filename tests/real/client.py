@@ -1,4 +1,4 @@
-"""What tests/real/run needs of redis-cli, where that is not installed.
+"""A minimal replacement for redis-cli, which tests/real/run uses if that is not installed.
 
 client.py -p PORT --pipe             requests from standard input, then counts of replies
 client.py -p PORT --raw              commands from standard input, a line each, then their replies

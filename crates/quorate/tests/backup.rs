@@ -16,7 +16,7 @@ use harness::{
 use resp::Value;
 use tempfile::TempDir;
 
-/// Keys of database 0 that have values of their own.
+/// The number of small keys in database 0.
 const KEYS: usize = 500;
 
 fn quorate(arguments: &[&str]) -> Output {
@@ -66,7 +66,7 @@ fn fill(node: &Node) -> BTreeMap<(u8, String), String> {
     expected
 }
 
-/// Looks for everything that [`fill`] wrote.
+/// Checks everything that [`fill`] wrote.
 fn assert_filled(node: &Node, expected: &BTreeMap<(u8, String), String>) {
     let mut connection = node.connect();
     let entries: Vec<_> = expected.iter().collect();
@@ -145,7 +145,7 @@ fn restore(
 }
 
 fn path(path: &Path) -> &str {
-    path.to_str().expect("paths of this test are text")
+    path.to_str().expect("a UTF-8 path")
 }
 
 fn address(node: &Node) -> String {
@@ -287,8 +287,7 @@ fn what_cannot_be_restored_is_refused_in_one_line() {
     fs::write(data_dir.join("something"), "of value").expect("a file");
     refused(&settings("new", 1, &[1]), "is not empty");
     fs::remove_file(data_dir.join("something")).expect("it is there");
-    restore(&backup, &data_dir, &settings("new", 1, &[1]))
-        .expect("an empty directory is as good as none");
+    restore(&backup, &data_dir, &settings("new", 1, &[1])).expect("an empty directory is accepted");
     refused(&settings("new", 1, &[1]), "is not empty");
     let (_, said) = run(&["backup", "verify", path(&data_dir)]).expect_err("no file");
     assert!(said.contains(path(&data_dir)), "{said}");

@@ -17,7 +17,7 @@ use harness::{FakeServer, Output, Reply, output, output_with_input, quorate};
 fn store() -> FakeServer {
     let keys = Mutex::new(BTreeMap::<String, String>::new());
     FakeServer::start(move |words| {
-        let mut keys = keys.lock().expect("no panic holds it");
+        let mut keys = keys.lock().expect("not poisoned");
         let argument = |at: usize| words.get(at).cloned().unwrap_or_default();
         Reply::Bytes(match words[0].to_ascii_lowercase().as_str() {
             "set" => {
@@ -319,7 +319,7 @@ fn a_transaction_is_not_carried_to_another_node() {
 fn node(id: u64, role: &'static str, leader: u64, ports: &'static Mutex<Vec<u16>>) -> FakeServer {
     FakeServer::start(move |words| {
         if words[0] == "CLUSTER" {
-            return Reply::text(&nodes_reply(&ports.lock().expect("no panic holds it")));
+            return Reply::text(&nodes_reply(&ports.lock().expect("not poisoned")));
         }
         let info = format!(
             "# Server\r\nuptime_in_seconds:65\r\nquorate_version:0.1.0\r\n# Raft\r\nraft_node_id:{id}\r\n\
@@ -340,7 +340,7 @@ fn status_shows_all_nodes_and_tells_by_its_exit_code_whether_they_can_work() {
     drop(closed);
     PORTS
         .lock()
-        .expect("no panic holds it")
+        .expect("not poisoned")
         .extend([first.port, second.port, third]);
 
     let seed = format!("127.0.0.1:{}", second.port);

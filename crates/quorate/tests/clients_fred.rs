@@ -33,11 +33,11 @@ fn builder(cluster: &Cluster, node: usize, version: RespVersion) -> Builder {
 
 async fn connect(cluster: &Cluster, node: usize, version: RespVersion) -> Client {
     let client = builder(cluster, node, version).build().expect("a client");
-    client.init().await.expect("the node takes connections");
+    client.init().await.expect("the node accepts connections");
     client
 }
 
-/// Every protocol on every node.
+/// Runs `test` with every protocol on every node.
 fn everywhere<F: Future<Output = Result<(), Error>>>(
     cluster: &Cluster,
     test: impl Fn(Client, String) -> F,
@@ -152,7 +152,10 @@ fn messages_reach_subscribers_on_other_nodes() {
                     config.broadcast_channel_capacity = 2 * MESSAGES;
                 });
                 let subscriber = subscriber.build_subscriber_client().expect("a client");
-                subscriber.init().await.expect("the node takes connections");
+                subscriber
+                    .init()
+                    .await
+                    .expect("the node accepts connections");
                 let mut messages = subscriber.message_rx();
                 subscriber.subscribe("news").await.expect("SUBSCRIBE");
                 subscriber.psubscribe("new?").await.expect("PSUBSCRIBE");

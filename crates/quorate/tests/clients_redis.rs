@@ -10,14 +10,16 @@ fn connect(cluster: &Cluster, node: usize, protocol: &str) -> Connection {
     let port = cluster.node(node).port;
     let client = Client::open(format!("redis://127.0.0.1:{port}/?protocol={protocol}"))
         .expect("a URL that the client understands");
-    let connection = client.get_connection().expect("the node takes connections");
+    let connection = client
+        .get_connection()
+        .expect("the node accepts connections");
     connection
         .set_read_timeout(Some(PATIENCE))
         .expect("a timeout above zero");
     connection
 }
 
-/// Every protocol on every node.
+/// Runs `test` with every protocol on every node.
 fn everywhere(cluster: &Cluster, mut test: impl FnMut(&mut Connection, &str)) {
     for protocol in ["resp2", "resp3"] {
         for node in cluster.ids() {
@@ -78,7 +80,7 @@ fn expiry_is_seen_alike_on_every_node() {
             let mut other = connect(&cluster, reader, "resp2");
             assert!(
                 !other.exists::<_, bool>(&soon).expect("EXISTS"),
-                "gone once, gone everywhere"
+                "an expired key is gone on every node"
             );
             let left: i64 = other.ttl(&later).expect("TTL");
             assert!(
@@ -116,10 +118,7 @@ fn pipelines_answer_in_order_and_errors_stay_with_their_commands() {
             .expect_err("INCR of a text");
         assert!(error.to_string().contains("not an integer"), "{error}");
         let after: String = connection.get(&text).expect("GET");
-        assert_eq!(
-            after, "xy",
-            "the commands behind the failed one took effect"
-        );
+        assert_eq!(after, "xy", "the commands after the failed one took effect");
     });
 }
 

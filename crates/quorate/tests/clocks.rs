@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 const HOUR: i64 = 3_600;
 
-/// The library: `AHEAD` names the file.
+/// The source of the library. `AHEAD` names the file with the offset.
 const SHIM: &str = r#"
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -152,7 +152,7 @@ fn one_wrong_clock_of_three_is_named_and_decides_nothing() {
         ask(&["SET", "soon", "for a moment", "PXAT", &at(200)]),
         "OK"
     );
-    poll("an absolute expiry comes", || {
+    poll("a key with an absolute expiry expires", || {
         let reply = cluster.node(leader).ask(&["EXISTS", "soon"]);
         (reply == Value::Integer(0)).then_some(())
     });

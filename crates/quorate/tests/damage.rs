@@ -14,7 +14,7 @@ use resp::Value;
 const VALUES: usize = 150;
 const VALUE_BYTES: usize = 3000;
 
-/// How long clients may see a pause when a leader's disk does not answer.
+/// The longest allowed pause when the leader's disk hangs.
 const HANDOVER_MAX: Duration = Duration::from_secs(20);
 
 fn small_files() -> Plan {
@@ -53,7 +53,7 @@ fn flip(path: &Path, offset: usize) {
     fs::write(path, bytes).expect("written back");
 }
 
-/// Starts a node that must not run, and returns what it says.
+/// Starts a node that must refuse to run, and returns its error.
 fn refused(cluster: &mut Cluster, node: usize) -> String {
     let before = cluster.node(node).log().len();
     cluster.node_mut(node).start();
@@ -150,7 +150,7 @@ fn one_flipped_bit_in_any_file_is_named_and_never_served() {
     refused(&mut cluster, victim);
     let replaced = victim.to_string();
     let new = cluster.join(leader, &[("replace", &replaced)]);
-    poll("it votes in the place of the damaged one", || {
+    poll("the new node replaces the damaged voter", || {
         let info = cluster.node(new).info()?;
         let voters = info.fields.get("raft_voters")?;
         let has = |wanted: &str| voters.split(',').any(|id| id == wanted);
@@ -266,7 +266,7 @@ fn a_leader_whose_disk_does_not_answer_hands_over() {
     disk.thaw();
     assert_ne!(leader, moved);
     assert!(taken < HANDOVER_MAX, "{taken:?}");
-    assert!(answered, "the client of a node that lives got an error");
+    assert!(answered, "a client of a surviving node got an error");
     poll("the node with the slow disk is back", || {
         let info = cluster.node(moved).info()?;
         (info.role == "follower").then_some(())

@@ -1,4 +1,4 @@
-//! `quorate dev` with real children: what it refuses, starts, reports and stops.
+//! Tests `quorate dev` with real child processes.
 
 use std::{
     io::{Read, Write},
@@ -36,7 +36,7 @@ fn dev(base: u16, flags: &[&str]) -> Command {
     command
 }
 
-/// One command to a node; `None` if it does not answer.
+/// Sends one command to a node. Returns `None` if it does not answer.
 fn ask(port: u16, command: &str) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream
@@ -126,7 +126,7 @@ fn flags_of_nodes_are_checked_before_anything_is_started() {
 fn an_ephemeral_cluster_does_not_remove_what_it_did_not_make() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(directory.path().join("precious"), "data").expect("written");
-    let path = directory.path().to_str().expect("a plain path");
+    let path = directory.path().to_str().expect("a UTF-8 path");
     let run = output(&mut dev(free_base(2), &["--ephemeral", "--data-dir", path]));
     assert_eq!(run.code, 2, "{run:?}");
     assert!(
@@ -145,7 +145,7 @@ fn three_nodes_start_serve_and_stop_at_ctrl_c() {
     let flags = [
         "--ephemeral",
         "--data-dir",
-        data.to_str().expect("a plain path"),
+        data.to_str().expect("a UTF-8 path"),
     ];
     let mut cluster = Running::start(&mut dev(base, &flags));
     cluster.wait_for("Ctrl-C stops all nodes");
@@ -183,7 +183,7 @@ fn a_dead_leader_is_reported_followed_and_with_restart_started_again() {
     let flags = [
         "--restart",
         "--data-dir",
-        data.to_str().expect("a plain path"),
+        data.to_str().expect("a UTF-8 path"),
     ];
     let mut cluster = Running::start(&mut dev(base, &flags));
     cluster.wait_for("Ctrl-C stops all nodes");
@@ -227,7 +227,7 @@ fn children_do_not_outlive_a_parent_that_is_killed() {
         "--nodes",
         "1",
         "--data-dir",
-        data.to_str().expect("a plain path"),
+        data.to_str().expect("a UTF-8 path"),
     ];
     let mut cluster = Running::start(&mut dev(base, &flags));
     cluster.wait_for("Ctrl-C stops all nodes");
@@ -242,7 +242,7 @@ fn children_do_not_outlive_a_parent_that_is_killed() {
 fn a_directory_of_other_nodes_or_ports_is_refused_in_one_line() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let data = directory.path().join("data");
-    let path = data.to_str().expect("a plain path");
+    let path = data.to_str().expect("a UTF-8 path");
     let base = free_base(6);
     let mut cluster = Running::start(&mut dev(base, &["--nodes", "1", "--data-dir", path]));
     cluster.wait_for("Ctrl-C stops all nodes");

@@ -9,10 +9,10 @@ use harness::{
 };
 use resp::Value;
 
-/// How often the leader is killed.
+/// The number of leader kills.
 const KILLS: usize = 20;
 
-/// Replies that clients get before something is done to the cluster, and again after it.
+/// Replies to wait for before and after each fault.
 const REPLIES_BETWEEN: u64 = 200;
 
 /// Allowance for scheduling delays on a loaded machine.
@@ -39,7 +39,7 @@ fn assert_no_errors(seen: &[Seen]) {
     for seen in seen {
         assert!(
             seen.errors.is_empty(),
-            "a client of a node that lived saw {:?}",
+            "a client of a surviving node saw {:?}",
             seen.errors
         );
         assert_eq!((seen.unknown, seen.refused), (0, 0));
@@ -191,7 +191,7 @@ fn all_three_killed_at_once_keep_everything_acknowledged() {
     );
 }
 
-/// Asks until a node that is cut off has noticed, and then demands definite errors in time.
+/// Waits until an isolated node notices the partition, then checks for timely, definite errors.
 fn assert_minority_is_honest(cluster: &Cluster, cut_off: usize, timeout: Duration) {
     let node = cluster.node(cut_off);
     let mut connection = node.connect();
@@ -389,7 +389,7 @@ fn a_frozen_leader_comes_back_without_stale_reads_or_lost_writes() {
         floors.push(number(&survivor.call(&["GET", "counter"])));
         reading
             .send(&encode(&["GET", "counter"]))
-            .expect("the kernel takes bytes for it");
+            .expect("the kernel buffers the request");
         load.await_progress(REPLIES_BETWEEN / 4);
     }
     assert_ne!(
@@ -499,7 +499,7 @@ fn an_orderly_stop_of_the_leader_hands_over_and_loses_nothing() {
     );
 }
 
-/// Writes until a node refuses, and returns how many values it has taken.
+/// Writes until a node refuses, and returns the number of accepted values.
 fn write_until_full(connection: &mut harness::Connection) -> usize {
     let value = "x".repeat(10_000);
     (0..)
@@ -514,7 +514,7 @@ fn write_until_full(connection: &mut harness::Connection) -> usize {
             assert!(*number < 10_000, "the disk is not that large");
             error.is_some()
         })
-        .expect("numbers go on")
+        .expect("an endless range")
 }
 
 #[test]
@@ -549,7 +549,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     assert!(refused.starts_with("DISKFULL "), "{refused}");
 
     disk.free();
-    poll("writes are taken again, without a restart", || {
+    poll("writes are accepted again, without a restart", || {
         let reply = connection
             .ask(&["SET", "after", "recovery"])
             .expect("an answer");

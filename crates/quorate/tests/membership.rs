@@ -13,7 +13,7 @@ use harness::{
 };
 use resp::Value;
 
-/// Where a log begins, in a data directory.
+/// The first log segment, relative to the data directory.
 const FIRST_SEGMENT: &str = "wal/00000000000000000001.wal";
 
 /// A cluster of one that can grow.
@@ -32,7 +32,7 @@ fn run(cluster: &Cluster, node: usize, args: &[&str]) -> Output {
         .expect("the binary runs")
 }
 
-/// The same, which must succeed. Returns what it says.
+/// Runs a command that must succeed, and returns its output.
 fn done(cluster: &Cluster, node: usize, args: &[&str]) -> String {
     let output = run(cluster, node, args);
     assert!(output.status.success(), "{args:?}: {output:?}");
@@ -41,7 +41,7 @@ fn done(cluster: &Cluster, node: usize, args: &[&str]) -> String {
         .to_owned()
 }
 
-/// The same, which must be refused. Returns the reason.
+/// Runs a command that must fail, and returns the reason.
 fn refused(cluster: &Cluster, node: usize, args: &[&str]) -> String {
     let output = run(cluster, node, args);
     assert_eq!(output.status.code(), Some(1), "{args:?}: {output:?}");
@@ -64,7 +64,7 @@ fn await_voters(cluster: &Cluster, node: usize, voters: &str) {
     });
 }
 
-/// The ids that QUORATE MEMBERS tells.
+/// Returns the ids from QUORATE MEMBERS.
 fn member_ids(cluster: &Cluster, node: usize) -> Vec<i64> {
     let array = |value: Value| match value {
         Value::Array(items) => items,
@@ -162,7 +162,7 @@ fn a_node_that_died_with_its_disk_is_replaced_by_one_command() {
     cluster.node_mut(dead).kill();
     std::fs::remove_dir_all(cluster.node(dead).data_dir()).expect("removed");
     load.await_progress(500);
-    poll("the leader misses it", || {
+    poll("the dead node is reported unreachable", || {
         let members = done(&cluster, leader, &["status"]);
         members.contains("unreachable").then_some(())
     });
@@ -199,7 +199,7 @@ fn a_node_is_replaced_at_the_addresses_of_the_one_that_died_with_its_disk() {
     node.set("join", &seed);
     node.set("replace", &dead.to_string());
     // The replacement is refused and exits while the old node may still be alive.
-    poll("the new node is let in", || {
+    poll("the new node is admitted", || {
         let node = cluster.node_mut(dead);
         if node.exit().is_some() || !node.is_running() {
             node.start();
@@ -260,7 +260,7 @@ fn a_node_that_was_away_when_it_was_removed_is_told_when_it_comes_back() {
     assert_eq!(
         field(&cluster, leader, "raft_term"),
         term,
-        "it disturbed nobody"
+        "the removed node caused no election"
     );
 }
 
@@ -306,7 +306,7 @@ fn what_would_harm_is_refused_in_one_line() {
     assert_eq!(field(&cluster, leader, "raft_role"), "learner");
     done(&cluster, leader, &["promote", &demoted]);
     assert_eq!(field(&cluster, follower, "raft_node_id"), id);
-    // A node with data stays in its cluster, whatever the address that it was told to join.
+    // A node with data stays in its cluster, and ignores `join`.
     let other = single();
     let node = cluster.node_mut(leader);
     node.kill();
@@ -341,7 +341,7 @@ fn a_join_that_is_interrupted_is_repeated_and_gets_the_same_id() {
         "PEERS",
     ] {
         let made = cluster.node(id).data_dir().join(step);
-        poll("the node that joins is so far", || {
+        poll("the joining node creates the file", || {
             (step.is_empty() || made.exists()).then_some(())
         });
         let node = cluster.node_mut(id);
@@ -406,7 +406,7 @@ fn what_one_node_has_of_a_lost_cluster_is_made_a_new_one() {
     };
     let before = bytes_below(Path::new(&old));
     let unasked = recover(&[]);
-    assert_eq!(unasked.status.code(), Some(2), "nobody has said yes");
+    assert_eq!(unasked.status.code(), Some(2), "recovery needs --yes");
     assert!(!new.exists());
     let made = recover(&["--yes"]);
     assert!(made.status.success(), "{made:?}");
@@ -419,7 +419,7 @@ fn what_one_node_has_of_a_lost_cluster_is_made_a_new_one() {
     let after = bytes_below(Path::new(&old));
     assert!(before == after, "the old directory is only read");
 
-    // The old configuration still fits it, and an old member that comes back is not let in.
+    // The old configuration still works, and a returning old member is refused.
     cluster.node_mut(2).set_data_dir(&new);
     cluster.node_mut(2).start();
     cluster.node_mut(3).start();
@@ -454,7 +454,7 @@ fn a_node_joins_by_a_snapshot_when_the_log_was_cut_and_a_grown_node_keeps_its_po
         let key = format!("key{number}");
         cluster.node(1).ask(&["SET", &key, &value]);
     }
-    poll("the log was cut", || {
+    poll("the log is compacted", || {
         let first = field(&cluster, 1, "raft_first_index").parse::<u64>();
         (first.is_ok_and(|first| first > 1)).then_some(())
     });

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use harness::{Cluster, Plan, alone, free_ports, poll, text};
 
-/// Copies a directory with all that is in it.
+/// Copies a directory recursively.
 fn copy_all(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-r").arg(from).arg(to).status();
     assert!(copied.expect("cp runs").success());
@@ -22,7 +22,7 @@ fn stopped(cluster: &mut Cluster, id: usize) -> (Option<i32>, String) {
     (exit.code, line)
 }
 
-/// The status line and the body of what the admin port at `port` answers.
+/// Returns the status line and body of a response from the admin port.
 fn http_get(port: u16, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n");
@@ -109,7 +109,7 @@ fn founders_without_data_wait_for_the_one_that_has_it() {
         cluster.node_mut(id).start();
     }
     for id in [2, 3] {
-        poll("it says for whom it waits", || {
+        poll("the node names the peers that it waits for", || {
             let log = cluster.node(id).log();
             log.contains("waiting for node 1 at").then_some(())
         });
@@ -140,7 +140,7 @@ fn a_lost_volume_comes_back_by_one_act_and_the_same_command() {
     std::fs::remove_dir_all(cluster.node(3).data_dir()).expect("removed");
     cluster.node_mut(3).start();
     assert_eq!(stopped(&mut cluster, 3).0, Some(2));
-    poll("the others miss it", || {
+    poll("the others notice that the node is down", || {
         quorate(&["replace-node", "3", "--no-wait", "--cluster", &seed])
             .0
             .then_some(())

@@ -9,7 +9,7 @@ use harness::{
     poll, text,
 };
 
-/// Acknowledged writes before the power goes.
+/// Acknowledged writes before the power loss.
 const REPLIES: u64 = 1500;
 
 /// Cuts the power under load, restarts all nodes, and reports missing writes.

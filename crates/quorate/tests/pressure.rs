@@ -112,7 +112,7 @@ fn full_disks_are_survived_and_left_by_flushall(mut small: OnSmallDisks) {
             (node.info()?.fields["aof_last_write_status"] == "ok").then_some(())
         });
     }
-    poll("writes are taken", || {
+    poll("writes are accepted", || {
         grow(&mut cluster.node(1).connect(), "after").then_some(())
     });
     assert_eq!(cluster.ask_all(&["DBSIZE"]), Value::Integer(1));
@@ -146,7 +146,7 @@ fn a_leader_with_a_full_disk_hands_over_and_later_says_that_it_is_behind() {
     small.disks[full - 1].fill_to_the_last_byte();
     let mut connection = cluster.node(cluster.others(full)[0]).connect();
     for _ in 0..60 {
-        poll("a write is taken", || {
+        poll("a write is accepted", || {
             grow(&mut connection, "more").then_some(())
         });
     }

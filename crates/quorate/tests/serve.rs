@@ -130,7 +130,7 @@ fn a_directory_of_another_cluster_or_node_is_refused_and_not_touched() {
     ));
     assert_refused(&other_node, "quorate: quorate-data: belongs to node 1");
     assert!(before == contents(directory.path()), "nothing was touched");
-    // It may move to another address, being a cluster of one.
+    // A cluster of one may move to another address.
     stop(start(directory.path(), free_port()));
 }
 
@@ -164,7 +164,9 @@ fn the_service_manager_hears_of_start_and_stop_and_a_hangup_ends_nothing() {
     let hear = |word: &str| {
         let mut buffer = [0; 4_096];
         loop {
-            let length = socket.recv(&mut buffer).expect("a word in time");
+            let length = socket
+                .recv(&mut buffer)
+                .expect("a notification before the timeout");
             let heard = String::from_utf8_lossy(&buffer[..length]).into_owned();
             if heard.contains(word) {
                 return;
@@ -178,7 +180,7 @@ fn the_service_manager_hears_of_start_and_stop_and_a_hangup_ends_nothing() {
     wait_until("the node serves", || is_serving(port));
     harness::signal(node.child.id(), harness::Signal::HUP);
     let lines = || node.lines().join("\n");
-    wait_until("the hangup is heard", || lines().contains("SIGHUP"));
+    wait_until("the node logs SIGHUP", || lines().contains("SIGHUP"));
     assert!(is_serving(port));
     stop(node);
     hear("STOPPING=1");

@@ -21,7 +21,7 @@ use resp::Value;
 /// The default number of rounds.
 const ROUNDS: u64 = 4;
 
-/// Keys that are written again and again, and the size of their values: the state.
+/// The number of keys that [`fill`] writes, and the size of their values.
 const KEYS: usize = 1500;
 const VALUE_BYTES: usize = 1000;
 
@@ -96,7 +96,7 @@ fn kills_in_the_midst_of_snapshots_lose_nothing() {
     }
 }
 
-/// A node is killed while it writes a snapshot, with all others at work, and started again.
+/// Kills and restarts a node while it writes a snapshot under load.
 fn kill_while_it_writes(
     cluster: &mut Cluster,
     load: &Load,
@@ -130,7 +130,7 @@ fn kill_while_it_receives(
     let has = cluster.node(victim).info().map_or(0, |info| info.commit);
     cluster.node_mut(victim).kill();
     let others = cluster.others(victim);
-    poll("the others have cut their logs", || {
+    poll("the others have compacted their logs", || {
         fill(cluster, others[0], round);
         let is_cut = |id: &usize| first_index(cluster, *id).is_some_and(|first| first > has + 1);
         others.iter().all(is_cut).then_some(())
@@ -196,7 +196,7 @@ fn a_transfer_that_is_cut_off_goes_on_where_it_was() {
     let away = cluster.others(leader)[0];
     let has = cluster.node(away).info().map_or(0, |info| info.commit);
     cluster.node_mut(away).kill();
-    poll("the others have cut their logs", || {
+    poll("the others have compacted their logs", || {
         fill(&cluster, leader, 1);
         first_index(&cluster, leader).filter(|first| *first > has + 1)
     });
@@ -253,7 +253,7 @@ fn a_load_of_many_times_the_disk_is_taken_and_a_full_disk_is_left_again() {
     });
     assert_eq!(connection.call(&["EXISTS", "fill:1"]), Value::Integer(1));
     disk.free();
-    poll("writes are taken again", || {
+    poll("writes are accepted again", || {
         let reply = connection.ask(&["SET", "after", "recovery"]);
         reply.expect("an answer").is_ok().then_some(())
     });
@@ -269,7 +269,7 @@ fn a_load_of_many_times_the_disk_is_taken_and_a_full_disk_is_left_again() {
     node.kill();
 }
 
-/// Writes all keys anew, through one node.
+/// Overwrites all keys through one node.
 fn fill(cluster: &Cluster, node: usize, round: u64) {
     let mut connection = cluster.node(node).connect();
     for first in (0..KEYS).step_by(PIPELINE) {
@@ -311,7 +311,7 @@ fn unfinished(data_dir: &Path, suffix: &str) -> Option<u64> {
     sizes.max()
 }
 
-/// How many finished snapshots there are.
+/// Counts the finished snapshots.
 fn finished(data_dir: &Path) -> usize {
     let entries = fs::read_dir(data_dir.join("snapshots"))
         .into_iter()

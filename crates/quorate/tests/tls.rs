@@ -269,7 +269,7 @@ fn cert_keeps_what_exists_and_refuses_a_foreign_key() {
     assert_eq!(make(&[]), 1);
 }
 
-/// Sends SIGHUP and waits until the node has logged `words` so many times.
+/// Sends SIGHUP and waits until the node has logged `words` at least `times` times.
 fn hang_up(node: &harness::Node, words: &str, times: usize) {
     harness::signal(node.process_id(), harness::Signal::HUP);
     wait_until(words, || node.log().matches(words).count() >= times);

@@ -22,12 +22,14 @@ fn blocked_clients(cluster: &Cluster, node: usize) -> usize {
     clients.unwrap_or(0)
 }
 
-/// Has connections wait, in the order in which they are returned.
+/// Opens `count` connections that block on `command`.
 fn wait(cluster: &Cluster, node: usize, count: usize, command: &[&str]) -> Vec<Connection> {
     let before = blocked_clients(cluster, node);
     let connections = (0..count).map(|number| {
         let mut connection = cluster.node(node).connect();
-        connection.send(&encode(command)).expect("a living node");
+        connection
+            .send(&encode(command))
+            .expect("the node is running");
         poll("a client waits", || {
             (number % 100 != 0 || blocked_clients(cluster, node) > before + number).then_some(())
         });
@@ -59,15 +61,19 @@ fn a_killed_node_with_a_thousand_waiting_workers_swallows_no_job() {
         for number in 0..100 {
             producer.call(&["RPUSH", "jobs", &number.to_string()]);
         }
-        let first = patient[0].receive().expect("its node lives");
-        assert_eq!(job_of(&first), "0", "the first of those that are left");
-        let left = poll("the others are back", || {
+        let first = patient[0].receive().expect("its node is running");
+        assert_eq!(
+            job_of(&first),
+            "0",
+            "the oldest surviving client gets the first job"
+        );
+        let left = poll("the other jobs are back in the list", || {
             let left = producer.call(&["LRANGE", "jobs", "0", "-1"]);
             (left.as_slice()?.len() == 99).then_some(left)
         });
         let left = left.as_slice().expect("a list").iter().map(text);
         assert!(left.eq((1..100).map(|number| number.to_string())));
-        assert!(timed[0].receive().expect("its node lives").is_null());
+        assert!(timed[0].receive().expect("its node is running").is_null());
         producer.call(&["DEL", "jobs"]);
         drop(lost);
         cluster.node_mut(victim).start();
@@ -76,10 +82,10 @@ fn a_killed_node_with_a_thousand_waiting_workers_swallows_no_job() {
     }
 }
 
-/// Takes jobs until it is told to stop or its node is gone. Returns them, and whether the node is gone.
+/// Takes jobs until `stop` is set or the node dies. Returns the jobs, and true if the node died.
 fn work(port: u16, stop: &AtomicBool) -> (Vec<String>, bool) {
     let mut done = Vec::new();
-    let mut connection = Connection::open(port).expect("a living node");
+    let mut connection = Connection::open(port).expect("the node is running");
     while !stop.load(Ordering::Relaxed) {
         match connection.ask(&["BRPOP", "jobs", "0.2"]) {
             Ok(reply) if reply.is_null() => {}

@@ -84,7 +84,10 @@ fn not_a_byte_of_the_old_directory_changes() {
     survivor.found_cluster(&new).expect("a new cluster");
     drop(survivor);
     let after = image(&old);
-    assert!(before.keys().eq(after.keys()), "no file comes or goes");
+    assert!(
+        before.keys().eq(after.keys()),
+        "no file is added or removed"
+    );
     for (path, bytes) in &before {
         assert!(after[path] == *bytes, "{} has changed", path.display());
     }

@@ -470,7 +470,7 @@ fn of_protocol_4() -> Vec<(&'static str, Frame)> {
     ]
 }
 
-/// One frame of every kind, as this protocol version has them.
+/// Returns one frame of every kind in this protocol version.
 fn frames(version: u32) -> Vec<(&'static str, Frame)> {
     let mut frames = [
         votes(),

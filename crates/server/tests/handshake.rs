@@ -18,7 +18,7 @@ use server::peer::transfer::{Offer, Transfer, decode_transfer, encode_transfer};
 use server::{Config, Options, ServeError, Server};
 use tempfile::TempDir;
 
-/// Node 1 of a cluster whose other two are played by the test.
+/// Node 1 of a cluster whose other two nodes the test simulates.
 struct Scene {
     node: Node,
     config: Config,
@@ -202,7 +202,7 @@ fn each_stranger_is_told_why_it_is_refused() {
     let (_, unheard) = scene.greet(|hello| hello.node = NodeId(9));
     assert!(
         matches!(unheard, Greeting::Welcome(_)),
-        "this node does not lead: one it has not heard of may be a newer member"
+        "a follower admits an unknown peer, which may be a newer member"
     );
     assert_eq!(
         refused(|hello| hello.node = NodeId(1)),
@@ -224,7 +224,7 @@ fn a_second_process_with_the_id_of_a_live_one_is_refused_and_a_redial_is_not() {
 
     let (_second, answer) = scene.greet(|_| {});
     assert!(matches!(answer, Greeting::Welcome(_)), "{answer:?}");
-    assert!(first.is_closed(), "the same process has dialled anew");
+    assert!(first.is_closed(), "the same process has reconnected");
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn an_id_is_free_again_when_its_process_has_gone() {
     let (first, answer) = scene.greet(|_| {});
     assert!(matches!(answer, Greeting::Welcome(_)), "{answer:?}");
     drop(first);
-    wait_until("another process is let in", || {
+    wait_until("another process is admitted", || {
         let (_, answer) = scene.greet(|hello| {
             hello.process = 43;
             hello.incarnation = 2;
@@ -262,7 +262,7 @@ fn a_peer_that_has_gone_back_is_refused_in_both_directions() {
     for change in older {
         wait_until("the last process is known to be gone", || {
             let (_, answer) = scene.greet(change);
-            let reason = reason(&answer).expect("it is never let in");
+            let reason = reason(&answer).expect("it is never admitted");
             reason == RefusalReason::DataLost
         });
         let (stream, _) = scene.others[0].accept().expect("node 1 dials node 2");

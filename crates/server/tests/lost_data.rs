@@ -110,7 +110,7 @@ fn a_node_without_its_newest_data_directory_is_not_let_in() {
     let copy = root.path().join("copy");
     let mut client = scene.cluster.node(0).client();
     assert_eq!(client.call(&["SET", "key", "kept"]), ok());
-    wait_until("all have met", || {
+    wait_until("all peers are connected", || {
         scene.log.lines_with("peer connected") >= 6
     });
 
@@ -121,7 +121,7 @@ fn a_node_without_its_newest_data_directory_is_not_let_in() {
         scene.cluster.restart(2);
         let mut client = scene.cluster.node(2).client();
         assert_eq!(client.call(&["GET", "key"]), bulk("kept"));
-        wait_until("both have met it", || {
+        wait_until("both peers are connected to the node", || {
             scene.log.lines_with("peer connected peer=3") >= start * 2
         });
         scene.cluster.stop(2);

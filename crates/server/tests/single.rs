@@ -285,7 +285,7 @@ fn the_admin_port_tells_health_readiness_and_figures() {
     assert_eq!(http_get(admin, "/nonsense").0, 404);
     wait_until("the node is ready", || http_get(admin, "/readyz").0 == 200);
     assert_eq!(node.client().call(&["SET", "k", "v"]), ok());
-    wait_until("the figures arrive", || {
+    wait_until("the metrics are updated", || {
         let (status, text) = http_get(admin, "/metrics");
         assert_eq!(status, 200);
         text.contains("quorate_keys 1\n")
@@ -318,7 +318,7 @@ fn a_node_alone_of_three_is_not_ready_and_says_why() {
     };
     let node = Node::start(&config(dir.path(), &settings), options);
     let admin = node.admin_addr.expect("an admin port");
-    wait_until("it says why", || {
+    wait_until("the node reports the reason", || {
         let (status, reason) = http_get(admin, "/readyz");
         assert_eq!(status, 503);
         reason.starts_with("no leader: 1 of 3")

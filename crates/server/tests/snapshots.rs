@@ -33,7 +33,7 @@ fn the_log_stays_within_its_bound_and_a_restart_has_everything() {
     // 40 000 writes of about 1 KiB: twenty times the bound.
     for round in 0..40 {
         fill(&mut client, round, 1000);
-        wait_until("the log is cut", || {
+        wait_until("the log is compacted", || {
             bytes_in(&dir.path().join("wal")) <= WAL_BYTES_MAX
         });
     }
@@ -65,10 +65,10 @@ fn a_snapshot_on_request_is_what_the_next_start_begins_with() {
     // The disk usage of snapshots is reported next to that of the log.
     let held = bytes_in(&dir.path().join("snapshots"));
     assert!(held > 0);
-    wait_until("the metrics tell it", || {
+    wait_until("the metrics report the size", || {
         metric(&node, "snapshot_disk_bytes") == held
     });
-    wait_until("INFO tells it", || {
+    wait_until("INFO reports the size", || {
         info_field(&mut client, "snapshot_disk_bytes") == Some(held)
     });
     assert!(info_field(&mut client, "log_disk_bytes") > Some(0));
@@ -199,7 +199,7 @@ fn a_snapshot_that_rots_while_the_node_runs_is_written_anew_and_the_next_start_h
     flip_a_byte(&rotten);
     // Metrics lag, so the count of written snapshots may predate the SAVE. Damage is reported after
     // the file is set aside, so any file seen then is new.
-    wait_until("the damage is found, and the state written anew", || {
+    wait_until("the damaged snapshot is found and replaced", || {
         metric(&node, "snapshot_damage_found") == 1 && !sound().is_empty()
     });
     assert!(
@@ -308,7 +308,7 @@ fn newest(dir: &Path) -> PathBuf {
 
 fn bytes_in(dir: &Path) -> u64 {
     let entries = fs::read_dir(dir).expect("a directory");
-    // A file may be removed between being listed and being looked at.
+    // A file may be removed after it is listed.
     entries
         .filter_map(|entry| entry.ok()?.metadata().ok())
         .map(|metadata| metadata.len())

@@ -66,7 +66,7 @@ impl Pki {
 }
 
 fn text(path: &Path) -> &str {
-    path.to_str().expect("a plain path")
+    path.to_str().expect("a UTF-8 path")
 }
 
 fn connect(

@@ -101,13 +101,7 @@ fn a_wrong_option_is_one_line_and_nothing_is_sent() {
         assert_eq!((run.code, run.stderr.lines().count()), (2, 1), "{run:?}");
         assert!(run.stderr.contains(said), "{run:?}");
     }
-    assert!(
-        server
-            .requests
-            .lock()
-            .expect("no panic holds it")
-            .is_empty()
-    );
+    assert!(server.requests.lock().expect("not poisoned").is_empty());
 }
 
 #[test]
@@ -193,7 +187,7 @@ fn figures_and_errors_can_be_parsed() {
 
 #[test]
 fn tools_give_a_dead_cluster_one_deadline() {
-    // Nobody accepts: the system takes the connections, and nothing answers.
+    // Never accept. The kernel completes the connections, but no reply comes.
     let silent = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let addresses = silent
         .each_ref()

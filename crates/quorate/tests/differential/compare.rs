@@ -25,7 +25,7 @@ pub fn mode(command: &[Vec<u8>]) -> Mode {
     match (word(0).as_str(), word(1).as_str()) {
         ("ttl" | "expiretime", _) => Mode::Clock(3),
         ("pttl" | "pexpiretime", _) => Mode::Clock(3000),
-        // Redis counts a key that was stored with a time to live in the past until it comes across it.
+        // Redis counts a key that was stored already expired, until it next accesses the key.
         ("dbsize", _) => Mode::Clock(5),
         ("object", "idletime") => Mode::Clock(100),
         // Redis shares small numbers that it parsed, not those that it copied, and a command that
@@ -34,7 +34,7 @@ pub fn mode(command: &[Vec<u8>]) -> Mode {
         ("keys", _) | ("pubsub", "channels" | "shardchannels") => Mode::Unordered,
         ("randomkey" | "time" | "lastsave", _) => Mode::Kind,
         ("client", "id") | ("memory", "usage") | ("acl", "genpass" | "log") => Mode::Kind,
-        // Cursors and the order of keys are each server's own; whole scans are compared elsewhere.
+        // Cursors and key order differ between the servers. Whole scans are compared elsewhere.
         ("scan", _) => Mode::Kind,
         // These replies depend on execution time.
         ("slowlog", "get" | "len") | ("latency", "histogram") => Mode::Kind,
@@ -43,7 +43,7 @@ pub fn mode(command: &[Vec<u8>]) -> Mode {
     }
 }
 
-/// A reply as a value and as it was sent.
+/// A parsed reply and its raw bytes.
 pub type Reply = (Value, Vec<u8>);
 
 pub fn are_equal(mode: Mode, left: &Reply, right: &Reply) -> bool {

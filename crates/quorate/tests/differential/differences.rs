@@ -80,7 +80,7 @@ impl Difference {
         );
         assert!(
             self.fits(redis, quorate),
-            "another difference than listed: {answers}"
+            "the difference is not the listed one: {answers}"
         );
     }
 

@@ -172,7 +172,7 @@ impl Generator {
         command
     }
 
-    /// Sometimes makes a command wrong.
+    /// Sometimes makes a command invalid.
     fn spoil(&mut self, command: &mut Command) {
         match self.random.below(100) {
             0 => command.truncate(1 + self.random.below(command.len())),
@@ -298,7 +298,7 @@ impl Generator {
         1000 * (1 + (self.times * 7919) % 30_011)
     }
 
-    /// `EX`, `PX`, `EXAT` or `PXAT` with a value, mostly right.
+    /// `EX`, `PX`, `EXAT` or `PXAT` with a value that is usually valid.
     fn expiry_option(&mut self) -> [Vec<u8>; 2] {
         let seconds = self.seconds();
         let later = 4_102_444_800 + seconds;
@@ -597,7 +597,7 @@ impl Generator {
         self.random.pick(&patterns).into()
     }
 
-    /// A SCAN whose answer does not depend on where keys are: an error, or nothing to find.
+    /// Returns a SCAN that fails or finds nothing, so that key order does not matter.
     fn scan_error(&mut self) -> Command {
         let mut command = command![
             "SCAN",

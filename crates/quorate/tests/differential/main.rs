@@ -32,7 +32,7 @@ const SEED: u64 = 1;
 /// The default number of generated commands.
 const COMMANDS: usize = 60_000;
 
-/// Commands that are sent before replies are read, at most.
+/// The maximum pipeline length.
 const PIPELINE_MAX: usize = 40;
 
 /// How long a server may keep a connection open after the end of its input.
@@ -118,11 +118,11 @@ impl Report {
     }
 }
 
-/// A connection to each server, and what is known of its state.
+/// A connection to each server, with its transaction state.
 struct Tracked {
     pair: PairConnection,
     name: &'static str,
-    /// The commands queued since MULTI, as Redis's replies tell.
+    /// The commands queued since MULTI, according to Redis's replies.
     queued: Option<Vec<Command>>,
 }
 
@@ -232,7 +232,7 @@ fn generated_commands_get_equal_replies() {
         if since_scan > 2000 {
             since_scan = 0;
             compare_contents(&servers, &mut generator, &mut report);
-            // No transaction may be open when keys vanish that it watches.
+            // Close all transactions before their watched keys are deleted.
             for connection in &mut connections {
                 connection.batch(&[command!["DISCARD"], command!["UNWATCH"]], &mut report);
             }
@@ -251,7 +251,7 @@ fn generated_commands_get_equal_replies() {
     report.finish();
 }
 
-/// Walks the first databases of both servers to the end, and compares every key, value and time to live.
+/// Scans the first databases of both servers, and compares every key, value and time to live.
 fn compare_contents(servers: &Servers, generator: &mut Generator, report: &mut Report) {
     for database in ["0", "1", "2"] {
         let mut pair = servers.connect();
@@ -353,7 +353,7 @@ fn every_command_of_the_table_answers_alike_to_any_number_of_arguments() {
                     };
                     command.push(argument.to_vec());
                 }
-                // A connection of its own: some commands change what follows.
+                // Use a new connection, because some commands change its state.
                 connection = Tracked::open(&servers, name);
                 connection.batch(&[command, command!["PING"]], report);
             }
@@ -645,7 +645,7 @@ fn without_version(bytes: &[u8]) -> Vec<u8> {
     while let Some(start) = find(rest, b"$7\r\nversion\r\n") {
         kept.extend_from_slice(&rest[..start]);
         rest = &rest[start..];
-        let end = find(rest, b"$4\r\nrole\r\n").expect("the reply to HELLO goes on");
+        let end = find(rest, b"$4\r\nrole\r\n").expect("more fields in the reply to HELLO");
         rest = &rest[end..];
     }
     kept.extend_from_slice(rest);

@@ -38,14 +38,14 @@ impl Servers {
         }
     }
 
-    /// Sends bytes in pieces, then an end of stream, and returns all that was answered until the server closes.
+    /// Sends bytes in two pieces and closes the sending side. Returns each server's whole output.
     pub fn raw(&self, input: &[u8], random: &mut Random) -> (Vec<u8>, Vec<u8>) {
         let pair = self.connect();
         let split = random.below(input.len() + 1);
         let ask = |mut side: Side| {
             let mut sender = side.connection.sender();
             for piece in [&input[..split], &input[split..]] {
-                // A server that has seen enough may have closed the connection.
+                // The server may have closed the connection after an error.
                 let _ = sender.write_all(piece);
             }
             let _ = sender.shutdown(Shutdown::Write);

@@ -74,7 +74,7 @@ fn wait_counts_replicas_as_redis_does() {
         let mut quorate = cluster.node(node).connect();
         compare(&mut redis.master.connect(), &mut quorate, &all_alive);
     }
-    // A client whose write the lost replica had.
+    // This client's write reaches the replica before the replica dies.
     let mut clients = (redis.master.connect(), cluster.node(leader).connect());
     compare(&mut clients.0, &mut clients.1, &["SET key 2", "WAIT 2 0"]);
     redis.replicas[1].kill();
@@ -86,7 +86,7 @@ fn wait_counts_replicas_as_redis_does() {
         "WAIT 2 50",
         "WAIT 0 0",
     ];
-    poll("both have noticed", || {
+    poll("both servers notice the lost replica", || {
         let replicas = [&mut clients.0, &mut clients.1].map(|client| {
             let text = text(&client.call(&["INFO", "replication"]));
             text.contains("connected_slaves:1")
@@ -114,7 +114,7 @@ fn waitaof_counts_this_disk_and_the_others() {
     }
 }
 
-/// The fields of INFO replication, with those of a replica's line as fields of their own.
+/// The fields of INFO replication, with the line of a replica split into separate fields.
 fn fields(connection: &mut Connection) -> BTreeMap<String, String> {
     let text = text(&connection.call(&["INFO", "replication"]));
     let mut fields = BTreeMap::new();

@@ -38,7 +38,7 @@ const BEHIND: &[&str] = &[
     "MULTI\nNOSUCH\nEXEC",
 ];
 
-/// Commands that may stand in a transaction.
+/// Commands that are allowed in a transaction.
 const INSIDE: &[&str] = &[
     "CLIENT REPLY OFF",
     "CLIENT REPLY OFF\nSUBSCRIBE a\nGET x",

@@ -1,4 +1,4 @@
-//! `quorate import` from files that a real Redis has written, and from one that runs.
+//! Tests `quorate import` with a running Redis and with its RDB files.
 //!
 //! Needs `redis-server` in the PATH; each test says that it was skipped otherwise.
 
@@ -16,9 +16,9 @@ use std::{
 use harness::{Cluster, Connection, FakeServer, Output, Plan, Redis, Reply, encode, text};
 use resp::Value;
 
-/// A time that no test lives to see: the year 2100.
+/// The year 2100, in milliseconds.
 const FAR_MS: &str = "4102444800000";
-/// Keys that are made in one go.
+/// The number of keys in a bulk load.
 const MANY: usize = 3000;
 
 fn import(arguments: &[&str], cluster: &Cluster) -> Output {
@@ -26,7 +26,7 @@ fn import(arguments: &[&str], cluster: &Cluster) -> Output {
 }
 
 fn import_file(path: &Path, more: &[&str], cluster: &Cluster) -> Output {
-    let path = path.to_str().expect("a path of a test");
+    let path = path.to_str().expect("a UTF-8 path");
     import(&[&[path], more].concat(), cluster)
 }
 
@@ -91,7 +91,7 @@ fn contents_of(connection: &mut Connection, databases: u32) -> Contents {
     contents
 }
 
-/// Keys of every type in every way that Redis writes them, and strings of all kinds.
+/// Writes keys of every type, in every encoding of Redis.
 fn fill(redis: &mut Connection) {
     let long = "many the same ".repeat(500);
     let big: String = (0_u32..600_000)
@@ -228,7 +228,7 @@ fn many_keys_through_a_cluster_whose_leader_dies() {
     });
     assert!(
         child.try_wait().expect("a child").is_none(),
-        "it was too fast"
+        "the import ended before the kill"
     );
     cluster.node_mut(leader).kill();
     let output = child.wait_with_output().expect("it ends");
@@ -536,7 +536,7 @@ fn large_values_arrive_in_pieces() {
     let expected = contents_of(&mut source, 1);
     let from = format!("redis://127.0.0.1:{}", redis.port);
     let file = redis.file();
-    let file = file.to_str().expect("a path of a test");
+    let file = file.to_str().expect("a UTF-8 path");
     let all = ["imported  6 keys (", "failed    0 keys in all"];
     for origin in [&[file][..], &["--from", &from]] {
         let cluster = Cluster::start(&Plan::of(1));
@@ -590,7 +590,7 @@ fn all_masters_of_a_redis_cluster_are_read_or_none() {
     let mut count = [0, 0];
     for number in 0..200 {
         let key = format!("key:{number}");
-        // The one that does not have the slot names the other.
+        // The master without the slot redirects to the other.
         let is_set = |node: &mut Connection| {
             let reply = node.ask(&["SET", &key, "x"]);
             reply.is_ok_and(|reply| reply.is_ok())
@@ -641,7 +641,7 @@ fn quorate_import(arguments: &[&str], port: u16) -> Output {
     harness::output(harness::quorate().arg("import").args(arguments).args(to))
 }
 
-/// Imports three keys into a server whose answers to SET are given by the count of SETs before.
+/// Imports three keys into a mock server. Its reply to a SET depends on the number of earlier SETs.
 fn import_into(
     flag: &str,
     answer: impl Fn(usize, &[String]) -> Reply + Send + Sync + 'static,
@@ -709,7 +709,7 @@ fn large_values_of_a_running_redis_are_handed_on_before_more_are_read() {
     let target = FakeServer::start(move |words| match words[0].as_str() {
         "SET" => {
             let reads = reads.load(Ordering::Relaxed);
-            noted.lock().expect("no panic holds it").push(reads);
+            noted.lock().expect("not poisoned").push(reads);
             Reply::text("+OK\r\n")
         }
         "CLUSTER" => Reply::text("-ERR no\r\n"),
@@ -718,7 +718,7 @@ fn large_values_of_a_running_redis_are_handed_on_before_more_are_read() {
     let from = format!("redis://127.0.0.1:{}/0", source.port);
     let output = quorate_import(&["--from", &from, "--replace"], target.port);
     assert_imported(&output, &["imported  4 keys", "failed    0 keys"]);
-    let seen = seen.lock().expect("no panic holds it");
+    let seen = seen.lock().expect("not poisoned");
     assert_eq!(*seen, [1, 2, 3, 4], "reads of the source when each was set");
 }
 

@@ -22,10 +22,10 @@ use sim::{
     },
 };
 
-/// Clients, over all nodes.
+/// The total number of clients.
 const CLIENTS: usize = 8;
 
-/// How often the leader is killed.
+/// The number of leader kills.
 const KILLS: usize = 4;
 
 /// The number of operations per injected fault.
@@ -34,7 +34,7 @@ const STEP: u64 = 250;
 /// Lists get new names after this many operations, to keep reads short.
 const LIST_AGE: u64 = 500;
 
-/// How long a client waits for a reply. An election is shorter, a freeze is not.
+/// The reply timeout: longer than an election, but not longer than a freeze.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Pairs of registers and counters. Transactions link only two keys, because the search becomes
@@ -90,7 +90,7 @@ fn words(command: &str) -> Command {
     command.split(' ').map(str::to_owned).collect()
 }
 
-/// Lets clients work while something is done to the cluster, then reads every key through every node.
+/// Runs clients while faults are injected, then reads every key through every node.
 fn record(cluster: &mut Cluster, harm: impl FnOnce(&mut Cluster, &Quota)) -> History {
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();
     let recorder = Recorder::new();
@@ -128,7 +128,7 @@ fn record(cluster: &mut Cluster, harm: impl FnOnce(&mut Cluster, &Quota)) -> His
     recorder.history()
 }
 
-/// Writes the history as a file, which stays.
+/// Saves the history to a file that outlives the test.
 fn save(history: &History, name: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
     let mut out = BufWriter::new(File::create(&path).expect("a file"));
@@ -142,9 +142,10 @@ fn judge(history: &History, name: &str) {
     let path = save(history, name);
     let file = BufReader::new(File::open(&path).expect("a file"));
     let read = History::read_json_lines(file).expect("a history");
-    assert!(read == *history, "the file does not say the same");
+    assert!(read == *history, "the saved file gives a different verdict");
     let mut said = Vec::new();
-    let checked = check_file(&path, Limits::default(), &mut said).expect("a Vec takes all");
+    let checked =
+        check_file(&path, Limits::default(), &mut said).expect("writing to a Vec succeeds");
     let said = String::from_utf8_lossy(&said);
     assert_eq!(
         checked,

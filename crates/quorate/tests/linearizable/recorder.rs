@@ -53,7 +53,7 @@ impl Recorder {
 
     /// Call this with the lock held, so that timestamps are ordered.
     fn now_us(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_micros()).expect("not so long")
+        u64::try_from(self.started.elapsed().as_micros()).expect("the duration fits")
     }
 
     fn process(&self) -> u32 {
@@ -79,7 +79,7 @@ impl Recorder {
     }
 }
 
-/// A client of one node at a time. It goes on to the next one when it gets no answer or a refusal.
+/// A client of one node at a time. It moves to the next node after a timeout or refusal.
 pub(crate) struct RecordedClient<'a> {
     recorder: &'a Recorder,
     ports: &'a [u16],
@@ -125,7 +125,7 @@ impl<'a> RecordedClient<'a> {
         self.recorder.complete(op, outcome);
     }
 
-    /// Its connection, or one to the first node that takes it.
+    /// Returns the current connection, or connects to the first node that accepts.
     fn connected(&mut self) -> (u32, Connection) {
         if let Some(connection) = self.connection.take() {
             return connection;

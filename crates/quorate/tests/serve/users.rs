@@ -1,11 +1,11 @@
-//! Users as an operator meets them: files, a lost password, backups.
+//! Tests user files, password resets and users in backups.
 
 use std::{fs, path::Path};
 
 use crate::{contents, free_port, serve, stop};
 use harness::{Running, output, quorate, wait_until};
 
-/// Everything that `quorate cli` says, over the node's unix socket.
+/// Runs `quorate cli` over the node's Unix socket, and returns its output.
 fn cli(directory: &Path, line: &str) -> String {
     let run = output(
         quorate()

@@ -19,7 +19,7 @@ use vfs::Vfs;
 
 pub use harness::{PATIENCE, wait_until};
 
-/// A configuration from settings given as flags; ports are left to the system.
+/// Builds a configuration from flags. The system chooses the ports.
 pub fn config(data_dir: &Path, settings: &[(&str, &str)]) -> Config {
     let mut flags: Vec<(&str, String)> = vec![
         ("bind", "127.0.0.1:0".into()),
@@ -149,7 +149,7 @@ impl Cluster {
         node.stop().expect("it stops in order");
     }
 
-    /// Starts it again on what it has on disk.
+    /// Restarts a node from its data directory.
     pub fn restart(&mut self, index: usize) {
         self.nodes[index] = Some(Node::start(&self.configs[index], options()));
     }
@@ -215,7 +215,7 @@ impl<S: Read + Write> Client<S> {
         self.receive()
     }
 
-    /// Calls until the reply is as wanted, for at most [`PATIENCE`].
+    /// Repeats a command until `wanted` accepts the reply, for at most [`PATIENCE`].
     pub fn call_until(&mut self, args: &[&str], wanted: impl Fn(&Value) -> bool) -> Value {
         harness::poll(&format!("the expected reply to {args:?}"), || {
             Some(self.call(args)).filter(&wanted)
@@ -223,7 +223,7 @@ impl<S: Read + Write> Client<S> {
     }
 }
 
-/// One HTTP request; the status and the body.
+/// Sends one HTTP request, and returns the status and body.
 pub fn http_get(address: SocketAddr, path: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).expect("the admin port is open");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
