@@ -1,10 +1,10 @@
 //! One replica of one group: Raft, the state machine, and this node's clients, driven by a shell.
 
-mod apply;
 mod requests;
 mod script_kill;
 mod snapshots;
 mod stop;
+mod turn;
 mod unfinished;
 mod users;
 
@@ -18,11 +18,10 @@ use crate::config::{ClientId, ClientInfo, Config, Disconnect, HostStats, Now, Pe
 use crate::deferred::Deferred;
 use crate::execute;
 use crate::gateway::Gateway;
-use crate::group::{Group, Progress, StartError};
+use crate::group::{Group, StartError};
 use crate::message::PeerMessage;
 use crate::metrics::Metrics;
 use crate::node::Node;
-use crate::output::Output;
 use crate::plan::Plan;
 use crate::session::{Session, SessionWait};
 use crate::snapshot::LoadedSnapshot;
@@ -35,7 +34,7 @@ use self::unfinished::Unfinished;
 /// rules:
 ///
 /// 1. Call [`tick`](Self::tick) every [`Config::tick_ms`], and pass each input as it arrives.
-/// 2. End each turn with one [`drain`](Self::drain), and carry out its [`Output`]. Keep writes in
+/// 2. End each turn with one [`drain`](Self::drain), and carry out its [`Output`](crate::Output). Keep writes in
 ///    order. Send each peer's messages in order and at most once: a refusal proves that a batch is
 ///    not in the log only if it had no duplicate.
 /// 3. Report a write as [`persisted`](Self::persisted) only when it and all earlier writes are
@@ -231,15 +230,6 @@ impl Replica {
         Some(client)
     }
 
-    /// Handles a client's bytes. Requests are parsed in place; only incomplete or stalled ones are
-    /// copied.
-    pub fn client_received(&mut self, now: Now, client: ClientId, bytes: &[u8]) {
-        self.set_now(now);
-        if !self.draining {
-            self.node().advance(client, bytes);
-        }
-    }
-
     /// Removes a client. Its writes in the log still take effect.
     pub fn client_disconnected(&mut self, client: ClientId) {
         self.gateway.stop_watching(client);
@@ -257,32 +247,8 @@ impl Replica {
         }
     }
 
-    /// Returns a client's unwritten output.
-    pub fn client_output(&self, client: ClientId) -> &[u8] {
-        self.gateway
-            .sessions
-            .find(client)
-            .map_or(&[], |session| session.output.pending())
-    }
-
-    /// The first `count` bytes of [`client_output`](Self::client_output) were written.
-    pub fn client_written(&mut self, client: ClientId, count: usize) {
-        let Some(session) = self.gateway.sessions.find_mut(client) else {
-            return;
-        };
-        session.output.mark_written(count);
-        if !session.output.pending().is_empty() {
-            return;
-        }
-        if let Some(rest) = session.put_aside.take() {
-            self.gateway.reads.go_on(rest);
-        } else if !session.input.pending().is_empty() {
-            self.gateway.wake(client);
-        }
-    }
-
     /// Returns true if the shell may read the client's socket. Otherwise it waits for
-    /// [`Output::resumed`].
+    /// [`Output::resumed`](crate::Output::resumed).
     pub fn client_wants_input(&mut self, client: ClientId) -> bool {
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return false;
@@ -311,54 +277,6 @@ impl Replica {
                     .as_ref()
                     .is_some_and(|it| it.mode == Mode::Broadcast)
         })
-    }
-
-    /// Returns true if the replica needs another turn, even without new input.
-    pub fn has_work(&self) -> bool {
-        !self.gateway.runnable.is_empty()
-            || self.gateway.reads.is_to_go_on()
-            || (self.is_busy() && !self.awaits_verdict())
-            || self.is_resting
-    }
-
-    /// Ends a turn: starts requests, sends batches, applies committed entries, and fills `output`.
-    pub fn drain(&mut self, now: Now, output: &mut Output) {
-        self.set_now(now);
-        output.clear();
-        self.answer_savers();
-        self.go_on();
-        loop {
-            self.run_runnable();
-            self.hand_over();
-            self.seek_verdict();
-            self.drain_raft(output);
-            let applied = self.group.consensus.applied;
-            self.node().confirm_logins(applied);
-            self.deliver_verdict();
-            self.run_reads();
-            self.refresh_copies();
-            let gateway = &mut self.gateway;
-            let may_resend =
-                self.group.raft.has_applied_current_term() && gateway.outbox.inherited_applied();
-            let has_more = may_resend || gateway.waits.has_notes() || !gateway.requests.is_empty();
-            if gateway.runnable.is_empty() && self.deferred.is_empty() && !has_more {
-                break;
-            }
-        }
-        self.end_busy_turn();
-        if !self.is_busy() {
-            self.gateway.send_invalidations();
-        }
-        if !self.is_within_entry() {
-            self.group.cut_snapshot(output);
-        }
-        self.answer_savers();
-        output.membership = self.group.refresh_membership();
-        self.answer_gone();
-        output.messages.append(&mut self.group.messages);
-        output.fatal.clone_from(&self.group.fatal);
-        output.outdated = self.group.outdated.take();
-        self.gateway.drain(output);
     }
 
     /// Notes the bytes that wait to be sent to a peer, for CLUSTER LINKS.
@@ -430,88 +348,5 @@ impl Replica {
     /// Returns the node as commands see it.
     pub(crate) fn node(&mut self) -> Node<'_> {
         Node::new(&mut self.gateway, &self.group)
-    }
-
-    fn run_runnable(&mut self) {
-        for client in std::mem::take(&mut self.gateway.runnable) {
-            if let Some(session) = self.gateway.sessions.find_mut(client) {
-                session.queued = false;
-                self.node().advance(client, &[]);
-            }
-        }
-        if !self.deferred.is_empty() {
-            let deferred = std::mem::take(&mut self.deferred);
-            self.gateway.outbox.gathering().plan.append(deferred);
-        }
-    }
-
-    fn hand_over(&mut self) {
-        self.pass_requests();
-        self.write_wait_notes();
-        let (now, time_ms) = (self.gateway.now, self.group.stamp_ms());
-        let timeout_us = self.gateway.config.request_timeout_ms * 1000;
-        self.gateway.outbox.close_batch(now.mono_us, timeout_us);
-        let resent = self.gateway.outbox.hand_over(
-            &mut self.group.raft,
-            now.mono_us,
-            time_ms,
-            &mut self.group.messages,
-        );
-        self.gateway.stats.batches_resent += resent;
-        let rounds = &mut self.gateway.access.rounds;
-        rounds.ask(|token| self.group.raft.read_index(token).is_ok());
-        self.gateway
-            .reads
-            .ask(&mut self.group.raft, now.mono_us, timeout_us);
-    }
-
-    fn drain_raft(&mut self, output: &mut Output) {
-        while let Some(progress) = self.group.poll(output) {
-            self.handle_progress(progress);
-        }
-        self.note_consensus();
-    }
-
-    fn handle_progress(&mut self, mut progress: Progress) {
-        let rounds = &mut self.gateway.access.rounds;
-        progress
-            .reads
-            .retain(|&(token, index)| !rounds.answer(token, Some(index)));
-        progress
-            .reads_failed
-            .retain(|&token| !rounds.answer(token, None));
-        if progress.has_new_role {
-            self.note_consensus();
-        }
-        if !progress.committed.is_empty() {
-            self.unapplied.extend(progress.committed);
-            self.apply_entries();
-        }
-        for (token, index) in progress.reads {
-            self.gateway.stats.read_rounds += 1;
-            self.gateway.reads.confirmed(token, index);
-        }
-        for token in progress.reads_failed {
-            self.gateway.reads.refused(token);
-        }
-    }
-
-    /// Tells the gateway which node leads.
-    fn note_consensus(&mut self) {
-        if self.group.refresh_consensus() {
-            self.gateway.forget_copies();
-        }
-        let consensus = &self.group.consensus;
-        self.gateway
-            .outbox
-            .set_leader(consensus.leader, consensus.term);
-    }
-
-    fn run_reads(&mut self) {
-        while !self.is_busy()
-            && let Some(plan) = self.gateway.reads.take_ready(self.group.consensus.applied)
-        {
-            self.serve(plan, None);
-        }
     }
 }

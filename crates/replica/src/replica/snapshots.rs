@@ -10,7 +10,7 @@ use crate::execute;
 use crate::snapshot::{LoadedSnapshot, Retired};
 
 use super::Replica;
-use super::apply::NUMBERS_USED;
+use super::turn::NUMBERS_USED;
 
 impl Replica {
     /// Asks for a snapshot of the present state, for a backup or because an older one turned out to

@@ -77,31 +77,6 @@ impl Replica {
         self.apply_entries();
     }
 
-    /// Applies the committed entries that raft has handed out, up to one that takes longer than this turn.
-    pub(super) fn apply_entries(&mut self) {
-        while self.unfinished.is_none()
-            && !self.is_resting
-            && let Some(entry) = self.unapplied.pop_front()
-        {
-            self.apply(&entry);
-            self.end_entry(&entry);
-        }
-        let applied = self.group.consensus.applied;
-        self.group.raft.applied(applied);
-        self.group.note_applied(applied);
-    }
-
-    fn end_entry(&mut self, entry: &Entry) {
-        self.node().answer_waits();
-        if self.unfinished.is_none() {
-            self.node().answer_reads();
-            self.gateway.send_invalidations();
-            self.answer_refused();
-            self.group.check_state(entry.id.index);
-            self.group.consensus.applied = entry.id.index;
-        }
-    }
-
     /// Runs reads whose point of the log is applied, or goes on with them.
     pub(super) fn serve(&mut self, plan: Plan, paused: Option<PausedPlan>) {
         let paused = execute::run_reads(

@@ -1,0 +1,181 @@
+//! Runs the steps of a plan that are not in the log: reads and session commands.
+
+use kv::{ReadEnv, ReadOutcome};
+use resp::Encoder;
+
+use crate::COMMANDS;
+use crate::commands::{Schedule, run_session_command};
+use crate::encoding::{Command, Reader};
+use crate::gateway::Gateway;
+use crate::group::Group;
+use crate::kinds::{Kind, is_push, kind};
+use crate::node::Node;
+use crate::plan::{Plan, Step};
+use crate::witness::AFTER_ENTRY;
+
+use super::{Begun, PausedPlan, Point, Runner};
+
+/// Executes reads at a confirmed read index. Returns the position at which to resume if a command
+/// outlasts this turn.
+///
+/// A run moves to `deferred` if it finds a key that has expired by this node's clock but not yet in
+/// the log. It must then go through the log.
+pub(crate) fn run_reads(
+    gateway: &mut Gateway,
+    group: &mut Group,
+    plan: &Plan,
+    paused: Option<PausedPlan>,
+    deferred: &mut Plan,
+) -> Option<PausedPlan> {
+    gateway
+        .watchers
+        .note_confirmed(plan.arrived_us.unwrap_or(0));
+    Runner::new(gateway, group, plan, Point::Confirmed, None).run(paused, Some(deferred))
+}
+
+impl<'a> Runner<'a> {
+    pub(super) fn read(&mut self, encoded_length: usize) -> ReadOutcome {
+        let command = self.command(encoded_length);
+        if self.client.is_none() {
+            // It may be paused.
+            self.group.machine.store.give_up_read();
+            return ReadOutcome::Done;
+        }
+        if let Point::Failed(failure) = self.point {
+            self.gateway.stats.count_failure(failure);
+            self.encoder().error(failure.of_read());
+            return ReadOutcome::Done;
+        }
+        let Some(spec) = COMMANDS
+            .by_id(command.id)
+            .filter(|_| self.may_run(&command))
+        else {
+            return ReadOutcome::Done;
+        };
+        let length = self.out.len();
+        let wall_ms = match self.point {
+            Point::Confirmed => self.group.due_ms(),
+            _ => self.group.machine.store.time_ms(),
+        };
+        let env = ReadEnv {
+            wall_ms,
+            seed: self.gateway.random.next_u64(),
+        };
+        let mut out = Encoder::new(&mut self.out, self.protocol);
+        let store = &self.group.machine.store;
+        self.gateway.before_command(self.client, store);
+        let outcome = store.read(spec, command.db, &command.args, &env, &mut out);
+        match outcome {
+            ReadOutcome::Done => {
+                self.executed = Some(self.order_of_read());
+                self.count(&command, length);
+            }
+            ReadOutcome::Paused => {
+                self.step -= 1;
+                self.byte -= encoded_length;
+            }
+            ReadOutcome::DueByClock => {}
+        }
+        let answered = self.client.filter(|_| outcome == ReadOutcome::Done);
+        self.gateway
+            .after_command(answered, &command.args, &self.group.machine.store);
+        outcome
+    }
+
+    /// Runs a session command. Returns true if it has made pushes.
+    pub(super) fn session(&mut self, length: usize) -> bool {
+        let command = self.command(length);
+        let Some(client) = self.client else {
+            return false;
+        };
+        let needs_log = match kind(command.id) {
+            Kind::Session(session_command) => session_command.schedule == Schedule::ReadAlone,
+            Kind::Watch => true,
+            _ => false,
+        };
+        if let Point::Failed(failure) = self.point
+            && needs_log
+        {
+            self.encoder().error(failure.of_read());
+            return false;
+        }
+        if !self.may_run(&command) {
+            return false;
+        }
+        let length = self.out.len();
+        let mut out = Encoder::new(&mut self.out, self.protocol);
+        run_session_command(
+            &mut Node::new(self.gateway, self.group),
+            client,
+            &command,
+            &mut out,
+        );
+        self.count(&command, length);
+        if let Some(session) = self.gateway.sessions.find(client) {
+            self.protocol = session.protocol;
+            self.is_silent = session.reply_mode.is_silent();
+        }
+        is_push(command.id)
+    }
+
+    /// Blocks a read that found nothing and asked to wait. Reads in a transaction never block.
+    pub(super) fn begin_read_wait(&mut self, begun: Begun) {
+        let wait = self.group.machine.store.take_read_wait();
+        let is_read = matches!(self.plan.steps[begun.step], Step::Read { .. });
+        if is_read && let (Some(client), Some(wait)) = (self.client, wait) {
+            self.out.truncate(begun.length);
+            self.gateway.begin_read_wait(client, wait, self.is_silent);
+        }
+    }
+
+    /// Returns true if the client must read its pending replies before more are produced. Reads in
+    /// the log cannot wait.
+    pub(super) fn has_made_enough(&self) -> bool {
+        let made_bytes = self.out.len() - self.out_start;
+        let is_enough = self.gateway.output_limits.stops_reads(made_bytes)
+            || (made_bytes > 0 && buggify::point(buggify::Point::ReadsPutAside));
+        is_enough && self.point == Point::Confirmed && self.client.is_some()
+    }
+
+    /// Leaves the rest of the client's run to its session.
+    pub(super) fn put_aside(&mut self, first: usize, byte: usize) {
+        let mut rest = Plan::default();
+        rest.arrived_us = Some(self.arrived_us);
+        self.defer(first, byte, &mut rest);
+        let client = self.client;
+        if let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) {
+            session.put_aside = Some(rest);
+        }
+    }
+
+    /// Moves the rest of the client's run, from this step on, into `deferred`.
+    pub(super) fn defer(&mut self, first: usize, byte: usize, deferred: &mut Plan) {
+        let steps = &self.plan.steps[first..];
+        let count = steps
+            .iter()
+            .position(|step| *step == Step::EndRun)
+            .map_or(steps.len(), |end| end + 1);
+        let steps = &steps[..count];
+        let bytes: usize = steps.iter().map(|step| step.length()).sum();
+        if let Some(client) = self.client {
+            deferred.copy_steps(client, steps, &self.plan.buffer[byte..byte + bytes]);
+        }
+        self.step = first + count;
+        self.byte = byte + bytes;
+    }
+
+    /// The [`Witness::order`](crate::Witness::order) of a read that is run now.
+    pub(super) fn order_of_read(&self) -> u32 {
+        match self.point {
+            Point::Log => self.records,
+            Point::Confirmed | Point::Failed(_) => AFTER_ENTRY,
+        }
+    }
+
+    fn command(&mut self, length: usize) -> Command<'a> {
+        let bytes = self.take(length);
+        Reader::new(bytes)
+            .command()
+            .expect("a plan holds what this gateway encoded")
+    }
+}
