@@ -3,7 +3,7 @@
 //! A node has to send heartbeats and to answer its peers while it executes a long command. So a command that may
 //! take long does as much work as its turn has left. It leaves the rest in the store and returns: a script as a
 //! [`Job`], a native command as a [`PausedTask`]. The caller executes the same command again in its next turn.
-//! Nothing else is executed meanwhile, since no other command may see half of the effects.
+//! Only reads of other keys run meanwhile, since no command may see half of the effects.
 //!
 //! Work is counted in steps of some thirty nanoseconds. Where a command pauses differs between nodes. Its effects must
 //! not: a limit applies to all steps of a command, never to those of a turn.
@@ -12,6 +12,7 @@ use std::any::Any;
 use std::cell::{Cell, RefCell, RefMut};
 
 use crate::scripts::Run;
+use crate::trace::Trace;
 use crate::tree::Garbage;
 
 /// A native command may always take this fraction of a turn, so short commands never pause.
@@ -30,6 +31,15 @@ pub(crate) struct Position {
 pub(crate) struct PausedTask {
     pub(crate) position: Position,
     pub(crate) state: Box<dyn Any + Send>,
+}
+
+/// A paused native command, set aside while independent reads run.
+#[derive(Debug)]
+#[must_use]
+pub struct Suspended {
+    pub(crate) task: Option<PausedTask>,
+    pub(crate) env: Option<ReadEnv>,
+    pub(crate) trace: Option<Trace>,
 }
 
 /// The work that a paused script has left.
@@ -112,12 +122,13 @@ impl Work {
             .max(1)
     }
 
-    /// Extends the turn of a paused native command by a step for each argument. Its caller decodes them in every
-    /// turn, which must not take longer than the work itself.
+    /// Lengthens the turn of a paused native command with very many arguments. Its caller decodes them
+    /// in every turn, which must not take longer than the work itself.
     pub(crate) fn extend_turn(&self, argument_count: usize) {
+        const ARGUMENTS_PER_STEP: u64 = 4;
         if self.has_task() {
-            self.steps_left
-                .set(self.steps_left().saturating_add(argument_count as u64));
+            let steps_min = argument_count as u64 / ARGUMENTS_PER_STEP;
+            self.steps_left.set(self.steps_left().max(steps_min));
         }
     }
 

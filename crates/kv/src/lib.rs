@@ -41,6 +41,7 @@ mod digest;
 mod errors;
 mod events;
 mod expiries;
+mod footprint;
 mod functions;
 mod garbage;
 mod job;
@@ -76,7 +77,8 @@ pub use command::{
 };
 pub use context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 pub use events::KeyEvent;
-pub use job::PausedCommand;
+pub use footprint::Footprint;
+pub use job::{PausedCommand, Suspended};
 pub use key_spec::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use keyspace::{Key, SLOT_COUNT, key_slot};
 pub use memory::{EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY};

@@ -29,7 +29,7 @@ use self::pause::PartialReply;
 use self::transaction::Transaction;
 
 pub(crate) use self::pause::PausedPlan;
-pub(crate) use self::reads::run_reads;
+pub(crate) use self::reads::{run_early_reads, run_reads};
 pub(crate) use self::silent::{PausedBatch, apply};
 
 /// Applies one of this gateway's batches, and produces the replies from its plan. Returns the
@@ -78,6 +78,8 @@ enum Point {
     Log,
     /// At a confirmed read index. This node's clock is consulted too.
     Confirmed,
+    /// At [`Plan::early_index`], before it is applied. `time_ms` is the log's time there.
+    Early { time_ms: u64 },
     /// Nowhere: every command that needs the log gets an error.
     Failed(Failure),
 }
@@ -379,10 +381,14 @@ impl<'a> Runner<'a> {
             return;
         };
         if let Some(session) = self.gateway.sessions.find(client) {
+            let applied = LogIndex(self.group.machine.store.applied());
             self.gateway.witnesses.push(Witness {
                 client,
                 offset: session.output.written_bytes + (start - session.output.start) as u64,
-                index: LogIndex(self.group.machine.store.applied()),
+                index: self
+                    .plan
+                    .early_index
+                    .map_or(applied, |index| index.max(applied)),
                 order,
             });
         }

@@ -4,11 +4,13 @@
 //! read index; a run with one goes into the log, its writes in the batch, all else in the plan
 //! beside it, which never leaves the gateway. Running the plan makes the replies, in order.
 
+use kv::CommandId;
+use raft::LogIndex;
+
 use crate::batch::push_transaction;
 use crate::config::ClientId;
 use crate::encoding::{encoded_length, push_command};
 use crate::session::Watch;
-use kv::CommandId;
 
 /// One step of a plan. Its data, of `length` bytes, is in the plan's buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +48,8 @@ pub(crate) struct Plan {
     pub(crate) buffer: Vec<u8>,
     /// The arrival time of the first run.
     pub(crate) arrived_us: Option<u64>,
+    /// The index that the reads must see, if they were begun before it was applied.
+    pub(crate) early_index: Option<LogIndex>,
     /// The client of the last step, so that a run names it only once.
     client: Option<ClientId>,
 }
@@ -92,6 +96,7 @@ impl Plan {
     pub(crate) fn read(&mut self, client: ClientId, id: CommandId, db: u8, args: &[&[u8]]) {
         let length = encoded_length(args.iter().copied()) as u32;
         self.push(client, Step::Read { length });
+        self.buffer.reserve(length as usize);
         push_command(&mut self.buffer, id, db, args.iter().copied());
     }
 
@@ -153,6 +158,28 @@ impl Plan {
         }
         self.buffer.extend_from_slice(buffer);
         self.client = None;
+    }
+
+    /// Removes and returns the runs that `selects` accepts by their steps and bytes.
+    pub(crate) fn take_runs(&mut self, mut selects: impl FnMut(&[Step], &[u8]) -> bool) -> Plan {
+        let mut taken = Plan {
+            arrived_us: self.arrived_us,
+            ..Plan::default()
+        };
+        let all = std::mem::replace(self, taken.clone());
+        let mut rest = &all.buffer[..];
+        for steps in all.steps.split_inclusive(|step| *step == Step::EndRun) {
+            let bytes;
+            (bytes, rest) = rest.split_at(steps.iter().map(|step| step.length()).sum());
+            let target = if selects(steps, bytes) {
+                &mut taken
+            } else {
+                &mut *self
+            };
+            target.steps.extend_from_slice(steps);
+            target.buffer.extend_from_slice(bytes);
+        }
+        taken
     }
 
     /// Appends another plan.

@@ -8,7 +8,7 @@ use buggify::Point;
 use raft::{LogIndex, Raft, ReadToken};
 
 use crate::errors::Failure;
-use crate::plan::Plan;
+use crate::plan::{Plan, Step};
 
 /// The queue of pending reads.
 #[derive(Debug, Default)]
@@ -27,6 +27,8 @@ pub(crate) struct Reads {
 struct Waiting {
     plan: Plan,
     stage: Stage,
+    /// True once [`Reads::take_early`] has examined the plan.
+    is_examined: bool,
     created_us: u64,
     deadline_us: u64,
 }
@@ -73,6 +75,7 @@ impl Reads {
                 _ => self.waiting.push_back(Waiting {
                     plan,
                     stage: Stage::Unasked,
+                    is_examined: false,
                     created_us: now_us,
                     deadline_us: now_us + timeout_us,
                 }),
@@ -136,13 +139,35 @@ impl Reads {
 
     /// Takes out a plan that may run now that `applied` has been applied.
     pub(crate) fn take_ready(&mut self, applied: LogIndex) -> Option<Plan> {
-        if let Some(begun) = self.begun.pop_front() {
-            return Some(begun);
+        let is_ready = |plan: &Plan| plan.early_index.is_none_or(|index| index <= applied);
+        if let Some(ready) = self.begun.iter().position(is_ready) {
+            return self.begun.remove(ready);
         }
         let ready = self.waiting.iter().position(
             |waiting| matches!(waiting.stage, Stage::Confirmed(index) if index <= applied),
         )?;
         self.waiting.remove(ready).map(|waiting| waiting.plan)
+    }
+
+    /// Takes runs that `allows` accepts and whose read index is at most `index`, which need not be
+    /// applied. Each run is offered once.
+    pub(crate) fn take_early(
+        &mut self,
+        index: LogIndex,
+        allows: impl FnMut(&[Step], &[u8]) -> bool,
+    ) -> Option<Plan> {
+        let at = self.waiting.iter().position(|waiting| {
+            !waiting.is_examined
+                && matches!(waiting.stage, Stage::Confirmed(needed) if needed <= index)
+        })?;
+        let waiting = &mut self.waiting[at];
+        waiting.is_examined = true;
+        let mut early = waiting.plan.take_runs(allows);
+        early.early_index = Some(index);
+        if waiting.plan.is_empty() {
+            self.waiting.remove(at);
+        }
+        Some(early)
     }
 
     /// Moves all waiting reads to `failed`.

@@ -1,5 +1,6 @@
 //! One replica of one group: Raft, the state machine, and this node's clients, driven by a shell.
 
+mod early_reads;
 mod requests;
 mod script_kill;
 mod snapshots;
@@ -51,8 +52,10 @@ pub struct Replica {
     unapplied: VecDeque<Entry>,
     /// Kills of scripts that wait for the log.
     script_kills: script_kill::ScriptKills,
-    /// The paused work. Nothing else is applied or read until it is done.
+    /// The paused work. Nothing else is applied until it is done.
     unfinished: Option<Unfinished>,
+    /// Decides which reads may run during the pause.
+    lookahead: Option<early_reads::Lookahead>,
     /// True in the turn that finishes a paused entry. No other entry begins in it, so that a series of long
     /// entries cannot starve reads and snapshots.
     is_resting: bool,
@@ -84,6 +87,7 @@ impl Replica {
             unapplied: VecDeque::new(),
             script_kills: script_kill::ScriptKills::default(),
             unfinished: None,
+            lookahead: None,
             is_resting: false,
             deferred: Plan::default(),
             clients_checked_us: now.mono_us,

@@ -576,3 +576,137 @@ fn a_series_of_long_entries_does_not_starve_snapshots() {
     assert_eq!(world.node(1).snapshots_taken, taken + 1);
     assert_eq!(rest(&mut world, client, 1), ["500000"]);
 }
+
+/// Stores the key `k`, and starts an MSET of other keys at node 1 that takes fifteen turns.
+fn begin_long_write(world: &mut World) -> Client {
+    let writer = world.client(1);
+    world.call(writer, &["SET", "k", "old"]);
+    let mut request = vec!["MSET", "first", "1"];
+    request.extend(["x", ""].repeat(28_000));
+    request.extend(["last", "2"]);
+    world.send(writer, &[&request]);
+    await_pause(world, 1);
+    writer
+}
+
+/// Sends each request from a new client, and runs enough turns for a commit or a read index.
+fn send_in_pause<const N: usize>(world: &mut World, requests: [(u64, &str); N]) -> [Client; N] {
+    let clients = requests.map(|(node, request)| {
+        let client = world.client(node);
+        world.receive(client, format!("{request}\r\n").as_bytes());
+        client
+    });
+    (0..5).for_each(|_| world.settle_once());
+    assert!(clients.iter().all(|client| paused(world, client.node)));
+    clients
+}
+
+#[test]
+fn reads_of_other_keys_are_answered_during_a_long_write() {
+    let mut world = World::ready(3);
+    let writer = begin_long_write(&mut world);
+    send_in_pause(&mut world, [(2, "SET later new")]);
+    let [first, own, changed, second, later, third] = send_in_pause(
+        &mut world,
+        [
+            (1, "GET first"),
+            (1, "MGET k absent"),
+            (2, "MGET k last"),
+            (2, "GET k"),
+            (3, "GET later"),
+            (3, "GET k"),
+        ],
+    );
+    for (client, reply) in [(own, "[old nil]"), (second, "old"), (third, "old")] {
+        assert_eq!(world.replies(client), [reply]);
+    }
+    let waiting = [
+        (first, "1"),
+        (changed, "[old 2]"),
+        (later, "new"),
+        (writer, "OK"),
+    ];
+    assert!(
+        waiting
+            .iter()
+            .all(|(client, _)| world.replies(*client).is_empty())
+    );
+    for (client, reply) in waiting {
+        assert_eq!(rest(&mut world, client, 1), [reply]);
+    }
+}
+
+#[test]
+fn a_read_waits_for_entries_that_reach_its_key_without_naming_it() {
+    for (before, behind, expected) in [
+        ("PING", "FLUSHALL", "nil"),
+        ("PING", "EVAL \"redis.call('set','k','new')\" 0", "new"),
+        ("PING", "ACL SETUSER default resetkeys", "-NOPERM"),
+        ("BLMOVE source k LEFT LEFT 0", "RPUSH source x", "old"),
+        (
+            "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-random",
+            "PING",
+            "old",
+        ),
+    ] {
+        let mut world = World::ready(1);
+        let (other, admin) = (world.client(1), world.client(1));
+        world.receive(other, format!("{before}\r\n").as_bytes());
+        // A transaction lets ACL SETUSER into the log without waiting for the paused entry.
+        world.receive(admin, format!("MULTI\r\n{behind}\r\n").as_bytes());
+        assert_eq!(rest(&mut world, admin, 2), ["OK", "QUEUED"]);
+        begin_long_write(&mut world);
+        world.send(admin, &[&["EXEC"]]);
+        send_in_pause(&mut world, []);
+        let [reader] = send_in_pause(&mut world, [(1, "GET k")]);
+        assert!(world.replies(reader).is_empty(), "{before}; {behind}");
+        let reply = rest(&mut world, reader, 1).remove(0);
+        assert!(reply.starts_with(expected), "{behind}: {reply}");
+    }
+}
+
+#[test]
+fn an_early_read_that_is_long_or_finds_an_expired_key_waits() {
+    let mut world = World::ready(1);
+    let client = world.client(1);
+    let push = with_numbers("RPUSH l");
+    world.call(client, &words(&push));
+    world.call(client, &["SET", "brief", "v", "PX", "500"]);
+    let writer = begin_long_write(&mut world);
+    world.now.mono_us += 600_000;
+    world.now.wall_ms += 600;
+    let [long, expired] = send_in_pause(
+        &mut world,
+        [
+            (1, "LRANGE l 0 1\r\nLRANGE l 0 -1\r\nGET k"),
+            (1, "GET brief"),
+        ],
+    );
+    assert_eq!(world.replies(long), ["[0 1]"]);
+    assert!(world.replies(expired).is_empty());
+    let all = format!("[{}]", push[2..].join(" "));
+    assert_eq!(rest(&mut world, long, 2), [all.as_str(), "old"]);
+    assert_eq!(rest(&mut world, expired, 1), ["nil"]);
+    assert_eq!(rest(&mut world, writer, 1), ["OK"]);
+}
+
+#[test]
+fn reads_are_answered_during_a_long_transaction_and_a_long_read() {
+    let mut world = World::ready(1);
+    let client = world.client(1);
+    world.call(client, &["MULTI"]);
+    world.pipeline(client, &vec![&["INCR", "n"][..]; 10_000]);
+    world.send(client, &[&["EXEC"]]);
+    await_pause(&mut world, 1);
+    let [same, other] = send_in_pause(&mut world, [(1, "GET n"), (1, "EXISTS k")]);
+    assert_eq!(world.replies(other), ["0"]);
+    assert_eq!(rest(&mut world, same, 1), ["10000"]);
+
+    let mut request = vec!["n"; 50_001];
+    request[0] = "EXISTS";
+    world.send(same, &[&request]);
+    await_pause(&mut world, 1);
+    let [other] = send_in_pause(&mut world, [(1, "EXISTS n")]);
+    assert_eq!(world.replies(other), ["1"]);
+    assert_eq!(rest(&mut world, same, 1), ["50000"]);
+}

@@ -6,7 +6,9 @@ use crate::command::{CommandSpec, Handler};
 use crate::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 use crate::error_text;
 use crate::errors;
+use crate::job::Suspended;
 use crate::memory::OUT_OF_MEMORY;
+use crate::settings::{MAXMEMORY, MAXMEMORY_POLICY};
 use crate::task::steps;
 
 use super::{DATABASE_COUNT, FEATURE_LEVEL, Store};
@@ -114,8 +116,39 @@ impl Store {
         if commands_left == 0 || !commands_left.is_multiple_of(COMMANDS_AT_ONCE) {
             return false;
         }
-        self.work.spend(u64::from(COMMANDS_AT_ONCE) * steps::CHANGE);
+        // Decoding, checking and counting a command cost about as much as its change.
+        self.work
+            .spend(u64::from(COMMANDS_AT_ONCE) * 2 * steps::CHANGE);
         self.work.steps_left() == 0
+    }
+
+    /// Returns true if keys can change only by expiry, or within the [`Footprint`](crate::Footprint) of
+    /// the next writes. A paused script, a waiting client and eviction can change other keys.
+    pub fn changes_only_named_keys(&self) -> bool {
+        const NO_EVICTION: u64 = 0;
+        let may_evict =
+            self.setting(&MAXMEMORY) != 0 && self.setting(&MAXMEMORY_POLICY) != NO_EVICTION;
+        !may_evict && self.work.job().is_none() && self.waiting_gateways().next().is_none()
+    }
+
+    /// Sets the paused native command aside, so that reads of other keys can run. Call
+    /// [`Store::restore_paused`] before any other command.
+    pub fn suspend_paused(&self) -> Suspended {
+        Suspended {
+            task: self.work.take_task(),
+            env: self.paused_env.take(),
+            trace: self.trace.take(),
+        }
+    }
+
+    /// Undoes [`Store::suspend_paused`].
+    pub fn restore_paused(&self, suspended: Suspended) {
+        assert!(!self.is_paused(), "a second command has paused");
+        if let Some(task) = suspended.task {
+            self.work.pause_task(task);
+        }
+        self.paused_env.set(suspended.env);
+        self.trace.replace(suspended.trace);
     }
 
     /// Returns true if a command is paused: see [`WriteOutcome::Paused`].

@@ -33,6 +33,19 @@ pub(crate) fn run_reads(
     Runner::new(gateway, group, plan, Point::Confirmed, None).run(paused, Some(deferred))
 }
 
+/// Executes reads that do not depend on the paused command or any entry up to [`Plan::early_index`].
+/// A read that is long or finds an expiring key waits for that entry, with the rest of its run.
+pub(crate) fn run_early_reads(gateway: &mut Gateway, group: &mut Group, plan: &Plan, time_ms: u64) {
+    let suspended = group.machine.store.suspend_paused();
+    let mut rest = Plan::default();
+    (rest.arrived_us, rest.early_index) = (plan.arrived_us, plan.early_index);
+    Runner::new(gateway, group, plan, Point::Early { time_ms }, None).run(None, Some(&mut rest));
+    group.machine.store.restore_paused(suspended);
+    if !rest.is_empty() {
+        gateway.reads.go_on(rest);
+    }
+}
+
 impl<'a> Runner<'a> {
     pub(super) fn read(&mut self, encoded_length: usize) -> ReadOutcome {
         let command = self.command(encoded_length);
@@ -55,6 +68,7 @@ impl<'a> Runner<'a> {
         let length = self.out.len();
         let wall_ms = match self.point {
             Point::Confirmed => self.group.due_ms(),
+            Point::Early { time_ms } => self.group.due_ms().max(time_ms),
             _ => self.group.machine.store.time_ms(),
         };
         let env = ReadEnv {
@@ -64,7 +78,12 @@ impl<'a> Runner<'a> {
         let mut out = Encoder::new(&mut self.out, self.protocol);
         let store = &self.group.machine.store;
         self.gateway.before_command(self.client, store);
-        let outcome = store.read(spec, command.db, &command.args, &env, &mut out);
+        let mut outcome = store.read(spec, command.db, &command.args, &env, &mut out);
+        if outcome == ReadOutcome::Paused && self.is_early() {
+            // Only one command can be paused. This one starts again later.
+            store.give_up_read();
+            outcome = ReadOutcome::DueByClock;
+        }
         match outcome {
             ReadOutcome::Done => {
                 self.executed = Some(self.order_of_read());
@@ -120,6 +139,10 @@ impl<'a> Runner<'a> {
 
     /// Blocks a read that found nothing and asked to wait. Reads in a transaction never block.
     pub(super) fn begin_read_wait(&mut self, begun: Begun) {
+        if self.is_early() {
+            // A request to wait could only come from the paused transaction.
+            return;
+        }
         let wait = self.group.machine.store.take_read_wait();
         let is_read = matches!(self.plan.steps[begun.step], Step::Read { .. });
         if is_read && let (Some(client), Some(wait)) = (self.client, wait) {
@@ -134,13 +157,14 @@ impl<'a> Runner<'a> {
         let made_bytes = self.out.len() - self.out_start;
         let is_enough = self.gateway.output_limits.stops_reads(made_bytes)
             || (made_bytes > 0 && buggify::point(buggify::Point::ReadsPutAside));
-        is_enough && self.point == Point::Confirmed && self.client.is_some()
+        is_enough && (self.point == Point::Confirmed || self.is_early()) && self.client.is_some()
     }
 
     /// Leaves the rest of the client's run to its session.
     pub(super) fn put_aside(&mut self, first: usize, byte: usize) {
         let mut rest = Plan::default();
         rest.arrived_us = Some(self.arrived_us);
+        rest.early_index = self.plan.early_index;
         self.defer(first, byte, &mut rest);
         let client = self.client;
         if let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) {
@@ -168,8 +192,12 @@ impl<'a> Runner<'a> {
     pub(super) fn order_of_read(&self) -> u32 {
         match self.point {
             Point::Log => self.records,
-            Point::Confirmed | Point::Failed(_) => AFTER_ENTRY,
+            Point::Confirmed | Point::Early { .. } | Point::Failed(_) => AFTER_ENTRY,
         }
+    }
+
+    fn is_early(&self) -> bool {
+        matches!(self.point, Point::Early { .. })
     }
 
     fn command(&mut self, length: usize) -> Command<'a> {

@@ -48,12 +48,12 @@ impl Replica {
     /// Reads ahead in the log while a script is killable, and asks for a verdict if one is needed.
     pub(super) fn seek_verdict(&mut self) {
         let Some(script) = self.group.machine.store.killable_script() else {
-            return self.group.raft.set_read_ahead(false);
+            // Early reads also need the entries after the paused one.
+            let reads_ahead = self.wants_early_reads() && self.may_read_ahead();
+            return self.group.raft.set_read_ahead(reads_ahead);
         };
-        let bytes: usize = self.unapplied.iter().map(Entry::size_bytes).sum();
-        self.group
-            .raft
-            .set_read_ahead(script.is_waiting || bytes < READ_AHEAD_BYTES_MAX);
+        let reads_ahead = script.is_waiting || self.may_read_ahead();
+        self.group.raft.set_read_ahead(reads_ahead);
         let paused = self.group.machine.store.paused_command();
         let mut clients = self.script_kills.clients.iter();
         if clients.any(|(_, script)| Some(*script) == paused) {
@@ -61,6 +61,10 @@ impl Replica {
         } else if script.is_waiting {
             self.propose_verdict(script.id, Verdict::Proceed);
         }
+    }
+
+    fn may_read_ahead(&self) -> bool {
+        self.unapplied.iter().map(Entry::size_bytes).sum::<usize>() < READ_AHEAD_BYTES_MAX
     }
 
     fn ask_for_kill(&mut self, script: u64) {

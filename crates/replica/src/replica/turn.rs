@@ -50,6 +50,7 @@ impl Replica {
             self.node().confirm_logins(applied);
             self.deliver_verdict();
             self.run_reads();
+            self.run_early_reads();
             self.refresh_copies();
             let gateway = &mut self.gateway;
             let may_resend =

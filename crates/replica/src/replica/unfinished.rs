@@ -1,8 +1,8 @@
 //! Commands that take more than a turn, such as long scripts.
 //!
 //! The keyspace lets a command go on for a number of steps in each turn ([`kv::WriteOutcome::Paused`]). In between, this
-//! replica sends heartbeats, takes requests, and writes entries to its disk. It applies nothing else and serves
-//! no reads, since they would see half of the command's effects. A snapshot waits for the same reason.
+//! replica sends heartbeats, takes requests, and writes entries to its disk. It applies nothing else. Snapshots
+//! wait, and so do all reads that could see half of the command's effects.
 
 use buggify::Point;
 use raft::Entry;

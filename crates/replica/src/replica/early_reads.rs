@@ -1,0 +1,146 @@
+//! Serves reads while a long command is paused, if no unapplied entry can change their replies.
+//!
+//! The replica scans the paused entry and the committed entries after it, up to some index *n*. A key
+//! that none of them can change already has the value that it will have at *n*. So a read of such
+//! keys, with a read index of at most *n*, is answered as if *n* were applied. Entry *n* is
+//! committed, so every later request is ordered after the read.
+//!
+//! A key can also change without being named. Each such case makes the read wait:
+//!
+//! - The scan stops at a script, a flush, or a change of users, settings or members.
+//! - No read is early while clients wait for keys or eviction is on.
+//! - A read is put back if it finds a key that expires by the time of entry *n*.
+
+use kv::Footprint;
+use raft::{Entry, EntryKind, LogIndex};
+
+use crate::COMMANDS;
+use crate::batch::{BatchReader, Record};
+use crate::encoding::Reader;
+use crate::execute;
+use crate::plan::Step;
+use crate::session::Sessions;
+
+use super::Replica;
+use super::unfinished::Unfinished;
+
+/// The possible effects of the committed entries that are not fully applied.
+#[derive(Debug)]
+pub(super) struct Lookahead {
+    /// The last entry that the store had begun when the scan started.
+    start: LogIndex,
+    /// The last entry that the footprint covers.
+    end: LogIndex,
+    /// The latest time of a covered entry.
+    time_ms: u64,
+    footprint: Footprint,
+    /// True if the entry after `end` has unknown effects.
+    is_stopped: bool,
+}
+
+impl Replica {
+    /// Answers the confirmed reads that do not depend on the paused command or the entries after it.
+    pub(super) fn run_early_reads(&mut self) {
+        let current = match &self.unfinished {
+            None => {
+                self.lookahead = None;
+                return;
+            }
+            Some(Unfinished::Batch(entry, ..) | Unfinished::OwnBatch(entry, ..)) => Some(entry),
+            Some(Unfinished::Reads(..)) => None,
+        };
+        if !self.wants_early_reads() {
+            return;
+        }
+        let start = LogIndex(self.group.machine.store.applied());
+        self.lookahead.take_if(|lookahead| lookahead.start != start);
+        let lookahead = self.lookahead.get_or_insert_with(|| Lookahead {
+            start,
+            end: self.group.consensus.applied,
+            time_ms: 0,
+            footprint: Footprint::default(),
+            is_stopped: false,
+        });
+        lookahead.scan(current.into_iter().chain(&self.unapplied));
+        let (index, time_ms) = (lookahead.end, lookahead.time_ms);
+        if index < start {
+            return;
+        }
+        let gateway = &mut self.gateway;
+        while let Some(plan) = gateway.reads.take_early(index, |steps, bytes| {
+            lookahead.allows(&gateway.sessions, steps, bytes)
+        }) {
+            execute::run_early_reads(gateway, &mut self.group, &plan, time_ms);
+        }
+    }
+
+    /// Returns true if reads wait during a pause, and some might be answered early.
+    pub(super) fn wants_early_reads(&self) -> bool {
+        self.is_busy()
+            && self.gateway.reads.waiting_count() > 0
+            && self.group.fatal.is_none()
+            && self.group.machine.store.changes_only_named_keys()
+            // A monitor would see the read in the middle of a transaction.
+            && self.gateway.watchers.monitors.is_empty()
+    }
+}
+
+impl Lookahead {
+    /// Extends the footprint by the entries that follow `end`.
+    fn scan<'a>(&mut self, entries: impl Iterator<Item = &'a Entry>) {
+        for entry in entries {
+            if self.is_stopped {
+                return;
+            }
+            if entry.id.index != self.end.next() {
+                continue;
+            }
+            self.is_stopped = match entry.kind {
+                EntryKind::Noop => false,
+                EntryKind::Batch => self.add_batch(&entry.payload).is_none(),
+                _ => true,
+            };
+            if !self.is_stopped {
+                self.end = entry.id.index;
+                self.time_ms = self.time_ms.max(entry.time_ms);
+            }
+        }
+    }
+
+    /// Adds the writes of a batch. Returns `None` if one of them has unknown effects.
+    fn add_batch(&mut self, payload: &[u8]) -> Option<()> {
+        let (_, mut batch) = BatchReader::open(payload).ok()?;
+        while let Some(record) = batch.next().ok()? {
+            // The writes of a transaction follow its head as ordinary commands.
+            if let Record::Command(command) = record
+                && !self
+                    .footprint
+                    .add(COMMANDS.by_id(command.id)?, &command.args)
+            {
+                return None;
+            }
+        }
+        Some(())
+    }
+
+    /// Returns true if a run consists of independent reads.
+    fn allows(&mut self, sessions: &Sessions, steps: &[Step], bytes: &[u8]) -> bool {
+        let [Step::Client(client), reads @ .., Step::EndRun] = steps else {
+            return false;
+        };
+        // A reply must not overtake the messages and invalidations that earlier entries cause.
+        let is_plain = sessions
+            .find(*client)
+            .is_some_and(|session| !session.is_listener() && session.tracker.is_none());
+        let mut reader = Reader::new(bytes);
+        let is_independent = |step: &Step| {
+            matches!(step, Step::Read { .. })
+                && reader.command().is_ok_and(|command| {
+                    let spec = COMMANDS.by_id(command.id);
+                    spec.is_some_and(|spec| self.footprint.is_independent(spec, &command.args))
+                })
+        };
+        // An empty run exists only to wait until its read index is applied.
+        is_plain && !reads.is_empty() && reads.iter().all(is_independent)
+    }
+}
