@@ -499,9 +499,10 @@ impl Node<'_> {
         if run.target == Target::Undecided {
             return;
         }
-        self.plan(run).end_run(client);
         let now_us = self.gateway.now.mono_us;
-        self.plan(run).arrived_us.get_or_insert(now_us);
+        let plan = self.plan(run);
+        plan.end_run(client);
+        plan.arrived_us.get_or_insert(now_us);
         let session = self.session(client);
         session.runs_in_flight += 1;
         session.writes_in_flight = run.target == Target::Log;

@@ -117,10 +117,19 @@ impl<'a> Reader<'a> {
     pub(crate) fn command(&mut self) -> Result<Command<'a>, MalformedCommand> {
         let id = CommandId(self.u16()?);
         let db = self.u8()?;
-        let count = self.u32()?;
-        let mut args = Args::new();
-        for _ in 0..count {
-            args.push(self.prefixed()?);
+        let count = self.u32()? as usize;
+        let mut rest = &self.bytes[self.at..];
+        // Each argument takes at least four bytes, which bounds the allocation.
+        let mut args = Args::with_capacity(count.min(rest.len() / 4));
+        args.extend((0..count).map_while(|_| {
+            let (length, tail) = rest.split_first_chunk()?;
+            let (arg, tail) = tail.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+            rest = tail;
+            Some(arg)
+        }));
+        self.at = self.bytes.len() - rest.len();
+        if args.len() < count {
+            return Err(MalformedCommand { at: self.at });
         }
         Ok(Command { id, db, args })
     }

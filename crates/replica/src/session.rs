@@ -152,8 +152,7 @@ pub(crate) struct Multi {
     pub(crate) count: u32,
     /// A command was refused while queueing: EXEC answers EXECABORT.
     pub(crate) aborted: bool,
-    /// At least one is a write.
-    pub(crate) has_write: bool,
+    pub(crate) write_count: u32,
     /// At least one reads the keyspace.
     pub(crate) has_read: bool,
     /// At least one concerns the connection, the node or the cluster.

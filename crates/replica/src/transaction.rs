@@ -106,20 +106,16 @@ pub(crate) fn watch(
     command: &Command<'_>,
     out: &mut Encoder<'_>,
 ) {
-    for key in &command.args[1..] {
-        let version = node.group.machine.store.version(command.db, key);
-        let watches = &mut node.session(client).watches;
-        if !watches
-            .iter()
-            .any(|watch| watch.db == command.db && watch.key == *key)
-        {
-            watches.push(Watch {
-                db: command.db,
-                key: Bytes::copy_from_slice(key),
-                version,
-            });
-        }
-    }
+    let store = &node.group.machine.store;
+    let watches = &mut node.gateway.session(client).watches;
+    watches.extend(command.args[1..].iter().map(|key| Watch {
+        db: command.db,
+        key: Bytes::copy_from_slice(key),
+        version: store.version(command.db, key),
+    }));
+    // The sort is stable, so a key that is watched twice keeps its first version.
+    watches.sort_by(|left, right| (left.db, &left.key).cmp(&(right.db, &right.key)));
+    watches.dedup_by(|left, right| left.db == right.db && left.key == right.key);
     out.ok();
 }
 
@@ -133,6 +129,9 @@ pub(crate) fn overhead(watches: &[Watch]) -> usize {
 
 /// Adds a transaction's commands after its `Exec` step.
 pub(crate) fn push_steps(plan: &mut Plan, client: ClientId, multi: &Multi) {
+    if multi.write_count == multi.count {
+        return (0..multi.count).for_each(|_| plan.write(client));
+    }
     for_each(multi, |kind, bytes| {
         let length = bytes.len() as u32;
         match kind {
@@ -145,11 +144,10 @@ pub(crate) fn push_steps(plan: &mut Plan, client: ClientId, multi: &Multi) {
 
 /// Adds a queued transaction to a batch: what it watches, then its writes.
 pub(crate) fn push_writes(batch: &mut Vec<u8>, multi: &Multi, watches: &[Watch]) {
-    let mut writes = 0;
-    for_each(multi, |kind, _| {
-        writes += u32::from(matches!(kind, Kind::Write))
-    });
-    push_transaction(batch, watches, writes);
+    push_transaction(batch, watches, multi.write_count);
+    if multi.write_count == multi.count {
+        return batch.extend_from_slice(&multi.commands);
+    }
     for_each(multi, |kind, bytes| {
         if matches!(kind, Kind::Write) {
             batch.extend_from_slice(bytes);

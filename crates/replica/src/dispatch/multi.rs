@@ -116,7 +116,7 @@ impl Node<'_> {
             }
             return taken;
         }
-        let (has_write, solo) = (multi.has_write, multi.solo);
+        let (has_write, solo) = (multi.write_count > 0, multi.solo);
         if solo && (run.target != Target::Undecided || session.runs_in_flight > 0) {
             return Taken::No;
         }
@@ -193,7 +193,7 @@ impl Session {
         let db = multi.db.unwrap_or(connection_db);
         push_command(&mut multi.commands, spec.id, db, args.iter().copied());
         multi.count += 1;
-        multi.has_write |= spec.is_write();
+        multi.write_count += u32::from(spec.is_write());
         multi.has_read |= matches!(kind, Kind::Read);
         if let Kind::Session(command) = kind {
             multi.has_session = true;

@@ -117,6 +117,9 @@ impl Replica {
 
     /// Answers clients after a deadline, a lost entry or a finished transfer.
     pub(super) fn tick_changes(&mut self) {
+        if self.member_changes.is_empty() {
+            return;
+        }
         let now_us = self.gateway.now.mono_us;
         let applied = self.group.consensus.applied;
         let leader = self.group.raft.leader();
@@ -151,6 +154,9 @@ impl Replica {
 
     /// Answers clients whose removal of a node is committed.
     pub(super) fn answer_gone(&mut self) {
+        if self.member_changes.is_empty() {
+            return;
+        }
         let conf = self.group.raft.conf_committed().1;
         let is_gone = |waiting: &mut Waiting| matches!(waiting.goal, Goal::Gone(node) if !conf.contains(node));
         let done: Vec<Waiting> = self.member_changes.extract_if(.., is_gone).collect();

@@ -109,12 +109,16 @@ impl Replica {
     }
 
     fn run_runnable(&mut self) {
-        for client in std::mem::take(&mut self.gateway.runnable) {
+        // The list keeps its allocation. Clients that are woken meanwhile stay in it for the next round.
+        let count = self.gateway.runnable.len();
+        for at in 0..count {
+            let client = self.gateway.runnable[at];
             if let Some(session) = self.gateway.sessions.find_mut(client) {
                 session.queued = false;
                 self.node().advance(client, &[]);
             }
         }
+        self.gateway.runnable.drain(..count);
         if !self.deferred.is_empty() {
             let deferred = std::mem::take(&mut self.deferred);
             self.gateway.outbox.gathering().plan.append(deferred);
