@@ -1,8 +1,7 @@
 //! A row of the command table.
 //!
-//! One row says everything anybody needs to know about a command: how to check it (arity), where
-//! its keys are, what it may do (flags, ACL categories), how to describe it (COMMAND DOCS, hints of
-//! the prompt, the README), and how to execute it. The rows themselves are in [`crate::table`].
+//! A row holds a command's arity, keys, flags, ACL categories, help text and handler.
+//! [`crate::table`] indexes the rows.
 
 use std::any::Any;
 use std::borrow::Cow;
@@ -240,14 +239,14 @@ pub type ReadHandler = fn(&ReadContext<'_>, &[&[u8]], &mut Encoder<'_>);
 /// The function of a command that goes through the log.
 pub type WriteHandler = fn(&mut WriteContext<'_>, &[&[u8]], &mut Encoder<'_>);
 
-/// Returns the feature level that a request needs because of its arguments. Those are as a [`Handler`]
-/// gets them.
+/// Returns the feature level that a request's arguments need. It gets the same arguments as a
+/// [`Handler`].
 pub type ArgumentsLevel = fn(&[&[u8]]) -> u32;
 
 /// The code that executes a command.
 ///
-/// Handlers get the arguments with the name (of the container, then of the subcommand) in front, as
-/// they were typed, and rely on arity having been checked.
+/// The arguments begin with the command and subcommand names, as typed. The caller has checked the
+/// arity.
 #[derive(Clone, Copy, Debug)]
 pub enum Handler {
     /// Executed on the data set at a point of the log that a read index confirmed.
@@ -348,7 +347,7 @@ impl CommandSpec {
         at == own.len()
     }
 
-    /// The name by which errors, ACLs and COMMAND INFO call it: `get`, `config|set`.
+    /// Returns the name used in errors, ACL rules and COMMAND INFO: `get`, `config|set`.
     pub fn full_name(&self) -> Cow<'static, str> {
         match self.container {
             "" => Cow::Borrowed(self.name),
@@ -356,8 +355,7 @@ impl CommandSpec {
         }
     }
 
-    /// Returns true if a request with this many arguments, the name (and that of the container, in
-    /// front of a subcommand) among them, passes the arity check.
+    /// Checks the arity. `argument_count` includes the command and subcommand names.
     pub fn accepts_argument_count(&self, argument_count: usize) -> bool {
         let count = i64::try_from(argument_count).unwrap_or(i64::MAX);
         let arity = i64::from(self.arity);

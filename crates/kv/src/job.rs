@@ -74,7 +74,7 @@ pub struct PausedCommand {
 }
 
 impl Work {
-    /// Begins a turn of so many steps.
+    /// Begins a turn with a budget of `steps`.
     pub(crate) fn begin_turn(&self, steps: u64) {
         self.steps_left.set(steps);
         self.steps_per_turn.set(steps);
@@ -106,7 +106,7 @@ impl Work {
         self.job.borrow_mut()
     }
 
-    /// Takes the job out, for the command to go on with it.
+    /// Takes the job, so that its command can resume it.
     pub(crate) fn take(&self) -> Option<Job> {
         self.job.take()
     }

@@ -232,7 +232,7 @@ impl Node<'_> {
         self.gateway.waiting.insert(client);
     }
 
-    /// Checks one request and puts it where it belongs.
+    /// Checks one request, and adds it to the run or answers it.
     fn start(&mut self, client: ClientId, run: &mut Run, args: &[&[u8]]) -> Taken {
         let now_us = self.gateway.now.mono_us;
         let session = self.session(client);
@@ -327,8 +327,8 @@ impl Node<'_> {
         }
     }
 
-    /// Returns true if CLIENT PAUSE holds this command back. The end of the pause wakes its client. As in
-    /// Redis, what is refused anyway is refused at once, and a write is not even queued in a transaction.
+    /// Returns true if CLIENT PAUSE holds this command back until the pause ends. As in Redis,
+    /// invalid commands fail at once, and a paused write is not queued in a transaction.
     fn is_paused(&mut self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> bool {
         let Some(pause) = self.gateway.pause_in_force() else {
             return false;

@@ -92,7 +92,7 @@ struct Runner<'a> {
     point: Point,
     /// Tells the commands of a transaction from others.
     context: Context,
-    /// The writes of the plan. Gone if they turn out to be malformed.
+    /// The plan's writes. `None` after a malformed record.
     batch: Option<BatchReader<'a>>,
     /// The next step.
     step: usize,
@@ -182,7 +182,7 @@ impl<'a> Runner<'a> {
                 }
                 _ => {}
             }
-            if self.has_made_enough() {
+            if self.must_wait_for_client() {
                 self.put_aside(first, byte);
                 continue;
             }
@@ -201,7 +201,7 @@ impl<'a> Runner<'a> {
         None
     }
 
-    /// Makes a reply, or goes on with it. Returns false if that takes longer than this turn.
+    /// Produces or continues a reply. Returns false if it needs another turn.
     fn make_reply(&mut self, begun: Begun, deferred: Option<&mut Plan>) -> bool {
         let outcome = self.unit(self.plan.steps[begun.step]);
         if outcome == ReadOutcome::Paused {
@@ -278,7 +278,7 @@ impl<'a> Runner<'a> {
         outcome
     }
 
-    /// Drops what was written from `start` on if CLIENT REPLY silences the client now.
+    /// Drops the output from `start` on if CLIENT REPLY silences the client.
     fn silence(&mut self, start: usize) {
         if self.is_silent {
             self.out.truncate(start);
@@ -334,7 +334,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// A command begins that makes one reply.
+    /// Prepares the session for one command's reply.
     fn begin_reply(&mut self) {
         if let Some(client) = self.client {
             self.gateway.send_invalidations_to(client);
@@ -347,12 +347,12 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// A reply, from `start` on, is complete. A client that published to itself (RESP3) gets the message
-    /// before the reply, as in Redis.
+    /// Ends the reply that begins at `start`. A RESP3 client that published to itself gets the
+    /// message before the reply, as in Redis.
     fn end_reply(&mut self, start: usize) {
         let client = self.client;
         let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) else {
-            // The client is gone, and with it the output that was there before.
+            // The client has disconnected, so its output is dropped.
             self.out.clear();
             self.out_start = 0;
             return;
@@ -367,7 +367,7 @@ impl<'a> Runner<'a> {
             self.out.extend(reply);
         }
         if buggify::ENABLED && is_sent {
-            self.bear_witness(start);
+            self.record_witness(start);
         }
         if let Some(client) = client {
             self.gateway
@@ -375,8 +375,8 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Tells a simulator where the reply was made that begins at `start` of the output.
-    fn bear_witness(&mut self, start: usize) {
+    /// Reports the log position of the reply at `start` to the simulator.
+    fn record_witness(&mut self, start: usize) {
         let (Some(client), Some(order)) = (self.client, self.executed) else {
             return;
         };
@@ -468,7 +468,7 @@ impl<'a> Runner<'a> {
         }
         let reply = &self.out[length..];
         if command.id == WAIT_NOTE {
-            // Of the notes only CLIENT UNBLOCK has a client.
+            // CLIENT UNBLOCK is the only note that has a client.
             if let Some(spec) = COMMANDS.lookup_full_name(b"client|unblock") {
                 self.gateway.stats.count_call(spec.id, reply, false);
             }

@@ -1,8 +1,8 @@
 //! The steps that answer clients when a batch is applied or a read is confirmed.
 //!
-//! The commands of a connection are cut into *runs*. A run without a write waits for a confirmed
-//! read index; a run with one goes into the log, its writes in the batch, all else in the plan
-//! beside it, which never leaves the gateway. Running the plan makes the replies, in order.
+//! A connection's commands are grouped into *runs*. A run without a write waits for a read index. A
+//! run with a write goes through the log: its writes enter the batch, and its other commands stay
+//! in the gateway's plan. Running the plan produces the replies in order.
 
 use kv::CommandId;
 use raft::LogIndex;
@@ -68,7 +68,7 @@ impl Plan {
         self.steps.is_empty()
     }
 
-    /// Bytes it holds in memory, roughly.
+    /// Returns the plan's approximate size in memory.
     pub(crate) fn memory(&self) -> usize {
         self.buffer.len() + self.steps.len() * size_of::<Step>()
     }

@@ -137,7 +137,7 @@ impl Reads {
         !self.begun.is_empty()
     }
 
-    /// Takes out a plan that may run now that `applied` has been applied.
+    /// Takes a plan whose read index is at most `applied`.
     pub(crate) fn take_ready(&mut self, applied: LogIndex) -> Option<Plan> {
         let is_ready = |plan: &Plan| plan.early_index.is_none_or(|index| index <= applied);
         if let Some(ready) = self.begun.iter().position(is_ready) {

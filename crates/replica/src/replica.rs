@@ -99,7 +99,7 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Time has passed: call every [`Config::tick_ms`].
+    /// Advances timers. Call it every [`Config::tick_ms`].
     pub fn tick(&mut self, now: Now) {
         self.set_now(now);
         self.group.raft.tick();

@@ -68,7 +68,7 @@ pub(crate) struct Session {
     pub(crate) is_catching_up: bool,
     /// The node's own names and values of a CONFIG SET that is on its way through the log.
     pub(crate) local_config: Vec<Vec<u8>>,
-    /// Nothing more is read from it; it is disconnected once its output is written.
+    /// True if the client is disconnected once its output is written. Its input is ignored.
     pub(crate) closing: bool,
     /// The end of a DEBUG SLEEP that ran in a transaction. No request starts before it.
     pub(crate) asleep_until_us: u64,
@@ -114,7 +114,7 @@ pub(crate) enum SessionWait {
 pub(crate) enum ReplyMode {
     /// Every command is answered.
     On,
-    /// None is.
+    /// No command is answered.
     Off,
     /// The command after CLIENT REPLY SKIP is not answered; this is the state that command sets.
     SkipNext,
@@ -216,8 +216,8 @@ impl Session {
         }
     }
 
-    /// The number of channels and patterns it is subscribed to, shard channels left out, as the
-    /// confirmations of SUBSCRIBE and PSUBSCRIBE count.
+    /// Counts the subscribed channels and patterns, without shard channels, as SUBSCRIBE reports
+    /// them.
     pub(crate) fn subscription_count(&self) -> usize {
         self.channels.len() + self.patterns.len()
     }
@@ -234,7 +234,7 @@ impl Session {
             && self.subscription_count() + self.shard_channels.len() > 0
     }
 
-    /// Returns true if its next command waits for something that may take long, as Redis counts it.
+    /// Returns true if Redis would count this client as blocked.
     pub(crate) fn is_blocked(&self) -> bool {
         self.is_paused || self.wait.is_some() || self.waits.is_some()
     }
@@ -264,7 +264,7 @@ struct Slot {
 }
 
 impl Sessions {
-    /// Adds a session and names it.
+    /// Adds a session and returns its id.
     pub(crate) fn insert(
         &mut self,
         info: ClientInfo,

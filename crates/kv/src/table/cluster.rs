@@ -8,7 +8,7 @@ use crate::table::row::{command, subcommand};
 /// The rows of this family, numbers 700 to 749.
 pub(super) static ROWS: &[CommandSpec] = &[command(700, "cluster", -2)
     .in_group(Group::Cluster, "3.0.0")
-    .docs("Looks at the cluster.", "Depends on the subcommand", "")
+    .docs("Inspects the cluster.", "Depends on the subcommand", "")
     .subcommands(&[
         subcommand(705, "cluster", "countkeysinslot", 3)
             .in_group(Group::Cluster, "3.0.0")

@@ -51,7 +51,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .flags(&[READONLY, FAST])
         .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::INSPECT)])
-        .docs("Replies the type of the value at a key.", "O(1)", "key")
+        .docs("Returns the type of the value at a key.", "O(1)", "key")
         .reads(keys::type_),
     command(204, "rename", 3)
         .in_group(Group::Generic, "1.0.0")
@@ -62,7 +62,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             keys(2, 0, 1, access::OVERWRITE),
         ])
         .docs(
-            "Gives a key another name, replacing what had that name.",
+            "Renames a key, overwriting the destination.",
             "O(1)",
             "key newkey",
         )
@@ -143,7 +143,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .flags(&[READONLY])
         .categories(&[category::KEYSPACE])
         .tips(&["request_policy:all_shards", "nondeterministic_output"])
-        .docs("Replies a key picked at random.", "O(1)", "")
+        .docs("Returns a key picked at random.", "O(1)", "")
         .reads(keys::randomkey),
     command(212, "expire", -3)
         .in_group(Group::Generic, "1.0.0")
@@ -195,7 +195,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::READ)])
         .tips(&["nondeterministic_output"])
-        .docs("Replies how many seconds a key has left.", "O(1)", "key")
+        .docs("Returns how many seconds a key has left.", "O(1)", "key")
         .reads(expire::ttl),
     command(217, "pttl", 2)
         .in_group(Group::Generic, "2.6.0")
@@ -204,7 +204,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .keys(&[keys(1, 0, 1, access::READ)])
         .tips(&["nondeterministic_output"])
         .docs(
-            "Replies how many milliseconds a key has left.",
+            "Returns how many milliseconds a key has left.",
             "O(1)",
             "key",
         )
@@ -215,7 +215,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
-            "Replies the Unix time in seconds at which a key expires.",
+            "Returns the Unix time in seconds at which a key expires.",
             "O(1)",
             "key",
         )
@@ -226,7 +226,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
-            "Replies the Unix time in milliseconds at which a key expires.",
+            "Returns the Unix time in milliseconds at which a key expires.",
             "O(1)",
             "key",
         )
@@ -241,7 +241,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
     command(221, "object", -2)
         .in_group(Group::Generic, "2.2.3")
         .docs(
-            "Looks at how a value is kept.",
+            "Inspects the representation of a value.",
             "Depends on the subcommand",
             "",
         )
@@ -253,7 +253,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .keys(&[keys(2, 0, 1, access::INSPECT)])
                 .tips(&["nondeterministic_output"])
                 .docs(
-                    "Replies the name of the internal representation of a value.",
+                    "Returns the name of the internal representation of a value.",
                     "O(1)",
                     "key",
                 )
@@ -265,7 +265,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .keys(&[keys(2, 0, 1, access::INSPECT)])
                 .tips(&["nondeterministic_output"])
                 .docs(
-                    "Replies how often a key is used, under an LFU eviction policy.",
+                    "Returns how often a key is used, under an LFU eviction policy.",
                     "O(1)",
                     "key",
                 )
@@ -283,7 +283,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .keys(&[keys(2, 0, 1, access::INSPECT)])
                 .tips(&["nondeterministic_output"])
                 .docs(
-                    "Replies the seconds since a key was last used.",
+                    "Returns the seconds since a key was last used.",
                     "O(1)",
                     "key",
                 )
@@ -295,7 +295,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .keys(&[keys(2, 0, 1, access::INSPECT)])
                 .tips(&["nondeterministic_output"])
                 .docs(
-                    "Replies the number of references to a value.",
+                    "Returns the number of references to a value.",
                     "O(1)",
                     "key",
                 )
@@ -328,7 +328,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .keys(&[keys(1, 0, 1, access::READ)])
         .tips(&["nondeterministic_output"])
         .docs(
-            "Replies a value in the form that RESTORE takes.",
+            "Returns a value in the form that RESTORE takes.",
             "O(N), N being the size of the value",
             "key",
         )
@@ -340,7 +340,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .categories(&[category::DANGEROUS, category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::OVERWRITE)])
         .docs(
-            "Creates a key from what DUMP has replied, here or at a Redis.",
+            "Creates a key from a DUMP payload of Quorate or Redis.",
             "O(N), N being the size of the value, and O(N*log(N)) for sorted sets",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
         )

@@ -11,7 +11,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .in_group(Group::PubSub, "2.0.0")
         .flags(&[PUBSUB, LOADING, STALE, FAST])
         .docs(
-            "Sends a message to those who listen to a channel, on every node.",
+            "Sends a message to the subscribers of a channel, on every node.",
             "O(N+M), N being the number of listeners and M of patterns",
             "channel message",
         )
@@ -21,7 +21,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .flags(&[PUBSUB, LOADING, STALE, FAST])
         .keys(&[keys(1, 0, 1, access::CHANNEL)])
         .docs(
-            "Sends a message to those who listen to a shard channel, on every node.",
+            "Sends a message to the subscribers of a shard channel, on every node.",
             "O(N), N being the number of listeners",
             "shardchannel message",
         )

@@ -10,7 +10,7 @@ use crate::table::row::{access, category, command, keys, subcommand};
 pub(super) static ROWS: &[CommandSpec] = &[command(750, "quorate", -2)
     .in_group(Group::Cluster, "7.0.0")
     .docs(
-        "Looks at the members of the cluster, and changes them.",
+        "Inspects and changes the members of the cluster.",
         "Depends on the subcommand",
         "",
     )

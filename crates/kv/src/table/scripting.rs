@@ -91,11 +91,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         ]),
     command(805, "script", -2)
         .in_group(Group::Scripting, "2.6.0")
-        .docs(
-            "Looks at the scripts that are kept.",
-            "Depends on the subcommand",
-            "",
-        )
+        .docs("Manages stored scripts.", "Depends on the subcommand", "")
         .subcommands(&[
             subcommand(806, "script", "exists", -3)
                 .in_group(Group::Scripting, "2.6.0")
@@ -106,7 +102,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "response_policy:agg_logical_and",
                 ])
                 .docs(
-                    "Tells which scripts are kept.",
+                    "Checks which scripts are stored.",
                     "O(N), N being the number of digests",
                     "sha1 [sha1 ...]",
                 )
@@ -117,7 +113,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .categories(&[category::SCRIPTING])
                 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
                 .docs(
-                    "Forgets all scripts.",
+                    "Removes all scripts.",
                     "O(N), N being the number of scripts",
                     "[ASYNC | SYNC]",
                 )
@@ -129,7 +125,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .categories(&[category::SCRIPTING])
                 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
                 .docs(
-                    "Keeps a script without running it.",
+                    "Stores a script without running it.",
                     "O(N), N being the length of the script",
                     "script",
                 )
@@ -154,7 +150,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .categories(&[category::SCRIPTING])
         .keys(&[counted_keys(2, 1, access::MODIFY)])
         .docs(
-            "Runs a Lua script that is kept.",
+            "Runs a stored Lua script.",
             COMPLEXITY,
             "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         )
@@ -180,7 +176,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .categories(&[category::SCRIPTING])
         .keys(&[counted_keys(2, 1, access::READ)])
         .docs(
-            "Runs a Lua script that is kept and only reads.",
+            "Runs a stored read-only Lua script.",
             COMPLEXITY,
             "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         )

@@ -39,7 +39,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
     command(421, "memory", -2)
         .in_group(Group::Server, "4.0.0")
         .docs(
-            "Looks at the use of memory.",
+            "Inspects the use of memory.",
             "Depends on the subcommand",
             "",
         )
@@ -48,7 +48,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             .flags(&[READONLY])
             .keys(&[keys(2, 0, 1, access::INSPECT)])
             .docs(
-                "Replies how many bytes a key and its value take.",
+                "Returns how many bytes a key and its value take.",
                 "O(N), N being the number of elements sampled",
                 "key [SAMPLES count]",
             )
@@ -57,7 +57,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .in_group(Group::Server, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
         .docs(
-            "Tools for those who test the server.",
+            "Provides tools for testing the server.",
             "Depends on the subcommand",
             "subcommand [argument ...]",
         )
@@ -66,7 +66,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::Server, "1.0.0")
                 .flags(&[ADMIN, NOSCRIPT])
                 .docs(
-                    "Replies a fingerprint of the whole data set, equal on nodes that hold \
+                    "Returns a fingerprint of the whole data set, equal on nodes that hold \
                      the same.",
                     "O(N), N being the size of the data set",
                     "",
@@ -77,7 +77,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .flags(&[ADMIN, NOSCRIPT])
                 .keys(&[keys(2, -1, 1, access::INSPECT)])
                 .docs(
-                    "Replies a fingerprint of the value at each key.",
+                    "Returns a fingerprint of the value at each key.",
                     "O(N), N being the size of the values",
                     "key [key ...]",
                 )
@@ -86,7 +86,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::Server, "1.0.0")
                 .flags(&[ADMIN, NOSCRIPT])
                 .keys(&[keys(2, 0, 1, access::INSPECT)])
-                .docs("Describes how a value is kept.", "O(1)", "key")
+                .docs("Describes the representation of a value.", "O(1)", "key")
                 .reads(server_data::debug_object),
         ]),
     command(471, "swapdb", 3)

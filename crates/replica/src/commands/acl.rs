@@ -19,7 +19,7 @@ use super::reply::{NOT_AN_INTEGER, error_about, integer, is, key, wrong_argument
 pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
     .in_group(Group::Server, "6.0.0")
     .docs(
-        "Looks at users and at what they may do.",
+        "Manages users and their permissions.",
         "Depends on the subcommand",
         "",
     )
@@ -42,7 +42,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
             .in_group(Group::Server, "7.0.0")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
             .docs(
-                "Tells whether a user may run a command, without running it.",
+                "Checks whether a user may run a command, without running it.",
                 "O(1)",
                 "username command [arg [arg ...]]",
             )
@@ -92,7 +92,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
             .in_group(Group::Server, "6.0.0")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
             .docs(
-                "Lists what was refused for lack of rights.",
+                "Lists the requests that were denied.",
                 "O(N), N being the number of entries shown",
                 "[count | RESET]",
             )
@@ -127,7 +127,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
         subcommand(461, "acl", "whoami", 2)
             .in_group(Group::Server, "6.0.0")
             .flags(&[NOSCRIPT, LOADING, STALE])
-            .docs("Replies the user of this connection.", "O(1)", "")
+            .docs("Returns the user of this connection.", "O(1)", "")
             .session(&in_place(whoami)),
     ])];
 

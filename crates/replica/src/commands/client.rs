@@ -20,7 +20,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
     command(307, "client", -2)
         .in_group(Group::Connection, "2.4.0")
         .docs(
-            "Looks at connections and manages them.",
+            "Inspects and manages connections.",
             "Depends on the subcommand",
             "",
         )
@@ -29,7 +29,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::Connection, "6.0.0")
                 .flags(&[NOSCRIPT, LOADING, STALE])
                 .categories(&[category::CONNECTION])
-                .docs("Tells whether to track the keys of the next command.", "O(1)", "<YES | NO>")
+                .docs("Sets whether to track the keys of the next command.", "O(1)", "<YES | NO>")
                 .session(&in_place(tracking::caching)),
             subcommand(308, "client", "capa", -3)
                 .in_group(Group::Connection, "8.0.0")
@@ -46,13 +46,13 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::Connection, "2.6.9")
                 .flags(&[NOSCRIPT, LOADING, STALE])
                 .categories(&[category::CONNECTION])
-                .docs("Replies the name of this connection.", "O(1)", "")
+                .docs("Returns the name of this connection.", "O(1)", "")
                 .session(&in_place(getname)),
             subcommand(324, "client", "getredir", 2)
                 .in_group(Group::Connection, "6.0.0")
                 .flags(&[NOSCRIPT, LOADING, STALE])
                 .categories(&[category::CONNECTION])
-                .docs("Replies where invalidation messages go.", "O(1)", "")
+                .docs("Returns where invalidation messages go.", "O(1)", "")
                 .session(&in_place(tracking::getredir)),
             subcommand(310, "client", "help", 2)
                 .in_group(Group::Connection, "5.0.0")
@@ -64,7 +64,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::Connection, "5.0.0")
                 .flags(&[NOSCRIPT, LOADING, STALE])
                 .categories(&[category::CONNECTION])
-                .docs("Replies the number of this connection.", "O(1)", "")
+                .docs("Returns the number of this connection.", "O(1)", "")
                 .session(&in_place(id)),
             subcommand(312, "client", "info", 2)
                 .in_group(Group::Connection, "6.2.0")
@@ -153,13 +153,13 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::Connection, "6.0.0")
                 .flags(&[NOSCRIPT, LOADING, STALE])
                 .categories(&[category::CONNECTION])
-                .docs("Tells whether this connection wants to hear of changed keys.", "O(1)", "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]")
+                .docs("Turns invalidation messages on or off.", "O(1)", "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]")
                 .session(&in_place(tracking::tracking)),
             subcommand(326, "client", "trackinginfo", 2)
                 .in_group(Group::Connection, "6.2.0")
                 .flags(&[NOSCRIPT, LOADING, STALE])
                 .categories(&[category::CONNECTION])
-                .docs("Describes what this connection tracks.", "O(1)", "")
+                .docs("Describes the tracking options of this connection.", "O(1)", "")
                 .session(&in_place(tracking::info)),
             subcommand(321, "client", "unblock", -3)
                 .in_group(Group::Connection, "5.0.0")

@@ -126,7 +126,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             .in_group(Group::Cluster, "3.0.0")
             .flags(&[STALE])
             .docs(
-                "Replies the hash slot of a key.",
+                "Returns the hash slot of a key.",
                 "O(N), N being the length of the key",
                 "key",
             )
@@ -153,13 +153,13 @@ pub(super) static ROWS: &[CommandSpec] = &[
         subcommand(717, "cluster", "myid", 2)
             .in_group(Group::Cluster, "3.0.0")
             .flags(&[STALE])
-            .docs("Replies the id of this node.", "O(1)", "")
+            .docs("Returns the id of this node.", "O(1)", "")
             .session(&in_place(myid)),
         subcommand(718, "cluster", "myshardid", 2)
             .in_group(Group::Cluster, "7.2.0")
             .flags(&[STALE])
             .tips(&["nondeterministic_output"])
-            .docs("Replies the id of this node's shard.", "O(1)", "")
+            .docs("Returns the id of this node's shard.", "O(1)", "")
             .session(&in_place(myshardid)),
         subcommand(719, "cluster", "nodes", 2)
             .in_group(Group::Cluster, "3.0.0")

@@ -26,7 +26,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
             .in_group(Group::Server, "2.0.0")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
             .docs(
-                "Replies the settings whose names match.",
+                "Returns the settings whose names match.",
                 "O(N), N being the number of settings",
                 "parameter [parameter ...]",
             )

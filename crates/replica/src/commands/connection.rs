@@ -24,13 +24,13 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .flags(&[FAST])
         .categories(&[category::CONNECTION])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-        .docs("Replies PONG, or what it was given.", "O(1)", "[message]")
+        .docs("Returns PONG, or the given message.", "O(1)", "[message]")
         .session(&in_place(ping)),
     command(301, "echo", 2)
         .in_group(Group::Connection, "1.0.0")
         .flags(&[LOADING, STALE, FAST])
         .categories(&[category::CONNECTION])
-        .docs("Replies what it was given.", "O(1)", "message")
+        .docs("Returns the given message.", "O(1)", "message")
         .session(&in_place(echo)),
     command(302, "quit", -1)
         .in_group(Group::Connection, "1.0.0")

@@ -18,11 +18,7 @@ use super::reply::{error_about, key, text};
 
 pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
     .in_group(Group::Server, "2.8.13")
-    .docs(
-        "Looks at what made the node slow.",
-        "Depends on the subcommand",
-        "",
-    )
+    .docs("Inspects latency events.", "Depends on the subcommand", "")
     .subcommands(&[
         subcommand(434, "latency", "doctor", 2)
             .in_group(Group::Server, "2.8.13")
@@ -32,7 +28,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
                 "request_policy:all_nodes",
                 "response_policy:special",
             ])
-            .docs("Comments on what made the node slow.", "O(1)", "")
+            .docs("Analyzes latency events.", "O(1)", "")
             .session(&in_place(doctor)),
         subcommand(435, "latency", "graph", 3)
             .in_group(Group::Server, "2.8.13")
@@ -58,7 +54,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
                 "response_policy:special",
             ])
             .docs(
-                "Replies how long commands took, as histograms.",
+                "Returns how long commands took, as histograms.",
                 "O(N), N being the number of commands asked for",
                 "[command [command ...]]",
             )
@@ -71,7 +67,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
                 "request_policy:all_nodes",
                 "response_policy:special",
             ])
-            .docs("Replies the latency samples of an event.", "O(1)", "event")
+            .docs("Returns the latency samples of an event.", "O(1)", "event")
             .session(&in_place(history)),
         subcommand(439, "latency", "latest", 2)
             .in_group(Group::Server, "2.8.13")
@@ -82,7 +78,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
                 "response_policy:special",
             ])
             .docs(
-                "Replies the latest latency sample of each event.",
+                "Returns the latest latency sample of each event.",
                 "O(1)",
                 "",
             )
@@ -91,7 +87,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
             .in_group(Group::Server, "2.8.13")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-            .docs("Forgets latency samples.", "O(1)", "[event [event ...]]")
+            .docs("Removes latency samples.", "O(1)", "[event [event ...]]")
             .session(&in_place(reset)),
     ])];
 

@@ -38,7 +38,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "memory").subcommands(&[
     subcommand(425, "memory", "purge", 2)
         .in_group(Group::Server, "4.0.0")
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-        .docs("Asks the allocator to give back what it can.", "O(1)", "")
+        .docs("Asks the allocator to release unused memory.", "O(1)", "")
         .session(&in_place(purge)),
     subcommand(426, "memory", "stats", 2)
         .in_group(Group::Server, "4.0.0")
@@ -47,7 +47,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "memory").subcommands(&[
             "request_policy:all_shards",
             "response_policy:special",
         ])
-        .docs("Reports what memory is used for.", "O(1)", "")
+        .docs("Reports memory usage.", "O(1)", "")
         .session(&in_place(stats)),
     data_row("memory", "usage"),
 ])];

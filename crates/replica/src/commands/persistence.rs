@@ -24,7 +24,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .categories(&[category::ADMIN, category::DANGEROUS])
         .tips(&["nondeterministic_output"])
         .docs(
-            "Replies when the data set was last written to disk.",
+            "Returns when the data set was last written to disk.",
             "O(1)",
             "",
         )

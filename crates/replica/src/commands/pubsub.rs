@@ -22,7 +22,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .in_group(Group::PubSub, "2.0.0")
         .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
         .docs(
-            "Listens to channels.",
+            "Subscribes to channels.",
             "O(N), N being the number of channels",
             "channel [channel ...]",
         )
@@ -31,7 +31,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .in_group(Group::PubSub, "2.0.0")
         .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
         .docs(
-            "Stops listening to channels.",
+            "Unsubscribes from channels.",
             "O(N), N being the number of channels",
             "[channel [channel ...]]",
         )
@@ -40,7 +40,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .in_group(Group::PubSub, "2.0.0")
         .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
         .docs(
-            "Listens to the channels that match patterns.",
+            "Subscribes to the channels that match patterns.",
             "O(N), N being the number of patterns",
             "pattern [pattern ...]",
         )
@@ -49,7 +49,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .in_group(Group::PubSub, "2.0.0")
         .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
         .docs(
-            "Stops listening to the channels that match patterns.",
+            "Unsubscribes from the channels that match patterns.",
             "O(N), N being the number of patterns",
             "[pattern [pattern ...]]",
         )
@@ -59,7 +59,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
         .keys(&[keys(1, -1, 1, access::CHANNEL)])
         .docs(
-            "Listens to shard channels.",
+            "Subscribes to shard channels.",
             "O(N), N being the number of channels",
             "shardchannel [shardchannel ...]",
         )
@@ -69,24 +69,20 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
         .keys(&[keys(1, -1, 1, access::CHANNEL)])
         .docs(
-            "Stops listening to shard channels.",
+            "Unsubscribes from shard channels.",
             "O(N), N being the number of channels",
             "[shardchannel [shardchannel ...]]",
         )
         .session(&push(alone(sunsubscribe))),
     command(508, "pubsub", -2)
         .in_group(Group::PubSub, "2.8.0")
-        .docs(
-            "Looks at what is listened to on this node.",
-            "Depends on the subcommand",
-            "",
-        )
+        .docs("Inspects subscriptions.", "Depends on the subcommand", "")
         .subcommands(&[
             subcommand(509, "pubsub", "channels", -2)
                 .in_group(Group::PubSub, "2.8.0")
                 .flags(&[PUBSUB, LOADING, STALE])
                 .docs(
-                    "Lists the channels that are listened to.",
+                    "Lists the channels that have subscribers.",
                     "O(N), N being the number of channels",
                     "[pattern]",
                 )
@@ -99,13 +95,13 @@ pub(super) static ROWS: &[CommandSpec] = &[
             subcommand(511, "pubsub", "numpat", 2)
                 .in_group(Group::PubSub, "2.8.0")
                 .flags(&[PUBSUB, LOADING, STALE])
-                .docs("Counts the patterns that are listened to.", "O(1)", "")
+                .docs("Counts the subscribed patterns.", "O(1)", "")
                 .session(&in_place(count_here).deferring(count_everywhere)),
             subcommand(512, "pubsub", "numsub", -2)
                 .in_group(Group::PubSub, "2.8.0")
                 .flags(&[PUBSUB, LOADING, STALE])
                 .docs(
-                    "Counts the listeners of channels.",
+                    "Counts the subscribers of channels.",
                     "O(N), N being the number of channels asked for",
                     "[channel [channel ...]]",
                 )
@@ -114,7 +110,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::PubSub, "7.0.0")
                 .flags(&[PUBSUB, LOADING, STALE])
                 .docs(
-                    "Lists the shard channels that are listened to.",
+                    "Lists the shard channels that have subscribers.",
                     "O(N), N being the number of channels",
                     "[pattern]",
                 )
@@ -123,7 +119,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::PubSub, "7.0.0")
                 .flags(&[PUBSUB, LOADING, STALE])
                 .docs(
-                    "Counts the listeners of shard channels.",
+                    "Counts the subscribers of shard channels.",
                     "O(N), N being the number of channels asked for",
                     "[shardchannel [shardchannel ...]]",
                 )

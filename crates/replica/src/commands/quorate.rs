@@ -67,7 +67,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         .in_group(kv::Group::Cluster, "7.0.0")
         .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
         .docs(
-            "Lists the members, what each may do, and how far it is.",
+            "Lists the members with their roles and progress.",
             "O(N), N being the number of nodes",
             "",
         )

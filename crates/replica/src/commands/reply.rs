@@ -28,7 +28,7 @@ pub(super) fn switch(arg: &[u8], on: &str, off: &str) -> Option<bool> {
     }
 }
 
-/// An error that quotes what a client sent: `before`, the bytes, `after`.
+/// Writes an error that quotes a client's bytes between `before` and `after`.
 pub(super) fn error_about(out: &mut Encoder<'_>, before: &str, quoted: &[u8], after: &str) {
     out.error([before.as_bytes(), quoted, after.as_bytes()].concat());
 }

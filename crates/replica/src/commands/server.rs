@@ -24,18 +24,18 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .in_group(Group::Server, "2.6.0")
         .flags(&[LOADING, STALE, FAST])
         .tips(&["nondeterministic_output"])
-        .docs("Replies the time of the node's clock.", "O(1)", "")
+        .docs("Returns the time of the node's clock.", "O(1)", "")
         .session(&in_place(time)),
     command(419, "role", 1)
         .in_group(Group::Server, "2.8.12")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST])
         .categories(&[category::ADMIN, category::DANGEROUS])
-        .docs("Replies the role of the node in its cluster.", "O(1)", "")
+        .docs("Returns the role of the node in its cluster.", "O(1)", "")
         .session(&in_place(role)),
     command(441, "module", -2)
         .in_group(Group::Server, "4.0.0")
         .docs(
-            "Looks at loaded modules, of which there are none.",
+            "Inspects loaded modules, of which there are none.",
             "Depends on the subcommand",
             "",
         )
@@ -130,7 +130,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .in_group(Group::Server, "6.2.0")
         .flags(&[ADMIN, NOSCRIPT, STALE])
         .docs(
-            "Hands the primary's part to a replica.",
+            "Promotes a replica to primary.",
             "O(1)",
             "[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]",
         )
@@ -158,7 +158,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
 /// 7.0, CLIENT SETINFO came with 7.2. Valkey reports the same.
 pub(super) const REDIS_VERSION: &str = "7.2.4";
 
-/// The cluster's hash slots all belong to the leader; so it is what Redis calls a master.
+/// Returns true on the leader. It owns all hash slots, so Redis clients see it as the master.
 pub(super) fn is_leader(node: &Node) -> bool {
     node.group.consensus.role == Role::Leader
 }

@@ -14,7 +14,7 @@ use super::reply::{integer, wrong_arguments};
 pub(super) static ROWS: &[CommandSpec] = &[command(428, "slowlog", -2)
     .in_group(Group::Server, "2.2.12")
     .docs(
-        "Looks at the log of slow commands.",
+        "Inspects the log of slow commands.",
         "Depends on the subcommand",
         "",
     )
@@ -24,7 +24,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(428, "slowlog", -2)
             .flags(&[ADMIN, LOADING, STALE])
             .tips(&["request_policy:all_nodes", "nondeterministic_output"])
             .docs(
-                "Replies the latest entries of the slow log.",
+                "Returns the latest entries of the slow log.",
                 "O(N), N being the number of entries replied",
                 "[count]",
             )

@@ -1,7 +1,7 @@
 //! Checks a request against the users, and turns a change of users into a write.
 //!
-//! Reads and writes are checked again where they run, so they never wait here. Two kinds of requests wait for a read
-//! index, as long as there is hope for one:
+//! Reads and writes are checked again when they run, so they never wait here. Two kinds of requests
+//! wait for a read index, for a limited time:
 //!
 //! - those that would be refused, or that list users: another node may just have acknowledged a change;
 //! - administrative commands of a provisional login, since nothing checks them again.
@@ -20,7 +20,7 @@ use crate::users::login::Delay;
 
 use super::{Request, Run, Taken, Target};
 
-/// The time that a request waits for current users before those that are applied must do.
+/// The longest wait for current users. After it, the applied users decide.
 const PATIENCE_US: u64 = 500_000;
 
 const CATCHING_UP: &str =
@@ -36,7 +36,8 @@ pub(super) fn as_write(change: &Change) -> (&'static CommandSpec, Request<'_>) {
 }
 
 impl Node<'_> {
-    /// Lets a request go on, with the change of users that it stands for. Otherwise it was refused or has to wait.
+    /// Checks a request, and returns the change of users that it makes, if any. Breaks if the
+    /// request is refused or must wait.
     #[inline]
     pub(super) fn admit(
         &mut self,

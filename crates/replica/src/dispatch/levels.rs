@@ -1,11 +1,11 @@
-//! Requests that need a higher feature level than the cluster runs at: refused before anything of them
-//! is written. The rule is [`crate::features`].
+//! Refuses requests that need a higher feature level than the cluster has, before anything is
+//! written. [`crate::features`] has the rule.
 //!
-//! A request that is let through needs a level that this node has applied. So the entry that raised it
-//! is committed, and stands in the log of every later leader before whatever this node hands over.
+//! This node accepts a request only at a level that it has applied. The entry that raised the level
+//! is then committed, so it precedes the request in the log of every later leader.
 //!
-//! A node that lags behind may not have applied the entry yet. It must not refuse what another node has
-//! served before: it asks the leader how far the log is committed, and refuses when it has applied so far.
+//! A lagging node must not refuse a request that another node has already served. It therefore
+//! applies a read index before it refuses.
 
 use kv::{CommandSpec, error_text};
 
@@ -15,13 +15,13 @@ use crate::node::Node;
 
 use super::{Run, Target};
 
-/// The answer to: does the cluster serve this request at its present level?
+/// The result of comparing a request's feature level with the cluster's.
 pub(super) enum Level {
-    /// It does.
+    /// The cluster serves the request.
     Suffices,
-    /// The node is finding out, and the request has to wait.
+    /// The request must wait for a read index.
     Unknown,
-    /// It does not. The text says why.
+    /// The level is too low. The text is the error reply.
     TooLow(String),
 }
 
@@ -35,7 +35,7 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> Level {
         let level = self.group.machine.feature_level();
-        // A cluster at the newest level serves everything, and is asked nothing more.
+        // A cluster at the newest level serves every request.
         if level >= kv::FEATURE_LEVEL || spec.level_of(args) <= level.max(1) {
             return Level::Suffices;
         }
@@ -44,7 +44,7 @@ impl Node<'_> {
             return Level::Unknown;
         }
         if !std::mem::replace(&mut session.level_asked, true) {
-            // A run of reads without a read: it ends when this node has applied what was committed.
+            // An empty run of reads ends when this node has applied its read index.
             self.target_reads(run);
             return Level::Unknown;
         }

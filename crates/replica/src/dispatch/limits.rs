@@ -28,7 +28,7 @@ pub(super) const BEHIND_ON_FULL_DISK: &str = "DISKFULL this node is behind the o
 
 /// The next step with input that holds no whole request.
 pub(super) enum Partial {
-    /// Drop so many bytes and go on.
+    /// Skip this number of bytes and continue.
     Skip(usize),
     /// Wait for more bytes.
     Incomplete,
@@ -66,7 +66,7 @@ impl Node<'_> {
         Partial::Skip(parser.begin_discarding())
     }
 
-    /// Passes over the rest of a request that was refused.
+    /// Skips the rest of a refused request.
     fn discard(
         &mut self,
         client: ClientId,

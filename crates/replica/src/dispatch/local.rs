@@ -88,8 +88,8 @@ impl Node<'_> {
         self.reply_literal(client, run, &reply)
     }
 
-    /// Runs something for a client that has nothing in flight, and sends what it replies. If it is a
-    /// command, it is counted.
+    /// Calls `run` for a client with no request in flight, and sends its reply. Counts `command` in
+    /// the statistics.
     pub(super) fn reply_now(
         &mut self,
         client: ClientId,
@@ -129,8 +129,8 @@ impl Node<'_> {
         self.gateway.close(client);
     }
 
-    /// Answers a request that cannot be parsed, and disconnects. Returns false if it has to wait
-    /// for what is in flight before it.
+    /// Answers a malformed request and disconnects. Returns false if earlier requests must finish
+    /// first.
     pub(super) fn protocol_error(
         &mut self,
         client: ClientId,

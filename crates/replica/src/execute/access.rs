@@ -53,7 +53,8 @@ impl Runner<'_> {
             .is_ok()
     }
 
-    /// The same for a read or a session command of the client.
+    /// Returns true if the client may run this read or session command. Otherwise writes the
+    /// refusal.
     #[inline]
     pub(super) fn may_run(&mut self, command: &Command<'_>) -> bool {
         let store = &self.group.machine.store;

@@ -31,7 +31,7 @@ pub(super) struct PartialReply {
 }
 
 impl Runner<'_> {
-    /// Leaves the rest of the plan to the next turn. The client gets what is complete.
+    /// Saves the position for the next turn. The client gets the complete replies.
     pub(super) fn pause(mut self, begun: Begun) -> PausedPlan {
         let mut reply = std::mem::take(&mut self.partial);
         let start = begun.length.min(self.out.len());
@@ -52,7 +52,7 @@ impl Runner<'_> {
         paused
     }
 
-    /// Takes over the place where the plan was paused. Returns the beginning of the reply that was being made.
+    /// Restores a paused plan's position. Returns the start of the unfinished reply.
     pub(super) fn go_on(&mut self, paused: PausedPlan) -> Begun {
         if let Some(client) = paused.client {
             self.enter(client);

@@ -50,7 +50,7 @@ impl<'a> Runner<'a> {
     pub(super) fn read(&mut self, encoded_length: usize) -> ReadOutcome {
         let command = self.command(encoded_length);
         if self.client.is_none() {
-            // It may be paused.
+            // The read may have paused before its client disconnected.
             self.group.machine.store.give_up_read();
             return ReadOutcome::Done;
         }
@@ -153,7 +153,7 @@ impl<'a> Runner<'a> {
 
     /// Returns true if the client must read its pending replies before more are produced. Reads in
     /// the log cannot wait.
-    pub(super) fn has_made_enough(&self) -> bool {
+    pub(super) fn must_wait_for_client(&self) -> bool {
         let made_bytes = self.out.len() - self.out_start;
         let is_enough = self.gateway.output_limits.stops_reads(made_bytes)
             || (made_bytes > 0 && buggify::point(buggify::Point::ReadsPutAside));

@@ -18,7 +18,8 @@ use super::{access, write};
 pub(crate) struct PausedBatch {
     /// The place of the command in the batch.
     at: usize,
-    /// The commands of its transaction that are left, itself included; 0 if it is in none.
+    /// The number of remaining writes in its transaction, including this one; 0 outside a
+    /// transaction.
     writes_left: u32,
 }
 

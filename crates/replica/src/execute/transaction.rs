@@ -149,7 +149,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Notes where an EXEC was executed, whatever its commands noted.
+    /// Records the log position of an EXEC, replacing that of its last command.
     fn note_exec(&mut self, outcome: ReadOutcome, order: u32) {
         if let Some(client) = self.client
             && outcome == ReadOutcome::Done

@@ -48,8 +48,8 @@ impl Replica {
         self.group.compaction.fail(reason.to_owned(), now);
     }
 
-    /// The newest snapshot turned out to be damaged and was set aside: the next is taken whether or
-    /// not the state has changed since.
+    /// Reports that the newest snapshot was damaged and set aside. The next one is taken even if
+    /// the state is unchanged.
     pub fn snapshot_lost(&mut self, now: Now) {
         self.set_now(now);
         self.group.compaction.forget_last();

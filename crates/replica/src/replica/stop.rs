@@ -1,10 +1,10 @@
-//! A node that stops: it takes no more input, hands leadership over, and leaves when every client is
+//! Stops a node. It takes no more input, transfers leadership, and exits when every client is
 //! answered.
 //!
-//! Nodes often stop together (`docker compose down`). Each tells the others, at every tick because
-//! messages may get lost. So leadership is handed to nobody that stops as well, and stays where it
-//! is if all do. And nobody leaves while another one still answers clients: those answers may need
-//! this node's vote. A node of a release that does not say that it stops is taken for one that stays.
+//! Nodes often stop together (`docker compose down`). Each tells the others at every tick, because
+//! messages may be lost. A leader transfers only to a node that keeps running. No node exits while
+//! another still answers clients, because those answers may need its vote. A node of a release
+//! without this message counts as running.
 
 use raft::NodeId;
 
@@ -14,7 +14,7 @@ use crate::message::{PeerMessage, Stopping};
 use super::Replica;
 
 impl Replica {
-    /// Takes no more input of clients, and hands leadership over. What has been received is still
+    /// Stops reading from clients and transfers leadership. Requests already received are still
     /// answered.
     pub fn begin_shutdown(&mut self, now: Now) {
         self.set_now(now);
@@ -84,7 +84,7 @@ impl Replica {
     /// after an election timeout, and the next tick tries again.
     pub(super) fn resign(&mut self) {
         if self.group.raft.is_leader() && self.group.raft.status().transferring.is_none() {
-            // Nobody reachable, perhaps not yet, or all others stop as well.
+            // No other node is reachable yet, or all of them are stopping.
             let _ = self.group.raft.transfer_leadership(None);
         }
     }

@@ -176,7 +176,7 @@ impl Replica {
         }
     }
 
-    /// Applies the committed entries that raft has handed out, up to one that takes longer than this turn.
+    /// Applies committed entries until one of them pauses.
     pub(super) fn apply_entries(&mut self) {
         while self.unfinished.is_none()
             && !self.is_resting
@@ -261,7 +261,7 @@ impl Replica {
         }
     }
 
-    /// Applies a batch of this gateway, or goes on with it.
+    /// Applies or resumes a batch of this gateway.
     pub(super) fn apply_own(&mut self, entry: &Entry, plan: Plan, paused: Option<PausedPlan>) {
         let Ok((_, batch)) = BatchReader::open(&entry.payload) else {
             return;
@@ -273,7 +273,7 @@ impl Replica {
         }
     }
 
-    /// Applies a batch that nobody here waits for, or goes on with it.
+    /// Applies or resumes a batch for which no local client waits.
     pub(super) fn apply_silently(&mut self, entry: &Entry, paused: Option<PausedBatch>) {
         let Ok((_, batch)) = BatchReader::open(&entry.payload) else {
             return;

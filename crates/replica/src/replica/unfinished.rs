@@ -16,16 +16,16 @@ use super::Replica;
 /// The steps that long commands take in a turn: some two milliseconds.
 const STEPS_PER_TURN: u64 = 50_000;
 
-/// The same in a simulator, now and then: few enough for short scripts to pause.
+/// The steps of a turn that the simulator shortens, so that short commands pause too.
 const STEPS_PER_SHORT_TURN: u64 = 20;
 
 /// Stopped scripts that took this many steps cause a snapshot, so that a restart does not run them again.
 const UNDONE_STEPS_MAX: u64 = 5_000_000;
 
-/// The work that a replica goes on with in its next turn.
+/// The work that a replica resumes in its next turn.
 #[derive(Debug)]
 pub(super) enum Unfinished {
-    /// An entry with a batch that nobody here waits for.
+    /// An entry with a batch for which no local client waits.
     Batch(Entry, PausedBatch),
     /// An entry with a batch of this gateway.
     OwnBatch(Entry, Plan, PausedPlan),
@@ -34,7 +34,7 @@ pub(super) enum Unfinished {
 }
 
 impl Replica {
-    /// Returns true if a command is paused: then the state is that of no position of the log.
+    /// Returns true if a command is paused. The state may then hold part of an entry.
     pub fn is_busy(&self) -> bool {
         self.unfinished.is_some()
     }
@@ -47,7 +47,7 @@ impl Replica {
         )
     }
 
-    /// Begins a turn: goes on with the command that is paused, and with the entries behind it.
+    /// Begins a turn: resumes the paused command, then applies the entries after it.
     pub(super) fn go_on(&mut self) {
         let steps = match buggify::point(Point::LongCommandPaused) {
             false => STEPS_PER_TURN,
@@ -77,7 +77,7 @@ impl Replica {
         self.apply_entries();
     }
 
-    /// Runs reads whose point of the log is applied, or goes on with them.
+    /// Runs or resumes reads whose read index is applied.
     pub(super) fn serve(&mut self, plan: Plan, paused: Option<PausedPlan>) {
         let paused = execute::run_reads(
             &mut self.gateway,
@@ -89,8 +89,8 @@ impl Replica {
         self.unfinished = paused.map(|paused| Unfinished::Reads(plan, paused));
     }
 
-    /// Looks at the deadlines of requests, and at lost batches. While a command is paused, nothing is lost and nothing
-    /// can be answered, so that writes just wait. Reads wait for as long as busy-reply-threshold says.
+    /// Checks deadlines and resends lost batches. Writes do not time out while a command is paused.
+    /// Reads get BUSY when a script exceeds busy-reply-threshold.
     pub(super) fn tick_requests(&mut self, failed: &mut Vec<(Plan, Failure)>) {
         let now_us = self.gateway.now.mono_us;
         if self.is_resting {
@@ -130,7 +130,7 @@ impl Replica {
         )
     }
 
-    /// Gives up what is unfinished: a snapshot has taken the place of the state.
+    /// Drops the paused work, because a snapshot has replaced the state.
     pub(super) fn give_up_unfinished(&mut self) {
         self.unapplied.clear();
         if let Some(Unfinished::OwnBatch(_, plan, paused) | Unfinished::Reads(plan, paused)) =
