@@ -26,6 +26,15 @@ struct Window<'a> {
 }
 
 impl Window<'_> {
+    /// Returns the most bytes from `offset` on that can be taken without reading any of them twice.
+    fn chunk_bytes(&self, offset: u64) -> u64 {
+        let end = self.start + self.filled as u64;
+        match (self.start..end).contains(&offset) {
+            true => end - offset,
+            false => CHUNK_BYTES as u64,
+        }
+    }
+
     /// Up to `len` bytes from `offset` on; fewer where the file ends.
     fn at(&mut self, offset: u64, len: usize) -> io::Result<&[u8]> {
         if offset < self.start || offset + len as u64 > self.start + self.filled as u64 {
@@ -259,7 +268,9 @@ impl<'a> Reader<'a> {
             if bytes.is_empty() {
                 break;
             }
-            if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
+            if !is_zeros(bytes)
+                && let Some(last) = bytes.iter().rposition(|byte| *byte != 0)
+            {
                 end = at + last as u64 + 1;
             }
             at += bytes.len() as u64;
@@ -290,7 +301,7 @@ impl<'a> Reader<'a> {
         let end = at + u64::from(header.body_bytes);
         let mut checksum = 0;
         while at < end {
-            let len = (end - at).min(CHUNK_BYTES as u64) as usize;
+            let len = (end - at).min(self.window.chunk_bytes(at)) as usize;
             let bytes = self.window.at(at, len)?;
             if bytes.len() < len {
                 return Ok(false);
