@@ -36,6 +36,7 @@
 
 mod ballast;
 mod guarded;
+mod read_ahead;
 mod spare;
 #[cfg(test)]
 mod tests;

@@ -12,6 +12,7 @@ use tracing::{error, warn};
 use wal::format::record_bytes;
 use wal::{Record, RecordKind, Space, Wal, WalError};
 
+use super::read_ahead::ReadAhead;
 use super::spare::{SpareTime, Step};
 use super::{Completion, DiskError, Log, OnFailure, SPACE_POLL, Shared, lock};
 use crate::metrics::DiskMetrics;
@@ -37,6 +38,7 @@ pub(super) struct Writer {
     /// A reused buffer.
     records: Vec<Record>,
     spare: SpareTime,
+    read_ahead: ReadAhead,
 }
 
 /// The disk thread's next action.
@@ -74,6 +76,7 @@ impl Writer {
             writes: VecDeque::new(),
             reads: Vec::new(),
             records: Vec::new(),
+            read_ahead: ReadAhead::default(),
             spare: SpareTime::new(log.scrub_bytes_per_second, Instant::now()),
         };
         writer
@@ -232,8 +235,7 @@ impl Writer {
     fn read_all(&mut self) -> Result<(), DiskError> {
         let mut reads = std::mem::take(&mut self.reads);
         for read in reads.drain(..) {
-            let (first, last) = (read.first.0, read.last.0);
-            let found = self.wal.read(self.group.0, first, last, read.bytes_max);
+            let found = self.read_ahead.read(&self.wal, self.group, &read);
             let records = match found {
                 // A snapshot replaced the entries after they were requested. This is not an error.
                 Err(WalError::NotHeld { .. }) => Vec::new(),
@@ -248,6 +250,7 @@ impl Writer {
                 source,
             })?;
             self.complete(Completion::EntriesRead(read.request, entries));
+            self.read_ahead.prepare(&self.wal, self.group, &read);
         }
         self.reads = reads;
         Ok(())
