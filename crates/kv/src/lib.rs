@@ -35,6 +35,7 @@
 
 mod command;
 mod commands;
+pub mod compression;
 mod context;
 mod database;
 mod digest;
@@ -89,7 +90,7 @@ pub use settings::{
     CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, MAXMEMORY, MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS,
     REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting,
 };
-pub use snapshot::{BLOCK_BYTES_TARGET, Blocks, Frozen, LoadError, SnapshotLoader};
+pub use snapshot::{BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, SnapshotLoader};
 pub use store::{DATABASE_COUNT, EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Stats, Store};
 pub use table::{CommandTable, DATA_COMMANDS, by_id, lookup, lookup_request, row};
 pub use trace::Trace;

@@ -13,7 +13,7 @@
 //! | ---: | --- |
 //! | 1 | version of the encoding, 1 or 2 |
 //! | 1 | number of the database |
-//! | 1 | compression of what follows: 0, none |
+//! | 1 | compression of the entries: 0 none, 1 [LZ4](crate::compression) |
 //! | 1 | flags: 1 when the block begins with the rest of the last entry of the block before |
 //! | 4 | number of entries that begin here |
 //! | | the entries |
@@ -38,7 +38,8 @@
 //! spare capacity.
 //!
 //! Encoding 1 is used below feature level 2. It has only strings, each in one piece, and no
-//! compression or block flags. An integer's piece has no length.
+//! compression or block flags. An integer's piece has no length. Blocks are compressed only from
+//! feature level 3 on.
 //!
 //! The first block always exists, even without entries, so that an empty snapshot still names its
 //! encoding.
@@ -47,8 +48,7 @@ mod block;
 mod frozen;
 mod loader;
 
-pub use block::BLOCK_BYTES_TARGET;
-pub(crate) use block::Encoding;
+pub use block::{BLOCK_BYTES_TARGET, DecodedBlock};
 pub use frozen::{Blocks, Frozen};
 pub use loader::{LoadError, SnapshotLoader};
 

@@ -20,7 +20,7 @@ use crate::rolling;
 use crate::scripts::undo::Journal;
 use crate::scripts::{self, Scripts};
 use crate::settings::SettingValues;
-use crate::snapshot::{Encoding, Frozen};
+use crate::snapshot::Frozen;
 use crate::table::{CommandTable, DATA_COMMANDS};
 use crate::trace::Trace;
 use crate::users::{Acting, Users};
@@ -196,9 +196,9 @@ impl Store {
     pub fn freeze(&self) -> Frozen {
         let databases = self.databases.iter();
         let frozen = databases.map(|database| database.keys().freeze());
-        let encoding = Encoding::of_level(self.feature_level);
+        let level = self.feature_level;
         let view = Arc::clone(&self.views);
-        Frozen::new(self.applied, self.time_ms, encoding, frozen.collect(), view)
+        Frozen::new(self.applied, self.time_ms, level, frozen.collect(), view)
     }
 
     pub(crate) fn from_parts(

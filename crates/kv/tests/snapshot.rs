@@ -3,6 +3,7 @@
 
 mod support;
 
+use kv::compression::{Compressor, INPUT_BYTES_MAX, decompress};
 use kv::{BLOCK_BYTES_TARGET, DATABASE_COUNT, Frozen, LoadError, SnapshotLoader, Store};
 use proptest::prelude::*;
 use resp::Protocol;
@@ -18,7 +19,7 @@ fn loader(applied: u64) -> SnapshotLoader {
 fn load(frozen: Frozen) -> Store {
     let mut loader = SnapshotLoader::new(SECRET, frozen.applied(), frozen.time_ms());
     let key_count = frozen.key_count();
-    for block in frozen.blocks() {
+    for block in frozen.compressed_blocks() {
         loader.block(&block).expect("our own block");
     }
     assert_eq!(loader.key_count(), key_count);
@@ -351,6 +352,66 @@ fn what_cannot_be_is_refused() {
     );
 }
 
+#[test]
+fn blocks_are_compressed_from_level_3_on() {
+    let mut replica = Replica::with_secret(SECRET);
+    replica.run_args(&[b"SET", b"text", &b"many words ".repeat(20_000)]);
+    for level in 1..=3 {
+        replica.store.set_feature_level(level);
+        let plain: Vec<u8> = replica.store.freeze().blocks().flatten().collect();
+        let mut blocks = replica.store.freeze().compressed_blocks();
+        let written: Vec<u8> = blocks.by_ref().flatten().collect();
+        assert_eq!(blocks.saved_bytes(), (plain.len() - written.len()) as u64);
+        match level {
+            3 => assert!(written.len() < plain.len() / 10),
+            _ => assert_eq!(written, plain),
+        }
+    }
+}
+
+#[test]
+fn a_compressed_block_is_read_as_documented() {
+    // The entry has 39 bytes: 20 literals, a match of 14 bytes at distance 1, and 5 literals.
+    let mut block = vec![2, 0, 1, 0, 1, 0, 0, 0, 39, 0, 0, 0, 0xfa, 5, 2, 0];
+    block.extend((1_u64 << 20).to_le_bytes());
+    block.extend(b"\x01\0\0\0k\x14\0\0\0v\x01\0\x50vvvvv");
+    let mut good = loader(1);
+    assert_eq!(good.block(&block), Ok(()));
+    let plain = good.finish().freeze().blocks().next().expect("a block");
+    assert_eq!(plain[27..], [b'v'; 20]);
+    for length in [0, 38, 40, 1 << 20, u32::MAX] {
+        block[8..12].copy_from_slice(&length.to_le_bytes());
+        assert_eq!(loader(1).block(&block), Err(LoadError::Malformed));
+    }
+}
+
+#[test]
+fn compression_backs_off_while_data_does_not_shrink() {
+    let noise: Vec<u8> = (0..500_u16).flat_map(u16::to_le_bytes).collect();
+    let skipped_after = |failures: usize| {
+        let mut compressor = Compressor::default();
+        assert!((0..failures).all(|_| compressor.compress(&noise).is_none()));
+        let skipped = (0..100).position(|_| compressor.compress(&[7; 1000]).is_some());
+        assert!(compressor.compress(&[7; 1000]).is_some());
+        skipped.expect("it tries again")
+    };
+    assert_eq!(
+        [0, 1, 2, 4, 64, 640].map(skipped_after),
+        [0, 0, 1, 3, 63, 63]
+    );
+}
+
+#[test]
+fn the_longest_input_with_the_best_ratio_is_restored() {
+    let zeros = vec![0; INPUT_BYTES_MAX + 1];
+    assert_eq!(Compressor::default().compress(&zeros), None);
+    let compressed = Compressor::default()
+        .compress(&zeros[1..])
+        .expect("it shrinks");
+    assert!(decompress(&compressed, INPUT_BYTES_MAX).is_some_and(|it| it == zeros[1..]));
+    assert_eq!(decompress(&compressed, INPUT_BYTES_MAX - 1), None);
+}
+
 /// A database and a command.
 type Command = (u8, Vec<Vec<u8>>);
 
@@ -416,7 +477,7 @@ proptest! {
     fn no_bytes_make_a_loader_panic(
         bytes in prop::collection::vec(any::<u8>(), 0..200),
         edits in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
-        level in 1..=2_u32,
+        level in 1..=3_u32,
     ) {
         let _ = loader(1).block(&bytes);
         let mut replica = Replica::with_secret(SECRET);
@@ -425,7 +486,7 @@ proptest! {
             replica.run(&format!("SET key:{number} value PX 1000"));
             replica.run(&format!("SET integer:{number} {number}"));
         }
-        let mut block = replica.store.freeze().blocks().next().expect("a block");
+        let mut block = replica.store.freeze().compressed_blocks().next().expect("a block");
         for (place, byte) in edits {
             let place = place.index(block.len());
             block[place] = byte;

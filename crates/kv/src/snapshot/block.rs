@@ -1,7 +1,10 @@
 //! The encoding of one block, both directions.
 
+use std::borrow::Cow;
 use std::num::NonZeroU64;
 
+use super::LoadError;
+use crate::compression::{Compressor, INPUT_BYTES_MAX, decompress};
 use crate::keyspace::{Entry, Key};
 use crate::types::{MalformedPiece, Value, ValueDecoder};
 
@@ -11,7 +14,10 @@ pub const BLOCK_BYTES_TARGET: usize = 64 << 10;
 
 const HEADER_BYTES: usize = 8;
 
+/// The offset of the header's compression byte.
+const COMPRESSION_AT: usize = 2;
 const COMPRESSION_NONE: u8 = 0;
+const COMPRESSION_LZ4: u8 = 1;
 
 /// The flag of a block that begins with the rest of an entry.
 const BLOCK_CONTINUES: u8 = 1;
@@ -30,12 +36,12 @@ const KIND_INTEGER: u8 = 1;
 pub(crate) enum Encoding {
     /// Each entry is in one block, strings only.
     One = 1,
-    /// An entry may go on in the next block.
+    /// An entry may continue in the next block.
     Two = 2,
 }
 
 impl Encoding {
-    /// The newest encoding that is known here.
+    /// The newest encoding that this release reads.
     pub(super) const NEWEST: Encoding = Encoding::Two;
 
     /// The encoding that all members of a cluster at this feature level can read.
@@ -57,7 +63,7 @@ pub(super) struct BlockWriter {
 }
 
 impl BlockWriter {
-    /// A block without entries. `continues` if its first piece belongs to the last entry of the block before.
+    /// Starts a block. `continues` is true if it begins with the rest of the previous block's entry.
     pub(super) fn new(encoding: Encoding, database: u8, continues: bool) -> Self {
         let mut bytes = Vec::with_capacity(BLOCK_BYTES_TARGET + (BLOCK_BYTES_TARGET / 16));
         let flags = if continues { BLOCK_CONTINUES } else { 0 };
@@ -135,26 +141,87 @@ impl BlockWriter {
     }
 }
 
-/// The reason why a block cannot be decoded.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Malformed {
-    /// The block is truncated or has an invalid field.
-    Bytes,
-    /// It was written by a newer encoding.
-    Version(u8),
-    /// It is compressed in a way that is not known here.
-    Compression(u8),
-    /// A value has a type that is not known here.
-    Type(u8),
-}
-
-impl From<MalformedPiece> for Malformed {
-    fn from(MalformedPiece: MalformedPiece) -> Self {
-        Malformed::Bytes
+/// Compresses the entries of a finished block, if they shrink.
+pub(super) fn compress(block: &mut Vec<u8>, compressor: &mut Compressor) {
+    if let Some(compressed) = compressor.compress(&block[HEADER_BYTES..]) {
+        block[COMPRESSION_AT] = COMPRESSION_LZ4;
+        block.truncate(HEADER_BYTES);
+        block.extend_from_slice(&compressed);
     }
 }
 
-/// An entry whose value goes on in the next block.
+/// A block whose keys and values are in memory, but not yet in a store.
+///
+/// Decoding is most of the work of loading. It needs no other block, so threads can share it.
+#[derive(Debug)]
+pub struct DecodedBlock {
+    pub(super) database: u8,
+    /// The encoded pieces that continue the previous block's last entry.
+    pub(super) continuation: Option<Vec<u8>>,
+    /// The entries that begin and end in this block.
+    pub(super) entries: Vec<Entry>,
+    /// The entry that begins in this block and continues in the next.
+    pub(super) open: Option<OpenEntry>,
+    uncompressed_bytes: usize,
+}
+
+impl DecodedBlock {
+    /// Decompresses and decodes a block.
+    pub fn new(block: &[u8]) -> Result<Self, LoadError> {
+        let (header, body) = block
+            .split_first_chunk::<HEADER_BYTES>()
+            .ok_or(LoadError::Malformed)?;
+        let [version, database, compression, flags, count @ ..] = *header;
+        let known = Encoding::NEWEST as u8;
+        if version > known {
+            return Err(LoadError::NewerVersion { version, known });
+        }
+        let is_first_encoding = version == Encoding::One as u8;
+        if version == 0 || (is_first_encoding && (compression, flags) != (COMPRESSION_NONE, 0)) {
+            return Err(LoadError::Malformed);
+        }
+        let body: Cow<'_, [u8]> = match compression {
+            COMPRESSION_NONE => body.into(),
+            COMPRESSION_LZ4 => decompress(body, INPUT_BYTES_MAX)
+                .ok_or(LoadError::Malformed)?
+                .into(),
+            _ => return Err(LoadError::UnknownCompression { compression }),
+        };
+        let mut reader = BlockReader {
+            is_first_encoding,
+            rest: &body,
+            entries_left: u32::from_le_bytes(count),
+            open: None,
+        };
+        let continuation = match flags {
+            0 => None,
+            BLOCK_CONTINUES => Some(reader.take_continuation()?.to_vec()),
+            _ => return Err(LoadError::Malformed),
+        };
+        let mut entries = Vec::new();
+        while reader.entries_left > 0 {
+            let entry = reader.begin_entry()?;
+            entries.extend(reader.finish_entry(entry)?);
+        }
+        if !reader.rest.is_empty() {
+            return Err(LoadError::Malformed);
+        }
+        Ok(DecodedBlock {
+            database,
+            continuation,
+            entries,
+            open: reader.open,
+            uncompressed_bytes: HEADER_BYTES + body.len(),
+        })
+    }
+
+    /// Returns the size of the block before compression.
+    pub fn uncompressed_bytes(&self) -> usize {
+        self.uncompressed_bytes
+    }
+}
+
+/// An entry whose value continues in the next block.
 #[derive(Debug)]
 pub(super) struct OpenEntry {
     key: Key,
@@ -164,78 +231,60 @@ pub(super) struct OpenEntry {
     value: ValueDecoder,
 }
 
-/// The entries of a block.
-pub(super) struct BlockReader<'a> {
+impl OpenEntry {
+    /// Adds the pieces from the start of the next block. Returns the entry if they complete it, and
+    /// otherwise stores it in `open`.
+    pub(super) fn resume(
+        self,
+        pieces: &[u8],
+        open: &mut Option<OpenEntry>,
+    ) -> Result<Option<Entry>, LoadError> {
+        let mut reader = BlockReader {
+            is_first_encoding: false,
+            rest: pieces,
+            entries_left: 0,
+            open: None,
+        };
+        let entry = reader.finish_entry(self)?;
+        *open = reader.open;
+        Ok(entry)
+    }
+}
+
+/// Reads the entries of an uncompressed block.
+struct BlockReader<'a> {
     is_first_encoding: bool,
     rest: &'a [u8],
     entries_left: u32,
-    /// The entry that spans the boundary to the previous or next block.
+    /// The last entry, if it continues in the next block.
     open: Option<OpenEntry>,
 }
 
 impl<'a> BlockReader<'a> {
-    /// Returns the block's database number and a reader. `open` is the previous block's unfinished
-    /// entry.
-    pub(super) fn new(block: &'a [u8], open: Option<OpenEntry>) -> Result<(u8, Self), Malformed> {
-        let (header, rest) = block
-            .split_first_chunk::<HEADER_BYTES>()
-            .ok_or(Malformed::Bytes)?;
-        let [version, database, compression, flags, count @ ..] = *header;
-        if version == 0 || version > Encoding::NEWEST as u8 {
-            return Err(Malformed::Version(version));
-        }
-        let is_first_encoding = version == Encoding::One as u8;
-        if compression != COMPRESSION_NONE {
-            return Err(match is_first_encoding {
-                true => Malformed::Bytes,
-                false => Malformed::Compression(compression),
-            });
-        }
-        let continues = flags == BLOCK_CONTINUES && !is_first_encoding;
-        if (flags != 0 && !continues) || continues != open.is_some() {
-            return Err(Malformed::Bytes);
-        }
-        let reader = BlockReader {
-            is_first_encoding,
-            rest,
-            entries_left: u32::from_le_bytes(count),
-            open,
-        };
-        Ok((database, reader))
-    }
-
-    /// Returns the next entry, or `None` if no more end in this block.
-    pub(super) fn next(&mut self) -> Result<Option<Entry>, Malformed> {
-        let open = match self.open.take() {
-            Some(open) => open,
-            None if self.entries_left == 0 => {
-                return match self.rest {
-                    [] => Ok(None),
-                    _ => Err(Malformed::Bytes),
-                };
+    /// Takes the pieces that belong to the previous block's last entry, without decoding them.
+    fn take_continuation(&mut self) -> Result<&'a [u8], LoadError> {
+        let start = self.rest;
+        loop {
+            let length = self.take_u32()?;
+            self.take_bytes(length & !MORE_FOLLOWS)?;
+            if length & MORE_FOLLOWS == 0 || self.rest.is_empty() {
+                return Ok(&start[..start.len() - self.rest.len()]);
             }
-            None => self.begin_entry()?,
-        };
-        self.finish_entry(open)
+        }
     }
 
-    /// The entry that the next block continues, once [`BlockReader::next`] has returned `None`.
-    pub(super) fn into_open(self) -> Option<OpenEntry> {
-        self.open
-    }
-
-    fn begin_entry(&mut self) -> Result<OpenEntry, Malformed> {
+    fn begin_entry(&mut self) -> Result<OpenEntry, LoadError> {
         self.entries_left -= 1;
         let [kind, flags] = self.take_array()?;
         let version = self.take_u64()?;
         let expire_at = match flags {
             0 => None,
-            ENTRY_EXPIRES => Some(NonZeroU64::new(self.take_u64()?).ok_or(Malformed::Bytes)?),
-            _ => return Err(Malformed::Bytes),
+            ENTRY_EXPIRES => Some(NonZeroU64::new(self.take_u64()?).ok_or(LoadError::Malformed)?),
+            _ => return Err(LoadError::Malformed),
         };
         let length = self.take_u32()?;
         let key = Key::new(self.take_bytes(length)?);
-        let value = ValueDecoder::new(kind).ok_or(Malformed::Type(kind))?;
+        let value = ValueDecoder::new(kind).ok_or(LoadError::UnknownType { kind })?;
         Ok(OpenEntry {
             key,
             version,
@@ -246,7 +295,8 @@ impl<'a> BlockReader<'a> {
     }
 
     /// Reads the pieces that are left of an entry. `None` if there are more in the next block.
-    fn finish_entry(&mut self, mut entry: OpenEntry) -> Result<Option<Entry>, Malformed> {
+    fn finish_entry(&mut self, mut entry: OpenEntry) -> Result<Option<Entry>, LoadError> {
+        let malformed = |_: MalformedPiece| LoadError::Malformed;
         let is_bare = self.is_first_encoding && entry.kind == KIND_INTEGER;
         loop {
             let length = if is_bare { 8 } else { self.take_u32()? };
@@ -259,12 +309,12 @@ impl<'a> BlockReader<'a> {
             if !follows {
                 return Ok(Some(Entry {
                     key: entry.key,
-                    value: entry.value.finish(piece)?,
+                    value: entry.value.finish(piece).map_err(malformed)?,
                     version: entry.version,
                     expire_at: entry.expire_at,
                 }));
             }
-            entry.value.piece(piece)?;
+            entry.value.piece(piece).map_err(malformed)?;
             if self.rest.is_empty() && self.entries_left == 0 {
                 self.open = Some(entry);
                 return Ok(None);
@@ -272,23 +322,23 @@ impl<'a> BlockReader<'a> {
         }
     }
 
-    fn take_bytes(&mut self, length: u32) -> Result<&'a [u8], Malformed> {
+    fn take_bytes(&mut self, length: u32) -> Result<&'a [u8], LoadError> {
         let split = self.rest.split_at_checked(length as usize);
-        let (bytes, rest) = split.ok_or(Malformed::Bytes)?;
+        let (bytes, rest) = split.ok_or(LoadError::Malformed)?;
         self.rest = rest;
         Ok(bytes)
     }
 
-    fn take_u32(&mut self) -> Result<u32, Malformed> {
+    fn take_u32(&mut self) -> Result<u32, LoadError> {
         self.take_array().map(u32::from_le_bytes)
     }
 
-    fn take_u64(&mut self) -> Result<u64, Malformed> {
+    fn take_u64(&mut self) -> Result<u64, LoadError> {
         self.take_array().map(u64::from_le_bytes)
     }
 
-    fn take_array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
-        let (bytes, rest) = self.rest.split_first_chunk().ok_or(Malformed::Bytes)?;
+    fn take_array<const N: usize>(&mut self) -> Result<[u8; N], LoadError> {
+        let (bytes, rest) = self.rest.split_first_chunk().ok_or(LoadError::Malformed)?;
         self.rest = rest;
         Ok(*bytes)
     }

@@ -1,11 +1,15 @@
-//! A view of the data set that does not change, and its blocks.
+//! An immutable view of the data set, and its blocks.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::block::{BlockWriter, Encoding};
+use super::block::{BlockWriter, Encoding, compress};
+use crate::compression::Compressor;
 use crate::keyspace::{FrozenKeyspace, FrozenSegment};
 use crate::store::state_hash;
+
+/// The first feature level at which all members read compressed blocks.
+const COMPRESSION_LEVEL: u32 = 3;
 
 /// An immutable view of all keys at one log position. See [`Store::freeze`](crate::Store::freeze).
 ///
@@ -15,7 +19,7 @@ use crate::store::state_hash;
 pub struct Frozen {
     applied: u64,
     time_ms: u64,
-    encoding: Encoding,
+    feature_level: u32,
     databases: VecDeque<FrozenKeyspace>,
     /// Tells the store that there is a view.
     view: Arc<()>,
@@ -25,14 +29,14 @@ impl Frozen {
     pub(crate) fn new(
         applied: u64,
         time_ms: u64,
-        encoding: Encoding,
+        feature_level: u32,
         databases: VecDeque<FrozenKeyspace>,
         view: Arc<()>,
     ) -> Self {
         Frozen {
             applied,
             time_ms,
-            encoding,
+            feature_level,
             databases,
             view,
         }
@@ -64,12 +68,15 @@ impl Frozen {
         state_hash(self.applied, self.time_ms, entries)
     }
 
-    /// The data as blocks of about [`BLOCK_BYTES_TARGET`](crate::BLOCK_BYTES_TARGET), for
+    /// Returns uncompressed blocks of about [`BLOCK_BYTES_TARGET`](crate::BLOCK_BYTES_TARGET), for
     /// [`SnapshotLoader::block`](crate::SnapshotLoader::block) in the same order. At least one.
     pub fn blocks(self) -> Blocks {
+        let encoding = Encoding::of_level(self.feature_level);
         Blocks {
-            block: Some(BlockWriter::new(self.encoding, 0, false)),
-            encoding: self.encoding,
+            block: Some(BlockWriter::new(encoding, 0, false)),
+            encoding,
+            compressor: None,
+            saved_bytes: 0,
             database: 0,
             rank: 0,
             mark: None,
@@ -79,14 +86,25 @@ impl Frozen {
             _view: self.view,
         }
     }
+
+    /// Like [`Frozen::blocks`], but compresses the blocks that shrink, if the feature level allows it.
+    pub fn compressed_blocks(self) -> Blocks {
+        let compressor = (self.feature_level >= COMPRESSION_LEVEL).then(Compressor::default);
+        Blocks {
+            compressor,
+            ..self.blocks()
+        }
+    }
 }
 
-/// The blocks of a [`Frozen`]. Each segment is given back when its last key is in a block.
+/// The blocks of a [`Frozen`]. Each segment is released when its last key is in a block.
 #[derive(Debug)]
 pub struct Blocks {
     /// The block being filled, or `None` after the last.
     block: Option<BlockWriter>,
     encoding: Encoding,
+    compressor: Option<Compressor>,
+    saved_bytes: u64,
     /// The number of the first of `databases`.
     database: u8,
     /// The remaining segments of the current shelf.
@@ -106,6 +124,11 @@ impl Blocks {
         self.keys_left
     }
 
+    /// Returns the bytes that compression has saved so far.
+    pub fn saved_bytes(&self) -> u64 {
+        self.saved_bytes
+    }
+
     /// Returns the next segment of the current database.
     fn segment(&mut self) -> Option<&FrozenSegment> {
         if self.segments.is_empty() {
@@ -113,12 +136,8 @@ impl Blocks {
         }
         self.segments.front()
     }
-}
 
-impl Iterator for Blocks {
-    type Item = Vec<u8>;
-
-    fn next(&mut self) -> Option<Vec<u8>> {
+    fn encode_next(&mut self) -> Option<Vec<u8>> {
         let mut block = self.block.take()?;
         while !self.databases.is_empty() {
             let (mut rank, mut mark) = (self.rank, self.mark);
@@ -153,5 +172,19 @@ impl Iterator for Blocks {
             }
         }
         Some(block.finish())
+    }
+}
+
+impl Iterator for Blocks {
+    type Item = Vec<u8>;
+
+    fn next(&mut self) -> Option<Vec<u8>> {
+        let mut block = self.encode_next()?;
+        if let Some(compressor) = &mut self.compressor {
+            let before = block.len();
+            compress(&mut block, compressor);
+            self.saved_bytes += (before - block.len()) as u64;
+        }
+        Some(block)
     }
 }

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::block::{BlockReader, Encoding, Malformed, OpenEntry};
+use super::block::{DecodedBlock, OpenEntry};
 use crate::database::Database;
 use crate::expiries::Due;
 use crate::keyspace::{Builder, Entry, Key, Placement, PushError};
@@ -42,11 +42,11 @@ pub enum LoadError {
     OutOfOrder { database: u8 },
     /// Disk or peer: a key's version is newer than the snapshot.
     #[error(
-        "a snapshot block has a key of version {version}, which the snapshot's position cannot have"
+        "a snapshot block has a key of version {version}, which is outside the snapshot's part of the log"
     )]
     Version { version: u64 },
     /// Disk or peer: the database does not exist.
-    #[error("a snapshot block is of database {database}")]
+    #[error("a snapshot block names database {database}, which does not exist")]
     Database { database: u8 },
 }
 
@@ -103,9 +103,15 @@ impl SnapshotLoader {
 
     /// Adds the next block.
     pub fn block(&mut self, block: &[u8]) -> Result<(), LoadError> {
-        let open = self.open.take();
-        let continues = open.is_some();
-        let (database, mut entries) = BlockReader::new(block, open).map_err(refused)?;
+        self.decoded_block(DecodedBlock::new(block)?)
+    }
+
+    /// Adds the next block, which another thread may have decoded.
+    pub fn decoded_block(&mut self, block: DecodedBlock) -> Result<(), LoadError> {
+        let (database, continues) = (block.database, block.continuation.is_some());
+        if continues != self.open.is_some() {
+            return Err(LoadError::Malformed);
+        }
         if database > SYSTEM_DATABASE {
             return Err(LoadError::Database { database });
         }
@@ -118,10 +124,17 @@ impl SnapshotLoader {
         while self.databases.len() < usize::from(database) {
             self.close_database();
         }
-        while let Some(entry) = entries.next().map_err(refused)? {
+        if let Some((open, pieces)) = self.open.take().zip(block.continuation) {
+            match open.resume(&pieces, &mut self.open)? {
+                Some(entry) => self.add(database, entry)?,
+                // The entry fills the whole block.
+                None => return Ok(()),
+            }
+        }
+        for entry in block.entries {
             self.add(database, entry)?;
         }
-        self.open = entries.into_open();
+        self.open = block.open;
         Ok(())
     }
 
@@ -157,20 +170,5 @@ impl SnapshotLoader {
         let expiries = std::mem::take(&mut self.expiries);
         let database = Database::from_parts(keys.finish(), expiries);
         self.databases.push(database);
-    }
-}
-
-fn refused(malformed: Malformed) -> LoadError {
-    match malformed {
-        Malformed::Bytes => LoadError::Malformed,
-        Malformed::Version(version) if version > Encoding::NEWEST as u8 => {
-            LoadError::NewerVersion {
-                version,
-                known: Encoding::NEWEST as u8,
-            }
-        }
-        Malformed::Version(_) => LoadError::Malformed,
-        Malformed::Compression(compression) => LoadError::UnknownCompression { compression },
-        Malformed::Type(kind) => LoadError::UnknownType { kind },
     }
 }
