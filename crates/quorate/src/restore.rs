@@ -139,7 +139,7 @@ fn make_directory(
     match stripped {
         Some(state) => state
             .frozen
-            .blocks()
+            .compressed_blocks()
             .try_for_each(|block| writer.block(&block).map_err(Failure::running))?,
         None => each_block(vfs.as_ref(), file, |block| {
             writer.block(block).map_err(Failure::running)

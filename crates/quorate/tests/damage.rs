@@ -23,6 +23,7 @@ fn small_files() -> Plan {
         .set("max-entry-size", "16KiB")
         .set("max-batch-size", "16KiB")
         .set("log-tail-size", "1MiB")
+        .set("snapshot-compression", "no")
 }
 
 fn write(cluster: &Cluster, through: usize, round: usize) {

@@ -17,6 +17,7 @@ struct OnSmallDisks {
 
 fn small_segments(nodes: usize) -> Plan {
     Plan::of(nodes)
+        .set("snapshot-compression", "no")
         .set("wal-segment-size", "1MiB")
         .set("max-entry-size", "64KiB")
         .set("max-batch-size", "64KiB")

@@ -39,6 +39,7 @@ fn small(plan: Plan) -> Plan {
         .set("snapshot-log-size-min", "512KiB")
         .set("snapshot-log-percent", "50")
         .set("log-tail-size", "64KiB")
+        .set("snapshot-compression", "no")
         .set("snapshot-bytes-per-second", "1MiB")
         .set("snapshot-send-bytes-per-second", "1MiB")
 }

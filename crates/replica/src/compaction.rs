@@ -67,7 +67,7 @@ pub(crate) struct Compaction {
 pub(crate) struct Last {
     /// The last entry it contains.
     pub(crate) last: EntryId,
-    /// Its size.
+    /// Its size before compression, which determines the work of writing it.
     pub(crate) bytes: u64,
     /// The completion time in Unix milliseconds, or the state's time for a loaded snapshot.
     pub(crate) wall_ms: u64,

@@ -126,6 +126,7 @@ pub use features::{FeatureLevelError, FeatureLevels};
 pub use group::StartError;
 pub use kv::is_panic_caught;
 pub use kv::users::UsersFile;
+pub use kv::{DecodedBlock, compression};
 pub use log_clock::{ClockRequest, ClockResponse};
 pub use message::{
     AskCopies, AskSubscribers, Copies, DiskState, Forward, ForwardRefused, PeerMessage, Refusal,

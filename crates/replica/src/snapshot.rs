@@ -1,7 +1,7 @@
 //! Snapshots of the replicated state, for writing and loading.
 
 use bytes::Bytes;
-use kv::{Frozen, LoadError};
+use kv::{DecodedBlock, Frozen, LoadError};
 use raft::SnapshotMeta;
 use snapshot::Unloadable;
 
@@ -48,8 +48,8 @@ impl snapshot::Load for SnapshotLoader {
         Err(SnapshotError::new(reason).into())
     }
 
-    fn block(&mut self, block: &[u8]) -> Result<(), Unloadable> {
-        Ok(SnapshotLoader::block(self, block)?)
+    fn block(&mut self, block: Vec<u8>) -> Result<(), Unloadable> {
+        Ok(SnapshotLoader::block(self, &block)?)
     }
 
     fn finish(self) -> Result<LoadedSnapshot, Unloadable> {
@@ -71,8 +71,8 @@ impl From<SnapshotError> for Unloadable {
 pub struct LoadedSnapshot {
     pub meta: SnapshotMeta,
     pub(crate) machine: Machine,
-    /// Bytes of its head and blocks.
-    pub(crate) bytes: u64,
+    /// Bytes of its head and blocks before compression.
+    pub bytes: u64,
 }
 
 /// A replaced state, which the caller only needs to drop.
@@ -119,6 +119,11 @@ impl From<LoadError> for SnapshotError {
 }
 
 impl LoadedSnapshot {
+    /// Returns the hash by which running nodes compare this state.
+    pub fn rolling_hash(&self) -> u64 {
+        self.machine.rolling_hash()
+    }
+
     /// The same state without users and passwords, to be written again.
     pub fn without_users(mut self) -> Snapshot {
         self.machine.store.remove_users();
@@ -158,8 +163,13 @@ impl SnapshotLoader {
 
     /// Adds the next block. Fails if it is malformed.
     pub fn block(&mut self, block: &[u8]) -> Result<(), SnapshotError> {
-        self.bytes += block.len() as u64;
-        Ok(self.keys.block(block)?)
+        self.decoded_block(DecodedBlock::new(block)?)
+    }
+
+    /// Adds the next block, which another thread may have decoded.
+    pub fn decoded_block(&mut self, block: DecodedBlock) -> Result<(), SnapshotError> {
+        self.bytes += block.uncompressed_bytes() as u64;
+        Ok(self.keys.decoded_block(block)?)
     }
 
     /// Returns the state. Fails if the number of keys differs from the head's.

@@ -36,7 +36,8 @@ pub use self::{
     source::Origin,
     table::Setting,
     value::{
-        Address, ByteSize, FileMode, LogFormat, LogLevel, Members, Secret, TestVfs, TlsClientAuth,
+        Address, ByteSize, FileMode, LogFormat, LogLevel, Members, PeerCompression, Secret,
+        TestVfs, TlsClientAuth,
     },
 };
 
@@ -204,6 +205,13 @@ settings! {
 
     /// Bytes of a snapshot sent to each node that needs one, per second.
     "snapshot-send-bytes-per-second" snapshot_send_bytes_per_second: ByteSize, "SIZE", "64MiB";
+
+    /// Compress snapshots, and so backups and transfers. Takes effect from feature level 3 on.
+    "snapshot-compression" snapshot_compression: bool, "yes|no", "yes";
+
+    /// Compress batches sent to other nodes. `auto`: only to a node on another machine whose shortest
+    /// round trip takes 0.5 ms or more.
+    "peer-compression" peer_compression: PeerCompression, "auto|yes|no", "auto";
 
     /// Bytes of the log, and of the snapshot, that are read again per second in spare time, to find damage
     /// while other nodes, or the memory, still have what was damaged. 0: never.

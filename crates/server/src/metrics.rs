@@ -62,7 +62,7 @@ pub(crate) struct Snapshot {
 #[derive(Debug)]
 pub(crate) struct Published {
     /// Describes the startup phase before the reactor's first turn.
-    before: &'static str,
+    before: Mutex<String>,
     snapshot: Mutex<Option<(Instant, Snapshot)>>,
 }
 
@@ -142,9 +142,14 @@ impl Published {
     /// `before` is what the node does before the reactor's first turn.
     pub(crate) fn new(before: &'static str) -> Arc<Published> {
         Arc::new(Published {
-            before,
+            before: Mutex::new(before.to_owned()),
             snapshot: Mutex::new(None),
         })
+    }
+
+    /// Returns the description of the startup phase, to read or replace it.
+    pub(crate) fn start_phase(&self) -> MutexGuard<'_, String> {
+        self.before.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn publish(&self, snapshot: Snapshot) {
@@ -155,7 +160,7 @@ impl Published {
     pub(crate) fn unready_reason(&self) -> Option<String> {
         let guard = self.lock();
         let Some((published, snapshot)) = guard.as_ref() else {
-            return Some(format!("starting: {}", self.before));
+            return Some(format!("starting: {}", self.start_phase()));
         };
         let metrics = &snapshot.replica;
         if published.elapsed() > STALE_AFTER {
@@ -186,7 +191,10 @@ impl Published {
     pub(crate) fn status(&self) -> (Status, Option<u64>) {
         let guard = self.lock();
         let Some((published, snapshot)) = guard.as_ref() else {
-            return (Status::unknown(format!("starting: {}", self.before)), None);
+            return (
+                Status::unknown(format!("starting: {}", self.start_phase())),
+                None,
+            );
         };
         let status = match published.elapsed() {
             age if age > STALE_AFTER => Status::unknown(format!("stuck for {} s", age.as_secs())),
@@ -406,7 +414,7 @@ fn gauges(snapshot: &Snapshot) -> Vec<Figure> {
     ]
 }
 
-fn snapshot_gauges(snapshots: &SnapshotStatistics) -> [Figure; 6] {
+fn snapshot_gauges(snapshots: &SnapshotStatistics) -> [Figure; 7] {
     [
         (
             "snapshot_writing",
@@ -417,6 +425,11 @@ fn snapshot_gauges(snapshots: &SnapshotStatistics) -> [Figure; 6] {
             "snapshot_last_bytes",
             "Size of the last snapshot written",
             snapshots.last_bytes,
+        ),
+        (
+            "snapshot_uncompressed_bytes",
+            "Size of the newest snapshot before compression",
+            snapshots.uncompressed_bytes,
         ),
         (
             "snapshot_last_milliseconds",
@@ -654,7 +667,12 @@ fn peers(encoder: &mut DescriptorEncoder<'_>, peers: &[PeerStatistics]) -> Resul
             |peer| peer.round_trip_us,
         ),
     ];
-    let counters: [(&str, &str, Read); 5] = [
+    let counters: [(&str, &str, Read); 6] = [
+        (
+            "peer_sent_uncompressed_bytes",
+            "Bytes sent to the peer, counted before compression",
+            |peer| peer.sent_uncompressed_bytes,
+        ),
         ("peer_sent_bytes", "Bytes sent to the peer", |peer| {
             peer.sent_bytes
         }),

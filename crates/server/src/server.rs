@@ -3,10 +3,11 @@
 //! 1. Read the certificates and bind every port.
 //! 2. Lock and check the data directory, then raise its incarnation. Refuse a directory that is
 //!    foreign, in use, too new or damaged.
-//! 3. Load the newest valid snapshot, recover the log after it, and build the replica.
+//! 3. Load the newest valid snapshot and recover the log, both at once. Then build the replica.
 //! 4. Start the threads and the reactor. It first applies the committed entries, while clients may
 //!    already connect and wait.
 
+mod progress;
 mod recover;
 
 use std::net::{SocketAddr, TcpListener};
@@ -47,6 +48,7 @@ use crate::tokens::Source;
 use crate::user_files::UserFiles;
 use crate::{descriptors, host, ownership};
 
+pub(crate) use self::progress::ReplayProgress;
 use self::recover::{Storage, choose_vfs, open_storage};
 
 /// The only Raft group. Messages and records name it so that later releases can add more.
@@ -190,7 +192,7 @@ impl Server {
             feature_level,
             founders,
             is_new,
-        } = open_storage(config, cluster, &vfs, &mut data_dir)?;
+        } = open_storage(config, cluster, &vfs, &mut data_dir, &published)?;
 
         identity.prove(config, founders)?;
         if identity.is_unwritten {
@@ -217,7 +219,8 @@ impl Server {
             ..replica_config
         };
         let client_addr = replica_config.client_addr.clone();
-        let newest = snapshots.last();
+        let loaded = snapshots.choice.state.as_ref();
+        let loaded = loaded.map(|state| (state.meta.last, state.bytes));
         let mut replica = Replica::new(
             replica_config,
             recovered,
@@ -236,7 +239,7 @@ impl Server {
         let snapshots = Snapshots::start(
             snapshot_settings(config, cluster),
             snapshots.directory,
-            newest,
+            loaded,
             disk.syncs(),
             Arc::clone(&waker),
         )
@@ -655,6 +658,7 @@ fn peer_settings(
             .map(|(id, address)| (NodeId(*id), address.to_string()))
             .collect(),
         tls,
+        compression: config.peer_compression,
         idle_timeout_us: micros(idle),
         seed,
         known,
@@ -667,6 +671,7 @@ fn snapshot_settings(config: &Config, cluster: ClusterId) -> SnapshotSettings {
             cluster,
             group: GROUP,
         },
+        compresses: config.snapshot_compression,
         bytes_per_second: config.snapshot_bytes_per_second.0,
         log_percent: config.snapshot_log_percent.into(),
         log_bytes_min: config.snapshot_log_size_min.0,

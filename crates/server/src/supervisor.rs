@@ -42,11 +42,16 @@ impl Loading {
         thread::spawn(move || {
             while ended.recv_timeout(EXTENSION_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 let extension = NotifyState::ExtendTimeoutUsec(micros(EXTENSION));
-                tell(&[extension, NotifyState::Status("reading the log")]);
+                tell(&[extension]);
             }
         });
         Loading { _end: Some(end) }
     }
+}
+
+/// Sets the line that `systemctl status` shows.
+pub(crate) fn progress(status: &str) {
+    tell(&[NotifyState::Status(status)]);
 }
 
 fn micros(duration: Duration) -> u32 {

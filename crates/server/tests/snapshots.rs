@@ -245,6 +245,68 @@ fn a_leader_that_finds_its_snapshot_damaged_writes_another_for_the_follower_that
     assert_eq!(damaged.count(), 1, "the sender's file was set aside");
 }
 
+#[test]
+fn a_compressed_snapshot_counts_with_its_full_size_and_loads_on_several_threads() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = config(dir.path(), &[("admin-bind", "127.0.0.1:0")]);
+    let node = Node::start(&config, options());
+    let mut client = node.client();
+    fill(&mut client, 0, 1000);
+    // Each value spans two jobs of the loader, and there are more jobs than it holds at once.
+    for key in (0..20).map(|number| format!("long:{number}")) {
+        client.call(&["SETRANGE", &key, "1100000", &key]);
+    }
+    assert_eq!(client.call(&["SAVE"]), ok());
+    assert!(bytes_in(&dir.path().join("snapshots")) < 1_000_000);
+    assert!(info_field(&mut client, "snapshot_bytes") > Some(22_000_000));
+    let expected = client.call(&["DEBUG", "DIGEST"]);
+    drop(client);
+    node.stop().expect("it stops in order");
+
+    let node = Node::start(&config, options());
+    assert_eq!(node.client().call(&["DEBUG", "DIGEST"]), expected);
+    wait_until("the loaded size is reported", || {
+        metric(&node, "snapshot_uncompressed_bytes") > 22_000_000
+    });
+    assert!(info_field(&mut node.client(), "snapshot_bytes") > Some(22_000_000));
+}
+
+#[test]
+fn batches_on_loopback_are_compressed_only_on_request() {
+    for setting in ["auto", "yes"] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let settings = [("admin-bind", "127.0.0.1:0"), ("peer-compression", setting)];
+        let cluster = Cluster::start(dir.path(), &settings);
+        // Each node either appends or forwards the writes of its client.
+        for index in 0..3 {
+            let node = cluster.node(index);
+            fill(&mut node.client(), index, 1000);
+            let read = cluster
+                .node((index + 1) % 3)
+                .client()
+                .call(&["GET", "key:999"]);
+            assert_eq!(read, bulk(&value(index, 999)));
+            let (mut before, mut after) = (0, 0);
+            wait_until("the traffic is reported", || {
+                let (_, text) = http_get(node.admin_addr.expect("configured"), "/metrics");
+                let sum = |name: &str| -> u64 {
+                    let lines = text.lines().filter(|line| line.starts_with(name));
+                    lines
+                        .filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok())
+                        .sum()
+                };
+                before = sum("quorate_peer_sent_uncompressed_bytes_total");
+                after = sum("quorate_peer_sent_bytes_total");
+                before > 700_000
+            });
+            match setting {
+                "yes" => assert!(after + 300_000 < before, "{after} of {before}"),
+                _ => assert_eq!(after, before),
+            }
+        }
+    }
+}
+
 /// Writes `count` keys of about 1 KiB, as one pipeline.
 fn fill(client: &mut Client<std::net::TcpStream>, round: usize, count: usize) {
     for number in 0..count {

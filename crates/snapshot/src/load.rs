@@ -13,8 +13,8 @@ pub trait Load: Sized {
     /// Starts loading. Fails if the head is invalid or belongs to another position.
     fn begin(meta: &Meta) -> Result<Self, Unloadable>;
 
-    /// Adds the next block. Fails if it is malformed.
-    fn block(&mut self, block: &[u8]) -> Result<(), Unloadable>;
+    /// Adds the next block. A malformed block fails this call or a later one.
+    fn block(&mut self, block: Vec<u8>) -> Result<(), Unloadable>;
 
     /// Returns the state after the last block. Fails if the state is incomplete.
     fn finish(self) -> Result<Self::State, Unloadable>;
@@ -51,7 +51,7 @@ pub fn load<L: Load>(
     let of_state = |unloadable: Unloadable| SnapshotError::unloadable(path, unloadable);
     let mut loader = L::begin(&meta).map_err(of_state)?;
     while let Some(block) = reader.next_block()? {
-        loader.block(&block).map_err(of_state)?;
+        loader.block(block).map_err(of_state)?;
         if !watch(reader.offset(), reader.file_bytes()) {
             return Err(SnapshotError::Stopped);
         }

@@ -472,7 +472,7 @@ fn a_file_that_was_received_has_no_name_until_it_was_loaded() {
             let is_newer = false;
             Err(Unloadable { reason, is_newer })
         }
-        fn block(&mut self, _: &[u8]) -> Result<(), Unloadable> {
+        fn block(&mut self, _: Vec<u8>) -> Result<(), Unloadable> {
             Ok(())
         }
         fn finish(self) -> Result<(), Unloadable> {

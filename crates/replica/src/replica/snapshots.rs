@@ -21,6 +21,7 @@ impl Replica {
     }
 
     /// Reports that a snapshot is durable under its final name. The log is cut behind it.
+    /// `bytes` is its size before compression.
     pub fn snapshot_written(&mut self, now: Now, meta: SnapshotMeta, bytes: u64) {
         self.set_now(now);
         if !self.group.compaction.succeed(meta.last, bytes, now) {

@@ -537,6 +537,16 @@ words! {
 }
 
 words! {
+    /// The peers that are sent compressed batches.
+    PeerCompression {
+        /// Distant peers only.
+        Auto = "auto",
+        Yes = "yes",
+        No = "no",
+    }
+}
+
+words! {
     /// The minimum severity of logged lines.
     LogLevel {
         /// Problems that need an operator.

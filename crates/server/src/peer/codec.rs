@@ -20,6 +20,7 @@ use replica::{
 use thiserror::Error;
 use wal::PeerRun;
 
+use super::compression::{self, BatchCompressor};
 use super::frame::{begin_frame, finish_frame};
 use super::handshake::{Hello, MAGIC, Purpose, RefusalReason, Refused, TEXT_BYTES_MAX};
 use super::wire::{self, Body, GreetingBody};
@@ -80,6 +81,9 @@ pub enum DecodeError {
     /// More entries than a peer may send at once.
     #[error("more than {ENTRIES_MAX} entries in a message")]
     ManyEntries,
+    /// A compressed batch cannot be restored within the size limit.
+    #[error("a compressed batch is malformed or too large")]
+    Compression,
     /// A text longer than a peer may send.
     #[error("a text of {0} bytes in a handshake")]
     LongText(usize),
@@ -88,6 +92,19 @@ pub enum DecodeError {
 /// Appends the frame of `message` to `out`.
 pub fn encode_message(scope: Scope, message: &PeerMessage, out: &mut Vec<u8>) {
     encode_body(scope, message_body(message), out);
+}
+
+/// Appends the frame of `message` with its batches compressed. Returns the bytes saved.
+pub(super) fn encode_compressed(
+    scope: Scope,
+    message: &PeerMessage,
+    compressor: &mut BatchCompressor,
+    out: &mut Vec<u8>,
+) -> u64 {
+    let mut body = message_body(message);
+    let saved_bytes = compressor.compress(&mut body);
+    encode_body(scope, body, out);
+    saved_bytes
 }
 
 pub fn encode_ping(scope: Scope, number: u64, out: &mut Vec<u8>) {
@@ -131,7 +148,9 @@ pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError
             group: frame.group,
         });
     }
-    let message = match frame.body.ok_or(DecodeError::UnknownKind)? {
+    let mut body = frame.body.ok_or(DecodeError::UnknownKind)?;
+    compression::decompress(&mut body)?;
+    let message = match body {
         Body::Ping(number) => return Ok(Incoming::Ping(number)),
         Body::Pong(number) => return Ok(Incoming::Pong(number)),
         Body::Forward(forward) => PeerMessage::Forward(Forward {
@@ -187,8 +206,8 @@ pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError
     Ok(Incoming::Message(message))
 }
 
-/// Checks the number of entries before decoding. They are the only part of a frame that expands in
-/// memory.
+/// Checks the number of entries before decoding. An entry takes far more space in memory than on
+/// the wire.
 fn check_entry_count(mut body: &[u8]) -> Result<(), DecodeError> {
     let mut count = 0;
     while let Some(field) = next_field(&mut body)? {
@@ -270,6 +289,7 @@ fn message_body(message: &PeerMessage) -> Body {
         PeerMessage::Forward(forward) => Body::Forward(wire::Forward {
             term: forward.term.0,
             batch: forward.batch.clone(),
+            is_compressed: false,
         }),
         PeerMessage::ForwardRefused(refused) => Body::ForwardRefused(wire::ForwardRefused {
             term: refused.term.0,
@@ -436,6 +456,7 @@ fn append_to_wire(append: &AppendEntries) -> wire::AppendEntries {
         kind: u32::from(u8::from(entry.kind)),
         time_ms: entry.time_ms,
         payload: entry.payload.clone(),
+        is_compressed: false,
     });
     wire::AppendEntries {
         term: append.term.0,

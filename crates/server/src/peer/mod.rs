@@ -19,6 +19,7 @@ pub mod frame;
 pub mod handshake;
 pub mod transfer;
 
+mod compression;
 mod history;
 mod inbound;
 mod outbound;
@@ -40,12 +41,14 @@ use replica::{Disconnect, Membership, PeerInfo, PeerMessage};
 use tracing::{debug, error, info, warn};
 use wal::{KnownPeers, PeerRun};
 
+use crate::config::PeerCompression;
 use crate::descriptors;
 use crate::tls::TlsFailures;
 use crate::tokens::Source;
 use crate::transport::Transport;
 
 use self::codec::Scope;
+use self::compression::BatchCompressor;
 use self::handshake::{
     Denial, Hello, MemberList, PROTOCOL_VERSION_SNAPSHOT, Purpose, RefusalReason, Refused,
 };
@@ -82,6 +85,7 @@ pub(crate) struct PeerSettings {
     /// Alternative addresses of members, from the configuration.
     pub(crate) hints: BTreeMap<NodeId, String>,
     pub(crate) tls: Option<PeerTls>,
+    pub(crate) compression: PeerCompression,
     /// A connection that is silent for this long is closed.
     pub(crate) idle_timeout_us: u64,
     /// Seeds the jitter of reconnects.
@@ -99,6 +103,7 @@ struct PeerContext {
     /// Peer addresses of the members.
     addresses: BTreeMap<NodeId, String>,
     tls: Option<PeerTls>,
+    compression: PeerCompression,
     idle_timeout_us: u64,
     ping_interval_us: u64,
     /// This node's status report, which its pings carry.
@@ -155,6 +160,7 @@ pub(crate) struct PeerStatistics {
     pub(crate) is_connected: bool,
     pub(crate) queued_bytes: u64,
     pub(crate) sent_bytes: u64,
+    pub(crate) sent_uncompressed_bytes: u64,
     pub(crate) received_bytes: u64,
     pub(crate) messages_sent: u64,
     pub(crate) messages_received: u64,
@@ -228,6 +234,7 @@ pub(crate) struct Peers {
     peers: Vec<Peer>,
     inbound: Vec<Option<Inbound>>,
     resolver: Resolver,
+    compressor: BatchCompressor,
     events: Vec<PeerEvent>,
     /// Outbound connections with unsent messages of this turn.
     unflushed: Vec<usize>,
@@ -257,6 +264,7 @@ impl Peers {
                 },
                 addresses: settings.members.clone(),
                 tls: settings.tls,
+                compression: settings.compression,
                 idle_timeout_us: settings.idle_timeout_us,
                 ping_interval_us: settings.idle_timeout_us / 4,
                 report: bytes::Bytes::new(),
@@ -267,6 +275,7 @@ impl Peers {
             peers,
             inbound: Vec::new(),
             resolver: Resolver::new(waker),
+            compressor: BatchCompressor::default(),
             events: Vec::new(),
             unflushed: Vec::new(),
             tls_failures: TlsFailures::default(),
@@ -443,7 +452,10 @@ impl Peers {
             return;
         };
         let peer = &mut self.peers[index];
-        if peer.outbound.send(&self.context, message) {
+        if peer
+            .outbound
+            .send(&self.context, &mut self.compressor, message)
+        {
             if !self.unflushed.contains(&index) {
                 self.unflushed.push(index);
             }
@@ -513,6 +525,7 @@ impl Peers {
                 is_connected: peer.reported == Reported::Connected,
                 queued_bytes: peer.outbound.queued_bytes() as u64,
                 sent_bytes: peer.outbound.bytes_sent(),
+                sent_uncompressed_bytes: peer.outbound.bytes_sent() + statistics.saved_bytes,
                 received_bytes: peer.received_bytes_before
                     + inbound().map(Inbound::bytes_received).sum::<u64>(),
                 messages_sent: statistics.messages_sent,

@@ -21,6 +21,7 @@ use crate::tokens::Source;
 use crate::transport::Transport;
 
 use super::codec::{self, Greeting, Incoming};
+use super::compression::{BatchCompressor, LinkPolicy};
 use super::frame::FRAME_BYTES_MAX;
 use super::handshake::{Denial, Hello, MAGIC, Refused, judge_welcome};
 use super::history::remember;
@@ -64,6 +65,7 @@ pub(super) struct Outbound {
     backoff_us: u64,
     last_heard_us: u64,
     last_ping_us: u64,
+    compression: LinkPolicy,
     tls_failures: TlsFailures,
     pub(super) statistics: OutboundStatistics,
 }
@@ -75,6 +77,8 @@ pub(super) struct OutboundStatistics {
     pub(super) messages_dropped: u64,
     pub(super) round_trip_us: u64,
     pub(super) bytes_sent_before: u64,
+    /// Bytes that compression has saved.
+    pub(super) saved_bytes: u64,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -127,6 +131,7 @@ impl Outbound {
             backoff_us: BACKOFF_FIRST_US,
             last_heard_us: 0,
             last_ping_us: 0,
+            compression: LinkPolicy::Never,
             tls_failures: TlsFailures::default(),
             statistics: OutboundStatistics::default(),
         }
@@ -249,13 +254,23 @@ impl Outbound {
     }
 
     /// Queues a message. Returns false if the peer is disconnected or its queue is full.
-    pub(super) fn send(&mut self, context: &PeerContext, message: &PeerMessage) -> bool {
+    pub(super) fn send(
+        &mut self,
+        context: &PeerContext,
+        compressor: &mut BatchCompressor,
+        message: &PeerMessage,
+    ) -> bool {
         let stream = self.stream.as_mut().filter(|_| self.phase == Phase::Up);
         let Some(stream) = stream.filter(|stream| stream.queued_bytes() <= QUEUE_BYTES_MAX) else {
             self.statistics.messages_dropped += 1;
             return false;
         };
-        codec::encode_message(context.scope, message, stream.out());
+        if self.compression.compresses() {
+            self.statistics.saved_bytes +=
+                codec::encode_compressed(context.scope, message, compressor, stream.out());
+        } else {
+            codec::encode_message(context.scope, message, stream.out());
+        }
         self.statistics.messages_sent += 1;
         true
     }
@@ -458,6 +473,10 @@ impl Outbound {
                     }));
                 }
                 stream.reader.set_body_bytes_max(FRAME_BYTES_MAX);
+                let socket = stream.transport.socket();
+                let (own, peer) = (socket.local_addr()?.ip(), socket.peer_addr()?.ip());
+                self.compression =
+                    LinkPolicy::new(context.compression, hello.protocol_version, own, peer);
                 self.phase = Phase::Up;
                 self.backoff_us = BACKOFF_FIRST_US;
                 self.next_resolved = 0;
@@ -489,6 +508,8 @@ impl Outbound {
             match codec::decode_message(context.scope, body).map_err(invalid_data)? {
                 Incoming::Pong(sent_us) => {
                     self.statistics.round_trip_us = now_us.saturating_sub(sent_us);
+                    self.compression
+                        .note_round_trip(self.statistics.round_trip_us);
                 }
                 Incoming::Ping(_) | Incoming::Message(_) | Incoming::Refused(_) => {
                     return Err(invalid_data(

@@ -52,6 +52,7 @@ fn peers(poll: &Poll, address: &str) -> Peers {
         members: members(address),
         hints: BTreeMap::new(),
         tls: None,
+        compression: crate::config::PeerCompression::Auto,
         idle_timeout_us: 1_000_000,
         seed: 1,
         known: known.expect("nobody was met"),

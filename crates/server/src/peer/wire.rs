@@ -281,6 +281,9 @@ pub(crate) struct Entry {
     /// Shares the receive buffer: prost splits it off, nothing is copied.
     #[prost(bytes = "bytes", tag = "5")]
     pub(crate) payload: Bytes,
+    /// True if `payload` is compressed. Sent only to peers that speak protocol 5.
+    #[prost(bool, tag = "6")]
+    pub(crate) is_compressed: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -348,6 +351,9 @@ pub(crate) struct Forward {
     pub(crate) term: u64,
     #[prost(bytes = "bytes", tag = "2")]
     pub(crate) batch: Bytes,
+    /// True if `batch` is compressed. Sent only to peers that speak protocol 5.
+    #[prost(bool, tag = "3")]
+    pub(crate) is_compressed: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

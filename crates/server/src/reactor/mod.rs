@@ -43,6 +43,7 @@ use crate::memory_warning::MemoryWarning;
 use crate::metrics::{Published, Snapshot};
 use crate::peer::{PeerEvent, Peers};
 use crate::reload::Reload;
+use crate::server::ReplayProgress;
 use crate::signals::Signals;
 use crate::snapshots::Snapshots;
 use crate::status::Observer;
@@ -137,6 +138,7 @@ pub(crate) struct Reactor {
     next_publish_us: u64,
     next_host_us: u64,
     memory_warning: MemoryWarning,
+    replay: ReplayProgress,
     host: HostStats,
     turns: u64,
     /// The shutdown deadline for requests in flight, once a stop has begun.
@@ -175,6 +177,7 @@ impl Reactor {
             next_publish_us: 0,
             next_host_us: 0,
             memory_warning: MemoryWarning::default(),
+            replay: ReplayProgress::default(),
             host: HostStats {
                 system_memory_bytes: host::system_memory_bytes(),
                 ..HostStats::default()
@@ -518,6 +521,7 @@ impl Reactor {
             metrics.ready = self.is_ready && is_lagging;
         }
         metrics.ready &= now.mono_us >= self.parts.serves_clients_from_us;
+        self.replay.note(metrics);
         if metrics.ready && !self.is_ready {
             info!(
                 applied = metrics.applied_index,

@@ -41,8 +41,12 @@ impl Reactor {
             replica, observer, ..
         } = &mut self.parts;
         match completion {
-            Completion::Written { meta, found, .. } => {
-                replica.snapshot_written(now, *meta, found.bytes);
+            Completion::Written {
+                meta,
+                uncompressed_bytes,
+                ..
+            } => {
+                replica.snapshot_written(now, *meta, uncompressed_bytes);
                 for send in std::mem::take(&mut self.snapshot_state.waiting) {
                     self.send_snapshot(now, send);
                 }

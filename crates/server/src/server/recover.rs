@@ -2,25 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use raft::{ClusterId, NodeId};
 use replica::storage;
+use snapshot::Directory;
 use tracing::{info, warn};
 use vfs::{LossyVfs, StdVfs, SyncMode, Vfs};
-use wal::{DataDir, Recovery};
+use wal::{DataDir, OpenError, Recovery, Wal};
 
 use super::GROUP;
+use super::progress::{self, LoadProgress};
 use crate::config::{Config, TestVfs};
 use crate::disk::{GuardedVfs, Log};
 use crate::error::ServeError;
+use crate::metrics::Published;
 use crate::peer::codec::Scope;
 use crate::snapshots;
-
-/// The interval between progress lines during a slow start.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The recovered state of a node.
 pub(super) struct Storage {
@@ -54,20 +54,22 @@ pub(super) fn open_storage(
     cluster: ClusterId,
     vfs: &GuardedVfs,
     data_dir: &mut DataDir,
+    published: &Published,
 ) -> Result<Storage, ServeError> {
     let scope = Scope {
         cluster,
         group: GROUP,
     };
-    let snapshots = snapshots::open(Arc::new(vfs.clone()), &data_dir.snapshots_path(), scope)?;
+    // This comes first, because it may free space that the log needs.
+    let directory = snapshots::open(Arc::new(vfs.clone()), &data_dir.snapshots_path())?;
     let dir = data_dir.wal_path();
     let options = wal::Options {
         segment_bytes: config.wal_segment_size.0,
         keep_tags: storage::KEPT_TAGS,
         ..wal::Options::default()
     };
-    let opened = with_progress("reading the log", || data_dir.open_wal(options));
-    let (wal, recovery) = opened?;
+    let open_log = || data_dir.open_wal(options);
+    let (snapshots, (wal, recovery)) = load_beside_log(directory, scope, published, open_log)?;
     log_recovery(&recovery);
     let log = recovery.groups.get(&GROUP.0);
     snapshots.settle(log)?;
@@ -96,6 +98,38 @@ pub(super) fn open_storage(
         feature_level,
         founders,
         is_new,
+    })
+}
+
+/// Loads the snapshot while another thread reads and checks the log.
+fn load_beside_log(
+    directory: Directory,
+    scope: Scope,
+    published: &Published,
+    open_log: impl FnOnce() -> Result<(Wal, Recovery), OpenError> + Send,
+) -> Result<(snapshots::Start, (Wal, Recovery)), ServeError> {
+    let mut progress = LoadProgress::new(published);
+    let has_log_failed = AtomicBool::new(false);
+    let (running, ended) = channel::<()>();
+    thread::scope(|threads| {
+        let log = thread::Builder::new().name("log-recovery".into());
+        let log = log.spawn_scoped(threads, || {
+            let _running = running;
+            open_log().inspect_err(|_| has_log_failed.store(true, Ordering::Relaxed))
+        });
+        let log = log.map_err(ServeError::system("start the thread that reads the log"))?;
+        let snapshots = snapshots::load(directory, scope, &mut |done, total| {
+            progress.loading_snapshot(done, total);
+            !has_log_failed.load(Ordering::Relaxed)
+        });
+        while ended.recv_timeout(progress::INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            progress.reading_log();
+        }
+        // The log's error comes first, because it cancels the loading.
+        let log = log
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        Ok((snapshots?, log))
     })
 }
 
@@ -129,20 +163,4 @@ fn log_recovery(recovery: &Recovery) {
         bytes = group.map_or(0, |group| group.bytes),
         "log recovered"
     );
-}
-
-/// Runs `work` and logs a progress line every second.
-fn with_progress<T>(what: &'static str, work: impl FnOnce() -> T) -> T {
-    let started = Instant::now();
-    thread::scope(|scope| {
-        let (done, waits) = channel::<()>();
-        scope.spawn(move || {
-            while waits.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                info!(seconds = started.elapsed().as_secs(), "still {what}");
-            }
-        });
-        let result = work();
-        drop(done);
-        result
-    })
 }

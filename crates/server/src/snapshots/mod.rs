@@ -18,6 +18,7 @@
 mod backup;
 mod channel;
 mod deliver;
+mod load;
 mod pace;
 mod receive;
 mod scrub;
@@ -50,7 +51,7 @@ use crate::peer::codec::Scope;
 use crate::peer::{Detached, SnapshotTarget};
 
 pub use self::start::SnapshotStartError;
-pub(crate) use self::start::{Start, open};
+pub(crate) use self::start::{Start, load, open};
 
 /// A snapshot becomes urgent when the log reaches this multiple of the size that triggers one.
 const URGENT_PARTS: u64 = 2;
@@ -61,7 +62,8 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SnapshotSettings {
     pub(crate) scope: Scope,
-    /// The rate limit for writing.
+    pub(crate) compresses: bool,
+    /// The rate limit for writing, counted before compression.
     pub(crate) bytes_per_second: u64,
     /// The log size that triggers a snapshot, as a percentage of the last snapshot's size.
     pub(crate) log_percent: u64,
@@ -85,6 +87,7 @@ pub(crate) enum Completion {
     Written {
         meta: Box<SnapshotMeta>,
         found: Box<Found>,
+        uncompressed_bytes: u64,
         took: Duration,
     },
     /// Writing failed, and the partial file was removed.
@@ -122,6 +125,8 @@ pub(crate) struct SnapshotStatistics {
     pub(crate) written: u64,
     pub(crate) write_failures: u64,
     pub(crate) last_bytes: u64,
+    /// The size of the newest snapshot before compression.
+    pub(crate) uncompressed_bytes: u64,
     pub(crate) last_millis: u64,
     pub(crate) last_index: u64,
     pub(crate) is_writing: bool,
@@ -212,11 +217,12 @@ impl std::fmt::Debug for Snapshots {
 }
 
 impl Snapshots {
-    /// Starts the thread that writes. `newest` is the file that the node has started from.
+    /// Starts the thread that writes. `loaded` is the last entry and the uncompressed size of the
+    /// snapshot that the node has started from.
     pub(crate) fn start(
         settings: SnapshotSettings,
         directory: Directory,
-        newest: Option<EntryId>,
+        loaded: Option<(EntryId, u64)>,
         log_syncs: Arc<AtomicU64>,
         waker: Arc<Waker>,
     ) -> io::Result<Snapshots> {
@@ -227,6 +233,7 @@ impl Snapshots {
         let mut writing = Writing {
             directory: directory.clone(),
             scope: settings.scope,
+            compresses: settings.compresses,
             bytes_per_second: settings.bytes_per_second,
             outbox: Arc::clone(&outbox),
             stop: stop.clone(),
@@ -243,7 +250,9 @@ impl Snapshots {
                 let rate = settings.scrub_bytes_per_second;
                 writing.serve(&todo, Scrub::new(directory, rate, Instant::now()));
             })?;
+        let (newest, uncompressed_bytes) = loaded.unzip();
         let statistics = SnapshotStatistics {
+            uncompressed_bytes: uncompressed_bytes.unwrap_or(0),
             last_index: newest.map_or(0, |last| last.index.0),
             ..SnapshotStatistics::default()
         };
@@ -296,7 +305,7 @@ impl Snapshots {
     pub(crate) fn judge_urgency(&mut self, is_disk_low: bool, log_disk_bytes: u64) {
         let share = self
             .statistics
-            .last_bytes
+            .uncompressed_bytes
             .saturating_mul(self.settings.log_percent)
             / 100;
         let due = share.clamp(self.settings.log_bytes_min, self.settings.log_bytes_max);
@@ -480,10 +489,16 @@ impl Snapshots {
     fn note(&mut self, completion: &Completion) {
         let statistics = &mut self.statistics;
         match completion {
-            Completion::Written { found, took, .. } => {
+            Completion::Written {
+                found,
+                uncompressed_bytes,
+                took,
+                ..
+            } => {
                 statistics.written += 1;
                 statistics.is_writing = false;
                 statistics.last_bytes = found.bytes;
+                statistics.uncompressed_bytes = *uncompressed_bytes;
                 statistics.last_millis = took.as_millis() as u64;
                 self.checked.add(found.id());
                 self.set_newest(position(found.meta.term, found.meta.index));
@@ -515,6 +530,7 @@ impl Snapshots {
             Completion::Backup { .. } | Completion::Sending { .. } => {}
             Completion::Received { loaded, .. } => {
                 statistics.received += 1;
+                statistics.uncompressed_bytes = loaded.bytes;
                 self.set_newest(loaded.meta.last);
             }
         }

@@ -3,20 +3,18 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use raft::EntryId;
-use replica::{LoadedSnapshot, SnapshotLoader};
-use snapshot::{Choice, Directory, Misfit, Position, SnapshotError};
+use replica::LoadedSnapshot;
+use snapshot::{Choice, Directory, Misfit, Position, SnapshotError, Watch};
 use thiserror::Error;
 use tracing::{error, info, warn};
 use vfs::Vfs;
 use wal::GroupLog;
 
+use super::load::ParallelLoader;
 use crate::peer::codec::Scope;
-
-/// The interval between progress lines while loading.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The snapshot state found at startup.
 pub(crate) struct Start {
@@ -24,7 +22,7 @@ pub(crate) struct Start {
     pub(crate) choice: Choice<LoadedSnapshot>,
 }
 
-/// A snapshot problem that prevents the start. Nothing was changed.
+/// A snapshot problem that prevents the start. No data was changed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum SnapshotStartError {
@@ -65,20 +63,39 @@ pub enum SnapshotStartError {
     },
 }
 
-/// Loads the starting snapshot. Creates the directory if it is missing.
-pub(crate) fn open(
-    vfs: Arc<dyn Vfs>,
-    path: &Path,
-    scope: Scope,
-) -> Result<Start, SnapshotStartError> {
-    let directory = Directory::open(Arc::clone(&vfs), path)?;
+/// Opens the snapshot directory, or creates it. Removes unfinished files.
+pub(crate) fn open(vfs: Arc<dyn Vfs>, path: &Path) -> Result<Directory, SnapshotStartError> {
+    let directory = Directory::open(vfs, path)?;
     for path in directory.remove_temporary()? {
         info!(path = %path.display(), "a snapshot that a crash cut short was removed");
     }
-    let choice = choose_with_progress(&directory, scope).map_err(|error| match error {
+    Ok(directory)
+}
+
+/// Loads the newest usable snapshot.
+pub(crate) fn load(
+    directory: Directory,
+    scope: Scope,
+    watch: &mut Watch<'_>,
+) -> Result<Start, SnapshotStartError> {
+    let started = Instant::now();
+    let choice = directory.choose::<ParallelLoader>((scope.cluster.0, scope.group.0), watch);
+    let choice = choice.map_err(|error| match error {
         SnapshotError::Io { .. } => SnapshotStartError::CannotRead(error),
         error => SnapshotStartError::File(error),
     })?;
+    for file in &choice.passed_over {
+        warn!("{}; an older snapshot is tried", file.error);
+    }
+    if let Some(found) = &choice.found {
+        info!(
+            index = found.meta.index,
+            bytes = found.bytes,
+            took_ms = started.elapsed().as_millis() as u64,
+            path = %found.path.display(),
+            "snapshot loaded"
+        );
+    }
     Ok(Start { directory, choice })
 }
 
@@ -136,34 +153,4 @@ impl Start {
             }
         }
     }
-}
-
-fn choose_with_progress(
-    directory: &Directory,
-    scope: Scope,
-) -> Result<Choice<LoadedSnapshot>, SnapshotError> {
-    let started = Instant::now();
-    let mut told = started;
-    let scope = (scope.cluster.0, scope.group.0);
-    let choice = directory.choose::<SnapshotLoader>(scope, &mut |done, total| {
-        if told.elapsed() >= PROGRESS_INTERVAL {
-            told = Instant::now();
-            let percent = done.saturating_mul(100) / total.max(1);
-            info!(percent, bytes = done, of = total, "loading the snapshot");
-        }
-        true
-    })?;
-    for file in &choice.passed_over {
-        warn!("{}; an older snapshot is tried", file.error);
-    }
-    if let Some(found) = &choice.found {
-        info!(
-            index = found.meta.index,
-            bytes = found.bytes,
-            took_ms = started.elapsed().as_millis() as u64,
-            path = %found.path.display(),
-            "snapshot loaded"
-        );
-    }
-    Ok(choice)
 }

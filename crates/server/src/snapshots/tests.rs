@@ -49,6 +49,7 @@ fn snapshots() -> (Snapshots, Poll) {
 
 fn snapshots_in(directory: Directory) -> (Snapshots, Poll) {
     let settings = SnapshotSettings {
+        compresses: true,
         scope: SCOPE,
         bytes_per_second: 0,
         log_percent: 100,
@@ -423,7 +424,7 @@ fn a_snapshot_that_cannot_be_loaded_leaves_nothing_however_often_it_is_sent() {
         assert_eq!(received.disk_bytes().expect("listed"), 0);
         // A restart finds the state from before the transfer.
         let vfs = Arc::clone(received.vfs());
-        let start = super::open(vfs, received.path(), SCOPE).expect("a start");
+        let start = open_and_load(vfs, received.path()).expect("a start");
         assert!(start.choice.state.is_none());
         start.settle(None).expect("nothing is missing");
     }
@@ -435,7 +436,7 @@ fn a_start_passes_over_a_snapshot_that_holds_no_state() {
     let directory = directory();
     write_file(&directory);
     let vfs = Arc::clone(directory.vfs());
-    let start = super::open(vfs, directory.path(), SCOPE).expect("a start");
+    let start = open_and_load(vfs, directory.path()).expect("a start");
     assert!(start.choice.state.is_none());
     start
         .settle(None)
@@ -461,7 +462,7 @@ fn a_start_keeps_a_part_of_a_snapshot_only_while_it_may_be_needed() {
         let place = place(Duration::ZERO);
         leave_partial(&place, &file, &sender);
         let directory = &place.receiving.directory;
-        let start = super::open(Arc::clone(directory.vfs()), directory.path(), SCOPE);
+        let start = open_and_load(Arc::clone(directory.vfs()), directory.path());
         start
             .expect("a start")
             .settle(Some(&log(last)))
@@ -476,7 +477,7 @@ fn a_start_refuses_a_snapshot_that_a_newer_release_wrote() {
     let directory = directory();
     write_file_of(&directory, &[200]);
     let vfs = Arc::clone(directory.vfs());
-    let refused = super::open(vfs, directory.path(), SCOPE).err();
+    let refused = open_and_load(vfs, directory.path()).err();
     let refused = refused.expect("it may be all there is").to_string();
     assert!(refused.contains("newer"), "{refused}");
     assert_eq!(directory.list().expect("listed").len(), 1);
@@ -490,7 +491,7 @@ fn a_start_does_not_pass_over_a_snapshot_that_cannot_be_read_now() {
         Directory::open(Arc::clone(&vfs), Path::new("/snapshots")).expect("a directory");
     let file = write_file(&directory);
     disk.inject(OperationKind::Read, 1, Fault::Io);
-    let failed = super::open(vfs, directory.path(), SCOPE).err();
+    let failed = open_and_load(vfs, directory.path()).err();
     let failed = failed.expect("nobody knows what it holds").to_string();
     let path = file.path.display().to_string();
     assert!(failed.starts_with("cannot read"), "{failed}");
@@ -589,4 +590,12 @@ fn a_node_that_stops_does_not_check_the_file_that_it_was_to_send() {
         let is_stopped = matches!(chosen, Err(NoTransfer::Failed(SnapshotError::Stopped)));
         assert_eq!((is_stopped, chosen.is_ok()), (is_stopping, !is_stopping));
     }
+}
+
+/// Loads the snapshot as a starting node does.
+fn open_and_load(
+    vfs: Arc<dyn vfs::Vfs>,
+    path: &std::path::Path,
+) -> Result<super::Start, super::SnapshotStartError> {
+    super::load(super::open(vfs, path)?, SCOPE, &mut |_, _| true)
 }

@@ -43,6 +43,7 @@ pub(super) enum Job {
 pub(super) struct Writing {
     pub(super) directory: Directory,
     pub(super) scope: Scope,
+    pub(super) compresses: bool,
     pub(super) bytes_per_second: u64,
     pub(super) outbox: Arc<Outbox>,
     pub(super) stop: Stop,
@@ -129,11 +130,12 @@ impl Writing {
             "writing a snapshot"
         );
         match self.write(snapshot) {
-            Ok(found) => {
+            Ok((found, uncompressed_bytes)) => {
                 let took = started.elapsed();
                 info!(
                     index = last.index.0,
                     bytes = found.bytes,
+                    uncompressed_bytes,
                     took_ms = took.as_millis() as u64,
                     path = %found.path.display(),
                     "snapshot written"
@@ -142,6 +144,7 @@ impl Writing {
                 self.outbox.complete(Completion::Written {
                     meta: Box::new(meta),
                     found: Box::new(found),
+                    uncompressed_bytes,
                     took,
                 });
             }
@@ -155,7 +158,8 @@ impl Writing {
         }
     }
 
-    fn write(&self, snapshot: Snapshot) -> Result<Found, Failure> {
+    /// Writes the file. Returns it with its size before compression.
+    fn write(&self, snapshot: Snapshot) -> Result<(Found, u64), Failure> {
         let last = snapshot.meta.last;
         let meta = Meta {
             cluster: self.scope.cluster.0,
@@ -169,11 +173,18 @@ impl Writing {
         let mut pace = Pace::new(self.bytes_per_second, Instant::now());
         let mut log = Neighbour::new(Arc::clone(&self.log_syncs));
         let (mut told, mut measured) = (Instant::now(), Instant::now());
-        for block in snapshot.frozen.blocks() {
+        let mut blocks = match self.compresses {
+            true => snapshot.frozen.compressed_blocks(),
+            false => snapshot.frozen.blocks(),
+        };
+        let mut saved_bytes = 0;
+        while let Some(block) = blocks.next() {
             let began = Instant::now();
             writer.block(&block)?;
             let now = Instant::now();
-            let bytes = block.len() as u64;
+            // The rate also limits processor time, which follows the size before compression.
+            let bytes = block.len() as u64 + (blocks.saved_bytes() - saved_bytes);
+            saved_bytes = blocks.saved_bytes();
             let rest = match log.is_active(now) {
                 true => pace.moved_beside(bytes, now - began, now),
                 false => pace.moved(bytes, now),
@@ -191,7 +202,10 @@ impl Writing {
                 info!(bytes = writer.bytes(), "still writing a snapshot");
             }
         }
-        Ok(writer.finish()?)
+        drop(blocks);
+        let found = writer.finish()?;
+        let uncompressed_bytes = found.bytes + saved_bytes;
+        Ok((found, uncompressed_bytes))
     }
 
     /// Sleeps for the rate limit, unless the snapshot is urgent.

@@ -70,7 +70,7 @@ impl Load for Counting {
         Ok(Counting(0))
     }
 
-    fn block(&mut self, _: &[u8]) -> Result<(), Unloadable> {
+    fn block(&mut self, _: Vec<u8>) -> Result<(), Unloadable> {
         self.0 += 1;
         Ok(())
     }

@@ -1,0 +1,116 @@
+//! Loads a snapshot on several threads, for a node that is starting.
+//!
+//! Most of the time goes into fresh memory for values. Workers therefore decompress and decode the
+//! blocks. The calling thread reads and checks the file, and adds the decoded keys in order.
+
+use std::collections::VecDeque;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread;
+
+use replica::{DecodedBlock, LoadedSnapshot, SnapshotError, SnapshotLoader};
+use snapshot::{Load, Meta, Unloadable};
+
+/// More workers would only wait for the calling thread.
+const WORKERS_MAX: usize = 4;
+
+/// A job ends at either limit. Smaller jobs would spend their time on waking threads.
+const JOB_BLOCKS_MAX: usize = 16;
+const JOB_BYTES_MAX: usize = 1 << 20;
+
+/// The most unfinished jobs. It bounds the memory for blocks that were read ahead.
+const PENDING_MAX: usize = 4 * WORKERS_MAX;
+
+type Decoded = Result<Vec<DecodedBlock>, SnapshotError>;
+
+struct Job {
+    blocks: Vec<Vec<u8>>,
+    result: Sender<Decoded>,
+}
+
+impl Job {
+    fn run(self) {
+        let decoded = self
+            .blocks
+            .into_iter()
+            .map(|block| DecodedBlock::new(&block).map_err(SnapshotError::from));
+        // The loader is gone if an earlier block has failed.
+        let _ = self.result.send(decoded.collect());
+    }
+}
+
+/// A [`SnapshotLoader`] with worker threads. They end when it is dropped.
+pub(super) struct ParallelLoader {
+    loader: SnapshotLoader,
+    /// The workers' queues. The first gets the next job.
+    workers: VecDeque<Sender<Job>>,
+    /// The blocks of the next job.
+    blocks: Vec<Vec<u8>>,
+    /// The results of unfinished jobs, in the order of the file.
+    pending: VecDeque<Receiver<Decoded>>,
+}
+
+impl ParallelLoader {
+    fn submit(&mut self) {
+        let (result, pending) = channel();
+        self.pending.push_back(pending);
+        let blocks = std::mem::take(&mut self.blocks);
+        if let Err(unsent) = self.workers[0].send(Job { blocks, result }) {
+            unsent.0.run();
+        }
+        self.workers.rotate_left(1);
+    }
+
+    /// Adds the results of the oldest jobs until at most `left` jobs are unfinished.
+    fn collect(&mut self, left: usize) -> Result<(), SnapshotError> {
+        for result in self
+            .pending
+            .drain(..self.pending.len().saturating_sub(left))
+        {
+            for block in result.recv().expect("a worker answers every job")? {
+                self.loader.decoded_block(block)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Load for ParallelLoader {
+    type State = LoadedSnapshot;
+
+    fn begin(meta: &Meta) -> Result<Self, Unloadable> {
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        Ok(ParallelLoader {
+            loader: SnapshotLoader::begin(meta)?,
+            workers: (0..cores.min(WORKERS_MAX))
+                .map(|_| start_worker())
+                .collect(),
+            blocks: Vec::new(),
+            pending: VecDeque::new(),
+        })
+    }
+
+    fn block(&mut self, block: Vec<u8>) -> Result<(), Unloadable> {
+        self.blocks.push(block);
+        let bytes: usize = self.blocks.iter().map(Vec::len).sum();
+        if self.blocks.len() == JOB_BLOCKS_MAX || bytes >= JOB_BYTES_MAX {
+            self.submit();
+            self.collect(PENDING_MAX)?;
+        }
+        Ok(())
+    }
+
+    fn finish(mut self) -> Result<LoadedSnapshot, Unloadable> {
+        self.submit();
+        self.collect(0)?;
+        Ok(self.loader.finish()?)
+    }
+}
+
+fn start_worker() -> Sender<Job> {
+    let (queue, jobs) = channel::<Job>();
+    // If no thread can start, the queue is closed and the calling thread runs the jobs.
+    let _ = thread::Builder::new()
+        .name("snapshot-load".into())
+        .spawn(move || jobs.iter().for_each(Job::run));
+    queue
+}
