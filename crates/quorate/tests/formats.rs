@@ -1,5 +1,9 @@
 //! Every later release must start on the data directories of earlier ones.
 //!
+//! The program of commit c6848b3 wrote `fixtures/data-2` and `fixtures/backup-2.snapshot`. They hold
+//! every type, strings above 64 KiB, scripts, functions, users and waiting clients. The text files
+//! beside them hold that program's replies after a start on them.
+//!
 //! `fixtures/data-1` holds an identity, a snapshot, and a log that continues after it. Never
 //! rewrite it. When a disk format changes, add a new directory. `QUORATE_WRITE_FIXTURES=1` creates
 //! a missing one.
@@ -8,6 +12,7 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use harness::{Cluster, Connection, Plan, alone, poll, text};
@@ -134,4 +139,80 @@ fn a_data_directory_of_the_first_release_is_started_on() {
     node.start();
     poll("the node serves reads", || node.is_ready().then_some(()));
     assert_eq!(text(&node.ask(&["GET", "number"])), "-39");
+}
+
+/// Starts on data of the second release and compares with that release's results: the replies in
+/// `replies`, and then the count for `maxmemory`. The data must also survive a higher feature level.
+fn check_second_release(data: &Path, replies: &str, dataset_bytes: &str) {
+    let mut cluster = Cluster::start(&plan().set("feature-level-max", "2"));
+    let node = cluster.node_mut(1);
+    node.kill();
+    node.set_data_dir(data);
+    node.start();
+    poll("the node serves reads", || node.is_ready().then_some(()));
+    let mut connection = node.connect();
+    for line in replies.lines() {
+        let (request, expected) = line.split_once(" => ").expect("a request and a reply");
+        let request: Vec<&str> = request.split(' ').collect();
+        connection.send(&harness::encode(&request)).expect("sent");
+        let (_, reply) = connection.receive_with_bytes().expect("a reply");
+        let reply = String::from_utf8_lossy(&reply).replace("\r\n", "|");
+        assert_eq!(reply, expected, "{request:?}");
+    }
+    let mut connection = node.connect();
+    let memory = text(&connection.call(&["INFO", "memory"]));
+    let count = memory
+        .lines()
+        .find_map(|line| line.strip_prefix("used_memory_dataset:"));
+    assert_eq!(count, Some(dataset_bytes));
+
+    let digest = connection.call(&["DEBUG", "DIGEST"]);
+    connection.call(&["CONFIG", "SET", "feature-level-max", "0"]);
+    poll("the level rises", || {
+        (node.info()?.fields["feature_level"] != "2").then_some(())
+    });
+    connection.call(&["SAVE"]);
+    node.kill();
+    node.start();
+    poll("the node serves reads", || node.is_ready().then_some(()));
+    assert_eq!(node.ask(&["DEBUG", "DIGEST"]), digest);
+}
+
+#[test]
+fn a_data_directory_of_the_second_release_gives_its_state() {
+    let _alone = alone();
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let data = directory.path().join("data");
+    copy(&fixture().with_file_name("data-2"), &data);
+    check_second_release(&data, include_str!("fixtures/data-2.txt"), "322920");
+}
+
+#[test]
+fn a_backup_of_the_second_release_gives_its_state() {
+    let _alone = alone();
+    let backup = fixture().with_file_name("backup-2.snapshot");
+    let scope = (0x57d8_9c49_4afb_f63e, 1);
+    let loaded = snapshot::load::<replica::SnapshotLoader>(
+        &vfs::StdVfs::new(),
+        &backup,
+        scope,
+        &mut |_, _| true,
+    );
+    // The second release sent this hash to its peer for the backup's last entry.
+    assert_eq!(
+        loaded.expect("a state").0.rolling_hash(),
+        0x1a87_faa9_0611_37ae
+    );
+
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let data = directory.path().join("data");
+    let restored = Command::new(env!("CARGO_BIN_EXE_quorate"))
+        .arg("restore")
+        .arg(&backup)
+        .arg("--data-dir")
+        .arg(&data)
+        .output()
+        .expect("the binary runs");
+    assert!(restored.status.success(), "{restored:?}");
+    check_second_release(&data, include_str!("fixtures/backup-2.txt"), "161707");
 }

@@ -1,12 +1,14 @@
 //! Rolling upgrades under load. No command fails, and the feature level rises after the last node
 //! unless it is capped. Newer commands are served by all nodes or none.
 //!
-//! By default `test-feature-level` makes this binary pose as the first release. `tests/upgrade/run`
+//! By default `test-feature-level` makes this binary pose as an older release. `tests/upgrade/run`
 //! uses the real binary of an older commit.
 
 use std::{
     path::{Path, PathBuf},
     process::{Command, Output},
+    sync::mpsc::{Sender, TryRecvError, channel},
+    thread::{self, JoinHandle},
 };
 
 use resp::Value;
@@ -28,23 +30,51 @@ const NEWER: [&[&str]; 4] = [
     &["SET", "newer", "value", "IFNE", "other"],
 ];
 
+/// A round of commands at level 2. Each `#` stands for the number of the round.
+const ROUND: [&str; 16] = [
+    "RPUSH list # a# b#",
+    "BLMOVE list moved LEFT RIGHT 0",
+    "HSET hash field# # brief# #",
+    "HPEXPIRE hash 50 FIELDS 1 brief#",
+    "SADD set # a# b#",
+    "SPOP set",
+    "ZADD zset # a# #.5 b#",
+    "BZPOPMIN zset 0.01",
+    "ZUNIONSTORE union 2 zset set",
+    "XADD stream MAXLEN ~ 100 * round #",
+    "PFADD sketch #",
+    "GEOADD places 13.# 38.# place#",
+    "SETRANGE long 66000 #",
+    "SETBIT long # 1",
+    "BRPOP nothing 0.01",
+    "EVAL redis.call('SADD','drawn',math.random(1000)) 0",
+];
+
+/// Returns the highest feature level of the older release.
+fn old_level() -> String {
+    std::env::var("QUORATE_OLD_LEVEL").unwrap_or_else(|_| "2".to_owned())
+}
+
 /// The program of an older commit, if `tests/upgrade/run` has built one.
 fn old_program() -> Option<PathBuf> {
     std::env::var_os("QUORATE_OLD_PROGRAM").map(PathBuf::from)
 }
 
-/// Makes a node one of the older release from its next start on.
+/// Makes a node run the older release from its next start on.
 fn make_old(node: &mut harness::Node) {
+    node.unset("peer-compression");
     match old_program() {
         Some(program) => node.set_program(&program),
-        None => node.set("test-feature-level", "1"),
+        None => node.set("test-feature-level", &old_level()),
     }
 }
 
-/// Makes a node one of this release from its next start on.
+/// Makes a node run this release from its next start on.
 fn make_new(node: &mut harness::Node) {
     node.set_program(Path::new(env!("CARGO_BIN_EXE_quorate")));
     node.unset("test-feature-level");
+    // An older peer must still get uncompressed batches.
+    node.set("peer-compression", "yes");
 }
 
 /// Checks that newer requests are served by every node, or by none.
@@ -111,7 +141,7 @@ fn await_exit(cluster: &mut Cluster, id: usize) -> Exit {
     poll("the node stops", || cluster.node_mut(id).exit())
 }
 
-/// Stops a node as an operator would, lets something be done to it, and starts it again.
+/// Stops a node as an operator would, applies `change`, and starts it again.
 fn restart(cluster: &mut Cluster, id: usize, change: impl FnOnce(&mut harness::Node)) {
     cluster.node(id).terminate();
     let exit = await_exit(cluster, id);
@@ -121,7 +151,7 @@ fn restart(cluster: &mut Cluster, id: usize, change: impl FnOnce(&mut harness::N
     cluster.await_ready(&[id]);
 }
 
-/// Restarts a node while clients of the others write and read, none of whose commands may fail.
+/// Restarts a node while clients of the others write and read. No command may fail.
 fn restart_under_load(
     cluster: &mut Cluster,
     id: usize,
@@ -195,7 +225,7 @@ fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
     let old = cluster.others(cluster.leader())[0];
     cluster.node(old).terminate();
     await_exit(&mut cluster, old);
-    make_old(cluster.node_mut(old));
+    cluster.node_mut(old).set("test-feature-level", "1");
     cluster.node_mut(old).start();
     let exit = await_exit(&mut cluster, old);
     assert_eq!(exit.code, Some(2), "{}", exit.stderr);
@@ -255,7 +285,7 @@ fn a_cluster_walks_to_this_release_back_and_forth_while_its_operator_holds_the_l
     check_newer(&cluster);
 }
 
-/// A cluster whose nodes change their programs one by one, and what its clients were told meanwhile.
+/// A cluster whose nodes change their programs one by one, and the replies that its clients got.
 struct Walk {
     cluster: Cluster,
     /// Increments that were acknowledged, and those whose client lost its node.
@@ -267,8 +297,10 @@ struct Walk {
 impl Walk {
     /// Starts three old nodes with short logs and a capped feature level.
     fn begin() -> Walk {
+        let level = old_level();
         let settings = [
-            ("feature-level-max", "1"),
+            ("feature-level-max", level.as_str()),
+            ("state-check-entries", "8"),
             ("wal-segment-size", "256KiB"),
             ("max-entry-size", "64KiB"),
             ("max-batch-size", "32KiB"),
@@ -284,7 +316,7 @@ impl Walk {
                 program: Some(program),
                 ..plan
             },
-            None => plan.set("test-feature-level", "1"),
+            None => plan.set("test-feature-level", &level),
         };
         let mut walk = Walk {
             cluster: Cluster::start(&plan),
@@ -298,18 +330,22 @@ impl Walk {
 
     /// Exchanges a node's program while clients write through all nodes.
     fn install(&mut self, id: usize, change: fn(&mut harness::Node)) {
+        let collections = Collections::start(&self.cluster, id);
         let load = self.load();
         restart(&mut self.cluster, id, change);
         self.stop(load, Some(id));
+        collections.into_iter().for_each(Collections::stop);
         self.lead_in_turn();
     }
 
     /// Lets each node lead, whichever program it runs, and compares what the nodes hold.
     fn lead_in_turn(&mut self) {
         for id in 1..=3 {
+            let collections = Collections::start(&self.cluster, id % 3 + 1);
             let load = self.load();
             self.lead(id);
             self.stop(load, None);
+            collections.into_iter().for_each(Collections::stop);
         }
         check_newer(&self.cluster);
         self.check();
@@ -403,9 +439,73 @@ impl Walk {
         check_appended(&journal, &self.appended.iter().collect::<Vec<_>>());
         let digest = text(&self.cluster.ask_all(&["DEBUG", "DIGEST"]));
         assert_eq!(digest.len(), 40, "{digest}");
+        if old_level() != "1" {
+            poll("all nodes count the same for maxmemory", || {
+                let counts = [1, 2, 3].map(|id| {
+                    let memory = text(&self.cluster.node(id).ask(&["INFO", "memory"]));
+                    let count = memory
+                        .lines()
+                        .find(|line| line.starts_with("used_memory_dataset:"));
+                    count.expect("the count").to_owned()
+                });
+                counts.iter().all(|count| *count == counts[0]).then_some(())
+            });
+        }
         for node in &self.cluster.nodes {
             let info = node.info().expect("a node that answers");
             assert_eq!(info.fields["state_differing_nodes"], "");
         }
+    }
+}
+
+/// Clients that use collections, scripts and blocking commands. None of their commands may fail.
+struct Collections {
+    /// Dropped to stop the thread.
+    running: Sender<()>,
+    thread: JoinHandle<()>,
+}
+
+impl Collections {
+    /// Starts the clients, if the older release has their commands. The node `idle` may be stopped
+    /// meanwhile: its only client waits in vain.
+    fn start(cluster: &Cluster, idle: usize) -> Option<Collections> {
+        if old_level() == "1" {
+            return None;
+        }
+        let others = cluster.others(idle);
+        let [mut producer, mut consumer, mut abandoned] =
+            [others[0], others[1], idle].map(|id| cluster.node(id).connect());
+        let (running, stopped) = channel();
+        abandoned.send(b"BLPOP nothing 0\r\n").expect("sent");
+        let thread = thread::spawn(move || {
+            for round in (0_u64..).map(|round| round.to_string()) {
+                consumer
+                    .send(b"BLMOVE jobs done LEFT LEFT 0\r\n")
+                    .expect("sent");
+                for line in ROUND {
+                    let line = line.replace('#', &round);
+                    producer.call(&line.split(' ').collect::<Vec<_>>());
+                }
+                producer.call(&["RPUSH", "jobs", &round]);
+                assert_eq!(text(&consumer.receive().expect("a job")), round);
+                if stopped.try_recv() == Err(TryRecvError::Disconnected) {
+                    break;
+                }
+            }
+            // The state must be at rest when the nodes are compared.
+            poll("the brief fields have expired", || {
+                let fields = producer.call(&["HKEYS", "hash"]);
+                let is_lasting = |field: &Value| text(field).starts_with("field");
+                matches!(fields, Value::Array(fields) if fields.iter().all(is_lasting))
+                    .then_some(())
+            });
+            drop(abandoned);
+        });
+        Some(Collections { running, thread })
+    }
+
+    fn stop(self) {
+        drop(self.running);
+        self.thread.join().expect("no command has failed");
     }
 }
