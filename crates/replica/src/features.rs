@@ -81,8 +81,8 @@ pub enum FeatureLevelError {
     Newer { level: u32, newest: u32 },
     /// The cluster's level is older than this program supports.
     #[error(
-        "this cluster runs at feature level {level}, this program needs {least}: install the Quorate before \
-         it on all nodes first, until the level has risen"
+        "this cluster runs at feature level {level}, this program needs {least}: run the previous release \
+         on all nodes until the level has risen"
     )]
     Older { level: u32, least: u32 },
     /// The entry that raises the level uses a later release's encoding.

@@ -330,7 +330,7 @@ impl Server {
     /// Runs the node on this thread until it is asked to stop.
     ///
     /// # Errors
-    /// If it cannot go on. With [`OnFailure::Exit`], a disk that fails ends the process instead.
+    /// If the node cannot continue. With [`OnFailure::Exit`], a disk that fails ends the process instead.
     pub fn run(mut self) -> Result<(), ServeError> {
         let result = self.reactor.run();
         if let Err(ServeError::Outdated(refused)) = &result
@@ -703,8 +703,8 @@ pub(crate) fn check_ports(config: &Config) -> Result<(), ServeError> {
     Bound::new(config, &mut Options::default()).map(drop)
 }
 
-/// Finds what would keep a node of this configuration from starting, as far as that can be seen without starting
-/// it: certificates, ports, and the rights and the owner of the data directory.
+/// Checks the certificates, the ports, and the permissions and owner of the data directory, without
+/// starting the node.
 ///
 /// # Errors
 /// Every reason that was found.

@@ -38,16 +38,16 @@ pub enum DamageKind {
 impl fmt::Display for Damage {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match self.kind {
-            DamageKind::Header => "no snapshot begins there, or its header is damaged",
+            DamageKind::Header => "the file is not a snapshot, or its header is damaged",
             DamageKind::Head => "the head is damaged",
             DamageKind::Record => "the header of a block is damaged",
             DamageKind::Chain => "a block does not follow the one before",
             DamageKind::Body => "a block is damaged",
             DamageKind::CutShort => "the file ends in the middle",
-            DamageKind::Totals => "the end counts other blocks than there are",
+            DamageKind::Totals => "the end record's totals do not match the blocks",
             DamageKind::Trailing => "bytes follow the end",
-            DamageKind::Name => "the name says another position than the header",
-            DamageKind::Other => "it is another file than the one announced",
+            DamageKind::Name => "the name and the header give different positions",
+            DamageKind::Other => "the file differs from the announced one",
         };
         write!(formatter, "{what}, at offset {}", self.offset)
     }

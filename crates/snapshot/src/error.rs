@@ -32,7 +32,7 @@ pub enum SnapshotError {
     },
     /// Caller: the file belongs to another cluster or group.
     #[error(
-        "{}: the snapshot is of cluster {found_cluster:016x} group {found_group}, and this is cluster \
+        "{}: the snapshot belongs to cluster {found_cluster:016x} group {found_group}, and this is cluster \
          {cluster:016x} group {group}; check --data-dir", path.display()
     )]
     OtherCluster {

@@ -20,7 +20,7 @@ const SYNC_BYTES: u64 = 8 << 20;
 #[non_exhaustive]
 pub enum ReceiveError {
     /// Peer: the piece does not begin where the last one ended. Nothing was written.
-    #[error("a piece of a snapshot begins at {offset}, and {expected} comes next")]
+    #[error("a piece of a snapshot begins at {offset}, not at {expected}")]
     Offset { offset: u64, expected: u64 },
     /// Peer: the piece goes beyond the end of the file. Nothing was written.
     #[error("a piece of a snapshot ends at {end}, and the file has {bytes} bytes")]

@@ -76,7 +76,7 @@ pub enum DecodeError {
     #[error("a message for cluster {cluster:016x}, group {group}")]
     Stray { cluster: u64, group: u64 },
     /// A required field is missing or invalid.
-    #[error("{what} of {value} has no meaning")]
+    #[error("{what} of {value} is invalid")]
     Value { what: &'static str, value: u64 },
     /// More entries than a peer may send at once.
     #[error("more than {ENTRIES_MAX} entries in a message")]

@@ -23,7 +23,7 @@ pub(super) fn remember(
         Denial::Refuse(Refused {
             reason: RefusalReason::NotRecorded,
             text: format!(
-                "node {} cannot write down that it has met node {}, and does not let it in before: {error}",
+                "node {} cannot record that it has met node {}, so it refuses the connection: {error}",
                 ours.node.0, run.node
             ),
         })

@@ -148,7 +148,7 @@ impl Inbound {
                     outcome = match codec::decode_greeting(body).map_err(invalid_data)? {
                         Greeting::Hello(hello) => Outcome::Hello(Box::new(hello)),
                         Greeting::Welcome(_) | Greeting::Refused(_) | Greeting::Answer(_) => {
-                            return Err(invalid_data("a greeting out of turn"));
+                            return Err(invalid_data("an unexpected greeting"));
                         }
                     };
                 }

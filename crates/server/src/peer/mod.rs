@@ -320,7 +320,7 @@ impl Peers {
         if address.is_empty() || self.place(node).is_some() || index >= Source::OUTBOUND_MAX {
             return;
         }
-        debug!(peer = node.0, address, "a peer to connect to");
+        debug!(peer = node.0, address, "added a peer");
         let mut peer = Peer::new(node, address.to_owned(), index);
         if let Some(hint) = self.hints.get(&node) {
             peer.outbound.add_address(hint);
@@ -373,7 +373,7 @@ impl Peers {
                     None => self.inbound.push(inbound),
                 }
             }
-            Err(error) => warn!(%address, %error, "cannot take a connection at the peer port"),
+            Err(error) => warn!(%address, %error, "cannot accept a connection at the peer port"),
         }
     }
 
@@ -649,7 +649,7 @@ impl Peers {
                 match node {
                     Some(node) => warn!(peer = node.0, %address, %error, "peer connection broken"),
                     None => {
-                        debug!(%address, %error, "no peer at the peer port");
+                        debug!(%address, %error, "a connection at the peer port failed its handshake");
                         self.tls_failures
                             .note("a node", address.ip(), &error, now_us);
                     }
@@ -717,7 +717,7 @@ impl Peers {
         };
         match inbound.detach(&self.context.registry) {
             Ok(detached) => self.events.push(PeerEvent::Snapshot(node, detached)),
-            Err(error) => warn!(peer = node.0, %error, "cannot take a snapshot's connection"),
+            Err(error) => warn!(peer = node.0, %error, "cannot accept a snapshot's connection"),
         }
     }
 

@@ -212,7 +212,7 @@ impl Outbound {
                 self.fail(context, now_us, Disconnect::Lost, reason)
             }
             Phase::Up if now_us.saturating_sub(self.last_heard_us) > context.idle_timeout_us => {
-                let reason = format!("nothing heard from {}", self.address());
+                let reason = format!("no reply to pings from {}", self.address());
                 self.fail(context, now_us, Disconnect::Lost, reason)
             }
             Phase::Up if now_us.saturating_sub(self.last_ping_us) >= context.ping_interval_us => {
@@ -488,7 +488,7 @@ impl Outbound {
                 self.pause(context, now_us);
                 Ok(Some(Outcome::RefusedByPeer(refused)))
             }
-            Greeting::Hello(_) | Greeting::Answer(_) => Err(invalid_data("a greeting out of turn")),
+            Greeting::Hello(_) | Greeting::Answer(_) => Err(invalid_data("an unexpected greeting")),
         }
     }
 

@@ -9,7 +9,7 @@ use crate::transport::Transport;
 use super::frame::FrameReader;
 use super::handshake::HANDSHAKE_BYTES_MAX;
 
-/// A send buffer that grew beyond this in a burst is given back once it is empty.
+/// A send buffer that grew beyond this in a burst shrinks once it is empty.
 const IDLE_CAPACITY_MAX: usize = 1024 * 1024;
 
 /// The sent prefix of a buffer is dropped once it reaches this size.
@@ -28,7 +28,7 @@ pub(super) struct Stream {
     sent: usize,
     is_readable: bool,
     is_writable: bool,
-    /// The other side has ended its half: reading goes on until the end is reached.
+    /// The peer has closed its half. Reading continues to the end of the stream.
     is_read_closed: bool,
     read_count: u32,
     pub(super) received_bytes: u64,
@@ -136,7 +136,7 @@ impl Stream {
         self.out.len() - self.sent
     }
 
-    /// Writes what the socket takes. Everything a turn has queued leaves in one system call.
+    /// Writes as much as the socket accepts, with one system call for all frames of a turn.
     pub(super) fn flush(&mut self) -> io::Result<()> {
         if !self.is_writable {
             return Ok(());

@@ -41,13 +41,13 @@ use super::codec::{DecodeError, Scope, encode_frame, printable};
 /// The size of every chunk except the last.
 pub const CHUNK_BYTES: usize = 512 * 1024;
 
-/// The largest chunk that is taken.
+/// The largest accepted chunk.
 pub const CHUNK_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The largest frame on such a connection.
 pub const TRANSFER_FRAME_BYTES_MAX: usize = CHUNK_BYTES_MAX + 1024;
 
-/// Chunks that may be under way without an answer.
+/// The most unacknowledged chunks.
 pub const CHUNKS_UNANSWERED_MAX: usize = 4;
 
 /// The longest text taken from the other side.

@@ -27,7 +27,7 @@ pub(super) struct Storage {
     pub(super) snapshots: snapshots::Start,
     pub(super) log: Log,
     pub(super) recovered: raft::Recovered,
-    /// Where entries are in the log: see [`wal::GroupLog::places`].
+    /// The positions of entries in the log: see [`wal::GroupLog::places`].
     pub(super) places: Vec<(u64, u64)>,
     /// The peer addresses recorded in the log.
     pub(super) addresses: BTreeMap<NodeId, String>,
@@ -145,12 +145,12 @@ fn log_recovery(recovery: &Recovery) {
     for segment in &recovery.rotten_spares {
         warn!(
             segment,
-            "bytes of a prepared segment have changed on the disk; nothing was in it, and it is prepared \
-             anew; look at the health of the disk"
+            "bytes of a prepared segment have changed on the disk; it held no data and will be \
+             prepared again; check the disk"
         );
     }
     if recovery.is_new {
-        info!("a new log was begun");
+        info!("created a new log");
         return;
     }
     let group = recovery.groups.get(&GROUP.0);

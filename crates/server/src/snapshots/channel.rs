@@ -26,7 +26,7 @@ const POLL: Duration = Duration::from_millis(100);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A connection on which nothing moves for this long is given up.
+/// A connection that makes no progress for this long is closed.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// The extra silence allowed while the peer reads a file, beyond the time that a slow disk needs.
@@ -76,7 +76,7 @@ pub(super) enum TransferError {
     #[error("{0}")]
     Connection(#[from] io::Error),
     /// The connection is open but makes no progress.
-    #[error("nothing was heard for {} s", .0.as_secs())]
+    #[error("the peer was silent for {} s", .0.as_secs())]
     Silent(Duration),
     /// This side was told to stop.
     #[error("stopped")]
@@ -88,22 +88,22 @@ pub(super) enum TransferError {
     #[error("{0}")]
     Decode(#[from] DecodeError),
     /// The peer sent a message out of order.
-    #[error("{0} came out of turn")]
+    #[error("the peer sent {0} unexpectedly")]
     OutOfTurn(&'static str),
     /// One side refuses the other.
     #[error("{0}")]
     Refused(Refused),
     /// The peer has restarted since its message connection was made.
-    #[error("node {} was started anew meanwhile", .0.0)]
+    #[error("node {} has restarted meanwhile", .0.0)]
     OtherRun(NodeId),
     /// The other side gave up, and says why.
-    #[error("the other node says: {0}")]
+    #[error("the other node reports: {0}")]
     GivenUp(String),
     /// The local file could not be read or written.
     #[error("{0}")]
     File(String),
     /// The complete file could not be loaded.
-    #[error("it arrived whole and cannot be loaded, so it was removed again: {0}")]
+    #[error("the complete file cannot be loaded and was removed: {0}")]
     Useless(String),
 }
 
@@ -129,7 +129,7 @@ pub(super) struct Channel {
 }
 
 impl Channel {
-    /// Takes over a connection that the reactor has accepted and let in.
+    /// Takes over a connection that the reactor has accepted and admitted.
     pub(super) fn adopt(
         detached: Detached,
         scope: Scope,
@@ -206,7 +206,7 @@ impl Channel {
         self.patience = patience;
     }
 
-    /// Gives up, and says why if that is possible.
+    /// Aborts the transfer, and sends the reason if possible.
     pub(super) fn fail(mut self, text: String) {
         // The connection is closing anyway, so ignore errors.
         let _ = self.send(&Transfer::Failed { text });
@@ -229,7 +229,7 @@ impl Channel {
             }
         };
         if magic != MAGIC {
-            return Err(TransferError::OutOfTurn("something else than a greeting"));
+            return Err(TransferError::OutOfTurn("something other than a greeting"));
         }
         let body = self.body()?;
         let welcome = match codec::decode_greeting(body)? {

@@ -36,7 +36,7 @@ impl Delivery {
             Ok(source) => source,
             Err(NoTransfer::Lost(reason)) => {
                 if let Some(error) = reason {
-                    error!("{error}; another one is written from memory");
+                    error!("{error}; writing a new snapshot from memory");
                 }
                 return Completion::Damaged { to };
             }
@@ -73,7 +73,7 @@ impl Delivery {
             Err(TransferError::Stopped) => sent(to, None),
             Err(TransferError::File(reason)) => {
                 source.failed();
-                error!("{reason}; another snapshot is written from memory");
+                error!("{reason}; writing a new snapshot from memory");
                 Completion::Damaged { to }
             }
             Err(error) => {

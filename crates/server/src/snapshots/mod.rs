@@ -169,7 +169,7 @@ impl Outbox {
     fn complete(&self, completion: Completion) {
         lock(&self.completions).push(completion);
         if let Err(error) = self.waker.wake() {
-            error!(%error, "the reactor cannot be woken");
+            error!(%error, "cannot wake the reactor");
         }
     }
 }
@@ -351,7 +351,7 @@ impl Snapshots {
                 self.sending.insert(to, thread);
             }
             Err(error) => {
-                error!(%error, "no thread can be started to send a snapshot");
+                error!(%error, "cannot start a thread to send a snapshot");
                 self.outbox.complete(sent(to, None));
             }
         }
@@ -373,7 +373,7 @@ impl Snapshots {
             None => match self.start_receiver() {
                 Ok(arrivals) => self.arrivals.insert(arrivals),
                 Err(error) => {
-                    error!(%error, "no thread can be started to receive a snapshot");
+                    error!(%error, "cannot start a thread to receive a snapshot");
                     return;
                 }
             },
@@ -390,7 +390,7 @@ impl Snapshots {
             None => match self.start_backup_reader() {
                 Ok(requests) => self.backups.insert(requests),
                 Err(error) => {
-                    let reason = format!("no thread can be started to read a snapshot: {error}");
+                    let reason = format!("cannot start a thread to read a snapshot: {error}");
                     return self.outbox.complete(Completion::Backup {
                         client: request.client,
                         answer: Err(reason),

@@ -85,7 +85,7 @@ impl Receiving {
         let mut channel = match Channel::adopt(arrival.connection, self.scope, arrival.stop) {
             Ok(channel) => channel,
             Err(error) => {
-                warn!(peer = from.0, %error, "a snapshot's connection is of no use");
+                warn!(peer = from.0, %error, "cannot use a snapshot connection");
                 return;
             }
         };
@@ -104,7 +104,8 @@ impl Receiving {
             }
             Ok(None) => channel.close(),
             Err(TransferError::Stopped) => {
-                channel.fail("another connection took this one's place, or the node stops".into());
+                channel
+                    .fail("a newer connection replaced this one, or the node is stopping".into());
             }
             Err(error) => {
                 warn!(peer = from.0, %error, "a snapshot was not received; the leader sends it again");
@@ -135,7 +136,7 @@ impl Receiving {
             answer = self.answer(&offer, applied, false)?;
         }
         if answer == Answer::Unwanted {
-            let text = format!("entry {} is applied here already", offer.last.index.0);
+            let text = format!("entry {} is already applied here", offer.last.index.0);
             channel.send(&Transfer::Unwanted { text })?;
             return Ok(None);
         }
@@ -150,7 +151,7 @@ impl Receiving {
         match channel.receive()? {
             Transfer::Offer(offer) => Ok(offer),
             Transfer::Failed { text } => Err(TransferError::GivenUp(text)),
-            _ => Err(TransferError::OutOfTurn("something else than an offer")),
+            _ => Err(TransferError::OutOfTurn("something other than an offer")),
         }
     }
 
@@ -199,7 +200,7 @@ impl Receiving {
             let (at, bytes) = match channel.receive()? {
                 Transfer::Chunk { offset, bytes } if !bytes.is_empty() => (offset, bytes),
                 Transfer::Failed { text } => return Err(TransferError::GivenUp(text)),
-                _ => return Err(TransferError::OutOfTurn("something else than a chunk")),
+                _ => return Err(TransferError::OutOfTurn("something other than a chunk")),
             };
             receiver.chunk(at, &bytes).map_err(receive_error)?;
             let count = bytes.len() as u64;

@@ -45,7 +45,7 @@ pub(super) struct Step {
     pub(super) bytes: u64,
     /// A file was found damaged.
     pub(super) is_damage: bool,
-    /// The state has to be written anew.
+    /// A new snapshot must be written.
     pub(super) is_lost: bool,
 }
 
@@ -167,7 +167,7 @@ impl Scrub {
         let is_again = self.unread.as_ref() == Some(&path);
         match is_again {
             false => warn!("{error}; this snapshot is read again later"),
-            true => error!("{error}; this snapshot is replaced by one that is written from memory"),
+            true => error!("{error}; writing a new snapshot from memory"),
         }
         self.unread = (!is_again).then_some(path);
         Step {
@@ -180,7 +180,7 @@ impl Scrub {
         match self.directory.set_aside(&path) {
             Ok(kept_as) => error!(
                 kept_as = %kept_as.display(),
-                "{error}; another one is written from memory: look after the disk"
+                "{error}; writing a new snapshot from memory; check the disk"
             ),
             Err(failure) => error!("{error}; it cannot be set aside: {failure}"),
         }

@@ -23,7 +23,7 @@ use crate::peer::transfer::{CHUNK_BYTES, CHUNKS_UNANSWERED_MAX, Offer, Transfer}
 /// transfer later.
 const ATTEMPTS: u32 = 3;
 
-/// The pause before a broken connection is dialled anew.
+/// The pause before a broken connection is dialled again.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 /// The longest sleep between checks for cancellation.
@@ -110,7 +110,7 @@ impl Sending<'_> {
                 peer = self.target.node.0,
                 index = offer.last.index.0,
                 offset,
-                "the transfer of a snapshot goes on"
+                "resuming a snapshot transfer"
             );
         }
         *reached = offset;

@@ -31,14 +31,14 @@ pub enum SnapshotStartError {
     File(#[from] SnapshotError),
     /// Reading a file failed.
     #[error(
-        "cannot read a snapshot: {0}; nothing was changed, try again; if the disk does not give the file \
-         back any more, replace this node by `quorate serve --join HOST:PORT --replace ID` with another \
+        "cannot read a snapshot: {0}; nothing was changed, try again; if the file remains \
+         unreadable, replace this node by `quorate serve --join HOST:PORT --replace ID` with another \
          --data-dir"
     )]
     CannotRead(SnapshotError),
     /// Entries between snapshot and log are missing.
     #[error(
-        "{}: the log begins behind entry {base}, and {held}: the entries between are missing; \
+        "{}: the log begins after entry {base}, and {held}: the entries between are missing; \
          restore a copy of the snapshot if there is one, else replace this node by \
          `quorate serve --join HOST:PORT --replace ID` with a new --data-dir", dir.display()
     )]
@@ -51,7 +51,7 @@ pub enum SnapshotStartError {
     },
     /// The snapshot and the log disagree on the term at `index`.
     #[error(
-        "{}: the snapshot ends with entry {index} of term {snapshot_term}, and the log begins behind \
+        "{}: the snapshot ends with entry {index} of term {snapshot_term}, and the log begins after \
          entry {index} of term {log_term}: one of them is not this node's; restore both from the \
          same copy", dir.display()
     )]
@@ -67,7 +67,7 @@ pub enum SnapshotStartError {
 pub(crate) fn open(vfs: Arc<dyn Vfs>, path: &Path) -> Result<Directory, SnapshotStartError> {
     let directory = Directory::open(vfs, path)?;
     for path in directory.remove_temporary()? {
-        info!(path = %path.display(), "a snapshot that a crash cut short was removed");
+        info!(path = %path.display(), "removed a snapshot that a crash left unfinished");
     }
     Ok(directory)
 }
@@ -115,12 +115,12 @@ impl Start {
         let log_last = log.map_or(0, |log| log.last.1);
         let settled = self.choice.settle(&self.directory, log_last)?;
         for path in settled.removed {
-            info!(path = %path.display(), "a part of a snapshot that nobody needs was removed");
+            info!(path = %path.display(), "removed an obsolete partial snapshot");
         }
         for (file, path) in self.choice.passed_over.iter().zip(settled.set_aside) {
             error!(
                 kept_as = %path.display(),
-                "{}; this node goes on without it, from an older snapshot or none, and its log",
+                "{}; this node starts without it, from its log and any older snapshot",
                 file.error
             );
         }
@@ -138,7 +138,7 @@ impl Start {
             },
             Misfit::Gap => {
                 let held = match self.last() {
-                    None => "there is no snapshot of it".to_owned(),
+                    None => "there is no snapshot".to_owned(),
                     Some(last) => format!("the newest good snapshot ends at {}", last.index.0),
                 };
                 let held = match self.choice.passed_over.first() {

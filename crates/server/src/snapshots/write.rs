@@ -60,7 +60,7 @@ impl Writing {
     pub(super) fn be_nice() {
         let thread = rustix::thread::gettid();
         if let Err(error) = rustix::process::setpriority_process(Some(thread), NICENESS) {
-            warn!(%error, "snapshots are written at the same priority as everything else");
+            warn!(%error, "cannot lower the priority of the snapshot thread");
         }
     }
 
