@@ -243,7 +243,8 @@ impl Database {
     ) -> Option<ExpiredFirst> {
         let (_, key) = self.expiries.first().filter(|(at, _)| *at <= time_ms)?;
         let place = self.keys.find(key);
-        let place = place.unwrap_or_else(|_| panic!("{key:?} is indexed by expiry and not there"));
+        let place = place
+            .unwrap_or_else(|_| panic!("{key:?} is in the expiry index but not in the keyspace"));
         let entry = self.keys.entry(place);
         if entry.is_expired(time_ms) {
             let is_due = entry.expire_at().is_some_and(|at| at <= time_ms);

@@ -118,7 +118,7 @@ fn founders_without_data_wait_for_the_one_that_has_it() {
     assert!(health.starts_with("HTTP/1.1 200"), "{health}");
     let ready = http_get(admin, "/readyz").expect("an answer");
     assert!(ready.starts_with("HTTP/1.1 503"), "{ready}");
-    assert!(ready.contains("other nodes are asked"), "{ready}");
+    assert!(ready.contains("asking the other nodes"), "{ready}");
     cluster.node_mut(1).start();
     for id in [2, 3] {
         let (code, line) = stopped(&mut cluster, id);

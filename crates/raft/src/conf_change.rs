@@ -177,7 +177,7 @@ impl ConfChange {
     /// ([`ConfState::encode`]), and the context.
     pub fn encode(&self) -> Bytes {
         let conf = self.conf.encode();
-        let length = u32::try_from(conf.len()).expect("fewer than 2^32 bytes of members");
+        let length = u32::try_from(conf.len()).expect("the configuration is smaller than 4 GiB");
         let mut bytes = Vec::with_capacity(4 + conf.len() + self.context.len());
         bytes.extend(length.to_le_bytes());
         bytes.extend(conf);

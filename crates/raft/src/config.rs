@@ -148,12 +148,12 @@ pub enum ConfigError {
     TermRuns { base: EntryId, last: EntryId },
     /// A recovered configuration lies outside the log or is out of order.
     #[error(
-        "a configuration was recovered at {index}, out of order or behind the last entry {last}"
+        "a configuration was recovered at {index}, out of order or after the last entry {last}"
     )]
     Configurations { index: LogIndex, last: LogIndex },
     /// Entries are missing between the snapshot and the log.
     #[error(
-        "the log begins behind {base}, but the newest good snapshot ends at {snapshot}: the \
+        "the log begins after {base}, but the newest good snapshot ends at {snapshot}: the \
          snapshot that the log continues is missing or damaged"
     )]
     Gap {

@@ -21,7 +21,7 @@ pub enum StepError {
     #[error("message from {from}, which is not a peer")]
     NotAPeer { from: NodeId },
     /// The term or index is too high to come from a correct peer.
-    #[error("message with an absurd term or index: {term}, {index}")]
+    #[error("message with an implausibly high term or index: {term}, {index}")]
     Absurd {
         /// The highest term in the message.
         term: Term,
@@ -137,7 +137,7 @@ pub enum MembershipError {
     /// The joint configuration must be left first.
     #[error("the last change of members is still under way; try again when it is done")]
     Joint,
-    #[error("the members are as asked for already")]
+    #[error("the group already has these members")]
     NoChange,
     #[error("{id} is a member already")]
     AlreadyAMember { id: NodeId },
@@ -169,7 +169,7 @@ pub enum MembershipError {
     Silent { id: NodeId, ticks: u32 },
     /// The reachable voters would not form a quorum, so neither the change nor any later entry
     /// could commit.
-    #[error("the change would lose the quorum: {silent} of its voters is not there")]
+    #[error("the change would lose the quorum: its voter {silent} does not answer")]
     QuorumWouldBeLost {
         /// One of the unreachable voters.
         silent: NodeId,

@@ -14,7 +14,7 @@ pub(crate) fn check(raft: &Raft) {
     let (base, snapshot) = (raft.log.base(), raft.snapshot.last);
     assert!(
         base.index <= snapshot.index && snapshot.index <= raft.log.applied(),
-        "positions are out of order: the log begins behind {base}, the snapshot ends with \
+        "positions are out of order: the log begins after {base}, the snapshot ends with \
          {snapshot}, applied {}",
         raft.log.applied()
     );
@@ -34,17 +34,20 @@ pub(crate) fn check(raft: &Raft) {
         State::Follower(follower) => {
             assert!(
                 follower.leader != Some(raft.config.id),
-                "a follower of itself in term {}",
+                "the node follows itself in term {}",
                 raft.term
             );
         }
         State::PreCandidate(votes) => {
-            assert!(!votes.is_empty(), "a pre-candidate that did not ask itself");
+            assert!(
+                !votes.is_empty(),
+                "the pre-candidate lacks its own pre-vote"
+            );
         }
         State::Candidate(_) => {
             assert!(
                 raft.vote == Some(raft.config.id),
-                "a candidate that voted for {:?}",
+                "the candidate voted for {:?}",
                 raft.vote
             );
         }
@@ -56,26 +59,26 @@ fn check_leader(raft: &Raft, leader: &Leader) {
     let (id, last) = (raft.config.id, raft.log.last());
     assert!(
         raft.vote == Some(id),
-        "a leader that voted for {:?}",
+        "the leader voted for {:?}",
         raft.vote
     );
     assert!(
         raft.writes.durable_promise() == raft.promise(),
-        "a leader of term {} whose durable promise is {:?}",
+        "the leader of term {} has the durable promise {:?}",
         raft.term,
         raft.writes.durable_promise()
     );
     assert_eq!(
         last.term, raft.term,
-        "a leader without an entry of its own term"
+        "the leader has no entry of its own term"
     );
     assert!(
         leader.term_start <= last.index,
-        "the term starts behind the log"
+        "the term starts after the end of the log"
     );
     assert!(
         !leader.progress.contains_key(&id),
-        "a leader that follows itself"
+        "the leader lists itself as a follower"
     );
     for progress in leader.progress.values() {
         progress.check(last.index);
@@ -85,11 +88,14 @@ fn check_leader(raft: &Raft, leader: &Leader) {
         );
     }
     if let Some(transfer) = &leader.transfer {
-        assert!(transfer.to != id, "a transfer to the leader itself");
+        assert!(
+            transfer.to != id,
+            "the leader transfers leadership to itself"
+        );
     }
     let lacks = |node: &NodeId| *node != id && !leader.progress.contains_key(node);
     let unknown = raft.confs.latest().members().into_iter().find(lacks);
-    assert!(unknown.is_none(), "a leader that does not know {unknown:?}");
+    assert!(unknown.is_none(), "the leader does not track {unknown:?}");
     check_commit(raft, leader);
 }
 

@@ -120,7 +120,7 @@ impl Log {
     pub(crate) fn commit_to(&mut self, index: LogIndex) {
         assert!(
             index <= self.last.index,
-            "commit {index} is behind the last entry {}",
+            "commit {index} is beyond the last entry {}",
             self.last
         );
         self.commit = self.commit.max(index);

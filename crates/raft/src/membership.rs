@@ -29,12 +29,12 @@ pub struct ConfState {
 #[non_exhaustive]
 pub enum ConfDecodeError {
     /// The input is too short or too long.
-    #[error("a configuration of another length than its {found} bytes")]
+    #[error("the configuration has the wrong length: {found} bytes")]
     Length { found: usize },
-    #[error("configuration of version {found}, newer than the {known} that is known here")]
+    #[error("the configuration has version {found}, but this program supports only {known}")]
     Version { found: u8, known: u8 },
     /// The sets contradict each other.
-    #[error("not a configuration: {what}")]
+    #[error("invalid configuration: {what}")]
     Contradiction { what: &'static str },
 }
 
@@ -169,20 +169,20 @@ impl ConfState {
         let is_voter = |node: &NodeId| self.is_voter(*node);
         let first = |set: &BTreeSet<NodeId>| set.first().is_some_and(|node| node.0 == 0);
         if self.sets().into_iter().any(first) {
-            return Some("node 0 is nobody");
+            return Some("node id 0 is reserved");
         }
         if self.voters.is_empty() && !self.is_empty() {
             return Some("no voters");
         }
         if self.learners.iter().any(is_voter) {
-            return Some("a learner that votes");
+            return Some("a learner is also a voter");
         }
         let is_outgoing = self.learners_next.is_subset(&self.voters_outgoing);
         if !is_outgoing || !self.learners_next.is_disjoint(&self.voters) {
-            return Some("a coming learner that does not leave the voters");
+            return Some("a future learner is not an outgoing voter");
         }
         if self.auto_leave != self.is_joint() {
-            return Some("a joint configuration must be left, and only such a one can be");
+            return Some("auto-leave must be set exactly when the configuration is joint");
         }
         None
     }

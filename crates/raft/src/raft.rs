@@ -453,7 +453,10 @@ impl Raft {
             "the term would fall from {} to {term}",
             self.term
         );
-        assert!(leader != Some(self.config.id), "nobody follows itself");
+        assert!(
+            leader != Some(self.config.id),
+            "a node cannot follow itself"
+        );
         if term > self.term {
             self.term = term;
             self.vote = None;
@@ -476,7 +479,7 @@ impl Raft {
         let promise = self.writes.durable_promise();
         assert!(
             promise == self.promise(),
-            "leads by a vote that is not durable: {promise:?}"
+            "the leader's own vote is not durable: {promise:?}"
         );
         let term_start = self.log.last().index.next();
         let mut progress = self.initial_progress(term_start);

@@ -150,7 +150,8 @@ impl Raft {
     /// Puts the configuration of a received membership entry in force.
     pub(crate) fn take_conf(&mut self, entry: &Entry) {
         if entry.kind == EntryKind::Membership {
-            let change = ConfChange::decode(&entry.payload).expect("checked with its message");
+            let change =
+                ConfChange::decode(&entry.payload).expect("the entry was validated on arrival");
             self.confs.append(entry.id.index, change.conf);
         }
     }

@@ -95,7 +95,7 @@ impl Raft {
         if let Some(term) = self.log.term(last.index) {
             assert!(
                 term == last.term,
-                "a snapshot of {last}, which is of {term}"
+                "the snapshot ends at {last}, but the log has {term} there"
             );
         }
         if last.index > self.snapshot.last.index {

@@ -130,7 +130,7 @@ pub enum EntryKind {
 
 /// An entry kind that is damaged or comes from a newer release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0} is no kind of entry")]
+#[error("unknown entry kind {0}")]
 pub struct UnknownEntryKind(pub u8);
 
 impl TryFrom<u8> for EntryKind {
@@ -194,7 +194,7 @@ pub struct HardState {
 pub enum HardStateError {
     #[error("a hard state has {expected} bytes, not {found}")]
     Length { found: usize, expected: usize },
-    #[error("hard state of version {found}, newer than the {known} that is known here")]
+    #[error("the hard state has version {found}, but this program supports only {known}")]
     Version { found: u8, known: u8 },
 }
 

@@ -84,7 +84,7 @@ impl Writes {
     pub(crate) fn complete(&mut self, id: WriteId) -> Option<LogIndex> {
         assert!(
             id <= self.last_id,
-            "{id:?} is complete, but {:?} was the last",
+            "{id:?} is complete, but {:?} was the last write issued",
             self.last_id
         );
         let mut log_end = None;

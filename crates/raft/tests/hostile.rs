@@ -379,7 +379,8 @@ fn a_change_that_cannot_be_read_is_refused() {
     assert_eq!(
         refusal.to_string(),
         "the membership entry 2@t1 cannot be read: \
-         configuration of version 9, newer than the 1 that is known here"
+         the configuration has version 9, but this \
+         program supports only 1"
     );
     assert_eq!(raft.last_index(), LogIndex(0));
 }

@@ -234,7 +234,7 @@ fn what_makes_no_sense_is_refused() {
         (
             AddLearner(node(0)),
             MembershipError::Contradiction {
-                what: "node 0 is nobody",
+                what: "node id 0 is reserved",
             },
         ),
         (

@@ -307,9 +307,9 @@ fn judge_history(
         _ => Err(Denial::Refuse(Refused {
             reason: RefusalReason::OtherHistory,
             text: format!(
-                "node {us} and node {they} belong to two clusters of the same name ({}) and id that hold \
-                 different data: keep them apart, or find out by `quorate status` which one is right and stop \
-                 the other",
+                "node {us} and node {they} belong to two clusters of the same name ({}) and id \
+                 that hold different data: keep them apart, or use `quorate status` to find the \
+                 right one and stop the other",
                 ours.cluster_name
             ),
         })),
@@ -377,7 +377,7 @@ fn judge_identity(ours: &Hello, theirs: &Hello) -> Result<(), Refused> {
         return refuse(
             RefusalReason::DuplicateNode,
             format!(
-                "two running processes call themselves node {}: give each node its own id",
+                "two running processes use node id {}: give each node its own id",
                 ours.node.0
             ),
         );
@@ -391,13 +391,13 @@ fn judge_membership(ours: &Hello, members: &MemberList, theirs: &Hello) -> Resul
     if let Some(reason) = members.refusal(ours.node, theirs.node) {
         let text = match reason {
             RefusalReason::Removed => format!(
-                "node {} was removed from the cluster, says node {}: its id is not used again; to let \
-                 this machine come back as a new node, start it with --join and a new --data-dir",
+                "node {} was removed from the cluster, says node {}: ids are never reused; to add \
+                 this machine as a new node, start it with --join and a new --data-dir",
                 theirs.node.0, ours.node.0
             ),
             _ => format!(
-                "node {} is not a member of this cluster, says node {}, which leads it: it was \
-                 never added; `quorate serve --join HOST:PORT` adds a new node",
+                "node {} is not a member of this cluster, says its leader, node {}: it was never \
+                 added; `quorate serve --join HOST:PORT` adds a new node",
                 theirs.node.0, ours.node.0
             ),
         };
@@ -425,12 +425,13 @@ fn judge_levels(ours: &Hello, members: &MemberList, theirs: &Hello) -> Result<()
     let levels = theirs.levels;
     let text = match theirs.levels.check(level) {
         Err(FeatureLevelError::Newer { newest, .. }) => format!(
-            "this cluster runs at feature level {level}, says node {who}; node {id} ({release}) knows \
-             {newest}: install a newer Quorate on node {id}"
+            "this cluster runs at feature level {level}, says node {who}; node {id} ({release}) \
+             knows {newest}: install a newer Quorate on node {id}"
         ),
         Err(_) if members.is_leader => format!(
-            "this cluster runs at feature level {level}, says node {who}; node {id} ({release}) needs {}: \
-             install the Quorate before it on all nodes first, until the level has risen",
+            "this cluster runs at feature level {level}, says node {who}; node {id} ({release}) \
+             needs {}: first install the previous Quorate on all nodes, and wait until the level \
+             has risen",
             levels.least
         ),
         _ => return Ok(()),

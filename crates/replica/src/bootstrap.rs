@@ -24,7 +24,8 @@ pub(crate) struct Bootstrap {
 pub(crate) enum BootstrapError {
     /// It was written by a later version.
     #[error(
-        "the log begins with a record of version {0}, this is version {VERSION}: run a newer quorate"
+        "the log begins with a record of version {0}, but this program supports only {VERSION}: \
+         run a newer quorate"
     )]
     Newer(u8),
     #[error("the log begins with a malformed record: {0}")]

@@ -32,12 +32,12 @@ impl Failure {
             Failure::DiskFull => disk_full().to_owned(),
             Failure::Busy(text) => text.to_owned(),
             Failure::TooLarge => {
-                "ERR the leader's max-entry-size is less than this node's, and too \
-                 little for the command or those beside it, nothing was written"
+                "ERR the leader's max-entry-size is less than this node's, and too small for the \
+                 command's batch, nothing was written"
                     .to_owned()
             }
-            Failure::ContainedInSnapshot => "UNCERTAIN this node caught up by a snapshot that \
-                 contains what the command came to, its reply is lost"
+            Failure::ContainedInSnapshot => "UNCERTAIN this node caught up by a snapshot that includes the command, its reply is \
+             lost"
                 .to_owned(),
         }
     }
@@ -49,15 +49,19 @@ impl Failure {
                 "NOQUORUM no majority confirmed the read within {waited_ms} ms, nothing was read"
             ),
             Failure::Busy(text) => text.to_owned(),
-            Failure::TooLarge => "ERR the read stood among writes that are more than the leader's \
-                 max-entry-size allows, nothing was read"
-                .to_owned(),
-            Failure::ContainedInSnapshot => "NOQUORUM the read stood among writes that this node \
-                 caught up with by a snapshot, nothing was read"
-                .to_owned(),
+            Failure::TooLarge => {
+                "ERR the read was batched with writes that exceed the leader's max-entry-size, \
+             nothing was read"
+                    .to_owned()
+            }
+            Failure::ContainedInSnapshot => {
+                "NOQUORUM the read was batched with writes that this node received in a snapshot, \
+             nothing was read"
+                    .to_owned()
+            }
             Failure::DiskFull => {
-                "DISKFULL the read stood among writes that the leader has no room for, nothing \
-                 was read"
+                "DISKFULL the read was batched with writes that the leader has no room for, \
+                 nothing was read"
                     .to_owned()
             }
         }

@@ -187,7 +187,7 @@ impl Gateway {
     pub(crate) fn session(&mut self, client: ClientId) -> &mut Session {
         self.sessions
             .find_mut(client)
-            .expect("a session command runs for a client that is there")
+            .expect("a session command runs only for a connected client")
     }
 
     /// Disconnects a client once its output is written. Nothing more of its input is run.

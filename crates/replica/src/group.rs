@@ -230,7 +230,7 @@ impl Group {
         let header = match BatchReader::open(&forward.batch) {
             Ok((header, _)) if header.gateway == from => header,
             _ => {
-                tracing::warn!(%from, "refused a forwarded batch that is not one");
+                tracing::warn!(%from, "refused a malformed forwarded batch");
                 return;
             }
         };

@@ -52,7 +52,8 @@ pub(crate) struct Head {
 pub(crate) enum HeadError {
     /// It was written by a later version.
     #[error(
-        "the snapshot's head has version {0}, this program knows {VERSION}: run a newer quorate"
+        "the snapshot's head has version {0}, but this program supports only {VERSION}: run a \
+         newer quorate"
     )]
     Newer(u8),
     /// The bootstrap record is invalid.

@@ -152,7 +152,8 @@ impl LogClock {
         {
             if low.saturating_sub(*ahead_us) > UNSET_US {
                 tracing::warn!(
-                    "the clocks were set by years: keys that were given a time to live before expire now"
+                    "the clocks jumped forward by more than a year: keys with an earlier time to \
+                     live expire now"
                 );
                 *ahead_us = low;
             }
@@ -280,7 +281,7 @@ impl LogClock {
                 tracing::warn!(
                     node = node.0,
                     seconds,
-                    "the clock of a node is off: set it, and see that it is kept right (NTP)"
+                    "the clock of a node is off: correct it and keep it synchronized (NTP)"
                 );
             } else if off_us < OFF_US / 2 && self.named.remove(&node) {
                 tracing::info!(node = node.0, seconds, "the clock of a node is right again");

@@ -68,7 +68,8 @@ pub(crate) enum Intent {
 pub(crate) enum RosterError {
     /// It was written by a later version.
     #[error(
-        "a change of members is written in version {0}, this program knows {VERSION}: run a newer quorate"
+        "a change of members has version {0}, but this program supports only {VERSION}: run a \
+         newer quorate"
     )]
     Newer(u8),
     #[error("a change of members is malformed: {0}")]

@@ -42,7 +42,7 @@ impl snapshot::Load for SnapshotLoader {
             return Ok(loader);
         }
         let reason = format!(
-            "its head is of entry {} of term {}, its header of entry {} of term {}",
+            "its head names entry {} of term {}, but its header names entry {} of term {}",
             last.index, last.term, meta.index, meta.term
         );
         Err(SnapshotError::new(reason).into())
@@ -177,7 +177,7 @@ impl SnapshotLoader {
         let (keys, expected) = (self.keys.key_count() as u64, self.head.keys);
         if keys != expected {
             return Err(SnapshotError::new(format!(
-                "the snapshot's head speaks of {expected} keys, its blocks hold {keys}"
+                "the snapshot's head announces {expected} keys, but its blocks hold {keys}"
             )));
         }
         let store = self.keys.finish();

@@ -159,9 +159,7 @@ fn for_each(multi: &Multi, mut visit: impl FnMut(Kind, &[u8])) {
     let mut reader = Reader::new(&multi.commands);
     while !reader.is_at_end() {
         let start = reader.position();
-        let command = reader
-            .command()
-            .expect("a queue holds what this gateway encoded");
+        let command = reader.command().expect("this gateway encoded the queue");
         visit(kind(command.id), &multi.commands[start..reader.position()]);
     }
 }

@@ -207,7 +207,8 @@ fn a_snapshot_of_another_node_ends_a_script_that_is_paused() {
     world.frozen.clear();
     world.heal();
     let replies = rest(&mut world, client, 5);
-    let lost = "-UNCERTAIN this node caught up by a snapshot that contains what the command came to, its reply is lost";
+    let lost =
+        "-UNCERTAIN this node caught up by a snapshot that includes the command, its reply is lost";
     assert_eq!(replies[4], format!("[1 {lost} {lost}]"));
     assert_eq!(world.show(client, &["GET", "n"]), "3");
 }

@@ -205,7 +205,7 @@ fn what_would_harm_is_refused_in_words() {
         &["QUORATE", "DEMOTE", &other.to_string(), "FORCE"],
     );
     assert!(
-        reply.contains("only 1 of the 2 voters that would be left answer, and 2 are needed"),
+        reply.contains("only 1 of the 2 remaining voters answer, and 2 are needed"),
         "{reply}"
     );
     let reply = ask(&mut world, &["QUORATE", "REMOVE-NODE", &dead.to_string()]);
@@ -306,7 +306,7 @@ fn two_nodes_cannot_take_the_same_place_and_a_lost_replacement_is_replaced() {
     assert_eq!(change(&mut world, &replace), "4");
     let reply = change(&mut world, &["QUORATE", "REPLACE", &dead, "127.0.0.1:8005"]);
     assert!(
-        reply.contains(&format!("node 4 takes the place of node {dead} already")),
+        reply.contains(&format!("node 4 is already replacing node {dead}")),
         "{reply}"
     );
     // Node 4 never comes. A new one is added when it has been silent for long enough.

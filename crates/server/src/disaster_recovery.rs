@@ -29,15 +29,15 @@ const COPY_BYTES: usize = 1 << 20;
 pub enum RecoverError {
     #[error("{}: holds no node's data", path.display())]
     Empty { path: PathBuf },
-    #[error("{}: exists already: name a directory that does not, for the new cluster's data", path.display())]
+    #[error("{}: exists already: choose a new directory for the new cluster's data", path.display())]
     Exists { path: PathBuf },
     /// Entries are missing between the snapshot and the log.
-    #[error("{}: the log begins behind entry {base}, and no good snapshot holds what is before", path.display())]
+    #[error("{}: the log begins after entry {base}, and no good snapshot holds the earlier entries", path.display())]
     Gap { path: PathBuf, base: u64 },
     /// The snapshot and the log conflict.
     #[error(
-        "{}: the newest snapshot ends with entry {index}, and the log knows that entry by another term: one of \
-         them is not this node's", path.display()
+        "{}: the newest snapshot ends with entry {index}, but the log has another term there: one \
+         of them is not this node's", path.display()
     )]
     OtherHistory { path: PathBuf, index: u64 },
     /// The data directory cannot be used.
@@ -246,7 +246,7 @@ impl SurvivingData {
         let parent = to.parent().filter(|parent| !parent.as_os_str().is_empty());
         let rename = self.vfs.rename(&partial, to);
         let synced = rename.and_then(|()| self.vfs.sync_dir(parent.unwrap_or(Path::new("."))));
-        synced.map_err(system("give the new directory its name"))?;
+        synced.map_err(system("rename the new directory"))?;
         Ok(cluster)
     }
 

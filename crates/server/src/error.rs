@@ -71,7 +71,7 @@ pub enum ServeError {
         source: replica::storage::StorageError,
     },
     /// The replica refuses its configuration.
-    #[error("the configuration does not fit together: {0}")]
+    #[error("the configuration is inconsistent: {0}")]
     Replica(replica::StartError),
     /// This release does not support the cluster's feature level.
     #[error("{0}")]
@@ -90,8 +90,8 @@ pub enum ServeError {
     Outdated(Refused),
     /// The log lists peers, but the configuration has no peer address to listen on.
     #[error(
-        "node {node} has other nodes beside it by now, and its configuration gives them no address to \
-         reach it: set peer-bind to the one it was added with"
+        "node {node} now has peers, but no address on which they can reach it: set peer-bind to \
+         the address it was added with"
     )]
     NoPeerPort { node: u64 },
     /// The node has no data, and another node's answer forbids it to found or enter a cluster.

@@ -80,8 +80,9 @@ pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeErr
     let tls = tls::peer_port(config)?;
     let listeners = listener::bind("peer-bind", &config.peer_address())?;
     // The wait may be long, and the node counts as healthy meanwhile.
-    let published =
-        Published::new("other nodes are asked about the cluster; the log says for whom it waits");
+    let published = Published::new(
+        "asking the other nodes about the cluster; the log names those that have not answered",
+    );
     let _admin = start_admin(
         &bind_admin(config)?,
         &published,

@@ -36,17 +36,17 @@ impl fmt::Display for Why {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Why::Foreign => "the segment belongs to another cluster or node",
-            Why::Misplaced => "the segment's header has another number than the file's name",
-            Why::Length => "the file does not have the length it was made with",
+            Why::Misplaced => "the segment number in the header differs from the file's name",
+            Why::Length => "the file does not have the length given in its header",
             Why::HeaderLost => "the segment's header is damaged",
             Why::Missing => "the segment's file is missing",
-            Why::BytesBehindEnd => "there are bytes behind the last record",
+            Why::BytesBehindEnd => "there are bytes after the last record",
             Why::NextContradicts => "the next segment does not continue from here",
             Why::RecordLost => "a record that was durable is gone",
             Why::RecordHeader => "the header of a record does not match its checksum",
             Why::RecordBody => "the body of a record does not match its checksum",
             Why::RecordChain => "a record does not follow the one before it",
-            Why::RecordContent => "a record is intact but cannot stand here",
+            Why::RecordContent => "a record is intact but invalid at this position",
         })
     }
 }

@@ -83,8 +83,8 @@ pub enum DataDirError {
     },
     /// Caller: it was made by a newer version of this software.
     #[error(
-        "{}: has layout version {found}, and this program knows versions up to {known}; start the \
-         newer version again", path.display()
+        "{}: has layout version {found}, but this program supports versions up to {known}; start \
+         the newer version again", path.display()
     )]
     NewerFormat {
         path: PathBuf,
@@ -112,14 +112,14 @@ pub enum DataDirError {
     /// Caller: another member has met a newer run of this node than the directory knows of.
     #[error(
         "{}: was refused by another member, because this node has run on a newer data directory: \
-         votes and log entries that it gave its word for are not in this one; restore the newest, \
-         or leave this node stopped", path.display()
+         this one lacks votes and acknowledged log entries; restore the newest, or leave this \
+         node stopped", path.display()
     )]
     Outdated { path: PathBuf },
     /// Caller: the node was removed from the cluster.
     #[error(
-        "{}: belongs to node {node}, which was removed from the cluster and is not used again; to let \
-         this machine come back, start it with --join and a new --data-dir", path.display()
+        "{}: belongs to node {node}, which was removed from the cluster; to add this machine \
+         again, start it with --join and a new --data-dir", path.display()
     )]
     Removed { path: PathBuf, node: u64 },
     /// Disk: an operation failed.
@@ -493,7 +493,7 @@ fn advice(error: &io::Error) -> &'static str {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
             "free space on its disk and start again"
         }
-        _ => "make it usable or name another",
+        _ => "fix it or choose another",
     }
 }
 

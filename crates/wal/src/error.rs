@@ -16,14 +16,15 @@ pub enum OpenError {
     Options { segment_bytes: u64 },
     /// Disk: something that was durable is damaged.
     #[error(
-        "{}: {damage}; this node must not run on it: look with `quorate wal verify`, then replace the \
-         node by `quorate serve --join HOST:PORT --replace ID` with a new --data-dir: the others have what it had", dir.display()
+        "{}: {damage}; this node must not run on it: inspect it with `quorate wal verify`, then \
+         replace the node by `quorate serve --join HOST:PORT --replace ID` with a new --data-dir: \
+         the other nodes have its data", dir.display()
     )]
     Damaged { dir: PathBuf, damage: Damage },
     /// Caller: a newer release wrote the log.
     #[error(
-        "{}: segment {segment} has format version {version}, and this program knows versions up to \
-         {known}: start the newer version again", dir.display()
+        "{}: segment {segment} has format version {version}, but this program supports versions \
+         up to {known}: start the newer version again", dir.display()
     )]
     NewerFormat {
         dir: PathBuf,
@@ -103,8 +104,9 @@ pub enum WalError {
     },
     /// Disk: an entry has been damaged since it was written or recovered.
     #[error(
-        "{0}; this node must not run on it: look with `quorate wal verify`, then replace the node by \
-         `quorate serve --join HOST:PORT --replace ID` with a new --data-dir: the others have what it had"
+        "{0}; this node must not run on it: inspect it with `quorate wal verify`, then replace \
+         the node by `quorate serve --join HOST:PORT --replace ID` with a new --data-dir: the \
+         other nodes have its data"
     )]
     Damaged(Damage),
 }

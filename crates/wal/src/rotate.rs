@@ -30,7 +30,7 @@ impl Wal {
         let spare = self
             .reserve
             .take()
-            .expect("`append` has made sure of the segments it needs");
+            .expect("`append` has prepared enough segments");
         assert_eq!(spare.segment, segment + 1, "segments are used in order");
         let header = SegmentHeader {
             version: FORMAT_VERSION,

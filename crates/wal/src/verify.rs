@@ -17,7 +17,7 @@ use crate::{Damage, GroupLog, Identity, TornTail};
 #[non_exhaustive]
 pub enum OfflineError {
     /// Caller: there is no log there.
-    #[error("{}: no segments of a log here, nor in `wal` below it", path.display())]
+    #[error("{}: no segments of a log here or in its subdirectory `wal`", path.display())]
     NoLog { path: PathBuf },
     /// Disk: an operation failed.
     #[error("{}: {operation} failed: {source}", path.display())]
@@ -278,7 +278,7 @@ impl fmt::Display for Report {
             Some(Identity { cluster, node }) => {
                 writeln!(formatter, " of cluster {cluster:016x}, node {node}")?;
             }
-            None => writeln!(formatter, " of nobody that can be told")?,
+            None => writeln!(formatter, " of an unknown node")?,
         }
         for segment in &self.segments {
             writeln!(formatter, "{segment}")?;
@@ -294,8 +294,8 @@ impl fmt::Display for Report {
             if let (term, index @ 1..) = log.base {
                 writeln!(
                     formatter,
-                    "group {group}: begins behind entry {index} of term {term}: the snapshot of it, or a \
-                     later one, must be there"
+                    "group {group}: begins after entry {index} of term {term}: it needs a \
+                     snapshot of that entry or a later one"
                 )?;
             }
         }
@@ -326,7 +326,8 @@ impl fmt::Display for SegmentReport {
             SegmentState::Spare => write!(formatter, "prepared, not in use"),
             SegmentState::RottenSpare => write!(
                 formatter,
-                "prepared, not in use, and not all zeros: nothing is in it, and the next start makes it anew"
+                "prepared, not in use, and not all zeros: it holds no records, and the next start \
+                 recreates it"
             ),
             SegmentState::Obsolete => write!(formatter, "not needed any more"),
             SegmentState::NotRead => write!(formatter, "not read"),
@@ -339,8 +340,8 @@ impl fmt::Display for Problem {
         match self {
             Problem::Damaged(damage) => write!(
                 formatter,
-                "{damage}; replace the node by `quorate serve --join HOST:PORT --replace ID` with another \
-                 --data-dir: the others have what it had"
+                "{damage}; replace the node by `quorate serve --join HOST:PORT --replace ID` with \
+                 another --data-dir: the other nodes have its data"
             ),
             Problem::NewerFormat { segment, version } => write!(
                 formatter,

@@ -230,7 +230,7 @@ fn bases_and_what_they_made_useless_are_shown() {
     for line in [
         "segment 1: not needed any more",
         "group 7: entries 39 to 50, last term 1, 8400 bytes; state 0 bytes",
-        "group 7: begins behind entry 38 of term 1: the snapshot of it, or a later one, must be there",
+        "group 7: begins after entry 38 of term 1: it needs a snapshot of that entry or a later one",
         "group 8: entries 1001 to 1000, last term 3, 0 bytes; state 0 bytes",
     ] {
         assert!(text.lines().any(|found| found == line), "{line}: {text}");

@@ -24,7 +24,7 @@ impl Log {
             self.applied,
             self.durable
         );
-        let base = self.id(cut).expect("what is applied is in the log");
+        let base = self.id(cut).expect("applied entries are in the log");
         self.move_base(base);
     }
 

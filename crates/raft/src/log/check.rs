@@ -30,7 +30,7 @@ impl Log {
         let run_term = self.runs.last().map_or(base.term, |run| run.term);
         assert_eq!(
             run_term, last.term,
-            "the last run is not that of the last entry"
+            "the last term run does not match the last entry"
         );
         if let Some(newest) = self.cache.back() {
             assert_eq!(

@@ -77,8 +77,9 @@ impl Refused {
         Refused {
             reason: RefusalReason::DataLost,
             text: format!(
-                "node {node} has {lost}; votes and log entries that it gave its word for are gone, says node \
-                 {witness}: mount or restore its newest data directory; if that is lost for good, {}",
+                "node {node} has {lost}; it has lost votes and acknowledged log entries, says \
+                 node {witness}: mount or restore its newest data directory; if that is lost for \
+                 good, {}",
                 replace_advice(node)
             ),
         }
@@ -89,9 +90,9 @@ impl Refused {
         Refused {
             reason: RefusalReason::SecondCluster,
             text: format!(
-                "node {node} belongs to a second cluster, founded after its data directory was lost; the first \
-                 one lives, says node {witness}: mount or restore the first data directory; if that is lost for \
-                 good, {}",
+                "node {node} belongs to a second cluster, founded after its data directory was \
+                 lost; the first one still exists, says node {witness}: mount or restore the \
+                 first data directory; if that is lost for good, {}",
                 replace_advice(node)
             ),
         }
@@ -101,7 +102,8 @@ impl Refused {
 /// Returns the advice for a node whose data is lost for good.
 pub(crate) fn replace_advice(node: u64) -> String {
     format!(
-        "start a new node in its place: `quorate serve --join HOST:PORT --replace {node}` with another --data-dir"
+        "start a new node in its place: `quorate serve --join HOST:PORT --replace {node}` with a \
+         new --data-dir"
     )
 }
 

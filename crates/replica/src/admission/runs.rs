@@ -15,7 +15,7 @@ use wal::PeerRun;
 #[non_exhaustive]
 pub enum LostHistory {
     /// Its data directory was recreated.
-    #[error("another data directory than before: the old one was lost or left behind")]
+    #[error("another data directory than before: the old one is lost or not mounted")]
     OtherDirectory,
     /// It runs on an older copy of its data directory.
     #[error(

@@ -52,8 +52,8 @@ impl Founding {
         if let Some((node, visitor)) = self.visitors.iter().next() {
             return match &visitor.old_version {
                 Some(version) => Ok(Decision::Stop(format!(
-                    "node {} ({version}) belongs to a cluster and looks for this node, whose data directory is \
-                     empty: mount or restore the data; if it is lost for good, {}",
+                    "node {} ({version}) belongs to a cluster and expects this node, whose data \
+                     directory is empty: mount or restore the data; if it is lost for good, {}",
                     node.0,
                     replace_advice(self.plan.node.0)
                 ))),
@@ -91,8 +91,8 @@ impl Founding {
         let own = self.plan.node;
         if let Some((other, second)) = clusters.iter().find(|(_, it)| it.id != newest.id) {
             return Ok(Decision::Stop(format!(
-                "two clusters are named {:?}: {:016x}, says node {}, and {:016x}: stop the nodes of the one \
-                 that is not used any more, then start this node again",
+                "two clusters are named {:?}: {:016x}, says node {}, and {:016x}: stop the nodes \
+                 of the obsolete one, then start this node again",
                 self.plan.cluster_name, second.id.0, other.0, newest.id.0
             )));
         }
@@ -107,13 +107,13 @@ impl Founding {
             return Ok(match self.plan.may_join {
                 true => Decision::Join,
                 false if own.0 < newest.ids_used_below => Decision::Removed(format!(
-                    "node {} was removed from cluster {:?}, and its id is not used again: start it with --join {} \
-                     to let this machine come back as a new node",
+                    "node {} was removed from cluster {:?}, and ids are never reused: start it \
+                     with --join {} to add this machine as a new node",
                     own.0, self.plan.cluster_name, newest.client_addr
                 )),
                 false => Decision::Stop(format!(
-                    "node {} is no member of cluster {:?}, which is there already: start it with --join {} to \
-                     let it in",
+                    "node {} is not a member of the existing cluster {:?}: start it with --join \
+                     {} to add it",
                     own.0, self.plan.cluster_name, newest.client_addr
                 )),
             });

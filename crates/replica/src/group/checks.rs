@@ -63,11 +63,12 @@ impl Group {
             Some(Verdict::WeDiffer(others)) => {
                 let ours = self.consistency.own(own, index).unwrap_or_default();
                 self.fatal = Some(format!(
-                    "after entry {index} this node's data differs from that of a majority (nodes {}; hash here \
-                     {ours:016x}): its memory, its disk or this program has failed. Start it once more: it makes its \
-                     data anew from its snapshot and its log. If it stops with this line again, replace it by \
-                     `quorate serve --join HOST:PORT --replace {}` with a new --data-dir, and keep the old one for \
-                     a report",
+                    "after entry {index} this node's data differs from that of a majority (nodes \
+                     {}; hash here {ours:016x}): its memory, its disk or this program has failed. \
+                     Start it once more: it rebuilds its data from its snapshot and its log. If \
+                     it stops with this line again, replace it with `quorate serve --join \
+                     HOST:PORT --replace {}` and a new --data-dir, and keep the old one for a \
+                     report",
                     list(&others),
                     own.0
                 ));
@@ -76,16 +77,17 @@ impl Group {
                 tracing::error!(
                     index = index.0,
                     nodes = list(&others),
-                    "the data of other nodes differs from that of the majority, which has what this node has: \
-                     they stop by themselves"
+                    "the data of other nodes differs from that of the majority, so they will \
+                     stop; this node agrees with the majority"
                 );
             }
             Some(Verdict::Undecided(others)) => {
                 tracing::error!(
                     index = index.0,
                     nodes = list(&others),
-                    "the data of other nodes differs from this node's, and no majority agrees: nobody can tell \
-                     which is right. Back up every node's data directory before anything else"
+                    "the data of other nodes differs from this node's, and no majority agrees: it \
+                     is unknown which is right. Back up every node's data directory before \
+                     anything else"
                 );
             }
         }

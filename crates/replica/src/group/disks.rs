@@ -166,7 +166,7 @@ impl Group {
         {
             tracing::warn!(
                 to = to.0,
-                "handing the leadership over, because this node's disk is full"
+                "transferring leadership because this node's disk is full"
             );
         }
     }

@@ -44,7 +44,7 @@ impl Group {
             tracing::info!(
                 from = level,
                 to = next,
-                "all nodes know a higher feature level"
+                "all nodes support a higher feature level"
             );
             self.raise = Some(Raise {
                 index: id.index,

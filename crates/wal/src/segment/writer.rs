@@ -169,7 +169,7 @@ impl Batch {
         let body = content.body;
         let header = RecordHeader {
             previous: self.chain,
-            body_bytes: u32::try_from(body.len()).expect("a record that fits in a segment"),
+            body_bytes: u32::try_from(body.len()).expect("the record fits in a segment"),
             body_checksum: crc32c::crc32c(body),
             group: content.group,
             term: content.term,

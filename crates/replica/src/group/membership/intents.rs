@@ -32,7 +32,7 @@ impl Group {
             let Some(change) = next_change(&conf, &mut roster, id, intent) else {
                 continue;
             };
-            tracing::debug!(node = id.0, ?change, "a change of members is due");
+            tracing::debug!(node = id.0, ?change, "continuing a membership change");
             if self.propose_change(change, &roster).is_ok() {
                 return;
             }
@@ -57,7 +57,7 @@ impl Group {
         if !roster.members.iter().any(is_moved) {
             self.changes.may_have_moved = false;
         } else if self.propose_change(MembershipChange::Keep, &roster).is_ok() {
-            tracing::info!("members have moved: their new addresses are written down");
+            tracing::info!("recording the new addresses of members");
         }
     }
 

@@ -114,8 +114,8 @@ impl Group {
         };
         if !self.config.serves_peers {
             return Err(
-                "ERR this node has no address for other nodes: set peer-bind, start it again, and add \
-                 the node then"
+                "ERR this node has no address for other nodes: set peer-bind, restart it, and \
+                 then add the node"
                     .to_owned(),
             );
         }
@@ -153,22 +153,23 @@ impl Group {
         self.must_be_member(old, roster)?;
         if self.is_alive(old) {
             return Err(format!(
-                "ERR node {} answers, nothing was changed: only a node that is gone is replaced; to \
-                 move one, add the new node first and remove the old one then",
+                "ERR node {} answers, nothing was changed: only a dead node can be replaced; to \
+                 move one, add the new node first and then remove the old one",
                 old.0
             ));
         }
         if let Some(new) = roster.replacement_of(old) {
             return Err(format!(
-                "ERR node {} takes the place of node {} already, nothing was changed: start it, or replace \
-                 it if it is lost too",
+                "ERR node {} is already replacing node {}, nothing was changed: start it, or \
+                 replace it if it is lost too",
                 new.0, old.0
             ));
         }
         let intent = roster.intent(old);
         if intent == Intent::Leave {
             return Err(format!(
-                "ERR node {} is being removed already, nothing was changed: add the new node for itself",
+                "ERR node {} is being removed already, nothing was changed: add the new node \
+                 without replacing another",
                 old.0
             ));
         }
@@ -267,8 +268,7 @@ impl Group {
         let voters = &self.raft.conf().voters;
         if voters.len() == 1 {
             return Err(format!(
-                "ERR node {} is the only voter, nothing was changed: without it nothing can be decided; \
-                 add another node first",
+                "ERR node {} is the only voter, nothing was changed: add another node first",
                 id.0
             ));
         }
@@ -284,7 +284,7 @@ impl Group {
         let (before, after) = (spare(None), spare(Some(id)));
         if after.count() < 0 {
             return Err(format!(
-                "ERR only {} of the {} voters that would be left answer, and {} are needed: the quorum \
+                "ERR only {} of the {} remaining voters answer, and {} are needed: the quorum \
                  would be lost, nothing was changed; bring the others back, or remove them first",
                 after.alive,
                 after.voters,
@@ -293,8 +293,8 @@ impl Group {
         }
         if after.count() < before.count() && after.count() == 0 && !force {
             return Err(format!(
-                "ERR all {} voters that answer would then be needed, so that the next failure of one \
-                 stops all reads and writes, nothing was changed; FORCE does it all the same",
+                "ERR all {} voters that answer would then be needed, so one more failure would \
+                 stop all reads and writes, nothing was changed; FORCE does it all the same",
                 after.alive
             ));
         }
@@ -325,7 +325,7 @@ fn new_id(wanted: Option<NodeId>, next_id: u64) -> Result<NodeId, String> {
     let id = wanted.map_or(next_id, |id| id.0);
     if id < next_id {
         return Err(format!(
-            "ERR id {id} was used before, and ids are not used again: the next free one is {next_id}"
+            "ERR id {id} was used before, and ids are never reused: the next free one is {next_id}"
         ));
     }
     if id - next_id > ID_LEAP_MAX {
