@@ -103,7 +103,7 @@ impl Group {
         };
         while !(group.replicas[0].raft().is_leader() && group.replicas[0].is_ready()) {
             group.now.mono_us += 10_000;
-            // The others' clocks stand still, so it is the first that is elected.
+            // Only the first replica's clock runs, so it wins the election.
             group.replicas[0].tick(group.now);
             group.settle();
         }
@@ -119,7 +119,7 @@ impl Group {
         self.replicas[0].client_received(self.now, client, request);
     }
 
-    /// Turns of all replicas until nobody has anything to say.
+    /// Runs all replicas until no messages remain.
     fn settle(&mut self) {
         loop {
             for index in 0..self.replicas.len() {

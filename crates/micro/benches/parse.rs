@@ -10,7 +10,7 @@ fn main() {
 
 const REQUESTS: usize = 1000;
 
-/// A pipeline of SETs with values of so many bytes, in one buffer.
+/// A pipeline of SETs with values of this size, in one buffer.
 #[divan::bench(args = [16, 128, 1024])]
 fn set(bencher: Bencher, value_bytes: usize) {
     let value = vec![b'v'; value_bytes];

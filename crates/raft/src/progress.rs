@@ -72,7 +72,7 @@ pub(crate) struct Leaving {
     pub(crate) ticks: u32,
 }
 
-/// How entries are sent to a follower.
+/// The mode of replication to a follower.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum ProgressState {
     /// One append at a time, until one is accepted.

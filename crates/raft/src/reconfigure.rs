@@ -90,7 +90,7 @@ impl Raft {
 
     /// Allows one change at a time, and none before an entry of this term is applied.
     ///
-    /// That entry must be committed, because an earlier leader may have left an uncommitted change.
+    /// This entry must be committed, because an earlier leader may have left an uncommitted change.
     /// Two changes by two leaders could have disjoint majorities (Ongaro's 2015 correction to the
     /// thesis).
     ///

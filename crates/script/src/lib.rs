@@ -63,7 +63,7 @@ pub trait Host {
     -> Result<u64, Stop>;
 
     /// Returns true to pause the run before this command. The run repeats the call when it resumes.
-    /// That takes steps, so every replica must postpone the same calls.
+    /// This takes steps, so every replica must postpone the same calls.
     fn postpones(&mut self, _arguments: &[&[u8]]) -> bool {
         false
     }

@@ -209,7 +209,7 @@ impl DataDir {
         Ok(locked)
     }
 
-    /// Opens the node's log. Once it has been created, its absence is an error for ever.
+    /// Opens the node's log. Once it has been created, a missing log is always an error.
     pub fn open_wal(&mut self, options: Options) -> Result<(Wal, Recovery), OpenError> {
         let identity = Identity {
             cluster: self.identity.cluster,

@@ -21,7 +21,7 @@ const BATCHES: [usize; 3] = [1, 16, 256];
 /// Three nodes, one of which leads.
 trait Group {
     fn elected() -> Self;
-    /// Proposes so many entries, and delivers messages until there are none.
+    /// Proposes this many entries, and delivers messages until there are none.
     fn replicate(&mut self, entries: usize);
     /// Returns the lowest applied count of any node.
     fn applied(&self) -> u64;
