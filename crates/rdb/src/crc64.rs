@@ -1,12 +1,13 @@
 //! The checksum of RDB files and DUMP payloads: CRC-64 with the polynomial of Jones (`crc64.c` of Redis).
 //!
-//! Reflected in and out, without initial value or final inversion, so that a sum may be carried on over
-//! any pieces of the input.
+//! Reflected in and out, without initial value or final inversion, so that it can be computed
+//! incrementally.
 
 /// 0xad93d23594c935a9 with its bits in reverse.
 const POLYNOMIAL: u64 = 0x95ac_9329_ac4b_c9b5;
 
-/// Bytes that are taken at once: table `n` says what a byte does that `n` others follow.
+/// Bytes processed at once (slicing-by-8). Table `n` holds the contribution of a byte followed by
+/// `n` others.
 const SLICES: usize = 8;
 
 static TABLES: [[u64; 256]; SLICES] = tables();
@@ -41,7 +42,7 @@ const fn tables() -> [[u64; 256]; SLICES] {
     tables
 }
 
-/// The sum of all bytes so far and these.
+/// Extends a checksum with more bytes.
 pub fn crc64(mut sum: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<SLICES>();
     for word in words {

@@ -27,9 +27,10 @@ pub struct Decoder {
 pub enum Completeness {
     /// All of it.
     Whole,
-    /// An element had more than [`STRING_BYTES_MAX`](crate::STRING_BYTES_MAX), and was handed on empty.
+    /// An element had more than [`STRING_BYTES_MAX`](crate::STRING_BYTES_MAX), and was passed as
+    /// empty.
     TooLong,
-    /// All but the times at which members of the set expire.
+    /// Everything except the expiry times of set members.
     WithoutTimes,
     /// Nothing: there is no [`Element`] for such a type.
     Nothing,
@@ -237,7 +238,7 @@ impl Decoder {
 
 const NOT_A_SCORE: Malformed = Malformed::Elements("a member of a sorted set has no score");
 
-/// The score that is written in decimal digits; not a number is none.
+/// Parses a decimal score. NaN is refused.
 fn parse_score(digits: &[u8]) -> Option<f64> {
     let score: f64 = std::str::from_utf8(digits).ok()?.parse().ok()?;
     (!score.is_nan()).then_some(score)

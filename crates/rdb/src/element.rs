@@ -11,13 +11,11 @@ pub enum Element<'a> {
     Item(&'a [u8]),
     /// A member of a set.
     Member(&'a [u8]),
-    /// A member of a sorted set. The score is a number.
+    /// A member of a sorted set. The score is never NaN.
     Scored(&'a [u8], f64),
     /// A field of a hash.
     Field {
-        /// Its name.
         name: &'a [u8],
-        /// Its value.
         value: &'a [u8],
         /// The time at which it expires, in milliseconds since 1970, if it does.
         expires_at_ms: Option<u64>,
@@ -26,34 +24,32 @@ pub enum Element<'a> {
     Entry {
         /// Its id, greater than those before.
         id: StreamId,
-        /// Fields with their values, in turn.
+        /// Alternating fields and values.
         fields: &'a [&'a [u8]],
     },
     /// A stream's metadata, which follows all its entries.
     Stream(StreamState),
     /// A group of a stream.
     Group {
-        /// Its name.
         name: &'a [u8],
         /// The last id that was delivered to it.
         last_id: StreamId,
         /// The number of entries that the group has read, if known.
         entries_read: Option<u64>,
     },
-    /// A consumer of a group that has come before.
+    /// A consumer of an earlier group.
     Consumer {
         /// The name of its group.
         group: &'a [u8],
-        /// Its name.
         name: &'a [u8],
-        /// When it last asked for something, in milliseconds since 1970.
+        /// The time of its last request, in Unix milliseconds.
         seen_ms: u64,
-        /// When it last got something; `None` if it never did or the server did not say.
+        /// The time of its last delivery, if there was one and the server recorded it.
         active_ms: Option<u64>,
     },
     /// A value that only a module can read. It has no other elements.
     Module(&'a str),
-    /// An entry that was delivered to a consumer, which has come before, and not acknowledged.
+    /// An unacknowledged entry of an earlier consumer.
     Pending {
         /// The name of the consumer's group.
         group: &'a [u8],

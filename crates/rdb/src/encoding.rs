@@ -1,4 +1,4 @@
-//! The numbers of types, which tell how a value is written.
+//! Type bytes, which identify a value's encoding.
 
 /// The numbering of types. Redis and Valkey assign numbers from 22 up differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,17 +29,11 @@ impl Dialect {
 /// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// A string.
     String,
-    /// A list.
     List,
-    /// A set.
     Set,
-    /// A sorted set.
     SortedSet,
-    /// A hash.
     Hash,
-    /// A stream.
     Stream,
     /// A value of a module, which only the module can read.
     Module,
@@ -67,7 +61,7 @@ impl Kind {
     }
 }
 
-/// How a value is written.
+/// The encoding of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Encoding {
     /// One string.
@@ -85,7 +79,7 @@ pub(crate) enum Encoding {
     /// A set whose members may expire.
     ExpiringSet,
     SortedSet {
-        /// Scores are eight bytes and no text.
+        /// Scores are binary doubles.
         is_binary: bool,
     },
     PackedSortedSet(Packing),
@@ -93,14 +87,14 @@ pub(crate) enum Encoding {
     PackedHash(Packing),
     /// A listpack of fields, values and times.
     PackedHashWithTimes {
-        /// The earliest time stands in front.
+        /// The earliest time comes first.
         has_first: bool,
     },
-    /// A hash whose field names stand apart from its values.
+    /// A hash whose field names are stored apart from its values.
     TemplateHash {
         /// The values are in one listpack.
         is_packed: bool,
-        /// The names are those of a template that stands further in front in the file.
+        /// The names come from a template earlier in the file.
         is_reference: bool,
     },
     /// A stream, in the version of its layout.
@@ -110,7 +104,7 @@ pub(crate) enum Encoding {
     PathHash,
 }
 
-/// How several elements are packed into one string.
+/// The format of a packed string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Packing {
     Ziplist,
@@ -126,14 +120,15 @@ pub(crate) enum FieldTimes {
     None,
     /// A number in front of each, 0 for never.
     Absolute,
-    /// A number in front of each, 0 for never, 1 for the earliest time, which stands in front of all.
+    /// A number before each field, relative to the earliest time, which comes first. 0 means never,
+    /// and 1 the earliest time.
     Relative,
     /// Eight bytes after each field and value, or -1 for no expiry.
     Behind,
 }
 
 impl Encoding {
-    /// The encoding that has a number; `None` if it is unknown.
+    /// Returns the encoding for a type byte, if it is known.
     pub(crate) fn new(number: u8, dialect: Dialect) -> Option<Encoding> {
         use Packing::{Intset, Listpack, Ziplist, Zipmap};
         Some(match (number, dialect) {

@@ -7,7 +7,8 @@ use crate::writer::{VERSION, push_text};
 
 /// The byte before a source.
 const LIBRARY: u8 = 245;
-/// The byte before a library of the previews of Redis 7.0: name and engine stand beside the source.
+/// The byte before a library from a release candidate of Redis 7.0, which also stores its name and
+/// engine.
 const PREVIEW_LIBRARY: u8 = 246;
 
 /// Writes libraries.
@@ -25,7 +26,7 @@ pub fn dump<'a>(sources: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
 /// Reads the sources of libraries.
 ///
 /// # Errors
-/// If the payload holds anything else: why, in the words of Redis.
+/// Returns Redis's error text if the payload holds anything else.
 pub fn read(payload: &Payload<'_>) -> Result<Vec<Vec<u8>>, &'static str> {
     let mut input = payload.contents;
     let mut sources = Vec::new();

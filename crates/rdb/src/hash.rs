@@ -1,4 +1,4 @@
-//! Hashes, whose fields may have times and whose names may stand elsewhere.
+//! Hashes, including field expiries and shared templates of field names.
 
 use crate::decoder::{Decoder, Each};
 use crate::element::Element;
@@ -66,7 +66,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// Fields and values in turn, in one string; also times if there are three elements to a field.
+    /// Reads a packed string of fields and values. With three elements per field, the third is its
+    /// expiry.
     pub(crate) fn packed_fields<I: Input, E: From<I::Error>>(
         &mut self,
         packing: Packing,
@@ -100,8 +101,8 @@ impl Decoder {
         }
     }
 
-    /// A hash whose names come first, all together, or stand in a template. In a listpack, the number of the template
-    /// is in front of the values, even if nothing refers to it.
+    /// Reads a hash whose names come first or from a template. A listpack of values always starts
+    /// with a template number, even an unused one.
     pub(crate) fn template_fields<I: Input, E: From<I::Error>>(
         &mut self,
         is_packed: bool,
@@ -147,7 +148,7 @@ impl Decoder {
         }
     }
 
-    /// The names of a hash that has them with it: in a listpack, or one by one.
+    /// Reads a hash's own field names, from a listpack or one by one.
     fn own_names<I: Input>(&mut self, input: &mut I) -> Result<Template, I::Error> {
         if input.number()? != 0 {
             return self.names(input);

@@ -2,7 +2,7 @@
 
 use crate::malformed::Malformed;
 
-/// Bytes that are taken once, from front to back.
+/// A sequential source of bytes.
 pub trait Input {
     /// The error of a failed read.
     type Error;
@@ -17,12 +17,12 @@ pub trait Input {
     /// An error at the next byte.
     fn error(&self, malformed: Malformed) -> Self::Error;
 
-    /// Passes `count` bytes over.
+    /// Skips `count` bytes.
     fn skip(&mut self, count: u64) -> Result<(), Self::Error> {
         self.take(count, &mut |_| ())
     }
 
-    /// As many bytes as the array has.
+    /// Reads `N` bytes.
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Self::Error> {
         let mut array = [0; N];
         let mut at = 0;
@@ -33,19 +33,18 @@ pub trait Input {
         Ok(array)
     }
 
-    /// One byte.
     fn byte(&mut self) -> Result<u8, Self::Error> {
         Ok(self.array::<1>()?[0])
     }
 
-    /// Puts the next `count` bytes in place of those in `out`.
+    /// Replaces the contents of `out` with the next `count` bytes.
     fn bytes(&mut self, count: u64, out: &mut Vec<u8>) -> Result<(), Self::Error> {
         out.clear();
         self.take(count, &mut |piece| out.extend_from_slice(piece))
     }
 
-    /// A length, or what stands where a length would. The two upper bits of the first byte say how it goes on:
-    /// 6 bits, 14 bits, 32 or 64 bits (big-endian), or no length but another way to write a string.
+    /// Reads a length. The first byte's top two bits select 6 bits, 14 bits, 32 or 64 bits
+    /// (big-endian), or a special string encoding.
     fn length(&mut self) -> Result<Length, Self::Error> {
         let first = self.byte()?;
         let low = first & 0x3f;
@@ -70,7 +69,8 @@ pub trait Input {
         }
     }
 
-    /// The number of elements that follow. None takes less than a byte, so there cannot be more than bytes.
+    /// Reads an element count. It cannot exceed the remaining bytes, because each element takes at
+    /// least one.
     fn count(&mut self) -> Result<u64, Self::Error> {
         let count = self.number()?;
         let left = self.left();
@@ -80,12 +80,12 @@ pub trait Input {
         }
     }
 
-    /// Passes `count` numbers over.
+    /// Skips `count` numbers.
     fn skip_numbers(&mut self, count: u64) -> Result<(), Self::Error> {
         (0..count).try_for_each(|_| self.number().map(drop))
     }
 
-    /// Passes a string over.
+    /// Skips a string.
     fn skip_text(&mut self) -> Result<(), Self::Error> {
         match self.length()? {
             Length::Plain(count) => self.skip(count),
@@ -99,7 +99,7 @@ pub trait Input {
     }
 }
 
-/// A length, or one of the other ways to write a string, which stand where a length would.
+/// A length, or a special string encoding in its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Length {
     /// A number, or the length of a string that follows.

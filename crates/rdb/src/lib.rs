@@ -1,20 +1,21 @@
 //! The values of Redis's RDB format: from bytes to elements, and back.
 //!
 //! # What this is
-//! RDB is the format of a Redis's files, of its replication, and of what DUMP replies and RESTORE takes. A
-//! [`Decoder`] reads the value of one key and hands its elements on, one after another. So a value of any size needs
-//! the memory of one of its parts. [`Writer`] writes the simplest encoding of each type, which every Redis since 7.0
+//! Redis uses RDB for its files, for replication, and for DUMP and RESTORE. A [`Decoder`] reads the
+//! value of one key and yields its elements one by one. So a value of any size needs memory for
+//! only one part. [`Writer`] writes the simplest encoding of each type, which every Redis since 7.0
 //! reads. [`payload`] has the frame that DUMP puts around a value.
 //!
-//! The bytes come through the trait [`Input`]: from a slice, or from a file that somebody else reads. Files
-//! themselves, with their headers, databases and expiries, are read by `quorate import`.
+//! The bytes come through the trait [`Input`]: from a slice, or from a file that the caller reads.
+//! Files themselves, with their headers, databases and expiries, are read by `quorate import`.
 //!
 //! # What is held always
-//! The bytes may come from anybody. None causes a panic. A length or a count in them reserves no memory: what is
-//! kept has arrived, or was unpacked from what has.
+//! The input is untrusted and never causes a panic. Memory grows only with bytes that were read or
+//! decompressed, never with an announced length.
 //!
 //! # What is left out
-//! Modules' values cannot be read without the module. They are passed over, or refused by the module's name.
+//! Modules' values cannot be read without the module. They are skipped, or refused with the
+//! module's name.
 
 mod crc64;
 mod decoder;

@@ -1,24 +1,24 @@
 //! LZF, with which Redis packs strings of more than 20 bytes (`lzf_d.c`).
 //!
-//! A control byte below 32 is followed by that many bytes and one, as they are. Any other one repeats
-//! what stands further in front: its upper three bits are the length less 2 (7: the next byte is
-//! added), its lower five bits and the next byte the distance less 1.
+//! A control byte `n` below 32 is followed by `n + 1` literal bytes. Any other starts a back
+//! reference. Its top three bits are the length minus 2; if they are 7, the next byte is added. Its
+//! low five bits and the next byte are the distance minus 1.
 
 /// The reason why LZF data cannot be decompressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LzfError {
-    /// They end in the middle of a step.
+    /// The data is truncated.
     #[error("compressed string ends too early")]
     Ends,
-    /// They repeat what stands in front of the beginning.
+    /// A back reference points before the start.
     #[error("compressed string repeats bytes in front of its beginning")]
     Distance,
-    /// They stand for more or fewer bytes than they should.
+    /// The output has the wrong length.
     #[error("compressed string does not have the length that is given for it")]
     Length,
 }
 
-/// Unpacks bytes that stand for `length` bytes into `out`, which is empty.
+/// Decompresses exactly `length` bytes into the empty `out`.
 pub(crate) fn unpack(packed: &[u8], length: u64, out: &mut Vec<u8>) -> Result<(), LzfError> {
     let length = usize::try_from(length).map_err(|_| LzfError::Length)?;
     let mut input = packed;

@@ -2,42 +2,37 @@
 
 use crate::lzf::LzfError;
 
-/// Bytes that are no value.
+/// The reason why a value cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Malformed {
-    /// They end too early.
+    /// The input is truncated.
     #[error("the file ends too early: {wanted} bytes should follow and {left} do")]
     Ends {
-        /// Bytes that should follow.
         wanted: u64,
-        /// Bytes that do.
         left: u64,
     },
-    /// A byte that begins no length.
+    /// An invalid length prefix.
     #[error("damaged: {byte:#04x} begins no length")]
     Length {
-        /// The byte.
         byte: u8,
     },
-    /// A string stands where a number should.
+    /// A string was found instead of a number.
     #[error("damaged: a string where a number should be")]
     NotANumber,
-    /// More elements are promised than there are bytes.
+    /// The element count exceeds the remaining bytes.
     #[error("damaged: {count} elements in the {left} bytes that are left")]
     Count {
-        /// Elements.
         count: u64,
-        /// Bytes left.
         left: u64,
     },
     /// A compressed string cannot be unpacked.
     #[error("damaged: {0}")]
     Compression(#[from] LzfError),
-    /// Several elements are packed into one string, which is damaged.
+    /// A packed string is damaged.
     #[error("damaged: no {0} is built like this")]
     Packed(&'static str),
-    /// Elements that cannot be those of such a value.
+    /// The elements are invalid for this type.
     #[error("damaged: {0}")]
     Elements(&'static str),
     /// A type of value that no known version has.

@@ -6,8 +6,7 @@ use crate::malformed::Malformed;
 /// The letters of the names of modules' types, six bits each.
 const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// The name of a module's type, of nine letters, from the number by which it is written. The lowest ten bits of that
-/// are a version.
+/// Decodes a module type's nine-letter name from its id. The id's lowest ten bits are a version.
 pub(crate) fn type_name(id: u64) -> String {
     let letters = (0..9).map(|place| LETTERS[(id >> (58 - 6 * place)) as usize & 0x3f]);
     letters.map(char::from).collect()

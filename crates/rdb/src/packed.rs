@@ -1,4 +1,4 @@
-//! Strings that hold several elements: how Redis keeps small collections in memory, and writes them.
+//! Packed strings, in which Redis stores small collections.
 
 mod intset;
 mod listpack;
@@ -27,7 +27,7 @@ impl<'a> Packed<'a> {
         }
     }
 
-    /// The number that the element is or says.
+    /// Returns the element as an integer, parsing it if it is text.
     pub(crate) fn integer(self) -> Option<i64> {
         match self {
             Packed::Integer(integer) => Some(integer),

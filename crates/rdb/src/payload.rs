@@ -7,7 +7,7 @@ use crate::encoding::Dialect;
 /// The length of the version and the checksum.
 const FOOTER_BYTES: usize = 10;
 
-/// A payload whose sum is right.
+/// A payload with a valid checksum.
 #[derive(Clone, Copy, Debug)]
 pub struct Payload<'a> {
     pub dialect: Dialect,
@@ -15,7 +15,7 @@ pub struct Payload<'a> {
     pub contents: &'a [u8],
 }
 
-/// Checks version and sum. Returns `None` if one of them is wrong.
+/// Returns `None` if the version or the checksum is wrong.
 #[must_use]
 pub fn open(payload: &[u8]) -> Option<Payload<'_>> {
     let (contents, footer) = payload.split_at_checked(payload.len().checked_sub(FOOTER_BYTES)?)?;
@@ -25,7 +25,7 @@ pub fn open(payload: &[u8]) -> Option<Payload<'_>> {
     (crc64(0, summed).to_le_bytes() == sum).then_some(Payload { dialect, contents })
 }
 
-/// Appends version and sum to the number of a type and a value.
+/// Appends the version and the checksum.
 pub(crate) fn seal(version: u16, payload: &mut Vec<u8>) {
     payload.extend(version.to_le_bytes());
     payload.extend(crc64(0, payload).to_le_bytes());

@@ -1,4 +1,4 @@
-//! Streams: entries, counters, groups with their consumers and what is pending.
+//! Streams: entries, counters, groups with their consumers and pending entries.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -20,8 +20,8 @@ const UNKNOWN_PENDING: Malformed =
 const IS_DELETED: i64 = 1;
 const HAS_MASTERS_FIELDS: i64 = 2;
 
-/// Reads a stream. Its layout has grown: version 2 has more counters, 3 the consumers' times of activity, 4 what is
-/// known of idempotent producers, 5 entries that were given back.
+/// Reads a stream. Version 2 adds counters, 3 the consumers' active times, 4 idempotent producers,
+/// and 5 released entries.
 pub(crate) fn read<I: Input, E: From<I::Error>>(
     decoder: &mut Decoder,
     version: u8,
@@ -92,8 +92,8 @@ pub(crate) fn read<I: Input, E: From<I::Error>>(
     Ok(())
 }
 
-/// The number of entries that a group has read, from the last id that it read, if that tells it: the first layout does
-/// not have the number. Nothing is known then of entries that were deleted.
+/// Derives a group's read count from its last delivered id, if possible. Version 1 stores neither
+/// that count nor deletions.
 fn entries_read_by(
     last_read: StreamId,
     first: StreamId,
@@ -198,8 +198,8 @@ fn id<I: Input>(input: &mut I) -> Result<StreamId, I::Error> {
     })
 }
 
-/// Entries that are written together. A *master entry* in front has the numbers of those that are there and of those
-/// that are deleted, and the fields that many of them share. Their ids are differences to the master's.
+/// A block of entries. Its *master entry* holds the counts of live and deleted entries, and the
+/// shared field names. Ids are relative to the master's.
 struct Node<'a> {
     master: StreamId,
     elements: &'a [Packed<'a>],
@@ -258,7 +258,7 @@ impl Node<'_> {
                 fields.extend([rest.next()?, rest.next()?]);
             }
         }
-        // The number of elements of this entry, for those who walk backwards.
+        // The number of elements of this entry, for walking backwards.
         rest.next()?.integer()?;
         Some(Entry {
             id: StreamId {

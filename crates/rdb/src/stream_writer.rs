@@ -86,7 +86,7 @@ impl StreamWriter {
         }
     }
 
-    /// Writes what is left. Returns the number of nodes, which stands in front of all.
+    /// Flushes the rest. Returns the node count, which precedes the nodes.
     pub(crate) fn finish(mut self, out: &mut Vec<u8>) -> u32 {
         if self.groups.is_none() {
             self.state(StreamState::default(), out);
@@ -141,7 +141,7 @@ impl StreamWriter {
             return;
         };
         self.node_count += 1;
-        // Entries, deleted ones, shared fields, and the end of that.
+        // The master entry: live count, deleted count, shared fields, terminator.
         let mut master = ListpackBuilder::default();
         for integer in [node.entry_count, 0, 0, 0] {
             master.push(Packed::Integer(integer));

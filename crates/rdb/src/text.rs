@@ -1,4 +1,4 @@
-//! Strings, in whichever way they are written.
+//! Reads strings in any encoding.
 
 use crate::input::{Input, Length};
 use crate::lzf;
@@ -7,7 +7,7 @@ use crate::malformed::Malformed;
 /// The longest string that is held in memory: what Redis allows by default (`proto-max-bulk-len`).
 pub const STRING_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
-/// Memory for a string. It is used again for the next.
+/// A reusable buffer for one string.
 #[derive(Debug, Default)]
 pub struct Text {
     bytes: Vec<u8>,
@@ -17,7 +17,7 @@ pub struct Text {
 }
 
 impl Text {
-    /// Reads a string. One of more than [`STRING_BYTES_MAX`] is passed over: it is empty, and
+    /// Reads a string. One of more than [`STRING_BYTES_MAX`] is skipped, reads as empty, and sets
     /// [`Text::is_too_long`].
     pub fn read<I: Input>(&mut self, input: &mut I) -> Result<&[u8], I::Error> {
         self.bytes.clear();

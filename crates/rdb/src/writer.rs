@@ -10,7 +10,7 @@ pub(crate) const VERSION: u16 = 10;
 /// The first version in which fields of a hash may expire.
 const VERSION_WITH_TIMES: u16 = 12;
 
-/// A DUMP payload in the making.
+/// Builds a DUMP payload.
 #[derive(Debug)]
 pub struct Writer {
     kind: Kind,
@@ -60,7 +60,8 @@ impl Writer {
         }
     }
 
-    /// Adds an element, in the order in which [`Decoder::value`](crate::Decoder::value) hands them on.
+    /// Adds an element, in the order in which [`Decoder::value`](crate::Decoder::value) yields
+    /// them.
     pub fn push(&mut self, element: Element<'_>) {
         self.count += 1;
         match element {
@@ -91,7 +92,7 @@ impl Writer {
         }
     }
 
-    /// The number of bytes so far, about.
+    /// Returns the approximate size so far.
     #[must_use]
     pub fn byte_count(&self) -> usize {
         self.out.len()

@@ -1,4 +1,4 @@
-//! Every encoding, byte by byte, and what becomes of damaged ones.
+//! Tests every encoding byte by byte, intact and damaged.
 
 use rdb::{Completeness, Decoder, Dialect, Element, Kind, Malformed, Writer, payload};
 
@@ -26,7 +26,7 @@ fn valkey(number: u8, parts: &[&[u8]], expected: &'static str) -> Case {
     }
 }
 
-/// A string behind its length.
+/// A length-prefixed string.
 fn text(bytes: &[u8]) -> Vec<u8> {
     assert!(bytes.len() < 64);
     [&[bytes.len() as u8], bytes].concat()
@@ -311,7 +311,7 @@ fn what_ends_too_early_is_an_error() {
     }
 }
 
-/// Changes bytes at random. Whatever comes of it, it is no panic, and no more than the bytes can hold.
+/// Corrupts random bytes. Decoding must not panic, and its output must stay bounded by the input.
 #[test]
 fn damage_does_no_harm() {
     let mut state = 7_u64;

@@ -1,7 +1,6 @@
 //! Intsets: sets of integers.
 //!
-//! Two numbers of 32 bits, the bytes of each integer (2, 4 or 8) and how many there are; then the integers in
-//! ascending order. All are little-endian.
+//! The layout is `u32 width (2, 4 or 8) | u32 count | ascending integers`, little-endian.
 
 use super::{Packed, Take};
 

@@ -1,8 +1,8 @@
 //! Listpacks: lists of strings and integers, since Redis 5.
 //!
-//! The number of all bytes (32 bits) and of the elements (16 bits, all set if there are more), both little-endian;
-//! the elements; a byte 255. The first byte of an element says what it is. Behind it stands its length, so that
-//! the list can be walked from its end.
+//! The layout is `u32 total bytes | u16 count | elements | 255`, little-endian. A count of 65,535
+//! means unknown. Each element starts with an encoding byte and ends with its length, so that the
+//! list can be walked backwards.
 
 use super::{Packed, Step, Take, integer_of_24_bits, until_damaged};
 
@@ -81,7 +81,7 @@ fn element<'a>(rest: &mut &'a [u8]) -> Option<Packed<'a>> {
     (rest.take_bytes(expected.len())? == expected).then_some(element)
 }
 
-/// Appends the length of an element, seven bits a byte, in such a way that it is read from its end.
+/// Appends an element's length, seven bits per byte, for reading backwards.
 fn push_back_length(length: usize, out: &mut Vec<u8>) {
     // The greatest lengths of some widths take a byte more than they need.
     let bytes = match length {
@@ -98,7 +98,7 @@ fn push_back_length(length: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// A listpack in the making.
+/// Builds a listpack.
 #[derive(Debug, Default)]
 pub(crate) struct Builder {
     elements: Vec<u8>,
@@ -119,7 +119,7 @@ impl Builder {
         self.elements.len()
     }
 
-    /// The listpack of the elements of another one and of this one's.
+    /// Returns a listpack with another builder's elements followed by this one's.
     pub(crate) fn finish_behind(self, mut first: Builder) -> Vec<u8> {
         first.elements.extend(self.elements);
         let length = first.elements.len() + 7;

@@ -1,8 +1,8 @@
-//! Ziplists: what Redis had before listpacks.
+//! Ziplists, the predecessor of listpacks.
 //!
-//! The number of all bytes and the offset of the last element (32 bits each), and the number of elements (16 bits, all
-//! set if there are more), little-endian; the elements; a byte 255. In front of an element stands the length of the
-//! one before: a byte, or 254 and four more.
+//! The layout is `u32 total bytes | u32 offset of the last element | u16 count | elements | 255`,
+//! little-endian. A count of 65,535 means unknown. Each element starts with the previous one's
+//! length: one byte, or 254 and four more.
 
 use super::{Packed, Step, Take, integer_of_24_bits, until_damaged};
 
