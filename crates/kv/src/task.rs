@@ -45,6 +45,9 @@ pub(crate) mod steps {
     pub(crate) const CHANGE: u64 = 25;
 }
 
+/// The number of bytes that a loop handles in one step.
+const BYTES_PER_STEP: usize = 64;
+
 /// The loops of one command in one turn.
 #[derive(Debug)]
 pub(crate) struct Task {
@@ -133,6 +136,20 @@ impl Task {
                 .saturating_add(count.saturating_mul(steps_each));
         }
         self.end_loop();
+    }
+
+    /// Calls `body` with consecutive parts of a range of bytes, until it returns true. `passes` is
+    /// the cost of `body`, as a multiple of copying its part.
+    pub(crate) fn repeat_bytes(
+        &mut self,
+        range: Range<usize>,
+        passes: u64,
+        mut body: impl FnMut(Range<usize>) -> bool,
+    ) {
+        let offset = |block: usize| range.end.min(range.start + block * BYTES_PER_STEP);
+        self.repeat_until(0..range.len().div_ceil(BYTES_PER_STEP), passes, |blocks| {
+            body(offset(blocks.start)..offset(blocks.end))
+        });
     }
 
     /// Calls `visit` for the elements at `range`, in either direction. `elements` returns those of a part.

@@ -91,6 +91,7 @@ use std::ops::Range;
 
 pub use builder::{Builder, OutOfOrder};
 pub use garbage::Garbage;
+pub(crate) use garbage::Nodes;
 use inner::Inner;
 pub use iter::TreeIter;
 pub use layout::{Fields, Ids, Items, Layout, MemberScores, Members, Pairs, Scores, Write};

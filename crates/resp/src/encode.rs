@@ -112,6 +112,20 @@ impl<'a> Encoder<'a> {
         }
     }
 
+    /// Starts a bulk string. `length` [`raw`](Self::raw) bytes and [`end_bulk`](Self::end_bulk)
+    /// must follow.
+    pub fn begin_bulk(&mut self, length: usize) {
+        self.count(b'$', length);
+        if let Some(out) = &mut self.out {
+            out.reserve(length + 2);
+        }
+    }
+
+    /// Ends the bulk string that [`begin_bulk`](Self::begin_bulk) started.
+    pub fn end_bulk(&mut self) {
+        self.raw(b"\r\n");
+    }
+
     /// Writes an integer as a bulk string.
     #[inline]
     pub fn bulk_i64(&mut self, value: i64) {

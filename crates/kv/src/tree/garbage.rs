@@ -19,6 +19,10 @@ impl Garbage {
         if nodes.is_empty() {
             return Garbage::default();
         }
+        Garbage::of(nodes)
+    }
+
+    pub(crate) fn of(nodes: impl Nodes + 'static) -> Self {
         Garbage(vec![Box::new(nodes)])
     }
 
@@ -56,8 +60,9 @@ impl fmt::Debug for Garbage {
     }
 }
 
-/// Nodes of a tree of any layout.
-trait Nodes: Send + Sync {
+/// Allocations that can be freed in steps.
+pub(crate) trait Nodes: Send + Sync {
+    /// See [`Garbage::free`].
     fn free(&mut self, nodes_max: &mut usize) -> bool;
 }
 

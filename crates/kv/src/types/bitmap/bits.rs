@@ -1,5 +1,7 @@
 //! Bits of a byte string: to count, to find, to read and to write.
 
+use crate::types::StringValue;
+
 /// Bytes that one integer of 64 bits touches at most.
 const WINDOW_BYTES: usize = 9;
 
@@ -45,15 +47,31 @@ pub(super) fn find(bytes: &[u8], value: bool, first: u64, last: u64) -> Option<u
         .map(|byte| found(at, byte))
 }
 
+/// Reads an unsigned integer of up to 64 bits. Bits after the end of the string are zeros.
+pub(super) fn load(string: &StringValue, offset: u64, width: u32) -> u64 {
+    let start = byte_of(offset).min(string.length());
+    let end = string.length().min(start + WINDOW_BYTES);
+    string.with_range(start..end, |bytes| read(bytes, offset % 8, width))
+}
+
+/// Writes the lowest `width` bits of a value. The string must be long enough.
+pub(super) fn store(string: &mut StringValue, offset: u64, width: u32, value: u64) {
+    let (start, end) = (byte_of(offset), byte_of(offset + u64::from(width) - 1) + 1);
+    let window = &mut [0; WINDOW_BYTES][..end - start];
+    string.with_range(start..end, |bytes| window.copy_from_slice(bytes));
+    write(window, offset % 8, width, value);
+    string.write(start, window);
+}
+
 /// The unsigned integer of `width` bits, at most 64, at a place. Behind the string are zeros.
-pub(super) fn read(bytes: &[u8], offset: u64, width: u32) -> u64 {
+fn read(bytes: &[u8], offset: u64, width: u32) -> u64 {
     let window = window(bytes, byte_of(offset));
     let value = window >> shift(offset, width);
     (value & mask(width)) as u64
 }
 
 /// Writes the lowest `width` bits of a value at a place that is in the string.
-pub(super) fn write(bytes: &mut [u8], offset: u64, width: u32, value: u64) {
+fn write(bytes: &mut [u8], offset: u64, width: u32, value: u64) {
     let start = byte_of(offset);
     let shift = shift(offset, width);
     let kept = window(bytes, start) & !(mask(width) << shift);

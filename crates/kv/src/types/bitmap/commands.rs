@@ -1,5 +1,7 @@
 //! Single bits, and strings as a whole: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP.
 
+use std::ops;
+
 use resp::Encoder;
 
 use super::bits::{self, byte_of};
@@ -13,6 +15,9 @@ use crate::types::{Replied, StringValue};
 
 const OFFSET: &str = "ERR bit offset is not an integer or out of range";
 const BIT: &str = "ERR bit is not an integer or out of range";
+
+/// BITOP and BITPOS work on this many bytes at a time, which fit the processor's cache.
+const BATCH_BYTES: usize = 32 << 10;
 
 /// The event of a change to some bits.
 pub(super) const SETBIT: KeyEvent = KeyEvent::String("setbit");
@@ -32,16 +37,6 @@ pub(super) fn parse_offset(text: &[u8], width: Option<u32>) -> Result<u64, &'sta
         .ok_or(OFFSET)
 }
 
-/// Makes a string long enough to hold a bit. Returns whether it was too short.
-pub(super) fn make_room(bytes: &mut Vec<u8>, bit: u64) -> bool {
-    let length = byte_of(bit) + 1;
-    let is_short = bytes.len() < length;
-    if is_short {
-        bytes.resize(length, 0);
-    }
-    is_short
-}
-
 /// `SETBIT key offset value`
 pub(crate) fn setbit(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let offset = match parse_offset(args[2], None) {
@@ -53,10 +48,11 @@ pub(crate) fn setbit(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     };
     let new = new as u64;
     let old = context.update(args[1], out, |string: &mut StringValue| {
-        let bytes = string.make_mut();
-        let is_longer = make_room(bytes, offset);
-        let old = bits::read(bytes, offset, 1);
-        bits::write(bytes, offset, 1, new);
+        let is_longer = string.grow(byte_of(offset) + 1);
+        let old = bits::load(string, offset, 1);
+        if old != new {
+            bits::store(string, offset, 1, new);
+        }
         (old, (is_longer || old != new).then_some(SETBIT))
     });
     if let Ok(old) = old {
@@ -71,7 +67,7 @@ pub(crate) fn getbit(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
         Err(error) => return out.error(error),
     };
     if let Ok(string) = context.lookup::<StringValue>(args[1], out) {
-        let read = |string: &StringValue| string.with_bytes(|bytes| bits::read(bytes, offset, 1));
+        let read = |string: &StringValue| bits::load(string, offset, 1);
         out.integer(string.map_or(0, read) as i64);
     }
 }
@@ -105,10 +101,36 @@ pub(crate) fn bitcount(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Enco
         }
         _ => return out.error(errors::SYNTAX),
     };
-    let count = range.bits_of(string).map_or(0, |(first, last)| {
-        string.with_bytes(|bytes| bits::count(bytes, first, last))
+    let Some((first, last)) = range.bits_of(string) else {
+        return out.integer(0);
+    };
+    let (mut task, mut count) = context.task::<u64>();
+    task.repeat_bytes(byte_of(first)..byte_of(last) + 1, 1, |part| {
+        string.for_each_slice(part, |offset, slice| {
+            let (first, last) = clip(first, last, offset, slice);
+            count += bits::count(slice, first, last);
+        });
+        false
     });
-    out.integer(count as i64);
+    if let Some(count) = task.finish(context.work(), count) {
+        out.integer(count as i64);
+    }
+}
+
+/// Converts a range of a string's bits to a range within its slice at `offset`.
+fn clip(first: u64, last: u64, offset: usize, slice: &[u8]) -> (u64, u64) {
+    let base = offset as u64 * 8;
+    (
+        first.saturating_sub(base),
+        (last - base).min(slice.len() as u64 * 8 - 1),
+    )
+}
+
+fn batches(range: ops::Range<usize>) -> impl Iterator<Item = ops::Range<usize>> {
+    let end = range.end;
+    range
+        .step_by(BATCH_BYTES)
+        .map(move |start| start..end.min(start + BATCH_BYTES))
 }
 
 /// `BITPOS key bit [start [end [BYTE | BIT]]]`
@@ -132,7 +154,20 @@ pub(crate) fn bitpos(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
     let Some((first, last)) = range.bits_of(string) else {
         return out.integer(-1);
     };
-    let found = string.with_bytes(|bytes| bits::find(bytes, value, first, last));
+    let (mut task, mut found) = context.task::<Option<u64>>();
+    task.repeat_bytes(byte_of(first)..byte_of(last) + 1, 1, |part| {
+        batches(part).any(|batch| {
+            string.for_each_slice(batch, |offset, slice| {
+                let (first, last) = clip(first, last, offset, slice);
+                found = found
+                    .or_else(|| Some(offset as u64 * 8 + bits::find(slice, value, first, last)?));
+            });
+            found.is_some()
+        })
+    });
+    let Some(found) = task.finish(context.work(), found) else {
+        return;
+    };
     let has_end = args.len() > 4;
     out.integer(match found {
         Some(place) => place as i64,
@@ -222,17 +257,28 @@ pub(crate) fn bitop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
     if operation == Operation::Not && keys.len() != 1 {
         return out.error("ERR BITOP NOT must be called with a single source key.");
     }
+    let empty = StringValue::default();
     let mut sources = Vec::with_capacity(keys.len());
     for key in keys {
         match context.lookup::<StringValue>(key, out) {
-            Ok(source) => sources.push(source),
+            Ok(source) => sources.push(source.unwrap_or(&empty)),
             Err(Replied) => return,
         }
     }
-    let result = operation.combine(&sources);
-    let length = result.len();
+    let length = sources.iter().map(|it| it.length()).max().unwrap_or(0);
+    let (mut task, mut result) = context.task::<StringValue>();
+    task.once(|| {
+        result.grow(length);
+    });
+    task.repeat_bytes(0..length, 1 + sources.len() as u64, |part| {
+        batches(part)
+            .for_each(|batch| result.write(batch.start, &operation.combine(&sources, batch)));
+        false
+    });
+    let Some(result) = task.finish(context.work(), result) else {
+        return;
+    };
     if length > 0 {
-        let result = StringValue::growing(result);
         context.set(KeyEvent::SET, destination, result, Expiry::Clear);
     } else {
         context.remove(KeyEvent::DEL, destination);
@@ -263,38 +309,31 @@ impl Operation {
         Some(found.1)
     }
 
-    /// The result, as long as the longest of the strings.
-    fn combine(self, sources: &[Option<&StringValue>]) -> Vec<u8> {
-        let length = |source: &Option<&StringValue>| source.map_or(0, StringValue::length);
-        let length = sources.iter().map(length).max().unwrap_or(0);
-        let mut result = Vec::with_capacity(length);
-        if let Some(Some(first)) = sources.first() {
-            first.with_bytes(|bytes| result.extend_from_slice(bytes));
-        }
-        result.resize(length, 0);
-        if self == Operation::Not {
-            result.iter_mut().for_each(|byte| *byte = !*byte);
-        }
-        for source in sources.iter().skip(1) {
-            match source {
-                Some(source) => source.with_bytes(|bytes| self.apply(&mut result, bytes)),
-                None => self.apply(&mut result, b""),
+    /// Computes a range of the result.
+    fn combine(self, sources: &[&StringValue], range: ops::Range<usize>) -> Vec<u8> {
+        let neutral = if self == Operation::And { 0xFF } else { 0 };
+        let mut result = vec![neutral; range.len()];
+        for source in sources {
+            let end = source.length().clamp(range.start, range.end);
+            if end > range.start {
+                source.for_each_slice(range.start..end, |offset, slice| {
+                    self.apply(&mut result[offset - range.start..], slice);
+                });
+            }
+            if self == Operation::And {
+                result[end - range.start..].fill(0);
             }
         }
         result
     }
 
     fn apply(self, result: &mut [u8], bytes: &[u8]) {
-        let (common, rest) = result.split_at_mut(bytes.len());
-        let pairs = common.iter_mut().zip(bytes);
+        let pairs = result.iter_mut().zip(bytes);
         match self {
-            Operation::And => {
-                pairs.for_each(|(byte, other)| *byte &= other);
-                rest.fill(0);
-            }
+            Operation::And => pairs.for_each(|(byte, other)| *byte &= other),
             Operation::Or => pairs.for_each(|(byte, other)| *byte |= other),
             Operation::Xor => pairs.for_each(|(byte, other)| *byte ^= other),
-            Operation::Not => {}
+            Operation::Not => pairs.for_each(|(byte, other)| *byte = !other),
         }
     }
 }

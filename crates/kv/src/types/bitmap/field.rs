@@ -3,7 +3,7 @@
 use resp::Encoder;
 
 use super::bits;
-use super::commands::{SETBIT, make_room, parse_offset};
+use super::commands::{SETBIT, parse_offset};
 use crate::context::{ReadContext, WriteContext};
 use crate::errors;
 use crate::number::parse_integer;
@@ -29,13 +29,12 @@ pub(crate) fn bitfield(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
         return;
     };
     let replies = context.update(args[1], out, |string: &mut StringValue| {
-        let bytes = string.make_mut();
-        let mut is_changed = make_room(bytes, last_bit);
+        let mut is_changed = string.grow(bits::byte_of(last_bit) + 1);
         let execute = |operation: &Operation| {
-            let before = operation.field.read(bytes);
+            let before = operation.field.read(string);
             let (reply, after) = operation.result(before);
             if after != before {
-                operation.field.write(bytes, after);
+                operation.field.write(string, after);
                 is_changed = true;
             }
             reply
@@ -82,18 +81,8 @@ pub(crate) fn only_reads(mut args: &[&[u8]]) -> bool {
 }
 
 fn read_all(string: Option<&StringValue>, operations: &[Operation], out: &mut Encoder<'_>) {
-    let read = |bytes: &[u8], out: &mut Encoder<'_>| {
-        reply_all(
-            operations
-                .iter()
-                .map(|operation| Some(operation.field.read(bytes))),
-            out,
-        );
-    };
-    match string {
-        Some(string) => string.with_bytes(|bytes| read(bytes, out)),
-        None => read(b"", out),
-    }
+    let read = |operation: &Operation| Some(string.map_or(0, |it| operation.field.read(it)));
+    reply_all(operations.iter().map(read), out);
 }
 
 fn reply_all(replies: impl ExactSizeIterator<Item = Option<i64>>, out: &mut Encoder<'_>) {
@@ -131,12 +120,12 @@ impl Field {
         })
     }
 
-    fn read(self, bytes: &[u8]) -> i64 {
-        self.truncate(bits::read(bytes, self.offset, self.width))
+    fn read(self, string: &StringValue) -> i64 {
+        self.truncate(bits::load(string, self.offset, self.width))
     }
 
-    fn write(self, bytes: &mut [u8], value: i64) {
-        bits::write(bytes, self.offset, self.width, value as u64);
+    fn write(self, string: &mut StringValue, value: i64) {
+        bits::store(string, self.offset, self.width, value as u64);
     }
 
     /// The integer that the lowest bits of a number are.

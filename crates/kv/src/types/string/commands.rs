@@ -23,7 +23,7 @@ pub(crate) fn mget(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
     task.repeat(1..args.len(), steps::LOOKUP, |part| {
         for key in &args[part] {
             match context.get(key).and_then(StringValue::of) {
-                Some(string) => string.with_bytes(|bytes| out.bulk(bytes)),
+                Some(string) => string.reply(out),
                 None => out.null(),
             }
         }
@@ -298,7 +298,7 @@ fn is_text(value: Option<&Value>, text: &[u8]) -> bool {
 fn reply_string(value: Option<&Value>, out: &mut Encoder<'_>) -> bool {
     match typed::<StringValue>(value, out) {
         Ok(None) => out.null(),
-        Ok(Some(string)) => string.with_bytes(|bytes| out.bulk(bytes)),
+        Ok(Some(string)) => string.reply(out),
         Err(Replied) => return false,
     }
     true

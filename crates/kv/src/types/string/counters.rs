@@ -62,7 +62,7 @@ fn add(context: &mut WriteContext<'_>, key: &[u8], increment: i64, out: &mut Enc
 /// Redis on x86-64 on every machine. The sum is kept as text, even where it is an integer.
 pub(crate) fn incrbyfloat(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let before = match context.lookup::<StringValue>(args[1], out) {
-        Ok(Some(string)) => string.with_bytes(Extended::parse),
+        Ok(Some(string)) => string.with_head(Extended::parse),
         Ok(None) => Extended::parse(b"0"),
         Err(Replied) => return,
     };

@@ -18,13 +18,10 @@ pub(super) fn encode(
         out.extend(integer.to_le_bytes());
         return None;
     }
-    string.with_bytes(|bytes| {
-        let rest = &bytes[mark as usize..];
-        let piece = &rest[..rest.len().min(bytes_max)];
-        out.extend_from_slice(piece);
-        let is_last = piece.len() == rest.len();
-        (!is_last).then_some(mark + piece.len() as u64)
-    })
+    let start = mark as usize;
+    let end = string.length().min(start.saturating_add(bytes_max));
+    string.for_each_slice(start..end, |_, slice| out.extend_from_slice(slice));
+    (end < string.length()).then_some(end as u64)
 }
 
 /// A string in the making.
@@ -32,36 +29,36 @@ pub(super) fn encode(
 pub(crate) struct StringDecoder {
     form: u8,
     /// The pieces before the last.
-    bytes: Vec<u8>,
+    string: StringValue,
 }
 
 impl Decoder for StringDecoder {
     type Value = StringValue;
 
     fn new(form: u8) -> Option<Self> {
-        let bytes = Vec::new();
+        let string = StringValue::default();
         matches!(form, FORM_INTEGER | FORM_TEXT | FORM_GROWING)
-            .then_some(StringDecoder { form, bytes })
+            .then_some(StringDecoder { form, string })
     }
 
     fn piece(&mut self, piece: &[u8]) -> Result<(), MalformedPiece> {
-        self.bytes.extend_from_slice(piece);
+        self.string.write(self.string.length(), piece);
         Ok(())
     }
 
     fn finish(mut self, last: &[u8]) -> Result<StringValue, MalformedPiece> {
         match self.form {
             FORM_INTEGER => match <[u8; 8]>::try_from(last) {
-                Ok(bytes) if self.bytes.is_empty() => {
+                Ok(bytes) if self.string.length() == 0 => {
                     Ok(StringValue::from_integer(i64::from_le_bytes(bytes)))
                 }
                 _ => Err(MalformedPiece),
             },
-            FORM_TEXT if self.bytes.is_empty() => Ok(StringValue::from_text(last)),
+            FORM_TEXT if self.string.length() == 0 => Ok(StringValue::from_text(last)),
             _ => {
-                self.bytes.extend_from_slice(last);
-                self.bytes.shrink_to_fit();
-                Ok(StringValue::growing(self.bytes))
+                self.string.write(self.string.length(), last);
+                self.string.shrink_to_fit();
+                Ok(self.string)
             }
         }
     }

@@ -188,7 +188,7 @@ impl Bounded<i64> {
 
 impl Bounded<Extended> {
     fn count(self, before: Option<&StringValue>, saturates: bool) -> Result<Counted, &'static str> {
-        let parse = |string: &StringValue| string.with_bytes(Extended::parse);
+        let parse = |string: &StringValue| string.with_head(Extended::parse);
         let before = before.map_or(Extended::parse(b"0"), parse);
         let before = before.ok_or("ERR value is not a valid float")?;
         let sum = before.add(self.increment).filter(|_| !before.is_infinite());

@@ -6,6 +6,7 @@ mod encoding;
 mod increx;
 pub(crate) mod lcs;
 pub(crate) mod ranges;
+mod rope;
 mod rows;
 mod set_options;
 mod value;

@@ -1,5 +1,7 @@
 //! Parts of strings: APPEND, GETRANGE, SETRANGE.
 
+use std::ops::Range;
+
 use resp::Encoder;
 
 use crate::context::{ReadContext, WriteContext};
@@ -31,9 +33,8 @@ pub(crate) fn append(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         return out.error(TOO_LONG);
     }
     let appended = context.update(key, out, |string: &mut StringValue| {
-        let bytes = string.make_mut();
-        bytes.extend_from_slice(addition);
-        (bytes.len(), Some(event))
+        string.write(before, addition);
+        (StringValue::length(string), Some(event))
     });
     if let Ok(length) = appended {
         out.integer(length as i64);
@@ -60,14 +61,12 @@ pub(crate) fn setrange(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
     }
     // Within the limit, so it fits any address space.
     let start = offset as usize;
-    let end = start + patch.len();
     let patched = context.update(key, out, |string: &mut StringValue| {
-        let bytes = string.make_mut();
-        if bytes.len() < end {
-            bytes.resize(end, 0);
-        }
-        bytes[start..end].copy_from_slice(patch);
-        (bytes.len(), Some(KeyEvent::String("setrange")))
+        string.write(start, patch);
+        (
+            StringValue::length(string),
+            Some(KeyEvent::String("setrange")),
+        )
     });
     if let Ok(length) = patched {
         out.integer(length as i64);
@@ -80,7 +79,7 @@ pub(crate) fn getrange(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Enco
         return out.error(errors::NOT_AN_INTEGER);
     };
     match context.lookup::<StringValue>(args[1], out) {
-        Ok(Some(string)) => string.with_bytes(|bytes| out.bulk(range(bytes, start, end))),
+        Ok(Some(string)) => string.reply_range(clip(string.length(), start, end), out),
         Ok(None) => out.bulk(b""),
         Err(Replied) => {}
     }
@@ -91,10 +90,10 @@ pub(crate) fn substr(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
     getrange(context, args, out);
 }
 
-fn range(bytes: &[u8], start: i64, end: i64) -> &[u8] {
-    let length = bytes.len() as i64;
+fn clip(length: usize, start: i64, end: i64) -> Range<usize> {
+    let length = length as i64;
     if start < 0 && end < 0 && start > end {
-        return b"";
+        return 0..0;
     }
     let from_end = |place: i64| {
         if place < 0 {
@@ -106,9 +105,9 @@ fn range(bytes: &[u8], start: i64, end: i64) -> &[u8] {
     let start = from_end(start);
     let end = from_end(end).min(length - 1);
     if start > end {
-        b""
+        0..0
     } else {
-        &bytes[start as usize..=end as usize]
+        start as usize..end as usize + 1
     }
 }
 
@@ -119,6 +118,10 @@ fn exceeds_limit(before: u64, addition: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn range(bytes: &[u8], start: i64, end: i64) -> &[u8] {
+        &bytes[clip(bytes.len(), start, end)]
+    }
 
     #[test]
     fn ranges_are_clipped_as_redis_clips_them() {

@@ -1,18 +1,22 @@
 //! The string type.
 //!
-//! A string has one of four representations. Only OBJECT ENCODING reveals which, using Redis's
+//! A string has one of five representations. Only OBJECT ENCODING reveals which, using Redis's
 //! names (`int`, `embstr`, `raw`).
 //!
 //! Clones share their contents, which makes COPY and snapshots cheap. A string changed by APPEND or
 //! SETRANGE has spare capacity, so appends take amortised constant time. If a snapshot or copy
-//! shares the buffer, the next change copies it once.
+//! shares the buffer, the next change copies it once. A string above 64 KiB is a [`Rope`], so a
+//! change copies only a few kilobytes of it.
 
 use std::hash::Hasher;
+use std::ops::Range;
 use std::sync::Arc;
 
 use rdb::{Element, Kind, Writer};
+use resp::Encoder;
 
 use super::encoding::{self, StringDecoder};
+use super::rope::Rope;
 use crate::number::{integer_text_len, parse_integer};
 use crate::rolling;
 use crate::tree::Garbage;
@@ -20,6 +24,9 @@ use crate::types::DataType;
 
 /// The longest string that is kept in place, without an allocation.
 const INLINE_BYTES_MAX: usize = 22;
+
+/// The longest string that is kept in one allocation.
+const FLAT_BYTES_MAX: usize = 64 << 10;
 
 /// The longest string that Redis reports as `embstr`.
 const EMBSTR_BYTES_MAX: usize = 44;
@@ -50,6 +57,7 @@ enum Repr {
     },
     Shared(Arc<[u8]>),
     Growing(Arc<Vec<u8>>),
+    Rope(Arc<Rope>),
 }
 
 impl StringValue {
@@ -67,7 +75,10 @@ impl StringValue {
     /// Stores `bytes` as text even if they form an integer, as Redis does for INCRBYFLOAT.
     pub(crate) fn from_text(bytes: &[u8]) -> Self {
         if bytes.len() > INLINE_BYTES_MAX {
-            return StringValue(Repr::Shared(bytes.into()));
+            return StringValue(match bytes.len() {
+                ..=FLAT_BYTES_MAX => Repr::Shared(bytes.into()),
+                _ => Repr::Rope(Arc::new(Rope::new(bytes))),
+            });
         }
         let mut inline = [0; INLINE_BYTES_MAX];
         inline[..bytes.len()].copy_from_slice(bytes);
@@ -98,25 +109,118 @@ impl StringValue {
     pub(crate) fn parse_integer(&self) -> Option<i64> {
         match &self.0 {
             Repr::Integer(integer) => Some(*integer),
+            Repr::Rope(_) => None,
             _ => self.with_bytes(parse_integer),
         }
     }
 
-    /// Calls `use_bytes` with the text of the string.
+    /// Calls `use_bytes` with the text of the string. A rope is copied for this.
     pub(crate) fn with_bytes<T>(&self, use_bytes: impl FnOnce(&[u8]) -> T) -> T {
         match &self.0 {
             Repr::Integer(integer) => use_bytes(itoa::Buffer::new().format(*integer).as_bytes()),
             Repr::Inline { length, bytes } => use_bytes(&bytes[..usize::from(*length)]),
             Repr::Shared(bytes) => use_bytes(bytes),
             Repr::Growing(bytes) => use_bytes(bytes),
+            Repr::Rope(rope) => use_bytes(&self.copy(0..rope.length())),
+        }
+    }
+
+    /// Calls `use_bytes` with the first 64 KiB, which suffice to reject a number or a header.
+    pub(crate) fn with_head<T>(&self, use_bytes: impl FnOnce(&[u8]) -> T) -> T {
+        self.with_range(0..self.length().min(FLAT_BYTES_MAX), use_bytes)
+    }
+
+    /// Calls `use_bytes` with a range within the string. Copies the range if it spans chunks.
+    pub(crate) fn with_range<T>(
+        &self,
+        range: Range<usize>,
+        use_bytes: impl FnOnce(&[u8]) -> T,
+    ) -> T {
+        let Repr::Rope(rope) = &self.0 else {
+            return self.with_bytes(|bytes| use_bytes(&bytes[range]));
+        };
+        match rope.slices(range.clone()).next() {
+            Some(slice) if slice.len() == range.len() => use_bytes(slice),
+            _ => use_bytes(&self.copy(range)),
+        }
+    }
+
+    /// Calls `visit` with the offset and the bytes of consecutive slices of a range within the string.
+    pub(crate) fn for_each_slice(&self, range: Range<usize>, mut visit: impl FnMut(usize, &[u8])) {
+        let mut offset = range.start;
+        let Repr::Rope(rope) = &self.0 else {
+            return self.with_bytes(|bytes| visit(offset, &bytes[range]));
+        };
+        for slice in rope.slices(range) {
+            visit(offset, slice);
+            offset += slice.len();
+        }
+    }
+
+    /// Copies a range within the string.
+    pub(crate) fn copy(&self, range: Range<usize>) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(range.len());
+        self.for_each_slice(range, |_, slice| bytes.extend_from_slice(slice));
+        bytes
+    }
+
+    /// Replies with the whole string.
+    #[inline]
+    pub(crate) fn reply(&self, out: &mut Encoder<'_>) {
+        match &self.0 {
+            Repr::Rope(rope) => self.reply_range(0..rope.length(), out),
+            _ => self.with_bytes(|bytes| out.bulk(bytes)),
+        }
+    }
+
+    /// Replies with a range within the string.
+    pub(crate) fn reply_range(&self, range: Range<usize>, out: &mut Encoder<'_>) {
+        out.begin_bulk(range.len());
+        self.for_each_slice(range, |_, slice| out.raw(slice));
+        out.end_bulk();
+    }
+
+    /// Pads the string with zeros to at least `length`, and makes the encoding `raw`. Returns true
+    /// if the string was shorter.
+    pub(crate) fn grow(&mut self, length: usize) -> bool {
+        let before = self.length();
+        let length = length.max(before);
+        match &mut self.0 {
+            Repr::Rope(_) if length == before => {}
+            Repr::Rope(rope) => Arc::make_mut(rope).grow(length),
+            _ if length > FLAT_BYTES_MAX => {
+                let mut rope = self.with_bytes(Rope::new);
+                rope.grow(length);
+                self.0 = Repr::Rope(Arc::new(rope));
+            }
+            Repr::Growing(_) if length == before => {}
+            _ => self.make_mut().resize(length, 0),
+        }
+        length > before
+    }
+
+    /// Overwrites the bytes at `offset`, after growing the string as [`StringValue::grow`] does.
+    pub(crate) fn write(&mut self, offset: usize, bytes: &[u8]) {
+        let end = offset + bytes.len();
+        self.grow(end);
+        match &mut self.0 {
+            Repr::Rope(rope) => Arc::make_mut(rope).write(offset, bytes),
+            _ => self.make_mut()[offset..end].copy_from_slice(bytes),
+        }
+    }
+
+    /// Releases spare capacity.
+    pub(super) fn shrink_to_fit(&mut self) {
+        if let Repr::Growing(bytes) = &mut self.0 {
+            Arc::make_mut(bytes).shrink_to_fit();
         }
     }
 
     /// Returns a mutable buffer and makes the encoding `raw`. Copies the bytes if they are shared
-    /// or have no buffer yet.
+    /// or have no buffer yet. Use [`StringValue::write`] for strings that may be long.
     pub(crate) fn make_mut(&mut self) -> &mut Vec<u8> {
         if !matches!(self.0, Repr::Growing(_)) {
-            let bytes = self.with_bytes(<[u8]>::to_vec);
+            let bytes = self.copy(0..self.length());
             self.0 = Repr::Growing(Arc::new(bytes));
         }
         match &mut self.0 {
@@ -160,13 +264,20 @@ impl StringValue {
             Repr::Integer(integer) => integer_text_len(*integer),
             Repr::Inline { length, .. } => usize::from(*length),
             Repr::Shared(bytes) => bytes.len(),
+            Repr::Rope(rope) => rope.length(),
             Repr::Growing(bytes) => bytes.len(),
         }
     }
 
     /// Returns true if the string is exactly this text.
     pub(crate) fn is(&self, text: &[u8]) -> bool {
-        self.with_bytes(|bytes| bytes == text)
+        let mut is_equal = self.length() == text.len();
+        if is_equal {
+            self.for_each_slice(0..text.len(), |offset, slice| {
+                is_equal = is_equal && text[offset..].starts_with(slice);
+            });
+        }
+        is_equal
     }
 }
 
@@ -203,6 +314,7 @@ impl DataType for StringValue {
         match &self.0 {
             Repr::Integer(_) | Repr::Inline { .. } => 0,
             Repr::Shared(bytes) => size_of::<[usize; 2]>() + bytes.len(),
+            Repr::Rope(rope) => size_of::<([usize; 2], Rope)>() + rope.heap_bytes(),
             Repr::Growing(bytes) => size_of::<([usize; 2], Vec<u8>)>() + bytes.capacity(),
         }
     }
@@ -215,26 +327,34 @@ impl DataType for StringValue {
     }
 
     fn rolling_hash(&self) -> u64 {
-        self.with_bytes(|bytes| match bytes.len() {
-            length if length <= HASHED_WHOLE_BYTES_MAX => {
-                rolling::of_bytes(rolling::SEEDS[0], bytes)
-            }
-            length => {
-                let first = rolling::of_bytes(rolling::SEEDS[1], &bytes[..HASHED_END_BYTES]);
-                rolling::of_bytes(first ^ length as u64, &bytes[length - HASHED_END_BYTES..])
-            }
-        })
+        // An integer is short, and finding its length would take time.
+        if self.as_integer().is_some() || self.length() <= HASHED_WHOLE_BYTES_MAX {
+            return self.with_bytes(|bytes| rolling::of_bytes(rolling::SEEDS[0], bytes));
+        }
+        let hash_end = |seed, start| {
+            self.with_range(start..start + HASHED_END_BYTES, |bytes| {
+                rolling::of_bytes(seed, bytes)
+            })
+        };
+        let length = self.length();
+        hash_end(
+            hash_end(rolling::SEEDS[1], 0) ^ length as u64,
+            length - HASHED_END_BYTES,
+        )
     }
 
     fn digest(&self, hasher: &mut impl Hasher) {
-        self.with_bytes(|bytes| {
-            hasher.write_u64(bytes.len() as u64);
-            hasher.write(bytes);
-        });
+        hasher.write_u64(self.length() as u64);
+        self.for_each_slice(0..self.length(), |_, slice| hasher.write(slice));
     }
 
     fn into_garbage(self) -> Garbage {
-        Garbage::default()
+        match self.0 {
+            Repr::Rope(rope) => {
+                Arc::into_inner(rope).map_or_else(Garbage::default, Rope::into_garbage)
+            }
+            _ => Garbage::default(),
+        }
     }
 
     type Decoder = StringDecoder;
@@ -279,7 +399,7 @@ impl Default for StringValue {
 
 impl PartialEq for StringValue {
     fn eq(&self, other: &Self) -> bool {
-        self.with_bytes(|mine| other.with_bytes(|theirs| mine == theirs))
+        self.with_bytes(|mine| other.is(mine))
     }
 }
 
