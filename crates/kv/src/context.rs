@@ -278,19 +278,27 @@ impl<'a> WriteContext<'a> {
         out: &mut Encoder<'_>,
         change: impl FnOnce(&mut T) -> (R, Option<KeyEvent>),
     ) -> Result<R, Replied> {
+        self.try_update(key, change).ok_or_else(|| {
+            out.error(errors::WRONG_TYPE);
+            Replied
+        })
+    }
+
+    /// Like [`WriteContext::update`], but returns `None` for a value of another type.
+    pub(crate) fn try_update<T: DataType, R>(
+        &mut self,
+        key: &[u8],
+        change: impl FnOnce(&mut T) -> (R, Option<KeyEvent>),
+    ) -> Option<R> {
         let (version, time_ms) = (self.version, self.now_ms());
         let updated = self.changing(key).update(key, version, time_ms, change);
         self.notify_expired();
-        let Some(Updated {
+        let Updated {
             result,
             event,
             is_created,
             is_removed,
-        }) = updated
-        else {
-            out.error(errors::WRONG_TYPE);
-            return Err(Replied);
-        };
+        } = updated?;
         if let Some(event) = event {
             if is_created {
                 self.notify(KeyEvent::New, key);
@@ -300,7 +308,7 @@ impl<'a> WriteContext<'a> {
                 self.notify(KeyEvent::DEL, key);
             }
         }
-        Ok(result)
+        Some(result)
     }
 
     /// As [`WriteContext::update`], as a loop of a task. `change` handles a part of `range`, and returns true if the

@@ -152,6 +152,21 @@ impl Task {
         });
     }
 
+    /// Calls `visit` for each item until it fails. After an error, the handler must reply and return.
+    pub(crate) fn try_each<T, E>(
+        &mut self,
+        items: &[T],
+        steps_each: u64,
+        mut visit: impl FnMut(&T) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut result = Ok(());
+        self.repeat_until(0..items.len(), steps_each, |part| {
+            result = items[part].iter().try_for_each(&mut visit);
+            result.is_err()
+        });
+        result
+    }
+
     /// Calls `visit` for the elements at `range`, in either direction. `elements` returns those of a part.
     pub(crate) fn walk<I: DoubleEndedIterator>(
         &mut self,

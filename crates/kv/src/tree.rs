@@ -116,12 +116,21 @@ impl<L: Layout> Tree<L> {
     /// # Panics
     /// If there is none.
     pub fn remove_at(&mut self, index: usize) {
+        self.take_at(index, |_| ());
+    }
+
+    /// Passes the element at `index` to `visit`, then removes it.
+    ///
+    /// # Panics
+    /// If there is no element at `index`.
+    pub fn take_at(&mut self, index: usize, visit: impl FnOnce(L::Element<'_>)) {
         assert!(
             index < self.len(),
             "{index} is outside of {} elements",
             self.len()
         );
         let path = self.path_to(index, false);
+        visit(self.element_at(&path));
         self.splice(&path, 1, None);
     }
 
@@ -140,6 +149,10 @@ impl<L: Layout> Tree<L> {
         }
         if range.len() == self.len() {
             return std::mem::take(self).into_garbage();
+        }
+        if range.len() == 1 {
+            self.remove_at(range.start);
+            return Garbage::default();
         }
         let mut removed = Vec::new();
         self.root.remove_range(range, &mut removed);
@@ -256,6 +269,22 @@ impl<L: Layout> Tree<L> {
         }
     }
 
+    /// Returns the element that a path leads to.
+    fn element_at(&self, path: &Path) -> L::Element<'_> {
+        let (mut node, mut level) = (&self.root.node, 0);
+        loop {
+            match node {
+                Node::Leaf(strip) => {
+                    return strip.element_at(path.spot).expect("the path is valid");
+                }
+                Node::Inner(inner) => {
+                    node = &inner.children()[usize::from(path.children[level])].node
+                }
+            }
+            level += 1;
+        }
+    }
+
     fn splice(&mut self, path: &Path, removed_count: usize, element: Option<L::Element<'_>>) {
         let (_, behind) = self.root.splice(path, 0, removed_count, element);
         if !behind.is_empty() || self.root.is_overfull() {
@@ -333,6 +362,21 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
         let (path, found) = self.path_of(L::key(element));
         self.splice(&path, found.into(), Some(element));
         !found
+    }
+
+    /// Looks up a key and stores the element that `decide` returns, if any, in a single search.
+    /// That element must have the same key. Returns true if an element was stored.
+    pub fn upsert<'a>(
+        &mut self,
+        key: L::Key<'_>,
+        decide: impl FnOnce(Option<L::Element<'_>>) -> Option<L::Element<'a>>,
+    ) -> bool {
+        let (path, found) = self.path_of(key);
+        let element = decide(found.then(|| self.element_at(&path)));
+        if element.is_some() {
+            self.splice(&path, found.into(), element);
+        }
+        element.is_some()
     }
 
     /// Adds an element without a search. Its key must be greater than all others.

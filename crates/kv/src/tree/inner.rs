@@ -52,7 +52,15 @@ impl<L: Layout> Inner<L> {
     pub(super) fn child_of(&self, key: L::Key<'_>) -> usize {
         let mark = L::mark(key);
         let marks = &self.marks[..self.children.len()];
-        let mut behind = marks.partition_point(|found| *found <= mark);
+        // The probes of the first round are independent, so their cache misses overlap.
+        const STRIDE: usize = 4;
+        let (mut start, mut probe) = (0, STRIDE);
+        while probe < marks.len() {
+            start += STRIDE * usize::from(marks[probe] <= mark);
+            probe += STRIDE;
+        }
+        let group = &marks[start..marks.len().min(start + STRIDE)];
+        let mut behind = start + group.partition_point(|found| *found <= mark);
         if behind > 0 && marks[behind - 1] == mark {
             // The marks do not tell: the keys themselves are compared.
             let first = marks.partition_point(|found| *found < mark);

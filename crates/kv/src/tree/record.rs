@@ -62,6 +62,21 @@ fn split_long(first: u8, rest: &[u8]) -> (&[u8], &[u8]) {
     rest.split_at(u32::from_le_bytes(*length) as usize)
 }
 
+/// Skips up to `count_max` short records that are as long as the first. Returns their number and
+/// their size. Lists often hold ids of one length, and a fixed stride is faster than a walk.
+#[inline]
+pub(super) fn skip_equal_lengths(records: &[u8], count_max: usize) -> (usize, usize) {
+    let Some(length @ ..MEDIUM) = records.first().copied() else {
+        return (0, 0);
+    };
+    let (mut count, mut offset) = (0, 0);
+    while count < count_max && records[offset] == length {
+        count += 1;
+        offset += 1 + usize::from(length);
+    }
+    (count, offset)
+}
+
 /// Writes a byte string that is a part of a record and not the last one.
 #[inline]
 pub(super) fn put_with_length(bytes: &[u8], out: &mut impl Write) {

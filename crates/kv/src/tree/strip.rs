@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::layout::Layout;
+use super::leaf::LEAF_BYTES_MAX;
 use super::record;
 use super::sum::{Change, Sum};
 
@@ -74,6 +75,16 @@ impl<L: Layout> Strip<L> {
         self.splice(self.spot(index), 1, Some(element));
     }
 
+    /// Passes the element at `index` to `visit`, then removes it.
+    ///
+    /// # Panics
+    /// If there is no element at `index`.
+    pub fn take_at(&mut self, index: usize, visit: impl FnOnce(L::Element<'_>)) {
+        let spot = self.spot(index);
+        visit(self.element_at(spot).expect("the index is in range"));
+        self.splice(spot, 1, None);
+    }
+
     /// Removes the elements in a range of indexes.
     ///
     /// # Panics
@@ -130,6 +141,7 @@ impl<L: Layout> Strip<L> {
 
     /// The element with a key, of a strip that is ordered by key.
     pub(super) fn get(&self, key: L::Key<'_>) -> Option<L::Element<'_>> {
+        self.prefetch();
         let mut rest = self.records();
         while let Some((record, behind)) = record::split_first(rest) {
             match L::compare(record, key) {
@@ -144,6 +156,7 @@ impl<L: Layout> Strip<L> {
     /// The place of the element with a key, or where it would be, in a strip that is ordered by key. Returns true
     /// if it is there.
     pub(super) fn spot_of(&self, key: L::Key<'_>) -> (Spot, bool) {
+        self.prefetch();
         let records = self.records();
         let (mut rest, mut index, mut found) = (records, 0, false);
         while let Some((record, behind)) = record::split_first(rest) {
@@ -157,6 +170,25 @@ impl<L: Layout> Strip<L> {
         }
         let offset = records.len() - rest.len();
         (Spot { index, offset }, found)
+    }
+
+    /// Loads a leaf into the processor's cache. A walk finds each record from the previous one, so
+    /// it would wait for one cache line after another. These loads overlap.
+    #[inline]
+    fn prefetch(&self) {
+        const CACHE_LINE_BYTES: usize = 64;
+        let bytes = &self.bytes[..self.bytes.len().min(LEAF_BYTES_MAX)];
+        let (mut offset, mut seen) = (0, 0);
+        while offset < bytes.len() {
+            seen |= bytes[offset];
+            offset += CACHE_LINE_BYTES;
+        }
+        std::hint::black_box(seen);
+    }
+
+    /// Returns the element that starts at a spot.
+    pub(super) fn element_at(&self, spot: Spot) -> Option<L::Element<'_>> {
+        record::split_first(&self.records()[spot.offset..]).map(|(record, _)| L::read(record))
     }
 
     #[inline]
@@ -192,7 +224,18 @@ impl<L: Layout> Strip<L> {
         if index == end.index {
             return end;
         }
-        self.skip(Spot::default(), index)
+        if index == 0 {
+            return Spot::default();
+        }
+        self.prefetch();
+        let (skipped, offset) = record::skip_equal_lengths(self.records(), index);
+        self.skip(
+            Spot {
+                index: skipped,
+                offset,
+            },
+            index - skipped,
+        )
     }
 
     /// The place behind the last element.
@@ -227,7 +270,7 @@ impl<L: Layout> Strip<L> {
         let added = length.map_or(0, record::size);
         let mut change = self.removal(at, removed_count, length.map_or(0, |_| 1));
         let (total, used) = (self.sum(), self.packed_bytes());
-        let removed = self.skip(at, removed_count).offset - at.offset;
+        let removed = change.removed.bytes;
         let needed = used - removed + added;
         if needed == 0 {
             *self = Strip::new();

@@ -26,14 +26,13 @@ pub(super) fn geoadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     if places.is_empty() || !places.len().is_multiple_of(3) || is_contradiction {
         return out.error(errors::SYNTAX);
     }
-    let mut members = Vec::with_capacity(places.len() / 3);
-    for place in places.chunks_exact(3) {
-        match parse_position(place[0], place[1]) {
-            Ok(position) => members.push((position.score(), place[2])),
-            Err(error) => return out.error(&*error),
-        }
-    }
-    add(context, args[1], options, &members, out);
+    let parse = |[longitude, latitude, _]: &[&[u8]; 3]| {
+        let position = parse_position(longitude, latitude);
+        position
+            .map(|it| it.score())
+            .map_err(|error| error.to_string())
+    };
+    add(context, args[1], options, places.as_chunks().0, parse, out);
 }
 
 /// `GEOPOS key [member [member ...]]`

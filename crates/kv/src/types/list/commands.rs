@@ -90,10 +90,12 @@ fn pop(
         (Err(Replied), _) => {}
         (Ok(None), None) => out.null(),
         (Ok(None), Some(_)) => out.null_array(),
-        (Ok(Some(list)), None) => {
-            let range = at_end(list, end, 1);
-            out.bulk(list.at(range.start).unwrap_or_default());
-            remove(context, args[1], range, end.popped(), out);
+        (Ok(Some(_)), None) => {
+            let popped = context.try_update(args[1], |list: &mut List| {
+                list.pop(end, |element| out.bulk(element));
+                ((), Some(end.popped()))
+            });
+            debug_assert!(popped.is_some(), "the key holds a list");
         }
         (Ok(Some(list)), Some(count)) => {
             let range = at_end(list, end, count);

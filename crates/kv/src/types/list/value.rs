@@ -94,6 +94,18 @@ impl List {
         }
     }
 
+    /// Passes the element at an end to `visit`, then removes it. The list must not be empty.
+    pub(super) fn pop(&mut self, end: End, visit: impl FnOnce(&[u8])) {
+        let index = match end {
+            End::Left => 0,
+            End::Right => self.len() - 1,
+        };
+        match self {
+            List::Small(strip) => strip.take_at(index, visit),
+            List::Large(tree) => Arc::make_mut(tree).take_at(index, visit),
+        }
+    }
+
     /// Removes a range of elements.
     pub(super) fn remove(&mut self, range: Range<usize>) -> Garbage {
         match self {

@@ -45,6 +45,10 @@ impl AddOptions {
 
     /// Sets the option of a name. Returns false if there is none.
     fn set(&mut self, name: &[u8]) -> bool {
+        // Most commands have a score here, which is not worth an allocation.
+        if !name.first().is_some_and(u8::is_ascii_alphabetic) {
+            return false;
+        }
         let option = match name.to_ascii_lowercase().as_slice() {
             b"nx" => &mut self.only_new,
             b"xx" => &mut self.only_present,

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use resp::Encoder;
+use smallvec::SmallVec;
 
 use super::ZSetValue;
 use super::add_options::AddOptions;
@@ -38,46 +39,36 @@ fn add_pairs(
     pairs: &[&[u8]],
     out: &mut Encoder<'_>,
 ) {
-    let (pairs, _) = pairs.as_chunks::<2>();
-    let (mut task, (mut scores, mut tally)) = context.task::<(Vec<f64>, Tally)>();
-    let mut is_invalid = false;
-    task.repeat_until(0..pairs.len(), steps::VISIT, |part| {
-        let end = part.end;
-        scores.extend(
-            pairs[part]
-                .iter()
-                .map_while(|[score, _]| parse_double(score)),
-        );
-        is_invalid = scores.len() < end;
-        is_invalid
-    });
-    if is_invalid {
-        return out.error(errors::NOT_A_FLOAT);
-    }
-    let add = |zset: &mut ZSetValue, part: Range<usize>| {
-        tally.add(zset, options, part.map(|at| (scores[at], pairs[at][1])))
-    };
-    let updated =
-        context.update_in_parts(&mut task, key, 0..pairs.len(), event_of(options), out, add);
-    if let (Ok(()), Some((_, tally))) = (updated, task.finish(context.work(), (scores, tally))) {
-        tally.reply(options, out);
-    }
+    let parse = |[score, _]: &[&[u8]; 2]| parse_double(score).ok_or(errors::NOT_A_FLOAT);
+    add(context, key, options, pairs.as_chunks().0, parse, out);
 }
 
-/// Adds scored members, and replies.
-pub(crate) fn add(
+/// Adds members and replies. Each item ends with a member, and `parse` derives its score.
+pub(crate) fn add<const WIDTH: usize, E: AsRef<[u8]>>(
     context: &mut WriteContext<'_>,
     key: &[u8],
     options: AddOptions,
-    members: &[(f64, &[u8])],
+    items: &[[&[u8]; WIDTH]],
+    parse: impl Fn(&[&[u8]; WIDTH]) -> Result<f64, E>,
     out: &mut Encoder<'_>,
 ) {
-    let mut tally = Tally::default();
-    let updated = context.update(key, out, |zset: &mut ZSetValue| {
-        let is_changed = tally.add(zset, options, members.iter().copied());
-        ((), is_changed.then_some(event_of(options)))
+    let (mut task, (mut scores, mut tally)) = context.task::<(SmallVec<[f64; 4]>, Tally)>();
+    let parsed = task.try_each(items, steps::VISIT, |item| {
+        parse(item).map(|score| scores.push(score))
     });
-    if updated.is_ok() {
+    if let Err(error) = parsed {
+        return out.error(error);
+    }
+    let add = |zset: &mut ZSetValue, part: Range<usize>| {
+        tally.add(
+            zset,
+            options,
+            part.map(|at| (scores[at], items[at][WIDTH - 1])),
+        )
+    };
+    let updated =
+        context.update_in_parts(&mut task, key, 0..items.len(), event_of(options), out, add);
+    if let (Ok(()), Some((_, tally))) = (updated, task.finish(context.work(), (scores, tally))) {
         tally.reply(options, out);
     }
 }
@@ -105,13 +96,12 @@ impl Tally {
         members: impl Iterator<Item = (f64, &'a [u8])>,
     ) -> bool {
         for (score, member) in members {
-            let before = zset.score(member);
-            let after = options.score(before, score);
-            (self.last_score, self.error) = (after.unwrap_or(None), after.err());
-            if let Some(after) = self.last_score
-                && before != Some(after)
-            {
-                zset.change_score(member, before, after);
+            let before = zset.upsert(member, |before| {
+                let after = options.score(before, score);
+                (self.last_score, self.error) = (after.unwrap_or(None), after.err());
+                self.last_score
+            });
+            if self.last_score.is_some() && self.last_score != before {
                 self.added += i64::from(before.is_none());
                 self.changed += 1;
             }

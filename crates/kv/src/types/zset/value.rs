@@ -102,37 +102,44 @@ impl ZSetValue {
 
     /// Inserts a member or changes its score. Returns the score that it had.
     pub(crate) fn insert(&mut self, member: &[u8], score: f64) -> Option<f64> {
-        let before = self.score(member);
-        if before != Some(score) {
-            self.change_score(member, before, score);
-        }
-        before
+        self.upsert(member, |_| Some(score))
     }
 
-    /// Gives a member a score. The caller has looked up `before`, its present one.
-    pub(super) fn change_score(&mut self, member: &[u8], before: Option<f64>, score: f64) {
-        let score = score + 0.0;
-        if let Repr::Small(strip) = &mut self.0 {
-            if let Some(before) = before {
-                let place = place_in(strip, before, member).unwrap_or_else(|place| place);
-                strip.remove_range(place..place + 1);
-            }
-            if strip.len() < SMALL_MEMBERS_MAX && member.len() <= SMALL_BYTES_MAX {
-                let place = place_in(strip, score, member).unwrap_or_else(|place| place);
-                strip.insert_at(place, (score, member));
-                return;
-            }
+    /// Gives a member the score that `decide` derives from its current one, if any. Returns the
+    /// previous score.
+    pub(super) fn upsert(
+        &mut self,
+        member: &[u8],
+        decide: impl FnOnce(Option<f64>) -> Option<f64>,
+    ) -> Option<f64> {
+        let decide = |before: Option<f64>| {
+            decide(before)
+                .filter(|score| Some(*score) != before)
+                .map(|score| score + 0.0)
+        };
+        let strip = match &mut self.0 {
+            Repr::Large(trees) => return Arc::make_mut(trees).upsert(member, decide),
+            Repr::Small(strip) => strip,
+        };
+        let found = strip
+            .iter()
+            .enumerate()
+            .find(|(_, it)| is_same_member(it.1, member));
+        let (place, before) = found.map(|(place, it)| (place, it.0)).unzip();
+        let Some(score) = decide(before) else {
+            return before;
+        };
+        if let Some(place) = place {
+            strip.remove_range(place..place + 1);
+        }
+        if strip.len() < SMALL_MEMBERS_MAX && member.len() <= SMALL_BYTES_MAX {
+            let place = place_in(strip, score, member).unwrap_or_else(|place| place);
+            strip.insert_at(place, (score, member));
+        } else {
             self.grow();
+            self.insert(member, score);
         }
-        if let Repr::Large(trees) = &mut self.0 {
-            let trees = Arc::make_mut(trees);
-            if let Some(before) = before {
-                trees.by_score.remove((before, member));
-            }
-            trees.by_score.insert((score, member));
-            let key = (member_hash(member), member);
-            trees.by_member.insert((key, score));
-        }
+        before
     }
 
     /// Removes a member. Returns its score.
@@ -271,6 +278,26 @@ impl Trees {
             by_member: builder.finish(),
             by_score,
         })
+    }
+
+    /// See [`ZSetValue::upsert`].
+    fn upsert(
+        &mut self,
+        member: &[u8],
+        decide: impl FnOnce(Option<f64>) -> Option<f64>,
+    ) -> Option<f64> {
+        let key = (member_hash(member), member);
+        let mut before = None;
+        self.by_member.upsert(key, |found| {
+            before = found.map(|(_, score)| score);
+            let score = decide(before)?;
+            if let Some(before) = before {
+                self.by_score.remove((before, member));
+            }
+            self.by_score.insert((score, member));
+            Some((key, score))
+        });
+        before
     }
 
     /// Removes a range of places, not all.
