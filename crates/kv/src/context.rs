@@ -108,6 +108,21 @@ impl<'a> ReadContext<'a> {
         self.store.work()
     }
 
+    /// Replies with an array that holds the result of one lookup for each name. May pause.
+    pub(crate) fn reply_each(
+        &self,
+        names: &[&[u8]],
+        out: &mut Encoder<'_>,
+        reply: impl Fn(&[u8], &mut Encoder<'_>),
+    ) {
+        let (mut task, ()) = self.task();
+        task.once(|| out.array(names.len()));
+        task.repeat(0..names.len(), steps::LOOKUP, |part| {
+            names[part].iter().for_each(|name| reply(name, out));
+        });
+        task.finish(self.work(), ());
+    }
+
     pub(crate) fn outcome(&self) -> ReadOutcome {
         if self.due.get() {
             ReadOutcome::DueByClock

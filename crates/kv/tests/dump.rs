@@ -19,8 +19,7 @@ fn dump(replica: &Replica, key: &str) -> Vec<u8> {
     let spec = spec_of(&args);
     assert!(matches!(spec.handler, Handler::Read(_)));
     let mut out = Encoder::new(&mut reply, Protocol::Resp2);
-    let outcome = replica.store.read(spec, 0, &args, &env, &mut out);
-    assert_eq!(outcome, kv::ReadOutcome::Done);
+    while replica.store.read(spec, 0, &args, &env, &mut out) == kv::ReadOutcome::Paused {}
     let line_end = reply.iter().position(|byte| *byte == b'\n').expect("one");
     reply[line_end + 1..reply.len() - 2].to_vec()
 }
@@ -219,4 +218,23 @@ fn fields_keep_their_times() {
     let times = replica.run("HPEXPIRETIME copy FIELDS 3 a b c");
     assert_eq!(times, "*3|:5000000|:4000000|:-1|");
     assert_eq!(replica.run("HGET copy c"), "$1|3|");
+}
+
+#[test]
+fn payloads_and_restored_values_do_not_depend_on_pauses() {
+    let mut replica = Replica::new();
+    let keys = fill(&mut replica);
+    replica.run("SETRANGE long 70000 x");
+    replica.run("HEXPIRE hash 100 FIELDS 2 f3 f17");
+    for id in 7..300 {
+        replica.run(&format!("XADD stream {id} f v"));
+    }
+    for key in keys {
+        replica.store.begin_turn(u64::MAX);
+        let payload = dump(&replica, key);
+        (replica.steps_per_turn, replica.pause_count) = (1, 0);
+        assert_eq!(restore(&mut replica, "copy", &payload), "+OK|", "{key}");
+        assert!(replica.pause_count > 0, "{key}");
+        assert_eq!(dump(&replica, "copy"), payload, "{key}");
+    }
 }

@@ -9,6 +9,25 @@ const COUNT: usize = 1_200;
 
 /// Commands on the keys of [`fill`], each long enough to pause.
 const COMMANDS: &[&str] = &[
+    "SCAN 0 COUNT 700 MATCH k*1",
+    "SSCAN s 99999999 COUNT 700",
+    "HSCAN h 0 COUNT 700 MATCH *1",
+    "ZSCAN z 0 COUNT 9999",
+    "BITOP NOT inverse bits",
+    "BITOP XOR mixed inverse text none",
+    "BITOP AND mixed mixed inverse",
+    "BITCOUNT mixed 3 -5 BIT",
+    "BITPOS inverse 0 9",
+    "LCS text text IDX",
+    "PFMERGE merged p none p",
+    "PFCOUNT p merged",
+    "XREADGROUP GROUP g a COUNT 200 STREAMS x x > >",
+    "XREADGROUP GROUP g b STREAMS x >",
+    "XREADGROUP GROUP g a STREAMS x 7",
+    "XAUTOCLAIM x g c 0 20 COUNT 150",
+    "XPENDING x g - + 450",
+    "XPENDING x g 5 390 450 a",
+    "XGROUP DELCONSUMER x g c",
     "SMEMBERS s",
     "SUNION s t none",
     "SINTER s t",
@@ -72,6 +91,9 @@ fn line(head: &str, word: impl Fn(usize) -> String) -> String {
 
 fn fill() -> Vec<String> {
     vec![
+        line("GEOADD g", |n| format!("1.{n} 1 {n}")),
+        line("PFADD p", |n| (n % 90).to_string()),
+        line("PFADD p", |n| (n / 9).to_string()),
         line("MSETNX", |n| format!("k{n} 0")),
         line("MSET", |n| format!("k{n} {}", n % 11)),
         line("SADD s", |n| n.to_string()),
@@ -85,6 +107,15 @@ fn fill() -> Vec<String> {
 
 fn empty() -> Vec<String> {
     vec![
+        line("XCLAIM x g d 0", |n| (2 * n).to_string()),
+        line("XACK x g", |n| (3 * n).to_string()),
+        line("HSETEX f FNX EX 99 FIELDS 1200", |n| format!("{} v", n / 4)),
+        line("HPERSIST f FIELDS 1200", |n| (2 * n).to_string()),
+        line("HEXPIRE f 50 NX FIELDS 1200", |n| (3 * n).to_string()),
+        line("HTTL f FIELDS 1200", |n| n.to_string()),
+        line("HGETEX f PXAT 1 FIELDS 1200", |n| (5 * n).to_string()),
+        line("HGETDEL f FIELDS 1200", |n| n.to_string()),
+        line("SMISMEMBER t", |n| n.to_string()),
         line("MSETNX", |n| format!("new{n} 0")) + " k1 0",
         line("ZADD d", |n| format!("9 {n}")) + " nan x",
         line("ZADD d CH", |n| format!("1 {n}")),
@@ -109,7 +140,9 @@ fn replica(steps_per_turn: u64) -> Replica {
 fn replies_events_and_state_do_not_depend_on_pauses() {
     let mut replicas = [u64::MAX, 1, 331].map(replica);
     for replica in &mut replicas {
-        replica.run(&line("GEOADD g", |n| format!("1.{n} 1 {n}")));
+        replica.run("SETBIT bits 600000 1");
+        replica.run("SETRANGE text 90 some-text");
+        replica.run("XGROUP CREATE x g 0 MKSTREAM");
         for n in 1..500 {
             replica.run(&format!("XADD x {n} f v"));
         }

@@ -199,3 +199,28 @@ fn set_if_not_equal_creates_a_key_and_leaves_an_equal_one() {
         ("SET k 3 IFNE", "-ERR syntax error|"),
     ]);
 }
+
+#[test]
+fn commands_work_across_the_chunks_of_a_long_string() {
+    // A chunk ends at byte 81,760, which is bit 654,080.
+    Replica::new().expect(&[
+        ("SETRANGE s 81758 abcd", ":81762|"),
+        ("COPY s copy", ":1|"),
+        ("APPEND s e", ":81763|"),
+        ("BITFIELD s INCRBY u16 654072 257", "*1|:25444|"),
+        ("GETRANGE s -5 -1", "$5|acdde|"),
+        ("GETRANGE copy -4 -1", "$4|abcd|"),
+        ("BITCOUNT s", ":17|"),
+        ("BITCOUNT s 654079 654081 BIT", ":2|"),
+        ("BITPOS s 1", ":654065|"),
+        ("BITPOS s 0 654078 -1 BIT", ":654080|"),
+        ("BITOP XOR d s copy", ":81763|"),
+        ("BITCOUNT d", ":8|"),
+        ("BITOP AND d s copy", ":81763|"),
+        ("GETRANGE d -5 -1", "$5|ab`d\0|"),
+        ("SETBIT s 4294967295 1", ":0|"),
+        ("GETBIT s 4294967295", ":1|"),
+        ("BITCOUNT s -20000 -1", ":1|"),
+        ("INCRBYFLOAT s 1", "-ERR value is not a valid float|"),
+    ]);
+}

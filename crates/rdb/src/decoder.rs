@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::element::Element;
+use crate::element::{Element, StreamId};
 use crate::encoding::{Dialect, Encoding, Kind, Packing};
 use crate::hash::Template;
 use crate::input::Input;
@@ -19,6 +19,21 @@ pub struct Decoder {
     pub(crate) templates: BTreeMap<u64, Template>,
     pub(crate) texts: [Text; 2],
     pub(crate) completeness: Completeness,
+    pub(crate) progress: Progress,
+    /// Reading pauses once fewer bytes than this are left in the input.
+    pause_below: u64,
+}
+
+/// The position within a value that is read in parts.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// The remaining elements or nodes. `None` before and after the value's main loop.
+    units_left: Option<u64>,
+    /// The base of a hash's relative expiry times.
+    pub(crate) first_time_ms: u64,
+    /// The first and last id of a stream's entries so far.
+    pub(crate) edges: Option<(StreamId, StreamId)>,
+    pub(crate) entry_count: u64,
 }
 
 /// The part of a value that was passed to the caller.
@@ -48,6 +63,8 @@ impl Decoder {
             templates: BTreeMap::new(),
             texts: Default::default(),
             completeness: Completeness::Whole,
+            progress: Progress::default(),
+            pause_below: 0,
         }
     }
 
@@ -65,7 +82,27 @@ impl Decoder {
         input: &mut I,
         each: Each<'_, E>,
     ) -> Result<Completeness, E> {
-        self.completeness = Completeness::Whole;
+        // An earlier value may have failed halfway.
+        self.progress.units_left = None;
+        self.value_part(number, input, u64::MAX, each)?;
+        Ok(self.completeness)
+    }
+
+    /// Like [`Decoder::value`], but returns `None` after about `bytes_max` bytes of input. Call it
+    /// again with the remaining input to continue. It never pauses within a string or within the
+    /// groups of a stream.
+    pub fn value_part<I: Input, E: From<I::Error>>(
+        &mut self,
+        number: u8,
+        input: &mut I,
+        bytes_max: u64,
+        each: Each<'_, E>,
+    ) -> Result<Option<Completeness>, E> {
+        if !self.is_paused() {
+            self.completeness = Completeness::Whole;
+            self.progress = Progress::default();
+        }
+        self.pause_below = input.left().saturating_sub(bytes_max);
         let Some(encoding) = Encoding::new(number, self.dialect) else {
             return Err(E::from(input.error(match number {
                 6 => Malformed::PreRelease("a module's value"),
@@ -86,13 +123,13 @@ impl Decoder {
                 self.packed(packing, input, &mut |text| each(Element::Member(text)))?;
             }
             Encoding::QuickList(packing) => {
-                for _ in 0..input.count()? {
+                while self.next_unit(input)? {
                     self.packed(packing, input, &mut |text| each(Element::Item(text)))?;
                 }
             }
             Encoding::QuickList2 => self.quick_list(input, each)?,
             Encoding::ExpiringSet => {
-                for _ in 0..input.count()? {
+                while self.next_unit(input)? {
                     each(Element::Member(self.text(0, input)?))?;
                     if i64::from_le_bytes(input.array()?) != -1 {
                         self.completeness = Completeness::WithoutTimes;
@@ -100,7 +137,7 @@ impl Decoder {
                 }
             }
             Encoding::SortedSet { is_binary } => {
-                for _ in 0..input.count()? {
+                while self.next_unit(input)? {
                     self.text(0, input)?;
                     let score = match is_binary {
                         true => f64::from_le_bytes(input.array()?),
@@ -146,7 +183,22 @@ impl Decoder {
         if matches!(encoding, Encoding::Array | Encoding::PathHash) {
             self.completeness = Completeness::Nothing;
         }
-        Ok(self.completeness)
+        Ok((!self.is_paused()).then_some(self.completeness))
+    }
+
+    /// Advances a value's main loop, reading its count first. Returns false at the end or at a pause.
+    pub(crate) fn next_unit<I: Input>(&mut self, input: &mut I) -> Result<bool, I::Error> {
+        let left = match self.progress.units_left {
+            Some(left) => left,
+            None => input.count()?,
+        };
+        let proceeds = left > 0 && input.left() >= self.pause_below;
+        self.progress.units_left = (left > 0).then(|| left - u64::from(proceeds));
+        Ok(proceeds)
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.progress.units_left.is_some()
     }
 
     /// Reads a string. The next one that goes to the same `place` overwrites it.
@@ -168,7 +220,10 @@ impl Decoder {
         input: &mut I,
         each: &mut dyn FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        (0..input.count()?).try_for_each(|_| each(self.text(0, input)?))
+        while self.next_unit(input)? {
+            each(self.text(0, input)?)?;
+        }
+        Ok(())
     }
 
     /// Elements in one string.
@@ -190,7 +245,7 @@ impl Decoder {
         input: &mut I,
         each: Each<'_, E>,
     ) -> Result<(), E> {
-        for _ in 0..input.count()? {
+        while self.next_unit(input)? {
             match input.number()? {
                 1 => each(Element::Item(self.text(0, input)?))?,
                 2 => self.packed(Packing::Listpack, input, &mut |text| {

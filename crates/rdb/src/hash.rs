@@ -38,11 +38,11 @@ impl Decoder {
         input: &mut I,
         each: Each<'_, E>,
     ) -> Result<(), E> {
-        let first = match times {
-            FieldTimes::Relative => u64::from_le_bytes(input.array()?),
-            _ => 0,
-        };
-        for _ in 0..input.count()? {
+        if matches!(times, FieldTimes::Relative) && !self.is_paused() {
+            self.progress.first_time_ms = u64::from_le_bytes(input.array()?);
+        }
+        let first = self.progress.first_time_ms;
+        while self.next_unit(input)? {
             let in_front = match times {
                 FieldTimes::Absolute => input.number()?,
                 FieldTimes::Relative => match input.number()? {

@@ -18,11 +18,22 @@ pub struct Payload<'a> {
 /// Returns `None` if the version or the checksum is wrong.
 #[must_use]
 pub fn open(payload: &[u8]) -> Option<Payload<'_>> {
+    open_with_sum(payload, crc64(0, summed(payload)))
+}
+
+/// Returns the bytes that a payload's checksum covers.
+#[must_use]
+pub fn summed(payload: &[u8]) -> &[u8] {
+    &payload[..payload.len().saturating_sub(size_of::<u64>())]
+}
+
+/// Like [`open`], for a caller that has computed the checksum of [`summed`].
+#[must_use]
+pub fn open_with_sum(payload: &[u8], computed: u64) -> Option<Payload<'_>> {
     let (contents, footer) = payload.split_at_checked(payload.len().checked_sub(FOOTER_BYTES)?)?;
     let (version, sum) = footer.split_first_chunk()?;
     let dialect = Dialect::of_version(u32::from(u16::from_le_bytes(*version)))?;
-    let summed = &payload[..payload.len() - sum.len()];
-    (crc64(0, summed).to_le_bytes() == sum).then_some(Payload { dialect, contents })
+    (computed.to_le_bytes() == sum).then_some(Payload { dialect, contents })
 }
 
 /// Appends the version and the checksum.

@@ -28,9 +28,8 @@ pub(crate) fn read<I: Input, E: From<I::Error>>(
     input: &mut I,
     each: Each<'_, E>,
 ) -> Result<(), E> {
-    let mut edges: Option<(StreamId, StreamId)> = None;
-    let mut length = 0;
-    for _ in 0..input.count()? {
+    let (mut edges, mut length) = (decoder.progress.edges, decoder.progress.entry_count);
+    while decoder.next_unit(input)? {
         let Ok(key) = <[u8; 16]>::try_from(decoder.text(0, input)?) else {
             return Err(E::from(input.error(DAMAGED_NODE)));
         };
@@ -55,6 +54,10 @@ pub(crate) fn read<I: Input, E: From<I::Error>>(
         if is_whole.is_none() {
             return Err(E::from(input.error(DAMAGED_NODE)));
         }
+    }
+    if decoder.is_paused() {
+        (decoder.progress.edges, decoder.progress.entry_count) = (edges, length);
+        return Ok(());
     }
     input.number()?;
     let mut state = StreamState {

@@ -1,8 +1,8 @@
 //! Writes values, in the simplest encoding of each type that Redis 7.0 reads.
 
+use crate::crc64::crc64;
 use crate::element::Element;
 use crate::encoding::Kind;
-use crate::payload;
 use crate::stream_writer::StreamWriter;
 
 /// The version of the format that Redis 7.0 writes.
@@ -60,8 +60,21 @@ impl Writer {
         }
     }
 
-    /// Adds an element, in the order in which [`Decoder::value`](crate::Decoder::value) yields
-    /// them.
+    /// Begins a string of `length` bytes, which [`Writer::extend_string`] must supply.
+    #[must_use]
+    pub fn long_string(length: usize) -> Writer {
+        let mut writer = Writer::new(Kind::String);
+        push_length(length as u64, &mut writer.out);
+        writer.out.reserve(length + size_of_val(&VERSION));
+        writer
+    }
+
+    /// Appends bytes to a [`Writer::long_string`].
+    pub fn extend_string(&mut self, bytes: &[u8]) {
+        self.out.extend_from_slice(bytes);
+    }
+
+    /// Adds an element, in the order in which [`Decoder::value`](crate::Decoder::value) yields them.
     pub fn push(&mut self, element: Element<'_>) {
         self.count += 1;
         match element {
@@ -100,7 +113,15 @@ impl Writer {
 
     /// The payload.
     #[must_use]
-    pub fn finish(mut self) -> Vec<u8> {
+    pub fn finish(self) -> Vec<u8> {
+        let mut payload = self.finish_without_sum();
+        payload.extend(crc64(0, &payload).to_le_bytes());
+        payload
+    }
+
+    /// Returns the payload without its checksum, so that the caller can compute that in parts.
+    #[must_use]
+    pub fn finish_without_sum(mut self) -> Vec<u8> {
         let count_at = match self.first_time_ms {
             Some(_) => 9,
             None => 1,
@@ -115,8 +136,14 @@ impl Writer {
             Some(_) => VERSION_WITH_TIMES,
             None => VERSION,
         };
-        payload::seal(version, &mut self.out);
+        self.out.extend(version.to_le_bytes());
         self.out
+    }
+}
+
+impl Default for Writer {
+    fn default() -> Writer {
+        Writer::new(Kind::String)
     }
 }
 

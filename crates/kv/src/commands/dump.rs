@@ -1,7 +1,7 @@
 //! DUMP and RESTORE.
 
 use rdb::payload::{self, Payload};
-use rdb::{Completeness, Decoder, Element, Malformed};
+use rdb::{Completeness, Decoder, Element, Malformed, Writer, crc64};
 use resp::Encoder;
 
 use crate::context::{ReadContext, WriteContext};
@@ -9,6 +9,7 @@ use crate::database::Expiry;
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
+use crate::task::steps;
 use crate::types::Value;
 use crate::types::string::ranges::STRING_BYTES_MAX;
 
@@ -21,11 +22,31 @@ const WRONG_FOOTER: &str = "ERR DUMP payload version or checksum are wrong";
 const VALUE_BYTES_MAX: u64 = STRING_BYTES_MAX + 16;
 const BAD_FORMAT: &str = "ERR Bad data format";
 
+/// The cost of a checksum, as a multiple of copying the bytes.
+const CHECKSUM_PASSES: u64 = 2;
+
 /// `DUMP key`
 pub(crate) fn dump(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    match context.get(args[1]) {
-        Some(value) => out.bulk(&value.dump().finish()),
-        None => out.null(),
+    let Some(value) = context.get(args[1]) else {
+        return out.null();
+    };
+    let (mut task, (mut writer, mut payload, mut sum)) = context.task::<(Writer, Vec<u8>, u64)>();
+    value.dump(&mut task, &mut writer);
+    task.once(|| {
+        payload = std::mem::take(&mut writer).finish_without_sum();
+        out.begin_bulk(payload.len() + size_of_val(&sum));
+    });
+    task.repeat_bytes(0..payload.len(), 1 + CHECKSUM_PASSES, |part| {
+        sum = crc64(sum, &payload[part.clone()]);
+        out.raw(&payload[part]);
+        false
+    });
+    if task
+        .finish(context.work(), (writer, payload, sum))
+        .is_some()
+    {
+        out.raw(&sum.to_le_bytes());
+        out.end_bulk();
     }
 }
 
@@ -46,11 +67,10 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     if ttl < 0 {
         return out.error(INVALID_TTL);
     }
-    let Some(payload) = payload::open(payload) else {
-        return out.error(WRONG_FOOTER);
-    };
-    let Some(value) = restore_value(payload) else {
-        return out.error(BAD_FORMAT);
+    let value = match restore_value(context, payload) {
+        Ok(Some(value)) => value,
+        Ok(None) => return,
+        Err(error) => return out.error(error),
     };
     let now_ms = context.now_ms();
     let expiry = match ttl {
@@ -61,6 +81,7 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     };
     match expiry {
         Expiry::At(time) if time <= now_ms || time > i64::MAX as u64 => {
+            context.discard(value.into_garbage());
             context.remove(KeyEvent::DEL, key);
         }
         _ => context.set(KeyEvent::Generic("restore"), key, value, expiry),
@@ -82,7 +103,7 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     };
     // Elements may repeat, because a scan of a changing set returns some twice.
     let mut piece = None;
-    if !add_elements(payload, &mut piece, Duplicates::Merged) {
+    if !add_elements(payload, &mut piece) {
         return out.error(BAD_FORMAT);
     }
     let before = context.get(key);
@@ -97,7 +118,7 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let mut value = context.take(event, key).map(|entry| entry.value);
     match &mut value {
         // The payload was validated above.
-        Some(_) => drop(add_elements(payload, &mut value, Duplicates::Merged)),
+        Some(_) => drop(add_elements(payload, &mut value)),
         None => value = piece,
     }
     if let Some(value) = value {
@@ -107,11 +128,35 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     }
 }
 
-/// The value of a payload; `None` if it is damaged, empty, or of a type that is not known here.
-fn restore_value(payload: Payload<'_>) -> Option<Value> {
-    let mut value = None;
-    let is_whole = add_elements(payload, &mut value, Duplicates::Refused);
-    value.filter(|value| is_whole && !value.is_absent())
+/// Builds the value of a payload. Returns `None` if the command pauses.
+fn restore_value(
+    context: &mut WriteContext<'_>,
+    bytes: &[u8],
+) -> Result<Option<Value>, &'static str> {
+    let (mut task, (mut sum, mut reader, mut value)) =
+        context.task::<(u64, Reader, Option<Value>)>();
+    task.repeat_bytes(0..payload::summed(bytes).len(), CHECKSUM_PASSES, |part| {
+        sum = crc64(sum, &bytes[part]);
+        false
+    });
+    let mut is_done = Ok(false);
+    task.repeat_until(0..usize::MAX, steps::VISIT, |part| {
+        let payload = payload::open_with_sum(bytes, sum).ok_or(WRONG_FOOTER);
+        is_done = payload.and_then(|payload| {
+            reader.read(payload, part.len() as u64, &mut value, Duplicates::Refused)
+        });
+        is_done != Ok(false)
+    });
+    let Some((_, _, value)) = task.finish(context.work(), (sum, reader, value)) else {
+        return Ok(None);
+    };
+    match value {
+        Some(value) if is_done.is_ok() && !value.is_absent() => Ok(Some(value)),
+        partial => {
+            context.discard(partial.map(Value::into_garbage).unwrap_or_default());
+            Err(is_done.err().unwrap_or(BAD_FORMAT))
+        }
+    }
 }
 
 /// The treatment of elements that a value already contains.
@@ -121,32 +166,60 @@ enum Duplicates {
     Merged,
 }
 
-/// Adds the elements of a payload to a value, which is made if there is none. Returns false if the payload is damaged or
-/// of another type.
-fn add_elements(payload: Payload<'_>, value: &mut Option<Value>, duplicates: Duplicates) -> bool {
-    let Some((number, mut contents)) = payload.contents.split_first() else {
-        return false;
-    };
-    let mut decoder = Decoder::new(payload.dialect);
-    let Some(type_name) = decoder.kind(*number).map(rdb::Kind::name) else {
-        return false;
-    };
-    if value.is_none() {
-        *value = Value::empty(type_name);
-    }
-    let Some(value) = value.as_mut().filter(|it| it.type_name() == type_name) else {
-        return false;
-    };
-    let mut left = VALUE_BYTES_MAX;
-    let read = decoder.value(*number, &mut contents, &mut |element| {
-        let rest = left.checked_sub(byte_count(element));
-        left = rest.ok_or(Malformed::Elements("they are too many"))?;
-        match value.restore(element) || duplicates == Duplicates::Merged {
-            true => Ok(()),
-            false => Err(Malformed::Elements("one is there twice")),
+/// Merges a whole payload into a value. Returns false if it is damaged or has another type.
+fn add_elements(payload: Payload<'_>, value: &mut Option<Value>) -> bool {
+    Reader::default().read(payload, u64::MAX, value, Duplicates::Merged) == Ok(true)
+}
+
+/// A position within a payload.
+#[derive(Default)]
+struct Reader {
+    decoder: Option<Decoder>,
+    offset: usize,
+    /// The sum of [`byte_count`] over the elements so far.
+    unpacked_bytes: u64,
+}
+
+impl Reader {
+    /// Adds the elements in about `bytes_max` more bytes to a value, creating it if necessary.
+    /// Returns true at the end of the payload.
+    fn read(
+        &mut self,
+        payload: Payload<'_>,
+        bytes_max: u64,
+        value: &mut Option<Value>,
+        duplicates: Duplicates,
+    ) -> Result<bool, &'static str> {
+        let (&number, contents) = payload.contents.split_first().ok_or(BAD_FORMAT)?;
+        let decoder = self
+            .decoder
+            .get_or_insert_with(|| Decoder::new(payload.dialect));
+        let type_name = decoder.kind(number).ok_or(BAD_FORMAT)?.name();
+        if value.is_none() {
+            *value = Value::empty(type_name);
         }
-    });
-    read == Ok(Completeness::Whole)
+        let value = value
+            .as_mut()
+            .filter(|it| it.type_name() == type_name)
+            .ok_or(BAD_FORMAT)?;
+        let mut rest = &contents[self.offset..];
+        let read = decoder.value_part(number, &mut rest, bytes_max, &mut |element| {
+            self.unpacked_bytes += byte_count(element);
+            if self.unpacked_bytes > VALUE_BYTES_MAX {
+                return Err(Malformed::Elements("the value is too large"));
+            }
+            match value.restore(element) || duplicates == Duplicates::Merged {
+                true => Ok(()),
+                false => Err(Malformed::Elements("an element occurs twice")),
+            }
+        });
+        self.offset = contents.len() - rest.len();
+        match read {
+            Ok(None) => Ok(false),
+            Ok(Some(Completeness::Whole)) => Ok(true),
+            _ => Err(BAD_FORMAT),
+        }
+    }
 }
 
 /// Estimates an element's size. A small payload may unpack to a huge value, so the total is

@@ -29,24 +29,7 @@ pub(crate) fn keys(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
         pattern: Some(args[1]),
         type_name: None,
     };
-    let (mut task, (mut found, mut cursor)) = context.task::<(Rows, u64)>();
-    task.repeat_until(0..usize::MAX, steps::REPLY, |part| {
-        let (entries, next) = walk(context, &filter, cursor, part.len());
-        for entry in entries {
-            let key: &[u8] = &entry.key;
-            found.push(&[key], 0.0, 0);
-        }
-        cursor = next;
-        cursor == 0
-    });
-    task.once(|| out.array(found.len()));
-    task.walk(
-        0..found.len(),
-        false,
-        |part| found.range(part),
-        |key| out.bulk(key.bytes),
-    );
-    task.finish(context.work(), (found, cursor));
+    reply_keys(context, &filter, 0, usize::MAX, out, |_, _| ());
 }
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
@@ -79,43 +62,73 @@ pub(crate) fn scan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
             return out.error(errors::SYNTAX);
         }
     }
-    let (found, next) = walk(context, &filter, cursor, count_max);
-    out.array(2);
-    out.bulk(next.to_string().as_bytes());
-    reply_keys(&found, out);
+    reply_keys(context, &filter, cursor, count_max, out, |next, out| {
+        out.array(2);
+        out.bulk_i64(next as i64);
+    });
 }
 
-/// Returns the matching entries from `cursor` on, and the next cursor (0 at the end). Examines
-/// `count_max` entries and the rest of the last cell.
-fn walk<'a>(
-    context: &ReadContext<'a>,
+/// Examines about `count_max` keys from `cursor` on, and replies with those that match. Before
+/// that, calls `begin_reply` with the next cursor.
+fn reply_keys(
+    context: &ReadContext<'_>,
     filter: &Filter<'_>,
     cursor: u64,
     count_max: usize,
-) -> (Vec<&'a Entry>, u64) {
-    let mut found = Vec::new();
-    if cursor > u64::MAX >> CELL_BITS {
-        return (found, 0);
-    }
-    let first = Position(cursor << CELL_BITS);
-    let mut last_cell = cursor;
-    for (count, (position, entry)) in context.database().keys().entries_from(first).enumerate() {
-        let cell = position.0 >> CELL_BITS;
-        if count >= count_max && cell != last_cell {
-            return (found, last_cell + 1);
+    out: &mut Encoder<'_>,
+    begin_reply: impl FnOnce(u64, &mut Encoder<'_>),
+) {
+    let (mut task, mut walk) = context.task::<Walk>();
+    task.once(|| walk.cursor = cursor);
+    task.repeat_until(0..count_max, steps::REPLY, |part| {
+        if walk.examined < part.end {
+            walk.cursor = walk.advance(context, filter, part.end);
         }
-        last_cell = cell;
-        if filter.matches(entry) && context.shows(entry) {
-            found.push(entry);
-        }
-    }
-    (found, 0)
+        walk.cursor == 0
+    });
+    let found = &walk.found;
+    task.once(|| {
+        begin_reply(walk.cursor, out);
+        out.array(found.len());
+    });
+    task.walk(
+        0..found.len(),
+        false,
+        |part| found.range(part),
+        |key| out.bulk(key.bytes),
+    );
+    task.finish(context.work(), walk);
 }
 
-fn reply_keys(entries: &[&Entry], out: &mut Encoder<'_>) {
-    out.array(entries.len());
-    for entry in entries {
-        out.bulk(&entry.key);
+/// The progress of one KEYS or SCAN.
+#[derive(Default)]
+struct Walk {
+    cursor: u64,
+    examined: usize,
+    found: Rows,
+}
+
+impl Walk {
+    /// Continues until `count_max` entries and the rest of the last cell are examined. Returns the
+    /// next cursor, or 0 at the end.
+    fn advance(&mut self, context: &ReadContext<'_>, filter: &Filter<'_>, count_max: usize) -> u64 {
+        if self.cursor > u64::MAX >> CELL_BITS {
+            return 0;
+        }
+        let first = Position(self.cursor << CELL_BITS);
+        let mut last_cell = self.cursor;
+        for (position, entry) in context.database().keys().entries_from(first) {
+            let cell = position.0 >> CELL_BITS;
+            if self.examined >= count_max && cell != last_cell {
+                return last_cell + 1;
+            }
+            self.examined += 1;
+            last_cell = cell;
+            if filter.matches(entry) && context.shows(entry) {
+                self.found.push(&[&entry.key[..]], 0.0, 0);
+            }
+        }
+        0
     }
 }
 

@@ -1,9 +1,11 @@
 //! Parts that collections share: the hash that places members, random picks, cursors, and pieces of snapshots.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use resp::Encoder;
 
+use crate::context::ReadContext;
 use crate::errors;
 use crate::glob;
 use crate::number::parse_integer;
@@ -132,24 +134,52 @@ impl<'a> Scan<'a> {
             .is_none_or(|pattern| glob::matches(pattern, member))
     }
 
-    /// Takes elements of a large collection, which begin at the cursor: `count` of them, and then all with the hash of
-    /// the last. Returns those to show, and the next cursor.
-    pub(crate) fn page<E: Copy>(
+    /// Replies with a page of a large collection: the first `count` elements of `ranks`, and any
+    /// more with the same hash as the last. `elements` yields the hash, member and value at some
+    /// ranks. `reply` writes `width` replies for an element.
+    pub(crate) fn reply_large<'e, E, I: Iterator<Item = (u32, &'e [u8], E)>>(
         &self,
-        elements: impl Iterator<Item = (u32, &'a [u8], E)>,
-    ) -> (Vec<(&'a [u8], E)>, u32) {
-        let (mut shown, mut last) = (Vec::new(), None);
-        for (index, (hash, member, element)) in elements.enumerate() {
-            if index >= self.count && last != Some(hash) {
-                return (shown, hash);
+        context: &ReadContext<'_>,
+        ranks: Range<usize>,
+        elements: impl Fn(Range<usize>) -> I,
+        width: usize,
+        reply: impl Fn(&[u8], E, &mut Encoder<'_>),
+        out: &mut Encoder<'_>,
+    ) {
+        let (mut task, mut page) = context.task::<Page>();
+        task.repeat_until(ranks.clone(), steps::VISIT, |part| {
+            for (hash, member, _) in elements(part) {
+                if page.examined >= self.count && hash != page.last_hash {
+                    page.next_cursor = hash;
+                    return true;
+                }
+                page.examined += 1;
+                page.last_hash = hash;
+                page.matches_left += usize::from(self.matches(member));
             }
-            last = Some(hash);
-            if self.matches(member) {
-                shown.push((member, element));
+            false
+        });
+        task.once(|| reply_page(out, page.next_cursor, width * page.matches_left));
+        task.repeat_until(ranks, steps::REPLY, |part| {
+            let matches = elements(part).filter(|(_, member, _)| self.matches(member));
+            for (_, member, value) in matches.take(page.matches_left) {
+                reply(member, value, out);
+                page.matches_left -= 1;
             }
-        }
-        (shown, 0)
+            page.matches_left == 0
+        });
+        task.finish(context.work(), page);
     }
+}
+
+/// The progress of [`Scan::reply_large`].
+#[derive(Default)]
+struct Page {
+    examined: usize,
+    last_hash: u32,
+    next_cursor: u32,
+    /// The number of matches that are not in the reply yet.
+    matches_left: usize,
 }
 
 /// Begins the reply of a scan: the next cursor, and the head of the page.

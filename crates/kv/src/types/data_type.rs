@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::hash::Hasher;
 
+use crate::task::Task;
 use crate::tree::Garbage;
 use crate::types::Value;
 
@@ -87,8 +88,8 @@ pub(crate) trait DataType: Variant + Default {
     /// The number of elements, or 1 if there are none in such a value.
     fn element_count(&self) -> usize;
 
-    /// The contents, as DUMP writes them.
-    fn dump(&self) -> rdb::Writer;
+    /// Replaces `writer` with one that holds the contents, for DUMP.
+    fn dump(&self, task: &mut Task, writer: &mut rdb::Writer);
 
     /// Adds an element that RESTORE has read. Returns false if it does not belong into such a value, or is there.
     fn restore(&mut self, element: rdb::Element<'_>) -> bool;
@@ -263,9 +264,9 @@ macro_rules! data_types {
             }
 
             /// See [`DataType::dump`].
-            pub(crate) fn dump(&self) -> rdb::Writer {
+            pub(crate) fn dump(&self, task: &mut $crate::task::Task, writer: &mut rdb::Writer) {
                 match self {
-                    $(Value::$variant(value) => value.dump(),)*
+                    $(Value::$variant(value) => value.dump(task, writer),)*
                 }
             }
 

@@ -38,26 +38,24 @@ pub(super) fn geoadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 /// `GEOPOS key [member [member ...]]`
 pub(super) fn geopos(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let Ok(zset) = context.lookup::<ZSetValue>(args[1], out) {
-        out.array(args.len() - 2);
-        for member in &args[2..] {
+        context.reply_each(&args[2..], out, |member, out| {
             match position_of(zset, member) {
                 Some(position) => reply_position(&position, out),
                 None => out.null_array(),
             }
-        }
+        });
     }
 }
 
 /// `GEOHASH key [member [member ...]]`
 pub(super) fn geohash(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let Ok(zset) = context.lookup::<ZSetValue>(args[1], out) {
-        out.array(args.len() - 2);
-        for member in &args[2..] {
+        context.reply_each(&args[2..], out, |member, out| {
             match position_of(zset, member) {
                 Some(position) => out.bulk(&position.geohash()),
                 None => out.null(),
             }
-        }
+        });
     }
 }
 

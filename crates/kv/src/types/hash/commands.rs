@@ -11,6 +11,7 @@ use crate::context::{ReadContext, WriteContext};
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
+use crate::task::steps;
 use crate::types::Replied;
 use crate::types::collection::{Scan, reply_page};
 
@@ -85,19 +86,54 @@ pub(crate) fn hgetdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         Err(error) => return out.error(error),
     };
     let now_ms = context.now_ms();
-    let updated = context.update(args[1], out, |hash: &mut HashValue| {
-        let mut values = Vec::with_capacity(fields.len());
-        for field in fields {
-            values.push(hash.at(now_ms).get(field).map(<[u8]>::to_vec));
-            hash.remove(field, now_ms);
-        }
-        let is_changed = values.iter().any(Option::is_some);
-        (values, is_changed.then_some(HDEL))
+    update_fields(context, args[1], fields, HDEL, out, |hash, field, out| {
+        reply(hash.at(now_ms).get(field), out);
+        hash.remove(field, now_ms)
     });
-    if let Ok(values) = updated {
-        out.array(values.len());
-        values.iter().for_each(|value| reply(value.as_deref(), out));
+}
+
+/// Replies with an array by calling `change` for each field. `change` writes one reply, and returns
+/// true if it changed the hash. It must not add fields. May pause.
+pub(super) fn update_fields(
+    context: &mut WriteContext<'_>,
+    key: &[u8],
+    fields: &[&[u8]],
+    event: KeyEvent,
+    out: &mut Encoder<'_>,
+    change: impl Fn(&mut HashValue, &[u8], &mut Encoder<'_>) -> bool,
+) {
+    let (mut task, (mut done, mut is_changed)) = context.task::<(usize, bool)>();
+    let mut unused = Encoder::discard(out.protocol());
+    let change_part = |hash: &mut HashValue, part: Range<usize>| {
+        if done == 0 {
+            out.array(fields.len());
+        }
+        done = part.end;
+        for field in &fields[part] {
+            is_changed |= change(hash, field, out);
+        }
+        is_changed
+    };
+    if context
+        .update_in_parts(
+            &mut task,
+            key,
+            0..fields.len(),
+            event,
+            &mut unused,
+            change_part,
+        )
+        .is_err()
+    {
+        return out.error(errors::WRONG_TYPE);
     }
+    // The update ends early if it empties the hash.
+    task.repeat(done..fields.len(), steps::REPLY, |part| {
+        for field in &fields[part] {
+            change(&mut HashValue::default(), field, out);
+        }
+    });
+    task.finish(context.work(), (done, is_changed));
 }
 
 /// Reads `FIELDS numfields field [field ...]`.
@@ -140,10 +176,9 @@ pub(crate) fn hget(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
 /// `HMGET key field [field ...]`
 pub(crate) fn hmget(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let Ok(hash) = look_up(context, args[1], out) {
-        out.array(args.len() - 2);
-        for field in &args[2..] {
+        context.reply_each(&args[2..], out, |field, out| {
             reply(hash.and_then(|hash| hash.get(field)), out);
-        }
+        });
     }
 }
 
@@ -231,28 +266,28 @@ pub(crate) fn hscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
         Ok(scan) => scan,
         Err(error) => return out.error(error),
     };
-    let (page, next) = match u32::try_from(cursor) {
-        Ok(cursor) => match hash.tree() {
-            // A small hash is one page.
-            None => {
-                let shown = hash.iter().filter(|(field, _)| scan.matches(field));
-                (shown.collect(), 0)
-            }
-            Some(tree) => {
-                let first = tree.rank((cursor, b"")).unwrap_or_else(|rank| rank);
-                let fields = tree.range(first..tree.len());
-                let fields = fields.filter(|((_, field), _)| hash.shows(field));
-                scan.page(fields.map(|((hash, field), value)| (hash, field, value)))
-            }
-        },
-        Err(_) => (Vec::new(), 0),
+    let Ok(cursor) = u32::try_from(cursor) else {
+        return reply_page(out, 0, 0);
     };
-    let per_field = if scan.no_values { 1 } else { 2 };
-    reply_page(out, next, per_field * page.len());
-    for (field, value) in page {
+    let width = if scan.no_values { 1 } else { 2 };
+    let reply = |field: &[u8], value: &[u8], out: &mut Encoder<'_>| {
         out.bulk(field);
         if !scan.no_values {
             out.bulk(value);
         }
-    }
+    };
+    let Some(tree) = hash.tree() else {
+        // A small collection is one page.
+        let page: Vec<_> = hash.iter().filter(|it| scan.matches(it.0)).collect();
+        reply_page(out, 0, width * page.len());
+        return page.into_iter().for_each(|it| reply(it.0, it.1, out));
+    };
+    let first = tree.rank((cursor, b"")).unwrap_or_else(|rank| rank);
+    let fields = |part| {
+        let live = tree
+            .range(part)
+            .filter(move |((_, field), _)| hash.shows(field));
+        live.map(|((hash, field), value)| (hash, field, value))
+    };
+    scan.reply_large(context, first..tree.len(), fields, width, reply, out);
 }

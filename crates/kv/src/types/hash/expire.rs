@@ -3,7 +3,7 @@
 use resp::Encoder;
 
 use super::HashValue;
-use super::commands::{HDEL, NOT_A_FIELD_COUNT, look_up, named_fields};
+use super::commands::{HDEL, NOT_A_FIELD_COUNT, look_up, named_fields, update_fields};
 use super::times::TIME_MAX;
 use crate::context::{ReadContext, WriteContext};
 use crate::errors;
@@ -104,30 +104,26 @@ pub(crate) fn hpersist(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
         Err(error) => return out.error(error),
     };
     let now_ms = context.now_ms();
-    let updated = context.update(args[1], out, |hash: &mut HashValue| {
-        let mut persist = |field: &&[u8]| {
+    update_fields(
+        context,
+        args[1],
+        fields,
+        HPERSIST,
+        out,
+        |hash, field, out| {
             let live = hash.at(now_ms);
-            match (live.get(field), live.expiry(field)) {
+            let result = match (live.get(field), live.expiry(field)) {
                 (None, _) => NO_FIELD,
                 (_, None) => NO_EXPIRY,
                 _ => {
                     hash.set_expiry(field, None);
                     CHANGED
                 }
-            }
-        };
-        let results: Vec<i64> = fields.iter().map(&mut persist).collect();
-        let is_changed = results.contains(&CHANGED);
-        (results, is_changed.then_some(HPERSIST))
-    });
-    if let Ok(results) = updated {
-        reply_all(&results, out);
-    }
-}
-
-fn reply_all(results: &[i64], out: &mut Encoder<'_>) {
-    out.array(results.len());
-    results.iter().for_each(|result| out.integer(*result));
+            };
+            out.integer(result);
+            result == CHANGED
+        },
+    );
 }
 
 /// Sets when fields expire, by a time in a unit that is counted from a point in time.
@@ -155,39 +151,31 @@ fn expire(
         Err(error) => return out.error(error),
     };
     let now_ms = context.now_ms();
-    let updated = context.update(args[1], out, |hash: &mut HashValue| {
-        let mut expire = |field: &&[u8]| {
-            let live = hash.at(now_ms);
-            match live.get(field) {
-                None => NO_FIELD,
-                Some(_) if !Condition::holds(condition, live.expiry(field), time) => UNCHANGED,
-                Some(_) => match expire_field(hash, field, time, now_ms) {
-                    HEXPIRE => CHANGED,
-                    _ => DELETED,
-                },
+    let (event, success) = match time > now_ms {
+        true => (HEXPIRE, CHANGED),
+        false => (HDEL, DELETED),
+    };
+    update_fields(context, args[1], fields, event, out, |hash, field, out| {
+        let live = hash.at(now_ms);
+        let result = match live.get(field) {
+            None => NO_FIELD,
+            Some(_) if !Condition::holds(condition, live.expiry(field), time) => UNCHANGED,
+            Some(_) => {
+                expire_field(hash, field, time, now_ms);
+                success
             }
         };
-        let results: Vec<i64> = fields.iter().map(&mut expire).collect();
-        let event = match () {
-            () if results.contains(&DELETED) => Some(HDEL),
-            () if results.contains(&CHANGED) => Some(HEXPIRE),
-            () => None,
-        };
-        (results, event)
+        out.integer(result);
+        result == success
     });
-    if let Ok(results) = updated {
-        reply_all(&results, out);
-    }
 }
 
-/// Sets when a field expires that is there. A time that has passed removes it. Returns the event.
-pub(super) fn expire_field(hash: &mut HashValue, field: &[u8], time: u64, now_ms: u64) -> KeyEvent {
+/// Sets the expiry of an existing field, or removes the field if the time has passed.
+pub(super) fn expire_field(hash: &mut HashValue, field: &[u8], time: u64, now_ms: u64) {
     if time > now_ms {
         hash.set_expiry(field, Some(time));
-        HEXPIRE
     } else {
         hash.remove(field, now_ms);
-        HDEL
     }
 }
 
@@ -205,8 +193,7 @@ fn reply_times(
         Ok(fields) => fields,
         Err(error) => return out.error(error),
     };
-    out.array(fields.len());
-    for field in fields {
+    context.reply_each(fields, out, |field, out| {
         let time = match live.filter(|live| live.get(field).is_some()) {
             None => NO_FIELD,
             Some(live) => live.expiry(field).map_or(NO_EXPIRY, |time| {
@@ -218,7 +205,7 @@ fn reply_times(
             }),
         };
         out.integer(time);
-    }
+    });
 }
 
 /// A condition for the change of an expiry.

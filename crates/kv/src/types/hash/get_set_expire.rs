@@ -1,13 +1,16 @@
 //! HGETEX and HSETEX: values and times to live of fields in one command.
 
+use std::ops::Range;
+
 use resp::Encoder;
 
 use super::HashValue;
-use super::commands::{HDEL, HSET, named_fields, reply};
+use super::commands::{HDEL, HSET, named_fields, reply, update_fields};
 use super::expire::{HEXPIRE, HPERSIST, Unit, expire_field, parse_time};
 use crate::context::WriteContext;
 use crate::errors;
 use crate::number::parse_integer;
+use crate::task::steps;
 use crate::types::Replied;
 
 /// The change that a command makes to its fields' expiries.
@@ -52,31 +55,23 @@ pub(crate) fn hgetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         Ok(fields) => fields,
         Err(error) => return out.error(error),
     };
-    let updated = context.update(args[1], out, |hash: &mut HashValue| {
-        let (mut values, mut event) = (Vec::with_capacity(fields.len()), None);
-        for field in fields {
-            let live = hash.at(now_ms);
-            let (value, is_timed) = (live.get(field), live.expiry(field).is_some());
-            values.push(value.map(<[u8]>::to_vec));
-            match expiry {
-                _ if value.is_none() => {}
-                Expiry::At(time) => {
-                    let change = expire_field(hash, field, time, now_ms);
-                    event = event.filter(|event| *event == HDEL).or(Some(change));
-                }
-                Expiry::End if is_timed => {
-                    hash.set_expiry(field, None);
-                    event = Some(HPERSIST);
-                }
-                Expiry::End | Expiry::Default | Expiry::Keep => {}
-            }
+    let event = match expiry {
+        Expiry::At(time) if time > now_ms => HEXPIRE,
+        Expiry::At(_) => HDEL,
+        _ => HPERSIST,
+    };
+    update_fields(context, args[1], fields, event, out, |hash, field, out| {
+        let live = hash.at(now_ms);
+        let (value, is_timed) = (live.get(field), live.expiry(field).is_some());
+        reply(value, out);
+        match expiry {
+            _ if value.is_none() => return false,
+            Expiry::At(time) => expire_field(hash, field, time, now_ms),
+            Expiry::End if is_timed => hash.set_expiry(field, None),
+            Expiry::End | Expiry::Default | Expiry::Keep => return false,
         }
-        (values, event)
+        true
     });
-    if let Ok(values) = updated {
-        out.array(values.len());
-        values.iter().for_each(|value| reply(value.as_deref(), out));
-    }
 }
 
 /// The arguments of HSETEX.
@@ -153,16 +148,31 @@ pub(crate) fn hsetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         Ok(setting) => setting,
         Err(error) => return out.error(error),
     };
-    let updated = context.update(args[1], out, |hash: &mut HashValue| {
-        let pairs = || setting.pairs.chunks_exact(2).map(|pair| (pair[0], pair[1]));
-        let live = hash.at(now_ms);
-        let is_refused = setting.must_exist.is_some_and(|must_exist| {
-            pairs().any(|(field, _)| live.get(field).is_some() != must_exist)
+    let (pairs, _) = setting.pairs.as_chunks::<2>();
+    let (mut task, ()) = context.task();
+    let mut is_refused = Ok(false);
+    if let Some(must_exist) = setting.must_exist {
+        task.repeat_until(0..pairs.len(), steps::LOOKUP, |part| {
+            // Unlike a lookup, an update removes an expired key. All releases must agree on that.
+            is_refused = context.update(args[1], out, |hash: &mut HashValue| {
+                let live = hash.at(now_ms);
+                (
+                    pairs[part]
+                        .iter()
+                        .any(|[field, _]| live.get(field).is_some() != must_exist),
+                    None,
+                )
+            });
+            is_refused.unwrap_or(true)
         });
-        if is_refused {
-            return (false, None);
-        }
-        for (field, value) in pairs() {
+    }
+    match is_refused {
+        Ok(false) => {}
+        Ok(true) => return out.integer(0),
+        Err(Replied) => return,
+    }
+    let set = |hash: &mut HashValue, part: Range<usize>| {
+        for [field, value] in &pairs[part] {
             if setting.expiry == Expiry::Keep {
                 hash.set_and_keep_time(field, value, now_ms);
             } else {
@@ -172,14 +182,16 @@ pub(crate) fn hsetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
                 expire_field(hash, field, time, now_ms);
             }
         }
-        let has_passed = matches!(setting.expiry, Expiry::At(time) if time <= now_ms);
-        (true, Some(if has_passed { HDEL } else { HSET }))
-    });
-    let Ok(is_set) = updated else {
-        return;
+        true
     };
-    if is_set && matches!(setting.expiry, Expiry::At(time) if time > now_ms) {
+    let has_passed = matches!(setting.expiry, Expiry::At(time) if time <= now_ms);
+    let event = if has_passed { HDEL } else { HSET };
+    let updated = context.update_in_parts(&mut task, args[1], 0..pairs.len(), event, out, set);
+    if updated.is_err() || task.finish(context.work(), ()).is_none() {
+        return;
+    }
+    if matches!(setting.expiry, Expiry::At(time) if time > now_ms) {
         context.notify(HEXPIRE, args[1]);
     }
-    out.integer(i64::from(is_set));
+    out.integer(1);
 }

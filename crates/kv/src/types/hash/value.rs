@@ -9,6 +9,7 @@ use rdb::{Element, Kind, Writer};
 use super::encoding::{self, HashDecoder};
 use super::expiry::Expiring;
 use crate::memory::COLLECTION_BYTES;
+use crate::task::{Task, steps};
 use crate::tree::{Fields, Garbage, Pairs, Strip, Tree};
 use crate::types::DataType;
 use crate::types::collection::{is_same_member, member_hash};
@@ -317,18 +318,22 @@ impl DataType for HashValue {
         self.untimed_len()
     }
 
-    fn dump(&self) -> Writer {
-        let first_time = self.next_expiry(0);
-        let mut writer =
-            first_time.map_or_else(|| Writer::new(Kind::Hash), Writer::hash_with_times);
-        for (name, value, expires_at_ms) in self.iter_timed() {
-            writer.push(Element::Field {
-                name,
-                value,
-                expires_at_ms,
-            });
-        }
-        writer
+    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+        task.once(|| {
+            *writer = self
+                .next_expiry(0)
+                .map_or_else(|| Writer::new(Kind::Hash), Writer::hash_with_times)
+        });
+        task.repeat(0..self.untimed_len(), steps::REPLY, |part| {
+            for (name, value) in self.range_untimed(part) {
+                let expires_at_ms = self.expiring().and_then(|it| it.times.of(name));
+                writer.push(Element::Field {
+                    name,
+                    value,
+                    expires_at_ms,
+                });
+            }
+        });
     }
 
     fn restore(&mut self, element: Element<'_>) -> bool {

@@ -6,11 +6,16 @@ use super::estimate::estimate;
 use super::sketch::{self, REGISTER_COUNT, Registers};
 use crate::context::{ReadContext, WriteContext};
 use crate::database::Expiry;
+use crate::errors;
 use crate::events::KeyEvent;
-use crate::types::{Replied, StringValue};
+use crate::task::steps;
+use crate::types::{Replied, StringValue, Value, Variant};
 
 /// The event of every change.
 pub(super) const PFADD: KeyEvent = KeyEvent::String("pfadd");
+
+/// The cost of merging one sketch.
+const MERGE_STEPS: u64 = 500;
 
 /// `PFADD key [element [element ...]]`
 pub(crate) fn pfadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -20,39 +25,61 @@ pub(crate) fn pfadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         Err(Replied) => return,
     };
     let Some(string) = found else {
-        let mut sketch = sketch::empty();
-        if let Err(error) = add_all(&mut sketch, elements) {
-            return out.error(error);
-        }
+        return create(context, key, elements, out);
+    };
+    if let Err(error) = string.with_head(sketch::encoding) {
+        return out.error(error);
+    }
+    let (mut task, (mut known, mut is_changed)) = context.task::<(usize, bool)>();
+    // Most elements were added before. Skipping them avoids copying a string that a snapshot shares.
+    task.repeat_until(0..elements.len(), steps::REPLY, |part| {
+        known += string.with_bytes(|bytes| {
+            elements[part.clone()]
+                .iter()
+                .take_while(|element| !sketch::is_new(bytes, element))
+                .count()
+        });
+        known < part.end
+    });
+    let mut added = Ok(false);
+    task.repeat_until(known..elements.len(), steps::REPLY, |part| {
+        context.try_update(key, |string: &mut StringValue| {
+            let sketch = string.make_mut();
+            added = add_all(sketch, &elements[part.clone()]);
+            // Elements before an error may have been added.
+            is_changed |= added.unwrap_or(true);
+            if is_changed {
+                sketch::drop_estimate(sketch);
+            }
+            let is_last = part.end == elements.len() || added.is_err();
+            (
+                (),
+                is_changed.then_some(if is_last { PFADD } else { KeyEvent::Hidden }),
+            )
+        });
+        added.is_err()
+    });
+    if let Err(error) = added {
+        return out.error(error);
+    }
+    if task.finish(context.work(), (known, is_changed)).is_some() {
+        out.integer(i64::from(is_changed));
+    }
+}
+
+/// Runs PFADD on an absent key.
+fn create(context: &mut WriteContext<'_>, key: &[u8], elements: &[&[u8]], out: &mut Encoder<'_>) {
+    let (mut task, mut sketch) = context.task::<Vec<u8>>();
+    task.once(|| sketch = sketch::empty());
+    if let Err(error) = task.try_each(elements, steps::REPLY, |element| {
+        sketch::add(&mut sketch, element).map(drop)
+    }) {
+        return out.error(error);
+    }
+    if let Some(mut sketch) = task.finish(context.work(), sketch) {
         sketch::drop_estimate(&mut sketch);
         context.set(PFADD, key, StringValue::growing(sketch), Expiry::Clear);
-        return out.integer(1);
-    };
-    // Most elements were added before. They cost no change, which might copy the string for a snapshot.
-    let first_new: Result<_, &str> = string.with_bytes(|bytes| {
-        sketch::encoding(bytes)?;
-        let mut elements = elements.iter();
-        Ok(elements.position(|element| sketch::is_new(bytes, element)))
-    });
-    let first_new = match first_new {
-        Ok(Some(first_new)) => first_new,
-        Ok(None) => return out.integer(0),
-        Err(error) => return out.error(error),
-    };
-    let added = context.update(key, out, |string: &mut StringValue| {
-        let sketch = string.make_mut();
-        let added = add_all(sketch, &elements[first_new..]);
-        // Elements before the error may have been added.
-        let is_changed = *added.as_ref().unwrap_or(&true);
-        if is_changed {
-            sketch::drop_estimate(sketch);
-        }
-        (added, is_changed.then_some(PFADD))
-    });
-    match added {
-        Ok(Ok(is_changed)) => out.integer(i64::from(is_changed)),
-        Ok(Err(error)) => out.error(error),
-        Err(Replied) => {}
+        out.integer(1);
     }
 }
 
@@ -68,48 +95,70 @@ fn add_all(sketch: &mut Vec<u8>, elements: &[&[u8]]) -> Result<bool, &'static st
 /// `PFCOUNT key [key ...]`
 pub(crate) fn pfcount(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let keys = &args[1..];
-    let mut registers = [0; REGISTER_COUNT];
-    for key in keys {
-        let string = match context.lookup::<StringValue>(key, out) {
-            Ok(Some(string)) => string,
-            Ok(None) => continue,
-            Err(Replied) => return,
-        };
-        let kept = string.with_bytes(|bytes| {
-            sketch::encoding(bytes)?;
-            match sketch::kept_estimate(bytes) {
-                Some(estimate) if keys.len() == 1 => Ok(Some(estimate)),
-                _ => sketch::merge(bytes, &mut registers).map(|()| None),
+    let (mut task, mut union) = context.task::<Union>();
+    let merged = match keys {
+        [key] => {
+            let value = context.get(key);
+            let kept = |head: &[u8]| sketch::encoding(head).ok().and(sketch::kept_estimate(head));
+            if let Some(estimate) = value
+                .and_then(StringValue::of)
+                .and_then(|it| it.with_head(kept))
+            {
+                return out.integer(estimate);
             }
-        });
-        match kept {
-            Ok(Some(estimate)) => return out.integer(estimate),
-            Ok(None) => {}
-            Err(error) => return out.error(error),
+            union.add(value)
+        }
+        _ => task.try_each(keys, MERGE_STEPS, |key| union.add(context.get(key))),
+    };
+    if let Err(error) = merged {
+        return out.error(error);
+    }
+    if let Some(union) = task.finish(context.work(), union) {
+        out.integer(estimate(&union.registers));
+    }
+}
+
+/// The union of some sketches.
+struct Union {
+    registers: Box<Registers>,
+    /// At least one of the sketches is dense.
+    is_dense: bool,
+}
+
+impl Union {
+    fn add(&mut self, value: Option<&Value>) -> Result<(), &'static str> {
+        let Some(value) = value else {
+            return Ok(());
+        };
+        let string = StringValue::of(value).ok_or(errors::WRONG_TYPE)?;
+        self.is_dense |= string.with_head(sketch::encoding)? == sketch::Encoding::Dense;
+        string.with_bytes(|bytes| sketch::merge(bytes, &mut self.registers))
+    }
+}
+
+impl Default for Union {
+    fn default() -> Self {
+        Union {
+            registers: Box::new([0; REGISTER_COUNT]),
+            is_dense: false,
         }
     }
-    out.integer(estimate(&registers));
 }
 
 /// `PFMERGE destkey [sourcekey [sourcekey ...]]`: what is at `destkey` is merged, too.
 pub(crate) fn pfmerge(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let destination = args[1];
-    let mut registers = [0; REGISTER_COUNT];
-    let mut is_dense = false;
-    for key in &args[1..] {
-        let string = match context.lookup::<StringValue>(key, out) {
-            Ok(Some(string)) => string,
-            Ok(None) => continue,
-            Err(Replied) => return,
-        };
-        let merged = string.with_bytes(|bytes| {
-            is_dense |= sketch::encoding(bytes)? == sketch::Encoding::Dense;
-            sketch::merge(bytes, &mut registers)
-        });
-        if let Err(error) = merged {
-            return out.error(error);
-        }
+    let (mut task, mut union) = context.task::<Union>();
+    if let Err(error) = task.try_each(&args[1..], MERGE_STEPS, |key| union.add(context.get(key))) {
+        return out.error(error);
     }
+    let Some(Union {
+        registers,
+        is_dense,
+    }) = task.finish(context.work(), union)
+    else {
+        return;
+    };
     let merged = if context.exists(destination) {
         context.update(destination, out, |string: &mut StringValue| {
             let merged = raise_all(string.make_mut(), &registers, is_dense);

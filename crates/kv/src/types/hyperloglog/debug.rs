@@ -21,7 +21,7 @@ pub(crate) fn pfdebug(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         Ok(None) => return out.error("ERR The specified key does not exist"),
         Err(Replied) => return,
     };
-    let encoding = match string.with_bytes(sketch::encoding) {
+    let encoding = match string.with_head(sketch::encoding) {
         Ok(encoding) => encoding,
         Err(error) => return out.error(error),
     };

@@ -12,6 +12,7 @@ use rdb::{Element, Kind, Writer};
 use super::encoding::{self, ListDecoder};
 use crate::events::KeyEvent;
 use crate::memory::COLLECTION_BYTES;
+use crate::task::Task;
 use crate::tree::{Builder, Garbage, Items, Strip, Tree, TreeIter};
 use crate::types::DataType;
 
@@ -254,11 +255,14 @@ impl DataType for List {
         self.len()
     }
 
-    fn dump(&self) -> Writer {
-        let mut writer = Writer::new(Kind::List);
-        let elements = self.range(0..self.len());
-        elements.for_each(|element| writer.push(Element::Item(element)));
-        writer
+    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+        task.once(|| *writer = Writer::new(Kind::List));
+        task.walk(
+            0..self.len(),
+            false,
+            |part| self.range(part),
+            |element| writer.push(Element::Item(element)),
+        );
     }
 
     fn restore(&mut self, element: Element<'_>) -> bool {

@@ -62,10 +62,9 @@ pub(crate) fn sismember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Enc
 /// `SMISMEMBER key member [member ...]`
 pub(crate) fn smismember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let Ok(set) = context.lookup::<SetValue>(args[1], out) {
-        out.array(args.len() - 2);
-        for member in &args[2..] {
+        context.reply_each(&args[2..], out, |member, out| {
             out.integer(i64::from(set.is_some_and(|set| set.contains(member))));
-        }
+        });
     }
 }
 
@@ -90,14 +89,18 @@ pub(crate) fn sscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
         reply_page(out, 0, shown.len());
         return shown.iter().for_each(|member| out.bulk(member));
     };
-    let (page, next) = match u32::try_from(cursor) {
-        Ok(cursor) => {
-            let first = tree.rank((cursor, b"")).unwrap_or_else(|rank| rank);
-            let members = tree.range(first..tree.len());
-            scan.page(members.map(|(hash, member)| (hash, member, ())))
-        }
-        Err(_) => (Vec::new(), 0),
+    let Ok(cursor) = u32::try_from(cursor) else {
+        return reply_page(out, 0, 0);
     };
-    reply_page(out, next, page.len());
-    page.iter().for_each(|(member, ())| out.bulk(member));
+    let first = tree.rank((cursor, b"")).unwrap_or_else(|rank| rank);
+    let ranks = first..tree.len();
+    let members = |part| tree.range(part).map(|(hash, member)| (hash, member, ()));
+    scan.reply_large(
+        context,
+        ranks,
+        members,
+        1,
+        |member, (), out| out.bulk(member),
+        out,
+    );
 }

@@ -10,6 +10,7 @@ use super::encoding::{self, SetDecoder};
 use crate::memory::COLLECTION_BYTES;
 use crate::number::parse_integer;
 use crate::rolling;
+use crate::task::{Task, steps};
 use crate::tree::{Garbage, Items, Members, Strip, Tree};
 use crate::types::DataType;
 use crate::types::collection::{is_same_member, member_hash};
@@ -305,11 +306,13 @@ impl DataType for SetValue {
         self.len()
     }
 
-    fn dump(&self) -> Writer {
-        let mut writer = Writer::new(Kind::Set);
-        self.iter()
-            .for_each(|member| writer.push(Element::Member(&member)));
-        writer
+    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+        task.once(|| *writer = Writer::new(Kind::Set));
+        task.repeat(0..self.len(), steps::REPLY, |part| {
+            for member in self.iter_from(part.start).take(part.len()) {
+                writer.push(Element::Member(&member));
+            }
+        });
     }
 
     fn restore(&mut self, element: Element<'_>) -> bool {

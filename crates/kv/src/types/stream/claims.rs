@@ -11,6 +11,7 @@ use crate::context::WriteContext;
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
+use crate::task::{Task, steps};
 use crate::types::Replied;
 
 /// The number of pending entries that XAUTOCLAIM examines for each one that it may claim.
@@ -179,25 +180,73 @@ impl Claim {
         Outcome::Claimed
     }
 
-    /// Replies the entries that were claimed.
+    /// Replies with the claimed entries.
     fn reply(
         &self,
+        task: &mut Task,
         context: &WriteContext<'_>,
         key: &[u8],
         ids: &[StreamId],
         out: &mut Encoder<'_>,
     ) {
-        out.array(ids.len());
         if self.ids_only {
-            return ids.iter().for_each(|id| id.reply(out));
+            reply_ids(task, ids, out);
+        } else if let Ok(Some(stream)) = context.lookup::<Stream>(key, out) {
+            reply_by_id(task, stream, ids, out);
         }
-        if let Ok(Some(stream)) = context.lookup::<Stream>(key, out) {
-            for id in ids {
-                if let Some(fields) = stream.get(*id) {
-                    reply_entry(*id, fields, out);
+    }
+}
+
+fn reply_ids(task: &mut Task, ids: &[StreamId], out: &mut Encoder<'_>) {
+    task.once(|| out.array(ids.len()));
+    task.walk(
+        0..ids.len(),
+        false,
+        |part| ids[part].iter(),
+        |id| id.reply(out),
+    );
+}
+
+/// Replies with the entries that have these ids. A deleted entry has null in place of its fields.
+pub(super) fn reply_by_id(
+    task: &mut Task,
+    stream: &Stream,
+    ids: &[StreamId],
+    out: &mut Encoder<'_>,
+) {
+    task.once(|| out.array(ids.len()));
+    task.repeat(0..ids.len(), steps::LOOKUP, |part| {
+        for id in &ids[part] {
+            match stream.get(*id) {
+                Some(fields) => reply_entry(*id, fields, out),
+                None => {
+                    out.array(2);
+                    id.reply(out);
+                    out.null_array();
                 }
             }
         }
+    });
+}
+
+/// Calls `claim` with the stream and the number of the command's consumer, which is created if
+/// necessary. `claim` returns true if the consumer received an entry.
+fn update_as_consumer(
+    context: &mut WriteContext<'_>,
+    args: &[&[u8]],
+    group: u64,
+    claim: impl FnOnce(&mut Stream, u64) -> bool,
+) {
+    let now_ms = context.now_ms();
+    let is_new = context.try_update(args[1], |stream: &mut Stream| {
+        let (consumer, is_new) = touch(stream, group, args[3], now_ms);
+        if claim(stream, consumer) {
+            stream.groups_mut().set_active(group, args[3], now_ms);
+        }
+        (is_new, Some(KeyEvent::Hidden))
+    });
+    if is_new == Some(true) {
+        context.notify(CONSUMER_CREATED, args[1]);
     }
 }
 
@@ -210,34 +259,29 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         return out.error("ERR Invalid min-idle-time argument for XCLAIM");
     };
     let now_ms = context.now_ms();
-    let ids = args[5..].iter().map_while(|id| StreamId::parse(id, 0).ok());
-    let ids: Vec<StreamId> = ids.collect();
+    let (mut task, (mut ids, mut claimed)) = context.task::<(Vec<StreamId>, Vec<StreamId>)>();
+    task.once(|| ids.extend(args[5..].iter().map_while(|id| StreamId::parse(id, 0).ok())));
     let mut claim = Claim::new(idle_ms_min, now_ms);
     if let Err(error) = claim.parse_options(&args[5 + ids.len()..], now_ms) {
         return out.error(error);
     }
-    let claimed = context.update(args[1], out, |stream: &mut Stream| {
-        if claim.last_id > group.last_id {
-            group.last_id = claim.last_id;
-            stream.groups_mut().set(args[2], group);
-        }
-        let (consumer, is_new) = touch(stream, group.number, args[3], now_ms);
-        let mut claimed = ids;
-        claimed.retain(|id| {
-            claim.apply(stream, group.number, consumer, *id, now_ms) == Outcome::Claimed
+    // The consumer is created even if there are no ids.
+    task.repeat(0..ids.len().max(1), steps::CHANGE, |part| {
+        update_as_consumer(context, args, group.number, |stream, consumer| {
+            if claim.last_id > group.last_id {
+                group.last_id = claim.last_id;
+                stream.groups_mut().set(args[2], group);
+            }
+            for &id in ids.get(part).unwrap_or_default() {
+                if claim.apply(stream, group.number, consumer, id, now_ms) == Outcome::Claimed {
+                    claimed.push(id);
+                }
+            }
+            !claimed.is_empty()
         });
-        if !claimed.is_empty() {
-            let groups = stream.groups_mut();
-            groups.set_active(group.number, args[3], now_ms);
-        }
-        ((claimed, is_new), Some(KeyEvent::Hidden))
     });
-    if let Ok((claimed, is_new)) = claimed {
-        if is_new {
-            context.notify(CONSUMER_CREATED, args[1]);
-        }
-        claim.reply(context, args[1], &claimed, out);
-    }
+    claim.reply(&mut task, context, args[1], &claimed, out);
+    task.finish(context.work(), (ids, claimed));
 }
 
 /// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`
@@ -250,24 +294,35 @@ pub(super) fn xautoclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
     let Ok(Group { number: group, .. }) = find(context, args, out) else {
         return;
     };
-    let walked = context.update(args[1], out, |stream: &mut Stream| {
-        let (consumer, is_new) = touch(stream, group, args[3], now_ms);
-        let walked = claim_from(stream, &claim, group, consumer, first, count, now_ms);
-        if !walked.claimed.is_empty() {
-            stream.groups_mut().set_active(group, args[3], now_ms);
-        }
-        ((walked, is_new), Some(KeyEvent::Hidden))
+    let (mut task, mut walked) = context.task::<Walked>();
+    let examined_max = usize::try_from(count * LOOKED_AT_PER_CLAIM).unwrap_or(usize::MAX);
+    task.repeat_until(0..examined_max, steps::CHANGE, |part| {
+        update_as_consumer(context, args, group, |stream, consumer| {
+            if part.start == 0 {
+                walked.next = next_pending(stream, group, first);
+            }
+            for _ in part {
+                let Some(id) = walked.candidate(count) else {
+                    break;
+                };
+                match claim.apply(stream, group, consumer, id, now_ms) {
+                    Outcome::Claimed => walked.claimed.push(id),
+                    Outcome::Gone => walked.gone.push(id),
+                    Outcome::Left => {}
+                }
+                walked.next = id.next().and_then(|from| next_pending(stream, group, from));
+            }
+            !walked.claimed.is_empty()
+        });
+        walked.candidate(count).is_none()
     });
-    if let Ok((walked, is_new)) = walked {
-        if is_new {
-            context.notify(CONSUMER_CREATED, args[1]);
-        }
+    task.once(|| {
         out.array(3);
         walked.next.unwrap_or_default().reply(out);
-        claim.reply(context, args[1], &walked.claimed, out);
-        out.array(walked.gone.len());
-        walked.gone.iter().for_each(|id| id.reply(out));
-    }
+    });
+    claim.reply(&mut task, context, args[1], &walked.claimed, out);
+    reply_ids(&mut task, &walked.gone, out);
+    task.finish(context.work(), walked);
 }
 
 /// The arguments of XAUTOCLAIM: how to claim, the first id, and the greatest number of entries.
@@ -302,38 +357,17 @@ struct Walked {
     next: Option<StreamId>,
 }
 
-/// Claims pending entries from an id on.
-fn claim_from(
-    stream: &mut Stream,
-    claim: &Claim,
-    group: u64,
-    consumer: u64,
-    first: StreamId,
-    count: u64,
-    now_ms: u64,
-) -> Walked {
-    let next_pending = |stream: &Stream, from: StreamId| {
-        let groups = stream.groups();
-        let places = groups.pending_places(group, from, StreamId::MAX);
-        groups.pending(places).next().map(|(_, id, _)| id)
-    };
-    let mut walked = Walked {
-        next: next_pending(stream, first),
-        ..Walked::default()
-    };
-    for _ in 0..count.saturating_mul(LOOKED_AT_PER_CLAIM) {
-        let Some(id) = walked.next else {
-            break;
-        };
-        if (walked.claimed.len() + walked.gone.len()) as u64 == count {
-            break;
-        }
-        match claim.apply(stream, group, consumer, id, now_ms) {
-            Outcome::Claimed => walked.claimed.push(id),
-            Outcome::Gone => walked.gone.push(id),
-            Outcome::Left => {}
-        }
-        walked.next = id.next().and_then(|from| next_pending(stream, from));
+impl Walked {
+    /// Returns the next entry to examine, unless `count` entries have been found.
+    fn candidate(&self, count: u64) -> Option<StreamId> {
+        self.next
+            .filter(|_| count > (self.claimed.len() + self.gone.len()) as u64)
     }
-    walked
+}
+
+/// Returns a group's first pending id at or after `from`.
+fn next_pending(stream: &Stream, group: u64, from: StreamId) -> Option<StreamId> {
+    let groups = stream.groups();
+    let places = groups.pending_places(group, from, StreamId::MAX);
+    groups.pending(places).next().map(|(_, id, _)| id)
 }

@@ -5,20 +5,28 @@ use rdb::{Element, Kind, StreamState, Writer};
 use super::groups::{Consumer, Delivery, Group, Groups};
 use super::id::StreamId;
 use super::value::{Counters, Stream};
+use crate::task::{Task, steps};
 
 /// Writes a stream.
-pub(super) fn dump(stream: &Stream) -> Writer {
-    let mut writer = Writer::new(Kind::Stream);
-    for (id, fields) in stream.range(0..stream.len()) {
-        let fields: Vec<&[u8]> = fields
-            .iter()
-            .flat_map(|(name, value)| [name, value])
-            .collect();
-        writer.push(Element::Entry {
-            id: to_rdb(id),
-            fields: &fields,
-        });
-    }
+pub(super) fn dump(stream: &Stream, task: &mut Task, writer: &mut Writer) {
+    task.once(|| *writer = Writer::new(Kind::Stream));
+    task.repeat(0..stream.len(), steps::LOOKUP, |part| {
+        for (id, fields) in stream.range(part) {
+            let fields: Vec<&[u8]> = fields
+                .iter()
+                .flat_map(|(name, value)| [name, value])
+                .collect();
+            writer.push(Element::Entry {
+                id: to_rdb(id),
+                fields: &fields,
+            });
+        }
+    });
+    task.once(|| dump_groups(stream, writer));
+}
+
+/// Writes the counters and the groups, which follow the entries.
+fn dump_groups(stream: &Stream, writer: &mut Writer) {
     let counters = stream.counters();
     writer.push(Element::Stream(StreamState {
         last_id: to_rdb(counters.last_id),
@@ -32,9 +40,8 @@ pub(super) fn dump(stream: &Stream) -> Writer {
             last_id: to_rdb(group.last_id),
             entries_read: group.entries_read,
         });
-        dump_consumers(groups, name, group.number, &mut writer);
+        dump_consumers(groups, name, group.number, writer);
     }
-    writer
 }
 
 /// Writes the consumers of a group, each with what is pending for it.

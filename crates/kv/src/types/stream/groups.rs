@@ -183,18 +183,20 @@ impl Groups {
         garbage
     }
 
-    /// Removes a consumer and what is pending for it.
-    pub(super) fn remove_consumer(&mut self, group: u64, name: &[u8]) -> Garbage {
-        let Some(Consumer { number, .. }) = self.consumer(group, name) else {
-            return Garbage::default();
-        };
-        let places = self.owned_places(group, number, StreamId::MIN);
-        for ([_, _, time_ms, sequence], _) in self.owned.range(places.clone()) {
+    /// Removes the first `count` pending entries of a consumer, which must have that many.
+    pub(super) fn remove_owned(&mut self, group: u64, consumer: u64, count: usize) {
+        let start = self.owned_places(group, consumer, StreamId::MIN).start;
+        for ([_, _, time_ms, sequence], _) in self.owned.range(start..start + count) {
             self.pending.remove([group, time_ms, sequence]);
         }
+        // Freeing these takes less time than the loop above.
+        drop(self.owned.remove_range(start..start + count));
+    }
+
+    /// Removes a consumer that has no pending entries.
+    pub(super) fn remove_consumer(&mut self, group: u64, consumer: u64, name: &[u8]) {
         self.consumers.remove((group, name));
-        self.names.remove(full_number(group, number));
-        self.owned.remove_range(places)
+        self.names.remove(full_number(group, consumer));
     }
 
     pub(super) fn into_garbage(self) -> Garbage {

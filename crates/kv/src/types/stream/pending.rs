@@ -1,5 +1,7 @@
 //! Pending entries: XPENDING, XACK.
 
+use std::ops::Range;
+
 use resp::Encoder;
 
 use super::Stream;
@@ -11,6 +13,7 @@ use crate::context::{ReadContext, WriteContext};
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
+use crate::task::steps;
 use crate::types::Replied;
 
 /// `XACK key group id [id ...]`
@@ -22,22 +25,28 @@ pub(super) fn xack(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     let Some(Group { number: group, .. }) = group else {
         return out.integer(0);
     };
-    let ids: Result<Vec<StreamId>, _> = args[3..].iter().map(|id| StreamId::parse(id, 0)).collect();
-    let ids = match ids {
-        Ok(ids) => ids,
-        Err(error) => return out.error(error),
-    };
-    let acknowledged = context.update(args[1], out, |stream: &mut Stream| {
-        let is_pending = |id: &&StreamId| stream.groups().delivery(group, **id).is_some();
-        if !ids.iter().any(|id| is_pending(&id)) {
-            return (0, None);
+    let (mut task, (mut ids, mut count)) = context.task::<(Vec<StreamId>, i64)>();
+    if let Err(error) = task.try_each(&args[3..], steps::VISIT, |id| {
+        StreamId::parse(id, 0).map(|id| ids.push(id))
+    }) {
+        return out.error(error);
+    }
+    let acknowledge = |stream: &mut Stream, part: Range<usize>| {
+        for &id in &ids[part] {
+            count += i64::from(stream.groups_mut().acknowledge(group, id));
         }
-        let groups = stream.groups_mut();
-        let acknowledged = ids.iter().filter(|id| groups.acknowledge(group, **id));
-        (acknowledged.count(), Some(KeyEvent::Hidden))
-    });
-    if let Ok(acknowledged) = acknowledged {
-        out.integer(acknowledged as i64);
+        count > 0
+    };
+    let updated = context.update_in_parts(
+        &mut task,
+        args[1],
+        0..ids.len(),
+        KeyEvent::Hidden,
+        out,
+        acknowledge,
+    );
+    if updated.is_ok() && task.finish(context.work(), (ids, count)).is_some() {
+        out.integer(count);
     }
 }
 
@@ -91,7 +100,7 @@ pub(super) fn xpending(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Enco
         (None, _) => out.error(no_group(args[1], args[2])),
         (Some((groups, group)), None) => reply_summary(groups, group, out),
         (Some((groups, group)), Some(asked)) => {
-            reply_pending(groups, group, &asked, context.now_ms(), out);
+            reply_pending(context, groups, group, &asked, out);
         }
     }
 }
@@ -126,37 +135,51 @@ fn reply_summary(groups: &Groups, group: u64, out: &mut Encoder<'_>) {
 
 /// Replies pending entries: the id, the consumer, the time since the delivery, and the number of deliveries.
 fn reply_pending(
+    context: &ReadContext<'_>,
     groups: &Groups,
     group: u64,
     asked: &Asked<'_>,
-    now_ms: u64,
     out: &mut Encoder<'_>,
 ) {
-    let idle_ms = |delivery: &Delivery| now_ms.saturating_sub(delivery.time_ms);
+    let idle_ms = |delivery: &Delivery| context.now_ms().saturating_sub(delivery.time_ms);
     let is_asked = |(_, delivery): &(StreamId, Delivery)| idle_ms(delivery) >= asked.idle_ms_min;
-    let found: Vec<(StreamId, Delivery)> = match asked.consumer {
-        None => {
-            let places = groups.pending_places(group, asked.first, asked.last);
-            let pending = groups.pending(places).map(|(_, id, it)| (id, it));
-            pending.filter(is_asked).take(asked.count).collect()
-        }
-        Some(name) => {
-            let Some(consumer) = groups.consumer(group, name) else {
-                return out.array(0);
-            };
-            let owned = groups.owned(groups.owned_places(group, consumer.number, asked.first));
-            let owned = owned.take_while(|id| *id <= asked.last);
-            let pending = owned.filter_map(|id| Some((id, groups.delivery(group, id)?)));
-            pending.filter(is_asked).take(asked.count).collect()
+    let places = match asked.consumer.map(|name| groups.consumer(group, name)) {
+        None => groups.pending_places(group, asked.first, asked.last),
+        Some(None) => return out.array(0),
+        Some(Some(consumer)) => {
+            let owned_from = |id| groups.owned_places(group, consumer.number, id);
+            let places = owned_from(asked.first);
+            places.start
+                ..asked
+                    .last
+                    .next()
+                    .map_or(places.end, |id| owned_from(id).start)
         }
     };
-    out.array(found.len());
-    for (id, delivery) in found {
-        let name = groups.name_of(group, delivery.consumer);
-        out.array(4);
-        id.reply(out);
-        out.bulk(name.unwrap_or_default());
-        out.integer(idle_ms(&delivery) as i64);
-        out.integer(delivery.count as i64);
-    }
+    let (mut task, mut found) = context.task::<Vec<(StreamId, Delivery)>>();
+    task.repeat_until(places, steps::LOOKUP, |part| {
+        let wanted = asked.count - found.len();
+        if asked.consumer.is_some() {
+            let pending = groups
+                .owned(part)
+                .filter_map(|id| Some((id, groups.delivery(group, id)?)));
+            found.extend(pending.filter(is_asked).take(wanted));
+        } else {
+            let pending = groups.pending(part).map(|(_, id, it)| (id, it));
+            found.extend(pending.filter(is_asked).take(wanted));
+        }
+        found.len() == asked.count
+    });
+    task.once(|| out.array(found.len()));
+    task.repeat(0..found.len(), steps::LOOKUP, |part| {
+        for &(id, delivery) in &found[part] {
+            let name = groups.name_of(group, delivery.consumer);
+            out.array(4);
+            id.reply(out);
+            out.bulk(name.unwrap_or_default());
+            out.integer(idle_ms(&delivery) as i64);
+            out.integer(delivery.count as i64);
+        }
+    });
+    task.finish(context.work(), found);
 }

@@ -5,16 +5,16 @@ use std::ops::Range;
 use resp::Encoder;
 
 use super::Stream;
-use super::claims::{no_group, touch};
-use super::fields::reply_entry;
+use super::claims::{no_group, reply_by_id, touch};
 use super::groups::{Delivery, Group};
 use super::id::StreamId;
 use super::progress::Progress;
-use super::ranges::reply_entries;
+use super::ranges::reply_in_parts;
 use super::read::{Member, Request, begin_stream, begin_streams};
 use super::xgroup::CONSUMER_CREATED;
 use crate::context::WriteContext;
 use crate::events::KeyEvent;
+use crate::task::steps;
 use crate::types::{Replied, Variant as _};
 
 /// The entries that a consumer asks for.
@@ -32,6 +32,15 @@ enum Found {
     New(Range<usize>),
     /// Pending ones. Some may be gone.
     Pending(Vec<StreamId>),
+}
+
+impl Found {
+    fn len(&self) -> usize {
+        match self {
+            Found::New(places) => places.len(),
+            Found::Pending(ids) => ids.len(),
+        }
+    }
 }
 
 /// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]`
@@ -77,8 +86,7 @@ fn loss(
     })
 }
 
-/// Delivers what there is. Returns false if there is nothing: nothing is replied then, and the same call may find
-/// something later.
+/// Delivers entries and replies, or pauses. Returns false, without a reply, if there are none.
 fn read(
     context: &mut WriteContext<'_>,
     request: &Request<'_>,
@@ -86,41 +94,32 @@ fn read(
     out: &mut Encoder<'_>,
 ) -> Result<bool, Replied> {
     let asked = check(context, request, member, out)?;
-    let mut found = Vec::new();
-    for (key, asked) in request.keys.iter().zip(asked) {
-        if let Some(entries) = deliver(context, key, request.count, member, asked, out)? {
-            found.push((*key, entries));
-        }
+    let (mut task, mut found) = context.task::<Vec<Option<Found>>>();
+    found.resize_with(asked.len(), || None);
+    for ((key, asked), found) in request.keys.iter().zip(asked).zip(&mut found) {
+        task.repeat_until(0..request.count, steps::CHANGE, |part| {
+            deliver(context, key, part.len(), member, asked, found);
+            found.as_ref().map_or(0, Found::len) < part.end
+        });
     }
-    if found.is_empty() {
-        return Ok(false);
+    let stream_count = found.iter().flatten().count();
+    if stream_count > 0 {
+        task.once(|| begin_streams(stream_count, out));
     }
-    begin_streams(found.len(), out);
-    for (key, found) in found {
-        begin_stream(key, out);
-        let Some(stream) = context.lookup::<Stream>(key, out)? else {
-            continue;
-        };
-        match found {
-            Found::New(places) => reply_entries(stream, places, usize::MAX, out),
-            Found::Pending(ids) => reply_pending(stream, &ids, out),
-        }
-    }
-    Ok(true)
-}
-
-fn reply_pending(stream: &Stream, ids: &[StreamId], out: &mut Encoder<'_>) {
-    out.array(ids.len());
-    for id in ids {
-        match stream.get(*id) {
-            Some(fields) => reply_entry(*id, fields, out),
-            None => {
-                out.array(2);
-                id.reply(out);
-                out.null_array();
+    for (key, found) in request.keys.iter().zip(&found) {
+        if let Some(found) = found
+            && let Some(stream) = context.get(key).and_then(Stream::of)
+        {
+            task.once(|| begin_stream(key, out));
+            match found {
+                Found::New(places) => {
+                    reply_in_parts(&mut task, stream, places.clone(), usize::MAX, false, out)
+                }
+                Found::Pending(ids) => reply_by_id(&mut task, stream, ids, out),
             }
         }
     }
+    Ok(task.finish(context.work(), found).is_none() || stream_count > 0)
 }
 
 /// Checks that all groups are there, and reads the ids.
@@ -156,37 +155,47 @@ fn check(
     Ok(asked)
 }
 
-/// Delivers the entries of one stream. Returns `None` if there are no new ones.
+/// Delivers up to `count` more entries of one stream, and adds them to `found`.
 fn deliver(
     context: &mut WriteContext<'_>,
     key: &[u8],
     count: usize,
     member: &Member<'_>,
     asked: Asked,
-    out: &mut Encoder<'_>,
-) -> Result<Option<Found>, Replied> {
+    found: &mut Option<Found>,
+) {
     let now_ms = context.now_ms();
-    let (found, is_new) = context.update(key, out, |stream: &mut Stream| {
+    let is_new = context.try_update(key, |stream: &mut Stream| {
         let Some(group) = stream.groups().get(member.group) else {
-            return ((None, false), None);
+            return (false, None);
         };
         let (consumer, is_new) = touch(stream, group.number, member.consumer, now_ms);
-        let found = match asked {
+        match asked {
             Asked::New => {
-                let places = deliver_new(stream, group, consumer, count, member, now_ms);
-                places.map(Found::New)
+                if let Some(more) = deliver_new(stream, group, consumer, count, member, now_ms) {
+                    let start = more.start - found.as_ref().map_or(0, Found::len);
+                    *found = Some(Found::New(start..more.end));
+                }
             }
             Asked::PendingBehind(id) => {
-                let ids = deliver_again(stream, group.number, consumer, id, count, now_ms);
-                Some(Found::Pending(ids))
+                if let Found::Pending(ids) = found.get_or_insert(Found::Pending(Vec::new())) {
+                    let last = ids.last().copied().unwrap_or(id);
+                    ids.extend(deliver_again(
+                        stream,
+                        group.number,
+                        consumer,
+                        last,
+                        count,
+                        now_ms,
+                    ));
+                }
             }
-        };
-        ((found, is_new), Some(KeyEvent::Hidden))
-    })?;
-    if is_new {
+        }
+        (is_new, Some(KeyEvent::Hidden))
+    });
+    if is_new == Some(true) {
         context.notify(CONSUMER_CREATED, key);
     }
-    Ok(found)
 }
 
 /// Delivers new entries. Returns their places.

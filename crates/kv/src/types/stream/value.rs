@@ -12,6 +12,7 @@ use super::id::StreamId;
 use super::layouts::Entries;
 use crate::memory::COLLECTION_BYTES;
 use crate::rolling;
+use crate::task::Task;
 use crate::tree::{Garbage, Tree, TreeIter};
 use crate::types::DataType;
 
@@ -256,8 +257,8 @@ impl DataType for Stream {
         self.len()
     }
 
-    fn dump(&self) -> rdb::Writer {
-        dump::dump(self)
+    fn dump(&self, task: &mut Task, writer: &mut rdb::Writer) {
+        dump::dump(self, task, writer);
     }
 
     fn restore(&mut self, element: rdb::Element<'_>) -> bool {

@@ -9,6 +9,7 @@ use crate::context::WriteContext;
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
+use crate::task::steps;
 use crate::types::Replied;
 
 const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.";
@@ -222,13 +223,27 @@ pub(super) fn delete_consumer(
     let Some(consumer) = groups.consumer(group, args[4]) else {
         return out.integer(0);
     };
-    let pending = groups.owned_places(group, consumer.number, StreamId::MIN);
-    let garbage = context.update(args[2], out, |stream: &mut Stream| {
-        let garbage = stream.groups_mut().remove_consumer(group, args[4]);
-        (garbage, Some(KeyEvent::Stream("xgroup-delconsumer")))
+    let (mut task, mut count) = context.task::<usize>();
+    task.once(|| {
+        count = groups
+            .owned_places(group, consumer.number, StreamId::MIN)
+            .len()
     });
-    if let Ok(garbage) = garbage {
-        context.discard(garbage);
-        out.integer(pending.len() as i64);
+    task.repeat(0..count, steps::CHANGE, |part| {
+        context.try_update(args[2], |stream: &mut Stream| {
+            stream
+                .groups_mut()
+                .remove_owned(group, consumer.number, part.len());
+            ((), Some(KeyEvent::Hidden))
+        });
+    });
+    if task.finish(context.work(), count).is_some() {
+        context.try_update(args[2], |stream: &mut Stream| {
+            stream
+                .groups_mut()
+                .remove_consumer(group, consumer.number, args[4]);
+            ((), Some(KeyEvent::Stream("xgroup-delconsumer")))
+        });
+        out.integer(count as i64);
     }
 }

@@ -37,13 +37,21 @@ pub(crate) fn lcs(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'
         Ok(options) => options,
         Err(error) => return out.error(error),
     };
-    let [left, right] = values.map(|value| {
-        let string = value.and_then(StringValue::of);
-        string.map_or_else(Vec::new, |string| string.with_bytes(<[u8]>::to_vec))
+    let empty = StringValue::default();
+    let [left, right] = values.map(|value| value.and_then(StringValue::of).unwrap_or(&empty));
+    let (mut task, mut table) = context.task::<Table>();
+    let mut created = Ok(());
+    task.once(|| created = Table::new(left, right).map(|new| table = new));
+    if let Err(error) = created {
+        return out.error(error);
+    }
+    let cell_count = (left.length() + 1) * (right.length() + 1);
+    task.repeat_bytes(0..cell_count, size_of::<u32>() as u64, |part| {
+        table.fill(part.end);
+        false
     });
-    let table = match Table::build(&left, &right) {
-        Ok(table) => table,
-        Err(error) => return out.error(error),
+    let Some(table) = task.finish(context.work(), table) else {
+        return;
     };
     if options.positions {
         reply_positions(&table, &options, out);
@@ -55,7 +63,7 @@ pub(crate) fn lcs(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'
 }
 
 /// The `IDX` form: from the last match to the first, as the walk meets them.
-fn reply_positions(table: &Table<'_>, options: &Options, out: &mut Encoder<'_>) {
+fn reply_positions(table: &Table, options: &Options, out: &mut Encoder<'_>) {
     let mut matches = table.matches();
     matches.retain(|(left, _)| match_length(left) >= options.match_length_min);
     out.map(2);
@@ -122,17 +130,19 @@ impl Options {
 type Match = (RangeInclusive<usize>, RangeInclusive<usize>);
 
 /// The lengths of the longest common subsequences of all pairs of prefixes.
-struct Table<'a> {
-    left: &'a [u8],
-    right: &'a [u8],
+#[derive(Default)]
+struct Table {
+    left: Vec<u8>,
+    right: Vec<u8>,
     /// Row by row; the cell (i, j) is about the first i bytes of `left` and the first j of `right`.
     cells: Vec<u32>,
 }
 
-impl<'a> Table<'a> {
-    fn build(left: &'a [u8], right: &'a [u8]) -> Result<Table<'a>, &'static str> {
-        let columns = right.len() + 1;
-        let cell_count = (left.len() as u64 + 1).saturating_mul(columns as u64);
+impl Table {
+    /// Allocates the table. [`Table::fill`] computes its cells.
+    fn new(left: &StringValue, right: &StringValue) -> Result<Table, &'static str> {
+        let columns = right.length() + 1;
+        let cell_count = (left.length() as u64 + 1).saturating_mul(columns as u64);
         if cell_count.saturating_mul(size_of::<u32>() as u64) > STRING_BYTES_MAX {
             return Err(TABLE_TOO_LARGE);
         }
@@ -140,21 +150,28 @@ impl<'a> Table<'a> {
         cells
             .try_reserve_exact(cell_count as usize)
             .map_err(|_| TABLE_NOT_ALLOCATED)?;
-        cells.resize(columns, 0u32);
-        for (row, left_byte) in left.iter().enumerate() {
-            let above = row * columns;
-            let mut before = 0;
-            cells.push(before);
-            for (column, right_byte) in right.iter().enumerate() {
-                before = if left_byte == right_byte {
-                    cells[above + column] + 1
-                } else {
-                    before.max(cells[above + column + 1])
-                };
-                cells.push(before);
+        let [left, right] = [left, right].map(|string| string.copy(0..string.length()));
+        Ok(Table { left, right, cells })
+    }
+
+    /// Computes more cells, until there are `count`.
+    fn fill(&mut self, count: usize) {
+        let Table { left, right, cells } = self;
+        let columns = right.len() + 1;
+        let (mut row, mut column) = (cells.len() / columns, cells.len() % columns);
+        for at in cells.len()..count {
+            cells.push(if row == 0 || column == 0 {
+                0
+            } else if left[row - 1] == right[column - 1] {
+                cells[at - columns - 1] + 1
+            } else {
+                cells[at - 1].max(cells[at - columns])
+            });
+            column += 1;
+            if column == columns {
+                (row, column) = (row + 1, 0);
             }
         }
-        Ok(Table { left, right, cells })
     }
 
     fn cell(&self, left_count: usize, right_count: usize) -> u32 {

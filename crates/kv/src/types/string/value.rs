@@ -19,6 +19,7 @@ use super::encoding::{self, StringDecoder};
 use super::rope::Rope;
 use crate::number::{integer_text_len, parse_integer};
 use crate::rolling;
+use crate::task::Task;
 use crate::tree::Garbage;
 use crate::types::DataType;
 
@@ -376,10 +377,19 @@ impl DataType for StringValue {
         1
     }
 
-    fn dump(&self) -> Writer {
-        let mut writer = Writer::new(Kind::String);
-        self.with_bytes(|bytes| writer.push(Element::String(bytes)));
-        writer
+    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+        let Repr::Rope(rope) = &self.0 else {
+            return task.once(|| {
+                *writer = Writer::new(Kind::String);
+                self.with_bytes(|bytes| writer.push(Element::String(bytes)));
+            });
+        };
+        task.once(|| *writer = Writer::long_string(rope.length()));
+        task.repeat_bytes(0..rope.length(), 1, |part| {
+            rope.slices(part)
+                .for_each(|slice| writer.extend_string(slice));
+            false
+        });
     }
 
     fn restore(&mut self, element: Element<'_>) -> bool {

@@ -147,10 +147,9 @@ pub(crate) fn zscore(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
 /// `ZMSCORE key member [member ...]`
 pub(crate) fn zmscore(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let Ok(zset) = context.lookup::<ZSetValue>(args[1], out) {
-        out.array(args.len() - 2);
-        args[2..]
-            .iter()
-            .for_each(|member| reply_score(zset, member, out));
+        context.reply_each(&args[2..], out, |member, out| {
+            reply_score(zset, member, out)
+        });
     }
 }
 

@@ -9,6 +9,7 @@ use rdb::{Element, Kind, Writer};
 
 use super::encoding::{self, ZSetDecoder};
 use crate::memory::COLLECTION_BYTES;
+use crate::task::Task;
 use crate::tree::{Builder, Garbage, MemberScores, OutOfOrder, Scores, Strip, Tree, TreeIter};
 use crate::types::DataType;
 use crate::types::collection::{is_same_member, member_hash};
@@ -433,15 +434,15 @@ impl DataType for ZSetValue {
         self.len()
     }
 
-    fn dump(&self) -> Writer {
-        let mut writer = Writer::new(Kind::SortedSet);
-        // The last comes first, as at Redis, where each then goes to the front.
-        for place in (0..self.len()).rev() {
-            if let Some((member, score)) = self.at(place) {
-                writer.push(Element::Scored(member, score));
-            }
-        }
-        writer
+    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+        task.once(|| *writer = Writer::new(Kind::SortedSet));
+        // Redis writes the greatest member first.
+        task.walk(
+            0..self.len(),
+            true,
+            |part| self.range(part),
+            |(member, score)| writer.push(Element::Scored(member, score)),
+        );
     }
 
     fn restore(&mut self, element: Element<'_>) -> bool {

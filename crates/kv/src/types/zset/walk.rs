@@ -25,25 +25,26 @@ pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
         Ok(scan) => scan,
         Err(error) => return out.error(error),
     };
-    let (page, next) = match (zset.by_member(), u32::try_from(cursor)) {
-        // A small set is one page.
-        (None, _) => {
-            let members = zset.iter().filter(|(member, _)| scan.matches(member));
-            (members.collect(), 0)
-        }
-        (Some(tree), Ok(cursor)) => {
-            let first = tree.rank((cursor, b"")).unwrap_or_else(|rank| rank);
-            let members = tree.range(first..tree.len());
-            scan.page(members.map(|((hash, member), score)| (hash, member, score)))
-        }
-        (Some(_), Err(_)) => (Vec::new(), 0),
-    };
-    reply_page(out, next, 2 * page.len());
-    for (member, score) in page {
+    let reply = |member: &[u8], score: f64, out: &mut Encoder<'_>| {
         out.bulk(member);
-        // Here scores are texts in both protocols.
+        // ZSCAN replies with scores as text in both protocols.
         out.bulk(resp::format_double(score).as_bytes());
-    }
+    };
+    let Some(tree) = zset.by_member() else {
+        // A small collection is one page.
+        let page: Vec<_> = zset.iter().filter(|it| scan.matches(it.0)).collect();
+        reply_page(out, 0, 2 * page.len());
+        return page.into_iter().for_each(|it| reply(it.0, it.1, out));
+    };
+    let Ok(cursor) = u32::try_from(cursor) else {
+        return reply_page(out, 0, 0);
+    };
+    let first = tree.rank((cursor, b"")).unwrap_or_else(|rank| rank);
+    let members = |part| {
+        tree.range(part)
+            .map(|((hash, member), score)| (hash, member, score))
+    };
+    scan.reply_large(context, first..tree.len(), members, 2, reply, out);
 }
 
 /// `ZRANDMEMBER key [count [WITHSCORES]]`
