@@ -83,20 +83,14 @@ pub struct ReadContext<'a> {
 }
 
 impl<'a> ReadContext<'a> {
-    pub(crate) fn new(store: &'a Store, database: u8, env: ReadEnv) -> Self {
+    pub(crate) fn new(store: &'a Store, database: u8, env: ReadEnv, may_pause: bool) -> Self {
         ReadContext {
             store,
             database,
             env,
             due: Cell::new(false),
-            may_pause: false,
+            may_pause,
         }
-    }
-
-    /// Lets the command pause. A command that a script calls, or that serves a waiting client, cannot.
-    pub(crate) fn pausable(mut self) -> Self {
-        self.may_pause = !self.store.is_in_script();
-        self
     }
 
     /// Begins or continues the command's loops. `S` holds the variables that outlive a turn.
@@ -189,8 +183,13 @@ impl<'a> ReadContext<'a> {
     }
 
     /// Runs a read in the database that a script has selected.
-    pub(crate) fn read_in(&self, database: u8, read: impl FnOnce(&ReadContext<'_>)) {
-        let context = ReadContext::new(self.store, database, self.env);
+    pub(crate) fn read_in(
+        &self,
+        database: u8,
+        may_pause: bool,
+        read: impl FnOnce(&ReadContext<'_>),
+    ) {
+        let context = ReadContext::new(self.store, database, self.env, may_pause);
         read(&context);
         self.due.set(self.due.get() || context.due.get());
     }
@@ -238,9 +237,9 @@ impl<'a> WriteContext<'a> {
         }
     }
 
-    /// Lets the command pause. A command that a script calls, or that serves a waiting client, cannot.
-    pub(crate) fn pausable(mut self) -> Self {
-        self.may_pause = !self.store.is_in_script();
+    /// Allows or forbids pauses. By default they are forbidden, as for serving a waiting client.
+    pub(crate) fn pausable(mut self, may_pause: bool) -> Self {
+        self.may_pause = may_pause;
         self
     }
 

@@ -216,6 +216,75 @@ fn a_script_gets_the_whole_reply_of_a_long_command() {
     ]);
 }
 
+fn eval(replica: &mut Replica, command: &str, source: &str) -> String {
+    replica.run_args(&[command.as_bytes(), source.as_bytes(), b"0"])
+}
+
+#[test]
+fn a_script_pauses_within_a_command_and_takes_the_same_steps() {
+    let calls = [
+        "redis.call('sunionstore', 'd', 's')",
+        "redis.pcall('srandmember', 's', 40), redis.call('srandmember', 's')",
+        "pcall(redis.call, 'sort', 'l')",
+        "coroutine.wrap(function() return redis.call('spop', 'd', 30) end)()",
+        "string.gsub('s', '.', function(key) return #redis.call('smembers', key) end)",
+    ];
+    let results = [u64::MAX, 1, 31].map(|steps| {
+        let mut replica = replica(steps);
+        replica.run("QUORATE SET script-steps-max 5000");
+        replica.run(&line("SADD s", |n| (n % 150).to_string()));
+        // SORT fails at the last element, after it has paused.
+        replica.run(&(line("RPUSH l", |n| n.to_string()) + " text"));
+        calls.map(|call| {
+            replica.pause_count = 0;
+            let reply = eval(&mut replica, "EVAL", &format!("return {{{call}}}"));
+            assert_eq!(replica.pause_count > 8, steps != u64::MAX, "{call}");
+            let stopped = eval(
+                &mut replica,
+                "EVAL",
+                &format!("while true do local _ = {call} end"),
+            );
+            assert!(stopped.contains("took more than 5000 steps"), "{stopped}");
+            let events = std::mem::take(&mut replica.effects.events);
+            (
+                reply,
+                events,
+                replica.store.undone_steps(),
+                replica.store.state_hash(),
+            )
+        })
+    });
+    assert_eq!(results[1], results[0]);
+    assert_eq!(results[2], results[0]);
+}
+
+#[test]
+fn a_script_is_killed_within_a_read_but_not_within_a_write() {
+    let mut replica = replica(100);
+    replica.run(&line("SADD s", |n| n.to_string()));
+    for (command, source, kill, reply) in [
+        (
+            "EVAL_RO",
+            "return redis.call('sunion', 's')",
+            kv::Kill::Killed,
+            "-ERR Script killed",
+        ),
+        (
+            "EVAL",
+            "return redis.call('spop', 's', 500)",
+            kv::Kill::HasWritten,
+            "*500|",
+        ),
+    ] {
+        let args = [command.as_bytes(), source.as_bytes(), b"0"];
+        replica.store.begin_turn(100);
+        assert_eq!(replica.execute_for_a_turn(&args).1, ReadOutcome::Paused);
+        assert_eq!(replica.store.kill_script(false), kill);
+        assert!(replica.run_in_entry(&args).starts_with(reply));
+        assert!(!replica.store.is_paused());
+    }
+}
+
 #[test]
 fn a_huge_number_of_random_picks_is_refused() {
     let mut replica = Replica::new();

@@ -62,6 +62,21 @@ pub trait Host {
     fn call(&mut self, arguments: &[&[u8]], protocol: u8, reply: &mut Vec<u8>)
     -> Result<u64, Stop>;
 
+    /// Like [`Host::call`], but may return `None` to pause the run within a long command. The run
+    /// then repeats the call with the same arguments and the partial reply. That takes no steps, so
+    /// replicas may pause at different places.
+    ///
+    /// # Errors
+    /// If the script must stop.
+    fn call_pausable(
+        &mut self,
+        arguments: &[&[u8]],
+        protocol: u8,
+        reply: &mut Vec<u8>,
+    ) -> Result<Option<u64>, Stop> {
+        self.call(arguments, protocol, reply).map(Some)
+    }
+
     /// Returns true to pause the run before this command. The run repeats the call when it resumes.
     /// This takes steps, so every replica must postpone the same calls.
     fn postpones(&mut self, _arguments: &[&[u8]]) -> bool {

@@ -59,6 +59,10 @@ pub(crate) struct Vm {
     threads: Vec<Option<Thread>>,
     /// The Lua function that runs next, while the machine is paused.
     paused: Option<LuaFrame>,
+    /// The call to repeat first, if the host paused within a command.
+    interrupted: Option<Call>,
+    /// An error is being caught. That cannot be resumed, so the host must not pause.
+    pub(crate) is_unwinding: bool,
     /// The end of a variable-length list of values on the stack.
     top: usize,
     /// Steps since the run began.
@@ -205,6 +209,8 @@ pub(crate) enum Raise {
     Value(Value, usize),
     /// Ends the run and cannot be caught.
     Stop(Stop),
+    /// The host paused within a command. This leaves the interpreter loop without unwinding.
+    Interrupt,
 }
 
 /// An error that ends the run.
@@ -220,6 +226,30 @@ pub enum Stop {
     Memory,
     /// The script's commands have written too much.
     Writes,
+}
+
+/// A call of the stack value at `at`, with the `count` values after it as arguments.
+#[derive(Clone, Copy, Debug)]
+struct Call {
+    at: usize,
+    count: usize,
+    then: Then,
+    /// The running frame is the caller. Otherwise the caller is the last frame pushed.
+    is_direct: bool,
+    /// The number of library functions that have passed this call on.
+    delegations: usize,
+}
+
+impl Call {
+    fn new(at: usize, count: usize, then: Then, is_direct: bool) -> Call {
+        Call {
+            at,
+            count,
+            then,
+            is_direct,
+            delegations: 0,
+        }
+    }
 }
 
 impl Raise {
@@ -348,6 +378,8 @@ impl Vm {
             current: ThreadId(0),
             threads: vec![None],
             paused: None,
+            interrupted: None,
+            is_unwinding: false,
             top: 0,
             steps: 0,
             pause_at: 0,
@@ -407,6 +439,8 @@ impl Vm {
         self.threads.truncate(1);
         self.threads[0] = None;
         self.paused = None;
+        self.interrupted = None;
+        self.buffer.clear();
         (self.steps, self.pause_at, self.random) = (0, 0, 0);
         self.protocol = 2;
         self.json = JsonSettings::default();
@@ -434,7 +468,7 @@ impl Vm {
         loop {
             let raise = match self.execute(host, &mut frame) {
                 Ok(true) => return Exit::Done,
-                Ok(false) => {
+                Ok(false) | Err(Raise::Interrupt) => {
                     self.paused = Some(frame);
                     return Exit::Paused;
                 }
@@ -442,7 +476,10 @@ impl Vm {
                 Err(raise) => raise,
             };
             self.charge(ERROR_STEPS);
-            match self.unwind(host, &mut frame, raise) {
+            self.is_unwinding = true;
+            let flow = self.unwind(host, &mut frame, raise);
+            self.is_unwinding = false;
+            match flow {
                 Ok(Flow::Same | Flow::Other) => {}
                 Ok(Flow::Done) => return Exit::Done,
                 Err(Uncaught::Stop(stop)) => return Exit::Stopped(stop),
@@ -474,6 +511,12 @@ impl Vm {
     /// Takes the empty buffer. [`Vm::keep_buffer`] returns it.
     pub(crate) fn take_buffer(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.buffer)
+    }
+
+    /// Keeps a partial reply for the repeated call's [`Vm::take_buffer`].
+    pub(crate) fn interrupt(&mut self, reply: Vec<u8>) -> Raise {
+        self.buffer = reply;
+        Raise::Interrupt
     }
 
     pub(crate) fn keep_buffer(&mut self, mut buffer: Vec<u8>) {

@@ -23,9 +23,23 @@ pub(super) trait Target {
     fn time_ms(&self) -> u64;
 
     /// Executes a write, if the script may.
-    fn write(&mut self, spec: &CommandSpec, database: u8, args: &[&[u8]], out: &mut Encoder<'_>);
+    fn write(
+        &mut self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        may_pause: bool,
+        out: &mut Encoder<'_>,
+    );
 
-    fn read(&mut self, spec: &CommandSpec, database: u8, args: &[&[u8]], out: &mut Encoder<'_>);
+    fn read(
+        &mut self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        may_pause: bool,
+        out: &mut Encoder<'_>,
+    );
 }
 
 /// Executes the commands of one run.
@@ -36,6 +50,8 @@ pub(super) struct Commands<T> {
     /// The bytes that its commands have written, about.
     pub(super) written_bytes: u64,
     pub(super) gate: Gate,
+    /// The cost of the command within which the script has paused.
+    pub(super) unfinished: Option<Cost>,
     /// A command is being executed: if this program fails now, it is not the engine's fault.
     pub(super) is_executing: bool,
 }
@@ -100,10 +116,15 @@ impl<T: Target> Commands<T> {
             _ => out.error("ERR This Redis command is not allowed from script"),
         }
     }
-}
 
-impl<T: Target> Host for Commands<T> {
-    fn call(&mut self, args: &[&[u8]], protocol: u8, reply: &mut Vec<u8>) -> Result<u64, Stop> {
+    /// Begins or continues a command. Returns its steps, or `None` if it pauses.
+    fn execute(
+        &mut self,
+        args: &[&[u8]],
+        protocol: u8,
+        may_pause: bool,
+        reply: &mut Vec<u8>,
+    ) -> Result<Option<u64>, Stop> {
         let protocol = match protocol {
             3 => Protocol::Resp3,
             _ => Protocol::Resp2,
@@ -113,30 +134,56 @@ impl<T: Target> Host for Commands<T> {
             Ok(spec) => spec,
             Err(error) => {
                 out.error(error);
-                return Ok(0);
+                return Ok(Some(0));
             }
         };
-        self.target.store().trace_call(self.database, args);
-        let mut cost = Cost::of(self.target.store(), self.database, spec, args);
+        let mut cost = self.unfinished.take().unwrap_or_else(|| {
+            self.target.store().trace_call(self.database, args);
+            Cost::of(self.target.store(), self.database, spec, args)
+        });
         // Arguments may name one large string many times.
         if spec.is_write() && cost.written_bytes > WRITTEN_BYTES_MAX {
             return Err(Stop::Writes);
         }
         self.is_executing = true;
         guard::without_catch(|| match spec.handler {
-            Handler::Write(_) => self.target.write(spec, self.database, args, out),
-            Handler::Read(_) => self.target.read(spec, self.database, args, out),
+            Handler::Write(_) => self.target.write(spec, self.database, args, may_pause, out),
+            Handler::Read(_) => self.target.read(spec, self.database, args, may_pause, out),
             Handler::Session => self.session(spec, args, out),
         });
         self.is_executing = false;
+        if self.target.store().work().has_task() {
+            if spec.is_write() {
+                // SCRIPT KILL must see that the script has begun to write.
+                self.written_bytes += std::mem::take(&mut cost.written_bytes);
+            }
+            self.unfinished = Some(cost);
+            return Ok(None);
+        }
         cost.finish(self.target.store(), self.database, spec, args);
         if spec.is_write() {
             self.written_bytes += cost.written_bytes;
         }
         match self.written_bytes > WRITTEN_BYTES_MAX {
             true => Err(Stop::Writes),
-            false => Ok(cost.steps),
+            false => Ok(Some(cost.steps)),
         }
+    }
+}
+
+impl<T: Target> Host for Commands<T> {
+    fn call(&mut self, args: &[&[u8]], protocol: u8, reply: &mut Vec<u8>) -> Result<u64, Stop> {
+        let steps = self.execute(args, protocol, false, reply)?;
+        Ok(steps.expect("the command may not pause"))
+    }
+
+    fn call_pausable(
+        &mut self,
+        args: &[&[u8]],
+        protocol: u8,
+        reply: &mut Vec<u8>,
+    ) -> Result<Option<u64>, Stop> {
+        self.execute(args, protocol, true, reply)
     }
 
     fn postpones(&mut self, args: &[&[u8]]) -> bool {
@@ -179,7 +226,14 @@ impl Target for Applied<'_, '_> {
         self.context.now_ms()
     }
 
-    fn write(&mut self, spec: &CommandSpec, database: u8, args: &[&[u8]], out: &mut Encoder<'_>) {
+    fn write(
+        &mut self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        may_pause: bool,
+        out: &mut Encoder<'_>,
+    ) {
         if self.is_read_only {
             return out.error("ERR Write commands are not allowed from read-only scripts.");
         }
@@ -187,12 +241,24 @@ impl Target for Applied<'_, '_> {
             return out.error(crate::OUT_OF_MEMORY);
         }
         if let Handler::Write(handler) = spec.handler {
-            handler(&mut self.context.in_database(database), args, out);
+            handler(
+                &mut self.context.in_database(database).pausable(may_pause),
+                args,
+                out,
+            );
         }
     }
 
-    fn read(&mut self, spec: &CommandSpec, database: u8, args: &[&[u8]], out: &mut Encoder<'_>) {
-        self.draws += 1;
+    fn read(
+        &mut self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        may_pause: bool,
+        out: &mut Encoder<'_>,
+    ) {
+        // A paused command keeps its seed.
+        self.draws += u64::from(!self.context.work().has_task());
         let seed = self.context.seed(self.draws);
         if spec.name == "randomkey" {
             return random_key(self.context.store(), database, seed, out);
@@ -202,7 +268,13 @@ impl Target for Applied<'_, '_> {
             seed,
         };
         // No key is due by a clock that is the log's.
-        let _ = self.context.store().read(spec, database, args, &env, out);
+        if let Handler::Read(handler) = spec.handler {
+            handler(
+                &ReadContext::new(self.context.store(), database, env, may_pause),
+                args,
+                out,
+            );
+        }
     }
 }
 
@@ -233,14 +305,21 @@ impl Target for Served<'_, '_> {
         self.0.now_ms()
     }
 
-    fn write(&mut self, _: &CommandSpec, _: u8, _: &[&[u8]], out: &mut Encoder<'_>) {
+    fn write(&mut self, _: &CommandSpec, _: u8, _: &[&[u8]], _: bool, out: &mut Encoder<'_>) {
         out.error("ERR Write commands are not allowed from read-only scripts.");
     }
 
-    fn read(&mut self, spec: &CommandSpec, database: u8, args: &[&[u8]], out: &mut Encoder<'_>) {
+    fn read(
+        &mut self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        may_pause: bool,
+        out: &mut Encoder<'_>,
+    ) {
         if let Handler::Read(handler) = spec.handler {
             self.0
-                .read_in(database, |context| handler(context, args, out));
+                .read_in(database, may_pause, |context| handler(context, args, out));
         }
     }
 }

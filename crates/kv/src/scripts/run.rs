@@ -7,6 +7,7 @@ use resp::Encoder;
 use script::{Engine, Outcome, Stop};
 use smallvec::SmallVec;
 
+use super::cost::Cost;
 use super::guard;
 use super::host::{Applied, Commands, Held, Served, Target};
 use super::kill::{Gate, KILLABLE_AFTER_STEPS, KillableScript, Verdict};
@@ -63,6 +64,8 @@ pub(crate) struct Run {
     /// See [`KillableScript::id`].
     id: u64,
     gate: Gate,
+    /// See [`Commands::unfinished`].
+    unfinished: Option<Cost>,
     /// Comes from the log, or straight from SCRIPT KILL if the script is served.
     verdict: Option<Verdict>,
 }
@@ -94,6 +97,7 @@ impl Run {
             is_served: false,
             id: 0,
             gate: Gate::Open,
+            unfinished: None,
             verdict: None,
         }
     }
@@ -130,12 +134,13 @@ impl Run {
             database: self.database,
             written_bytes: self.written_bytes,
             gate: self.gate,
+            unfinished: self.unfinished,
             is_executing: false,
         };
         let ended = go_on(&mut self.runner, &mut commands, &self.name, out);
         (self.database, self.draws) = (commands.database, commands.target.draws);
         self.written_bytes = commands.written_bytes;
-        self.gate = commands.gate;
+        (self.gate, self.unfinished) = (commands.gate, commands.unfinished);
         let steps = self.runner.engine().steps();
         if ended == Ended::Stopped {
             context
@@ -145,7 +150,11 @@ impl Run {
                 .update(|sum| sum.saturating_add(steps));
         }
         if ended == Ended::Paused {
-            if self.gate == Gate::Open && self.written_bytes == 0 && steps >= KILLABLE_AFTER_STEPS {
+            // Other replicas may not pause within this command, so such a pause decides nothing.
+            let is_killable = self.unfinished.is_none()
+                && self.written_bytes == 0
+                && steps >= KILLABLE_AFTER_STEPS;
+            if self.gate == Gate::Open && is_killable {
                 self.gate = Gate::Closed;
             }
             return self.pause(context.store());
@@ -160,6 +169,7 @@ impl Run {
     }
 
     fn end_killed(mut self, store: &Store, out: &mut Encoder<'_>) {
+        store.work().take_task();
         let engine = self.runner.engine();
         let (name, line, source) = (self.name.escape_ascii(), engine.line(), engine.source());
         out.error(format!(
@@ -184,10 +194,11 @@ impl Run {
             database: self.database,
             written_bytes: self.written_bytes,
             gate: self.gate,
+            unfinished: self.unfinished,
             is_executing: false,
         };
         let ended = go_on(&mut self.runner, &mut commands, &self.name, out);
-        self.database = commands.database;
+        (self.database, self.unfinished) = (commands.database, commands.unfinished);
         match ended {
             // A script that met a key due by the clock is repeated from its start.
             Ended::Paused if !context.is_due() => {
@@ -306,7 +317,7 @@ fn go_on<T: Target>(
     let steps_max = store.setting(&SCRIPT_STEPS_MAX);
     let pause_at = before.saturating_add(store.work().steps_left());
     let mut pause_at = pause_at.min(steps_max);
-    if before < KILLABLE_AFTER_STEPS {
+    if before < KILLABLE_AFTER_STEPS || commands.unfinished.is_some() {
         // Every replica pauses here, so the script becomes killable at the same instruction.
         pause_at = pause_at.min(KILLABLE_AFTER_STEPS);
     }
@@ -326,7 +337,9 @@ fn go_on<T: Target>(
             out.error([&error.message[..], place.as_bytes()].concat());
             return Ended::Completed;
         }
-        Ok(Outcome::Paused) if engine.steps() < steps_max => return Ended::Paused,
+        Ok(Outcome::Paused) if engine.steps() < steps_max || commands.unfinished.is_some() => {
+            return Ended::Paused;
+        }
         Ok(Outcome::Paused) => format!("took more than {steps_max} steps (script-steps-max)"),
         Ok(Outcome::Stopped(Stop::Memory)) => format!("allocated more than {MEMORY_MAX} bytes"),
         Ok(Outcome::Stopped(Stop::Writes)) => format!("wrote more than {WRITTEN_BYTES_MAX} bytes"),

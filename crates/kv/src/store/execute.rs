@@ -56,7 +56,7 @@ impl Store {
         let version = self.current_version();
         self.work.extend_turn(args.len());
         handler(
-            &mut WriteContext::new(self, database, version, effects).pausable(),
+            &mut WriteContext::new(self, database, version, effects).pausable(true),
             args,
             out,
         );
@@ -92,7 +92,7 @@ impl Store {
         let first_env = self.paused_env.get().filter(|_| self.work.has_task());
         let env = first_env.unwrap_or(*env);
         self.work.extend_turn(args.len());
-        let context = ReadContext::new(self, database, env).pausable();
+        let context = ReadContext::new(self, database, env, true);
         handler(&context, args, out);
         if context.is_due() {
             // The read starts again in the log.

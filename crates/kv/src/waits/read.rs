@@ -40,7 +40,11 @@ impl Store {
             wall_ms: self.time_ms(),
             seed: 0,
         };
-        crate::types::stream::read_again(&ReadContext::new(self, wait.database, env), &args, out)
+        crate::types::stream::read_again(
+            &ReadContext::new(self, wait.database, env, false),
+            &args,
+            out,
+        )
     }
 }
 

@@ -51,13 +51,19 @@ fn command(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Result<Opt
     let mut reply = vm.take_buffer();
     let steps = {
         let texts = texts(vm, arguments);
-        (!host.postpones(&texts)).then(|| host.call(&texts, vm.protocol, &mut reply))
+        (!host.postpones(&texts)).then(|| match vm.is_unwinding {
+            true => host.call(&texts, vm.protocol, &mut reply).map(Some),
+            false => host.call_pausable(&texts, vm.protocol, &mut reply),
+        })
     };
     let Some(steps) = steps else {
         vm.pause();
         return Ok(None);
     };
-    vm.charge(steps.map_err(Raise::Stop)? as usize + reply.len() / REPLY_BYTES_PER_STEP);
+    let Some(steps) = steps.map_err(Raise::Stop)? else {
+        return Err(vm.interrupt(reply));
+    };
+    vm.charge(steps as usize + reply.len() / REPLY_BYTES_PER_STEP);
     vm.check_memory(reply.len())?;
     let value = replies::read(vm, &reply);
     vm.keep_buffer(reply);

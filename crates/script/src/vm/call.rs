@@ -4,7 +4,7 @@ use std::mem;
 use std::sync::Arc;
 
 use super::{
-    Arguments, BYTES_PER_STEP, CALLS_MAX, Flow, Frame, LuaFrame, Next, Raise, Then, Thread,
+    Arguments, BYTES_PER_STEP, CALLS_MAX, Call, Flow, Frame, LuaFrame, Next, Raise, Then, Thread,
     ThreadState, Uncaught, VALUES_PER_STEP, Vm,
 };
 use crate::Host;
@@ -26,21 +26,22 @@ impl Vm {
         count: usize,
         then: Then,
     ) -> Result<Flow, Raise> {
-        self.call_from(host, frame, at, count, then, true)
+        self.call_from(host, frame, Call::new(at, count, then, true))
     }
 
-    /// If `is_direct`, the caller is `frame`. Otherwise the caller is the last pushed frame, and
-    /// `frame` is replaced.
-    fn call_from(
+    pub(super) fn call_from(
         &mut self,
         host: &mut dyn Host,
         frame: &mut LuaFrame,
-        mut at: usize,
-        mut count: usize,
-        mut then: Then,
-        mut is_direct: bool,
+        call: Call,
     ) -> Result<Flow, Raise> {
-        let mut delegations = 0;
+        let Call {
+            mut at,
+            mut count,
+            mut then,
+            mut is_direct,
+            mut delegations,
+        } = call;
         loop {
             let function = self.thread.stack[at];
             let native = match function {
@@ -71,6 +72,16 @@ impl Vm {
             self.results.clear();
             let native = &NATIVES[usize::from(native.0)];
             let next = (native.function)(self, host, Arguments { at, count });
+            if matches!(next, Err(Raise::Interrupt)) {
+                self.interrupted = Some(Call {
+                    at,
+                    count,
+                    then,
+                    is_direct,
+                    delegations,
+                });
+                return Err(Raise::Interrupt);
+            }
             self.charge(self.results.len() / VALUES_PER_STEP);
             if next.is_err() {
                 // A failing function may have read its arguments without charging steps.
@@ -431,7 +442,7 @@ impl Vm {
                         to: at,
                         wanted: OPEN,
                     };
-                    match self.call_from(host, frame, at, 1, open, false) {
+                    match self.call_from(host, frame, Call::new(at, 1, open, false)) {
                         Ok(flow) => return Ok(flow),
                         Err(raise) => value = self.error_value(frame, raise)?,
                     }
@@ -499,6 +510,7 @@ impl Vm {
                 }
                 other => return Ok(other),
             },
+            Raise::Interrupt => unreachable!("the host does not pause during unwinding"),
             Raise::Stop(stop) => return Err(Uncaught::Stop(stop)),
         };
         self.charge(text.len() / BYTES_PER_STEP);

@@ -18,12 +18,24 @@ impl Vm {
         host: &mut dyn Host,
         frame: &mut LuaFrame,
     ) -> Result<bool, Raise> {
+        // A repeated call must reach exactly the checks that an uninterrupted one reaches.
+        let mut skips_checks = false;
+        if let Some(call) = self.interrupted.take() {
+            match self.call_from(host, frame, call)? {
+                Flow::Same => skips_checks = true,
+                Flow::Other => {}
+                Flow::Done => return Ok(true),
+            }
+        }
         'function: loop {
             // Metamethods can recurse without a call instruction or a loop, so this is a place to pause too.
-            if self.steps >= self.pause_at {
-                return Ok(false);
+            if !skips_checks {
+                if self.steps >= self.pause_at {
+                    return Ok(false);
+                }
+                self.check_memory(0)?;
             }
-            self.check_memory(0)?;
+            skips_checks = false;
             let loaded = Arc::clone(&frame.loaded);
             let code = &loaded.prototype.code[..];
             let constants = &loaded.constants[..];
