@@ -160,7 +160,7 @@ impl<'a> ReadContext<'a> {
         entry
     }
 
-    /// Returns true if an entry that a walk met is to be shown.
+    /// Returns true if an entry is visible, which means that it has not expired.
     pub(crate) fn shows(&self, entry: &Entry) -> bool {
         if entry.is_expired(self.store.time_ms()) {
             return false;
@@ -508,7 +508,7 @@ impl<'a> WriteContext<'a> {
         self.store.database(self.database).live(key, self.now_ms())
     }
 
-    /// Returns true if a key is there.
+    /// Returns true if a key exists.
     pub(crate) fn exists(&self, key: &[u8]) -> bool {
         self.entry(key).is_some()
     }

@@ -1,7 +1,7 @@
 //! Data that was removed from a database and is not freed yet.
 //!
-//! A value can have millions of elements, and a database millions of keys. To free them takes a large part
-//! of a second, in which a node would answer nobody. So they are taken out at once and freed bit by bit.
+//! Freeing millions of elements or keys would stall the node for much of a second. They are
+//! therefore detached at once and freed in steps.
 
 use std::collections::btree_set;
 use std::fmt;
@@ -11,10 +11,10 @@ use crate::keyspace::{DetachedSegment, Key};
 use crate::tree::Garbage;
 use crate::types::Value;
 
-/// A segment has some thousand keys in pages of 31, and takes as long as so many nodes of a collection.
+/// The cost of freeing a segment of about a thousand keys, in tree nodes.
 const NODES_PER_SEGMENT: usize = 125;
 
-/// So many expiries take as long as a node of a collection.
+/// The number of expiries that cost as much to free as one tree node.
 const EXPIRIES_PER_NODE: usize = 10;
 
 /// Garbage, the last part to be freed first.
@@ -40,7 +40,7 @@ impl GarbageQueue {
         }
     }
 
-    /// Adds what another queue holds.
+    /// Adds the contents of another queue.
     pub(crate) fn append(&mut self, mut other: GarbageQueue) {
         self.0.append(&mut other.0);
     }
@@ -59,8 +59,8 @@ impl GarbageQueue {
         }
     }
 
-    /// Frees what takes as long as `nodes_max` nodes of a collection, of about a kilobyte each, and counts
-    /// that off from it. Returns true if something is left.
+    /// Does the work of freeing up to `nodes_max` tree nodes, and subtracts it from `nodes_max`.
+    /// Returns true if garbage remains.
     pub(crate) fn free(&mut self, nodes_max: &mut usize) -> bool {
         while *nodes_max > 0
             && let Some(part) = self.0.pop()

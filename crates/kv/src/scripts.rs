@@ -44,7 +44,7 @@ pub(crate) const MEMORY_MAX: usize = 256 << 20;
 /// Bytes that the commands of a script may write, about.
 const WRITTEN_BYTES_MAX: u64 = 1 << 30;
 
-/// Bytes of sources that are compiled for one engine. Beyond, it is made anew.
+/// The bytes of source that an engine compiles before it is replaced.
 const COMPILED_BYTES_MAX: usize = 16 << 20;
 
 /// The reply to a program that the engine cannot read, by a fault of its own.

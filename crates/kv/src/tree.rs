@@ -1,11 +1,11 @@
-//! Collections: what lists, hashes, sets, sorted sets and streams keep their elements in.
+//! The containers for the elements of lists, hashes, sets, sorted sets and streams.
 //!
 //! There are two structures with the same elements. A [`Strip`] is a small collection, packed into one
 //! allocation. A [`Tree`] is a large one: a B+ tree whose leaves are strips. A type begins with a strip, turns it
 //! into a tree at Redis's threshold, and never back, because OBJECT ENCODING and the order of replies show it.
 //!
 //! # Layouts
-//! A [`Layout`] says how an element is written and what orders it. Choose one of these:
+//! A [`Layout`] defines the encoding and the order of elements:
 //!
 //! | layout | element | order | for |
 //! |---|---|---|---|
@@ -57,8 +57,8 @@
 //! assert_eq!(scores.at(0), Some((2.0, &b"b"[..])));
 //! ```
 //!
-//! A cursor of SSCAN is the hash to go on with: `set.rank((hash, b""))` is where that is, whatever was inserted or
-//! removed meanwhile.
+//! A cursor of SSCAN is the next hash. `set.rank((hash, b""))` finds it after any insertions and
+//! removals.
 //!
 //! # Clones
 //! Clones share their nodes. A change copies the leaf and the inner nodes above it while a clone shares them, some
@@ -70,8 +70,8 @@
 //! which is freed in small steps.
 //!
 //! # Comparison
-//! [`Tree::hash`] is a hash of all elements that is kept up to date. It depends on them alone, not on the history of
-//! the tree: a replica that inserted them one by one has the same as one that loaded them from a snapshot.
+//! [`Tree::hash`] is an incrementally updated hash of all elements. It does not depend on the
+//! tree's history, so it survives a snapshot.
 
 mod builder;
 mod garbage;
@@ -111,7 +111,7 @@ impl<L: Layout> Tree<L> {
         Tree::of_root(Child::empty())
     }
 
-    /// Removes the element behind `index` others.
+    /// Removes the element at `index`.
     ///
     /// # Panics
     /// If there is none.
@@ -165,12 +165,12 @@ impl<L: Layout> Tree<L> {
         Garbage::new(vec![self.root.node])
     }
 
-    /// The element behind `index` others.
+    /// Returns the element at `index`.
     pub fn at(&self, index: usize) -> Option<L::Element<'_>> {
         self.range(index..self.len().max(index)).next()
     }
 
-    /// The elements in a range of indexes. What is outside of the tree is left out.
+    /// Returns the elements in a range of indexes, clipped to the tree.
     pub fn range(&self, range: Range<usize>) -> TreeIter<'_, L> {
         TreeIter::new(self, range.start..range.end.min(self.len()))
     }
@@ -190,7 +190,7 @@ impl<L: Layout> Tree<L> {
         self.len() == 0
     }
 
-    /// A hash of the elements and their order. Equal for equal contents, whatever was there before.
+    /// Returns a hash that depends only on the elements and their order.
     pub fn hash(&self) -> u64 {
         self.root.sum.hash
     }
@@ -209,7 +209,7 @@ impl<L: Layout> Tree<L> {
         Tree { root }
     }
 
-    /// The records of the leaf in which the element behind `index` others is, and its place among them.
+    /// Returns the records of the leaf that holds `index`, and the element's position in them.
     fn leaf_at(&self, index: usize) -> (&[u8], Spot) {
         let (mut node, mut index) = (&self.root.node, index);
         loop {
@@ -230,8 +230,8 @@ impl<L: Layout> Tree<L> {
         }
     }
 
-    /// The way to the place behind `index` elements: to the element there, or, if `inserts`, to the end of a leaf
-    /// rather than to the beginning of the next.
+    /// Returns the path to `index`. If `inserts`, prefers the end of a leaf to the start of the
+    /// next.
     fn path_to(&self, index: usize, inserts: bool) -> Path {
         let mut path = Path {
             end: match index {
@@ -321,7 +321,7 @@ impl<L: Layout<Order = ByPlace>> Tree<L> {
         self.insert_at(0, element);
     }
 
-    /// Adds an element behind the last one.
+    /// Appends an element.
     pub fn push_back(&mut self, element: L::Element<'_>) {
         self.insert_at(self.len(), element);
     }
@@ -386,7 +386,7 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
         self.splice(&path, 0, Some(element));
     }
 
-    /// Removes the element with a key. Returns true if it was there.
+    /// Removes the element with a key. Returns true if it existed.
     pub fn remove(&mut self, key: L::Key<'_>) -> bool {
         let (path, found) = self.path_of(key);
         if found {
@@ -426,7 +426,7 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
         }
     }
 
-    /// The way to the element with a key, or to where it would be. Returns true if it is there.
+    /// Returns the path to a key or its insertion point, and true if the key exists.
     fn path_of(&self, key: L::Key<'_>) -> (Path, bool) {
         let mut path = Path::default();
         let (mut is_first, mut is_last) = (true, true);

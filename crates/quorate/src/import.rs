@@ -76,7 +76,7 @@ pub(crate) struct ImportArguments {
     /// Leave keys that exist as they are.
     #[arg(long)]
     keep: bool,
-    /// At most so many keys each second.
+    /// Maximum number of keys per second.
     #[arg(long, value_name = "KEYS", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
     /// How long the cluster, or the source, may be out of reach before the import is given up.
@@ -135,7 +135,7 @@ fn from_file(path: &Path, target: &mut Target) -> Result<Instant, Failure> {
     let mut progress = Progress::new();
     let changed = |error| {
         Failure::running(format!(
-            "{shown} changed while it was read, {error}; what is imported stays"
+            "{shown} changed while it was read, {error}; the imported keys remain"
         ))
     };
     let mut reader = Reader::new(&file, length).map_err(changed)?;
@@ -173,7 +173,7 @@ impl From<Failure> for Stopped {
     }
 }
 
-/// Reads the value of a key, and hands it on.
+/// Reads a key's value and sends it to the cluster.
 fn import_key(
     reader: &mut Reader<impl Read>,
     key: Key,
@@ -193,7 +193,7 @@ fn import_key(
         Completeness::Whole => upload.finish()?,
         Completeness::WithoutTimes => {
             upload.finish()?;
-            let note = "their members should expire: they are imported, and their members stay";
+            let note = "set members were imported without their expiry times";
             target.tally.note(note);
         }
         Completeness::TooLong => upload.give_up("an element has more than 512 MiB")?,

@@ -252,7 +252,7 @@ impl Decoder {
                     each(Element::Item(text))
                 })?,
                 _ => {
-                    let what = "a node of a list is of no known kind";
+                    let what = "a node of a list has an unknown kind";
                     return Err(E::from(input.error(Malformed::Elements(what))));
                 }
             }
@@ -323,7 +323,7 @@ fn skip_array<I: Input>(input: &mut I) -> Result<(), I::Error> {
             0 | 3 => input.skip_text()?,
             1 | 2 => input.skip(8)?,
             _ => {
-                let what = "an element of an array is of no known kind";
+                let what = "an element of an array has an unknown kind";
                 return Err(input.error(Malformed::Elements(what)));
             }
         }

@@ -10,7 +10,7 @@ use crate::packed::{self, Packed};
 /// The field names of several hashes.
 pub(crate) type Template = Vec<Vec<u8>>;
 
-const NO_TIME: Malformed = Malformed::Elements("a field of a hash has no time where one should be");
+const NO_TIME: Malformed = Malformed::Elements("a field of a hash has an invalid expiry time");
 const NO_VALUE: Malformed = Malformed::Elements("a field of a hash has no value");
 const NO_TEMPLATE: Malformed = Malformed::Elements("a hash has field names that the file lacks");
 

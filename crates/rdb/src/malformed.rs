@@ -12,8 +12,8 @@ pub enum Malformed {
         wanted: u64,
         left: u64,
     },
-    /// An invalid length prefix.
-    #[error("damaged: {byte:#04x} begins no length")]
+    /// A byte that is not a valid length prefix.
+    #[error("damaged: {byte:#04x} is not a valid length prefix")]
     Length {
         byte: u8,
     },
@@ -38,7 +38,7 @@ pub enum Malformed {
     /// A type of value that no known version has.
     #[error("damaged, or made by a newer Redis: no type of value has the number {0}")]
     UnknownType(u8),
-    /// A part of a module's value that is of no known kind.
+    /// A part of a module's value that has an unknown kind.
     #[error("damaged: no part of a module's data has the number {0}")]
     UnknownModulePart(u64),
     /// Something that only release candidates have written.

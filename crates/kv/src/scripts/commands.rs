@@ -168,7 +168,7 @@ struct Call<'a> {
     database: u8,
     /// Begins the script's random numbers.
     seed: u64,
-    /// The command is one that only reads.
+    /// The command is read-only.
     only_reads: bool,
 }
 

@@ -1,8 +1,7 @@
 //! The work of commands that scripts call, in steps, and the bytes that they write.
 //!
-//! Both stop a script that goes on without end. So they must be equal on every replica, and a command that takes long
-//! must count for many steps. They follow from its arguments, its reply and the values of its keys: nothing is counted
-//! while a command is executed.
+//! Both counts stop endless scripts, so they must be equal on every replica. They are derived from
+//! a command's arguments, reply and values. Nothing is counted during execution.
 
 use std::sync::LazyLock;
 
@@ -131,7 +130,7 @@ impl Cost {
         cost
     }
 
-    /// Adds what is known only after the command was executed.
+    /// Adds the costs that are known only after execution.
     pub(super) fn finish(
         &mut self,
         store: &Store,

@@ -1,8 +1,8 @@
 //! Panics of the script engine.
 //!
-//! A panic ends the process, since what stands in memory can no longer be trusted. A script that made the engine panic
-//! would end every node, and again after each start. But the engine has its own memory, and the changes of the script can
-//! be taken back. So such a panic is caught, and is the script's reply. One in a command that a script calls is not.
+//! A panic normally ends the process. A script that made the engine panic would then end every
+//! node, again after each restart. The engine has its own memory and a script can be undone, so
+//! such a panic becomes an error reply. A panic in a command that the script calls is not caught.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -18,7 +18,7 @@ pub fn is_panic_caught() -> bool {
     IS_CAUGHT.get()
 }
 
-/// Runs the engine. Returns what it panicked with.
+/// Runs the engine. Returns the payload of a panic as an error.
 pub(crate) fn catch<T>(run: impl FnOnce() -> T) -> Result<T, Box<dyn Any + Send>> {
     IS_CAUGHT.set(true);
     let result = catch_unwind(AssertUnwindSafe(run));

@@ -93,7 +93,7 @@ impl<T: Target> Commands<T> {
         }
     }
 
-    /// Executes what the session layer does for a client, as far as it means something in a script.
+    /// Executes the session commands that are allowed in scripts.
     fn session(&mut self, spec: &CommandSpec, args: &[&[u8]], out: &mut Encoder<'_>) {
         match spec.name {
             "time" => {
@@ -278,8 +278,8 @@ impl Target for Applied<'_, '_> {
     }
 }
 
-/// RANDOMKEY for a script that is applied: the first key behind a random slot. The command itself picks by how the
-/// keyspace is stored, which differs between replicas.
+/// RANDOMKEY for a replicated script: the first key from a random slot on. The normal command
+/// depends on the keyspace's layout, which differs between replicas.
 fn random_key(store: &Store, database: u8, seed: u64, out: &mut Encoder<'_>) {
     let keys = store.database(database).keys();
     let slot = (seed % u64::from(SLOT_COUNT)) as u16;

@@ -24,7 +24,7 @@ pub enum Verdict {
 pub struct KillableScript {
     /// The script's position in the log, equal on every replica.
     pub id: u64,
-    /// True if the script stands before its first write, and cannot go on without a verdict.
+    /// True if the script has reached its first write and needs a verdict to continue.
     pub is_waiting: bool,
 }
 

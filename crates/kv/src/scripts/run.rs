@@ -44,7 +44,7 @@ impl Runner {
     }
 }
 
-/// A script or function that has been started in its engine, with what it has done so far.
+/// A running script or function and its effects so far.
 pub(crate) struct Run {
     runner: Runner,
     /// The name in errors: a script's digest, or a function's name.
@@ -75,7 +75,7 @@ pub(crate) struct Run {
 enum Ended {
     /// It has more to do.
     Paused,
-    /// It has returned or failed. What it did counts.
+    /// The script returned or failed. Its changes are kept.
     Completed,
     /// It has reached a limit.
     Stopped,
@@ -184,7 +184,7 @@ impl Run {
         store.work().pause(Job::Script(Box::new(self)), is_first);
     }
 
-    /// Begins a script that only reads, or goes on with it.
+    /// Begins or continues a read-only script.
     pub(crate) fn serve(mut self, context: &ReadContext<'_>, out: &mut Encoder<'_>) {
         if self.verdict == Some(Verdict::Kill) {
             return self.end_killed(context.store(), out);
@@ -218,7 +218,7 @@ pub enum Kill {
     NotBusy,
     /// It is a function that runs, and a script was to be killed, or the other way round.
     OtherKind,
-    /// The script has written. What it does must not be cut off.
+    /// The script has written, so it cannot be killed.
     HasWritten,
     /// Every replica runs the script: killing it takes a [`Verdict`].
     Replicated,

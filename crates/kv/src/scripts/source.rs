@@ -17,8 +17,8 @@ pub(crate) fn refusal(flags: Flags, is_read_only: bool) -> Option<&'static str> 
     (is_read_only && may_write).then_some(WRITES_REFUSED)
 }
 
-/// Reads the first line, and returns the program behind it. The line end stays, so that line numbers are right. A
-/// script without such a line declares nothing: `None`.
+/// Returns the flags of the `#!` line, if there is one, and the program after it. The line break is
+/// kept, so that line numbers stay correct.
 ///
 /// # Errors
 /// If the line is wrong: the reply.

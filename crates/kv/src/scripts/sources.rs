@@ -1,7 +1,8 @@
 //! Sources of scripts: keys of the system database.
 //!
-//! Clients name a script once and call it by its digest from then on, on every node. What SCRIPT LOAD brings stays until
-//! SCRIPT FLUSH. Of what only EVAL has brought, the scripts that were used last stay: some clients make a new one for each call.
+//! Clients send a script once and then call it by digest on any node. Scripts from SCRIPT LOAD stay
+//! until SCRIPT FLUSH. Scripts from EVAL are evicted by last use, because some clients generate one
+//! for each call.
 
 use super::{DIGEST_LENGTH, Digest};
 use crate::context::WriteContext;
@@ -75,7 +76,7 @@ pub(super) fn keep(context: &mut WriteContext<'_>, digest: &Digest, source: &[u8
     }
 }
 
-/// Keeps a script that EVAL has run, at the cost of the one that was not used for the longest time.
+/// Stores a script that EVAL has run, evicting the least recently used one if necessary.
 pub(super) fn keep_evaluated(context: &mut WriteContext<'_>, digest: &Digest, source: &[u8]) {
     if use_source(context, digest).is_some() {
         return;
@@ -131,7 +132,7 @@ pub(super) fn flush(context: &mut WriteContext<'_>) {
     }
 }
 
-/// Removes a digest. Returns true if it was there.
+/// Removes a digest. Returns true if it existed.
 fn take(digests: &mut Vec<u8>, digest: &Digest) -> bool {
     let mut each = digests.chunks_exact(DIGEST_LENGTH);
     let place = each.position(|other| other == digest);

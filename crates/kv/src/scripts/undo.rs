@@ -1,4 +1,4 @@
-//! Taking back what a stopped script has done.
+//! Undoes the changes of a stopped script.
 //!
 //! Before a key changes for the first time, its entry is kept: a clone shares the value. Databases that are emptied
 //! or swapped are noted as a whole. Everything is put back in the reverse order.

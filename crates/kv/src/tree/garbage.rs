@@ -26,7 +26,7 @@ impl Garbage {
         Garbage(vec![Box::new(nodes)])
     }
 
-    /// Adds what was removed from another tree of the same collection.
+    /// Adds more garbage.
     pub fn append(&mut self, mut other: Garbage) {
         self.0.append(&mut other.0);
     }

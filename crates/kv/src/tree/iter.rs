@@ -16,8 +16,8 @@ pub struct TreeIter<'a, L: Layout> {
     range: Range<usize>,
     /// The records from `range.start` on, up to the end of their leaf.
     front: &'a [u8],
-    /// The records up to `range.end`, from the beginning of their leaf. A leaf is read forwards only, so an
-    /// iteration backwards keeps what it walks over.
+    /// The records from the start of the leaf to `range.end`. Leaves can only be read forwards, so
+    /// reverse iteration buffers them.
     back: Vec<&'a [u8]>,
 }
 

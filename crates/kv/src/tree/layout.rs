@@ -26,7 +26,7 @@ pub trait Layout: 'static {
     /// Writes an element. Called twice: for the length, then for the bytes.
     fn write(element: Self::Element<'_>, record: &mut impl Write);
 
-    /// Reads what [`Layout::write`] wrote.
+    /// Decodes a record from [`Layout::write`].
     fn read(record: &[u8]) -> Self::Element<'_>;
 
     /// The key of an element.
@@ -249,7 +249,7 @@ impl Layout for Scores {
     }
 }
 
-/// Byte strings with ids of 128 bits, ordered by id: streams, and what is pending in them.
+/// Byte strings ordered by 128-bit ids, for streams.
 #[derive(Debug)]
 pub enum Ids {}
 

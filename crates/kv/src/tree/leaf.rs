@@ -1,8 +1,8 @@
 //! How full leaves are.
 //!
-//! A tree whose leaves are cut in half when they are full has leaves that are 69 % full in the mean, after insertions
-//! in random order. Dividing two neighbours into three makes that more than 80 %. Besides, a leaf allocates only what it
-//! needs, in steps of an eighth.
+//! Splitting full leaves in half leaves them 69 % full on average after random insertions.
+//! Splitting two neighbours into three raises that above 80 %. A leaf's allocation also grows in
+//! small steps.
 
 use super::layout::Layout;
 use super::record;

@@ -18,7 +18,7 @@ const CHILDREN_MIN: usize = CHILDREN_MAX / 4;
 /// The two reference counts of a shared node.
 const COUNTS_BYTES: usize = 16;
 
-/// A subtree, and what is known about it without looking into it.
+/// A subtree and its summary.
 pub(super) struct Child<L: Layout> {
     pub(super) node: Node<L>,
     pub(super) sum: Sum,
@@ -32,7 +32,7 @@ pub(super) enum Node<L: Layout> {
     Inner(Arc<Inner<L>>),
 }
 
-/// The way to a place in a tree.
+/// The path from the root to a position in a leaf.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Path {
     /// The index of the child to take in each inner node, from the root on.

@@ -1,4 +1,4 @@
-//! The strip: elements packed one behind the other in one allocation.
+//! The strip: consecutive elements in one allocation.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -14,7 +14,7 @@ use super::sum::{Change, Sum};
 /// The strip's own data before the records: their bytes (`u32`), their number (`u32`), their hash (`u64`).
 const HEAD_BYTES: usize = 16;
 
-/// The two reference counts that stand before shared bytes.
+/// The size of an `Arc`'s reference counts.
 const COUNTS_BYTES: usize = 16;
 
 /// A small collection: elements packed in one allocation, which clones share until one of them changes.
@@ -39,7 +39,7 @@ pub struct Strip<L: Layout> {
     layout: PhantomData<fn() -> L>,
 }
 
-/// A place between two elements of a strip, or before the first, or behind the last.
+/// A position at the start of an element or at the end of a strip.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) struct Spot {
     /// The number of elements before it.
@@ -54,7 +54,7 @@ impl<L: Layout> Strip<L> {
         Strip::of_bytes(Arc::default())
     }
 
-    /// Adds an element behind the last one.
+    /// Appends an element.
     pub fn push(&mut self, element: L::Element<'_>) {
         self.splice(self.end(), 0, Some(element));
     }
@@ -93,7 +93,7 @@ impl<L: Layout> Strip<L> {
         self.splice(self.spot(range.start), range.len(), None);
     }
 
-    /// The element behind `index` others.
+    /// Returns the element at `index`.
     pub fn at(&self, index: usize) -> Option<L::Element<'_>> {
         self.iter().nth(index)
     }
@@ -134,7 +134,7 @@ impl<L: Layout> Strip<L> {
         COUNTS_BYTES + self.bytes.len()
     }
 
-    /// A hash of the elements and their order. Equal for equal contents, whatever was there before.
+    /// Returns a hash that depends only on the elements and their order.
     pub fn hash(&self) -> u64 {
         self.sum().hash
     }
@@ -153,8 +153,8 @@ impl<L: Layout> Strip<L> {
         None
     }
 
-    /// The place of the element with a key, or where it would be, in a strip that is ordered by key. Returns true
-    /// if it is there.
+    /// Returns the position of a key or its insertion point, and true if the key exists. The strip
+    /// must be ordered by key.
     pub(super) fn spot_of(&self, key: L::Key<'_>) -> (Spot, bool) {
         self.prefetch();
         let records = self.records();
@@ -213,7 +213,7 @@ impl<L: Layout> Strip<L> {
         }
     }
 
-    /// The place behind `index` elements.
+    /// Returns the position of `index`.
     pub(super) fn spot(&self, index: usize) -> Spot {
         let end = self.end();
         assert!(
@@ -238,7 +238,7 @@ impl<L: Layout> Strip<L> {
         )
     }
 
-    /// The place behind the last element.
+    /// Returns the position after the last element.
     pub(super) fn end(&self) -> Spot {
         Spot {
             index: self.len(),
@@ -246,7 +246,7 @@ impl<L: Layout> Strip<L> {
         }
     }
 
-    /// The place `count` elements behind another.
+    /// Returns the position `count` elements after `from`.
     fn skip(&self, from: Spot, count: usize) -> Spot {
         let records = self.records();
         let mut rest = &records[from.offset..];
@@ -259,7 +259,7 @@ impl<L: Layout> Strip<L> {
         }
     }
 
-    /// Removes some elements and puts at most one in their place. Returns what that does to sums.
+    /// Replaces some elements with at most one. Returns the change in the sums.
     pub(super) fn splice(
         &mut self,
         at: Spot,
@@ -306,8 +306,8 @@ impl<L: Layout> Strip<L> {
         change
     }
 
-    /// Returns the change of the sums when `added_count` elements replace `removed_count`. What is added is left to the
-    /// caller, but for the number.
+    /// Returns the change in the sums when `added_count` elements replace `removed_count`. The
+    /// caller must set `added`.
     pub(super) fn removal(&self, at: Spot, removed_count: usize, added_count: usize) -> Change {
         let mut removed = Sum::default();
         let mut rest = &self.records()[at.offset..];
@@ -321,7 +321,7 @@ impl<L: Layout> Strip<L> {
         })
     }
 
-    /// Cuts the strip in two. Returns the elements behind `at`.
+    /// Splits off the elements from `at` on.
     pub(super) fn split_off(&mut self, at: Spot) -> Strip<L> {
         if at.index == 0 {
             return std::mem::take(self);
@@ -336,7 +336,7 @@ impl<L: Layout> Strip<L> {
         tail
     }
 
-    /// Adds all elements of another strip behind the last one.
+    /// Appends the elements of another strip.
     pub(super) fn append(&mut self, next: &Strip<L>) {
         let sum = self.sum().join::<L::Order>(next.sum());
         *self = Strip::of_records(&[self.records(), next.records()], sum);
@@ -448,8 +448,8 @@ fn allocate(record_bytes: usize) -> Arc<[u8]> {
     }
 }
 
-/// The size of the block that allocators use for `bytes`: four sizes for each power of two. What is asked
-/// for in these steps wastes nothing, and has room to grow.
+/// Rounds up to the allocator's block size. There are four sizes for each power of two, and the
+/// slack is room to grow.
 fn size_class(bytes: usize) -> usize {
     const EXACT_FROM: usize = 1 << 14;
     let step = match bytes {

@@ -16,7 +16,7 @@ pub trait Order: 'static {
     const BASE: u64;
 }
 
-/// Whoever inserts an element says where: lists, small collections in the order of insertion.
+/// The caller chooses each element's position, as in lists and small collections.
 #[derive(Debug)]
 pub enum ByPlace {}
 
@@ -52,7 +52,7 @@ impl Sum {
         }
     }
 
-    /// The sum of this sequence and the one behind it.
+    /// Returns the sum of this sequence followed by `next`.
     #[inline]
     pub(super) fn join<O: Order>(self, next: Sum) -> Sum {
         Sum {
@@ -64,7 +64,7 @@ impl Sum {
         }
     }
 
-    /// The sum of what remains when the end of the sequence is cut off.
+    /// Returns the sum of this sequence without its suffix `end`.
     #[inline]
     pub(super) fn without_end<O: Order>(self, end: Sum) -> Sum {
         let count = self.count - end.count;
@@ -88,9 +88,9 @@ pub(super) struct Change {
 }
 
 impl Change {
-    /// A change behind `index` elements of a sequence. What is added is left to the caller, but for the number.
+    /// Creates a change at `index`. The caller must set `added`.
     /// `sum_before` is called for the hash of the elements before only if it is needed: not at either end of the
-    /// sequence, and not where the elements behind keep their places.
+    /// sequence, and not if the later elements keep their indexes.
     #[inline]
     pub(super) fn new<O: Order>(
         total: Sum,

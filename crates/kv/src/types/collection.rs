@@ -100,7 +100,7 @@ pub(crate) struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    /// Reads the arguments behind the cursor, which is the hash to go on with.
+    /// Parses the arguments after the cursor.
     pub(crate) fn parse(args: &[&'a [u8]], is_hash: bool) -> Result<Scan<'a>, &'static str> {
         let mut scan = Scan {
             pattern: None,

@@ -53,7 +53,7 @@ pub(crate) trait DataType: Variant + Default {
     /// Feeds all of the contents, not the representation, to a hash. May take as long as it needs.
     fn digest(&self, hasher: &mut impl Hasher);
 
-    /// Gives up the contents, to be freed in small steps. What is freed quickly is dropped instead.
+    /// Returns the contents, to be freed in steps. Small contents are dropped at once.
     fn into_garbage(self) -> Garbage;
 
     /// The first time after `after_ms` at which a part of the value expires, such as a field of a hash.
@@ -77,12 +77,12 @@ pub(crate) trait DataType: Variant + Default {
     /// Builds values from snapshots.
     type Decoder: Decoder<Value = Self> + Debug;
 
-    /// The form in which the value is written to snapshots, 0 to 7: how it is kept, where that shows.
+    /// Returns the representation that snapshots record, 0 to 7. Only differences that clients can
+    /// observe count.
     fn form(&self) -> u8;
 
-    /// Appends a piece of the contents to `out`, for a snapshot: about `bytes_max` bytes, but at least one
-    /// element. The first piece has `mark` 0. Returns the mark of the next one, in which the type says where
-    /// it has to go on, or `None` behind the last.
+    /// Appends a snapshot piece of about `bytes_max` bytes, with at least one element. `mark` is
+    /// the position to start at, initially 0. Returns the next mark, or `None` at the end.
     fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64>;
 
     /// The number of elements, or 1 if there are none in such a value.
@@ -91,12 +91,12 @@ pub(crate) trait DataType: Variant + Default {
     /// Replaces `writer` with one that holds the contents, for DUMP.
     fn dump(&self, task: &mut Task, writer: &mut rdb::Writer);
 
-    /// Adds an element that RESTORE has read. Returns false if it does not belong into such a value, or is there.
+    /// Adds an element for RESTORE. Returns false for a duplicate or an element of another type.
     fn restore(&mut self, element: rdb::Element<'_>) -> bool;
 }
 
-/// Puts a value together from the pieces that [`DataType::encode`] made of one. They come from a file or from
-/// a peer: what they say must be checked, and must never cause a panic or an allocation by a length in them.
+/// Rebuilds a value from the pieces of [`DataType::encode`]. Pieces are untrusted: they must never
+/// cause a panic, and their lengths must not size an allocation.
 pub(crate) trait Decoder: Sized {
     /// The type of the value.
     type Value: DataType;
@@ -111,7 +111,7 @@ pub(crate) trait Decoder: Sized {
     fn finish(self, last: &[u8]) -> Result<Self::Value, MalformedPiece>;
 }
 
-/// A piece of a value is none that [`DataType::encode`] makes.
+/// The error for a piece that [`DataType::encode`] cannot have written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct MalformedPiece;
 
@@ -132,9 +132,8 @@ macro_rules! data_types {
     ($($(#[$doc:meta])* $variant:ident($data_type:ty),)*) => {
         /// The value of a key.
         ///
-        /// Cloning is cheap for every type: large contents are shared by reference count, and copied only
-        /// when one of the owners changes them. That is what lets the keyspace change while a snapshot of
-        /// it is being written.
+        /// Cloning is cheap, because large contents are shared and copied on write. The keyspace
+        /// can therefore change while a snapshot is written.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub(crate) enum Value {
             $($(#[$doc])* $variant($data_type),)*

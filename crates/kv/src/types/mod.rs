@@ -1,9 +1,8 @@
-//! The types: what a key can hold. A type is one folder.
+//! The types of values. Each type is one folder.
 //!
 //! # A new type
-//! Copy the shape of [`string`]: `value.rs` is the value and implements [`DataType`], `rows.rs` has its rows
-//! of the command table, and files of handlers stand beside them. Nothing else in the crate knows the
-//! type. Three lines tell it:
+//! Copy the shape of [`string`]: `value.rs` implements [`DataType`], `rows.rs` has the rows of the
+//! command table, and the other files have handlers. Three lines register the type:
 //!
 //! 1. a `mod`, below;
 //! 2. a variant of [`Value`], in `data_types!` below;
@@ -15,9 +14,9 @@
 //! rows and handlers, and need lines 1 and 3. A value is an `Arc`, or an enum of such: it has 16 bytes.
 //!
 //! # A handler
-//! A command that reads asks for a value of its type by `lookup`, one that changes it by `update`. Both
-//! answer WRONGTYPE themselves. `update` also does what follows from a change, so that no type can forget
-//! it: the version that WATCH compares, the removal of a collection that has become empty, the event.
+//! Handlers read a value with `lookup` and change it with `update`. Both reply WRONGTYPE
+//! themselves. `update` also sets the version for WATCH, removes an empty collection and raises the
+//! event.
 //!
 //! ```text
 //! /// `SCARD key`
@@ -108,10 +107,10 @@ pub(crate) fn typed<'v, T: DataType>(
 pub(crate) struct Replied;
 
 impl Value {
-    /// A value that owns nothing, to stand where there is none.
+    /// A placeholder that owns no memory.
     pub(crate) const EMPTY: Value = Value::String(StringValue::ZERO);
 }
 
-/// An entry of the keyspace is one line of the processor's cache. A type keeps its contents behind a
-/// pointer, beside which there is room for another eight bytes.
+/// A keyspace entry must fit one cache line. That leaves a type room for a pointer and eight more
+/// bytes.
 const _: () = assert!(size_of::<Value>() == 24);

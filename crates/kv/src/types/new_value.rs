@@ -8,7 +8,7 @@ use crate::types::{StringValue, Value};
 pub(crate) enum NewValue<'a> {
     /// A string of these bytes, in the smallest representation.
     Bytes(&'a [u8]),
-    /// A value that is there already.
+    /// A value that is already built.
     Value(Value),
 }
 

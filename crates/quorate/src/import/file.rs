@@ -1,9 +1,9 @@
 //! RDB files, as Redis and Valkey write them: a strict reader that streams.
 //!
-//! A file is a header (`REDIS` and four digits of a version, or `VALKEY` and three), a row of items, and a checksum. An
-//! item begins with a byte that says what it is: a key of some type, or something about the keys that follow, such as
-//! their database or the next one's expiry. The crate `rdb` knows how values are written. Source: `rdb.c` and `rdb.h` of
-//! Redis and of Valkey; tried with files of versions 2 to 13.
+//! A file has a header (`REDIS` and four version digits, or `VALKEY` and three), items, and a
+//! checksum. An item's first byte marks it as a key of some type or as metadata, such as a database
+//! number or an expiry. The `rdb` crate decodes values. Source: `rdb.c` and `rdb.h` of Redis and
+//! Valkey; tried with files of versions 2 to 13.
 //!
 //! A dump that is imported is often the only copy, so everything is checked: a length never reserves more memory than
 //! the file has bytes, the sum at the end is compared, and every error has an offset.
@@ -31,7 +31,7 @@ const REPLICATION_MARK_BYTES: u64 = 40;
 pub(crate) enum Item {
     /// A key. Its value comes next, and must be read: [`Reader::value`].
     Key(Key),
-    /// Something that is not a key, and is passed over.
+    /// An item that is skipped.
     Skipped(&'static str),
 }
 

@@ -216,7 +216,7 @@ impl Source {
             };
             if error.is_of_the_login() || started.elapsed() >= self.patience {
                 return Err(Failure::running(format!(
-                    "cannot read on: {error}; what is imported stays, begin again with --replace or --keep"
+                    "cannot read the source: {error}; the imported keys remain, begin again with --replace or --keep"
                 )));
             }
             std::thread::sleep(RETRY_PAUSE);
@@ -402,7 +402,7 @@ fn portions(found: Vec<Found>) -> impl Iterator<Item = Vec<Found>> {
     })
 }
 
-const GONE: &str = "it was gone when it was to be read";
+const GONE: &str = "it was deleted before it could be read";
 const CHANGED_TYPE: &str = "its type changed while it was read";
 
 fn open(url: &RedisUrl, database: u32) -> Result<Connection, ClientError> {

@@ -260,7 +260,7 @@ impl Target {
 
     fn gave_up(&self, hindrance: &str) -> Failure {
         Failure::running(format!(
-            "gave up, nothing was confirmed for {} s: {hindrance}; what is imported stays, begin again with \
+            "gave up, nothing was confirmed for {} s: {hindrance}; the imported keys remain, begin again with \
              --replace or --keep",
             self.patience.as_secs()
         ))
@@ -470,11 +470,11 @@ pub(crate) fn run_id(connection: &mut Connection) -> Result<Option<String>, Clie
     Ok(found.map(|id| id.trim_end().to_owned()))
 }
 
-/// The text of an error, or what came instead of an expected reply.
+/// Returns the text of an error, or describes an unexpected reply.
 pub(crate) fn error_text(reply: &Value) -> String {
     match reply.as_error() {
         Some(text) => String::from_utf8_lossy(text).into_owned(),
-        None => format!("not the reply that was expected: {reply:?}"),
+        None => format!("unexpected reply: {reply:?}"),
     }
 }
 

@@ -91,7 +91,7 @@ impl<'t> Upload<'t> {
         self.give_name()
     }
 
-    /// Takes back what was sent, because the rest cannot be.
+    /// Abandons the upload and removes its pieces.
     pub(crate) fn give_up(self, reason: &str) -> Result<(), Failure> {
         if !matches!(self.state, State::Settled) {
             self.target.tally.skip_for(reason);
@@ -130,12 +130,12 @@ impl<'t> Upload<'t> {
             &piece,
         ];
         match self.target.insist(&words)? {
-            // Fewer than before: somebody has removed it.
+            // The count has fallen, so another client removed the key.
             Answer::Reply(Value::Integer(count)) if count >= *element_count => {
                 *element_count = count;
             }
             Answer::Reply(_) => {
-                let answer = "what was uploaded of it has disappeared".to_owned();
+                let answer = "the partly uploaded value has disappeared".to_owned();
                 self.target.tally.fail(&self.key, answer);
                 self.state = State::Settled;
             }

@@ -63,7 +63,7 @@ pub(super) fn store(string: &mut StringValue, offset: u64, width: u32, value: u6
     string.write(start, window);
 }
 
-/// The unsigned integer of `width` bits, at most 64, at a place. Behind the string are zeros.
+/// Reads an unsigned integer of up to 64 bits. Missing bytes count as zeros.
 fn read(bytes: &[u8], offset: u64, width: u32) -> u64 {
     let window = window(bytes, byte_of(offset));
     let value = window >> shift(offset, width);

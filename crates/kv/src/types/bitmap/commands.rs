@@ -135,7 +135,7 @@ fn batches(range: ops::Range<usize>) -> impl Iterator<Item = ops::Range<usize>> 
 
 /// `BITPOS key bit [start [end [BYTE | BIT]]]`
 ///
-/// Behind a string are zeros without end, unless the command names an end.
+/// Without an explicit end, the string counts as padded with zeros.
 pub(crate) fn bitpos(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let value = match parse_integer(args[2]) {
         Some(value @ (0 | 1)) => value == 1,
@@ -248,7 +248,7 @@ impl Unit {
 
 /// `BITOP <AND | OR | XOR | NOT> destkey key [key ...]`
 ///
-/// An absent key is an empty string, and a shorter string goes on with zeros.
+/// An absent key counts as an empty string. Shorter strings are padded with zeros.
 pub(crate) fn bitop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let Some(operation) = Operation::parse(args[1]) else {
         return out.error(errors::SYNTAX);

@@ -157,7 +157,7 @@ struct Operation {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Action {
     Get,
-    /// The reply is what was there before.
+    /// The reply is the previous value.
     Set(i64),
     /// The reply is the sum.
     Add(i64),
@@ -240,7 +240,7 @@ impl Operation {
         (self.action != Action::Get).then_some(offset + u64::from(width) - 1)
     }
 
-    /// The reply, and what is in the field afterwards, which has held `before`.
+    /// Returns the reply and the field's new value.
     fn result(&self, before: i64) -> (Option<i64>, i64) {
         match self.action {
             Action::Get => (Some(before), before),

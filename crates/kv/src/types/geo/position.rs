@@ -89,7 +89,7 @@ impl Position {
         self.cell(STEP_MAX).bits as f64
     }
 
-    /// The position that a score stands for: the middle of its cell.
+    /// Returns the centre of a score's cell.
     pub(super) fn of_score(score: f64) -> Self {
         let cell = Cell {
             bits: score as u64,
@@ -155,7 +155,7 @@ impl Cell {
     /// Returns the cell at this offset, wrapping around the map's edges.
     pub(super) fn moved(&self, east: i64, north: i64) -> Cell {
         let moved = |part: u64, by: i64| match by {
-            // The part behind the last one has a cell, too: that of the border itself.
+            // The upper border has a cell of its own.
             0 => part,
             _ => part.wrapping_add_signed(by) & ((1 << self.step) - 1),
         };

@@ -9,7 +9,7 @@ use crate::errors;
 use crate::number::parse_integer;
 use crate::types::ZSetValue;
 
-/// The way in which a command says what to search for.
+/// The syntax of a search command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Form {
     /// GEORADIUS, and whether it may store.
@@ -164,7 +164,7 @@ impl<'a> Request<'a> {
         Ok(rest)
     }
 
-    /// Checks what the options say together. `name` is that of the command, as the client wrote it.
+    /// Checks the combination of options. `name` is the command's name as the client wrote it.
     fn check(&self, form: Form, name: &[u8], parts: &Parts) -> Result<(), Error> {
         let name = String::from_utf8_lossy(name);
         let is_search = matches!(form, Form::Search | Form::SearchStore);

@@ -31,7 +31,7 @@ pub(super) fn encode(
     })
 }
 
-/// A hash in the making.
+/// Rebuilds a hash from snapshot pieces.
 #[derive(Debug)]
 pub(crate) struct HashDecoder {
     fields: FieldsDecoder,

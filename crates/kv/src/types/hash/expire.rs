@@ -231,8 +231,7 @@ impl Condition {
         Some(found.1)
     }
 
-    /// Returns true if an expiry may become `time`. A field that never expires counts as one that expires after all
-    /// others.
+    /// Returns true if the expiry may change to `time`. No expiry counts as infinitely late.
     fn holds(condition: Option<Condition>, current: Option<u64>, time: u64) -> bool {
         match condition {
             None => true,

@@ -70,7 +70,7 @@ impl HashValue {
         }
     }
 
-    /// Removes a field. Returns true if it was there. One that has expired is left to
+    /// Removes a field. Returns true if it existed. Expired fields are left to
     /// [`HashValue::remove_expired_fields`].
     pub(crate) fn remove(&mut self, field: &[u8], time_ms: u64) -> bool {
         if self.expiring().is_none() {
@@ -83,7 +83,7 @@ impl HashValue {
         is_there
     }
 
-    /// Changes when a field expires, which has to be there; `None` for never.
+    /// Sets or clears the expiry of an existing field.
     pub(super) fn set_expiry(&mut self, field: &[u8], expire_at: Option<u64>) {
         match (expire_at, self.expiring_mut()) {
             (Some(time), Some(expiring)) => expiring.times.set(field, time),

@@ -24,7 +24,7 @@ macro_rules! reads {
     };
 }
 
-/// A row of a command that writes, with what it does to its key.
+/// Returns the row of a write command with these key flags.
 macro_rules! writes {
     ($id:expr, $name:expr, $arity:expr, $since:expr, [$($flag:expr),*], $access:expr, $handler:expr, $docs:expr) => {
         row($id, $name, $arity, $since)

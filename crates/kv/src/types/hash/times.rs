@@ -61,7 +61,7 @@ impl Times {
         self.fields.place(behind, b"").unwrap_or_else(|place| place)
     }
 
-    /// The field behind `place` others, with its time.
+    /// Returns the field at `place` and its expiry.
     pub(super) fn at(&self, place: usize) -> Option<(&[u8], u64)> {
         let (field, time) = self.fields.at(place)?;
         Some((field, time as u64))

@@ -109,7 +109,7 @@ impl HashValue {
         tree.insert(((member_hash(field), field), value))
     }
 
-    /// Removes a field. Returns true if it was there.
+    /// Removes a field. Returns true if it existed.
     pub(super) fn remove_untimed(&mut self, field: &[u8]) -> bool {
         if let Some(expiring) = self.expiring_mut() {
             return expiring.fields.remove_untimed(field);
@@ -188,7 +188,7 @@ impl Default for HashValue {
     }
 }
 
-/// Hashes are equal if they hold the same and are kept in the same way, since that shows.
+/// Compares the contents and the representation, because clients can observe both.
 impl PartialEq for HashValue {
     fn eq(&self, other: &Self) -> bool {
         self.form() == other.form()
@@ -248,7 +248,7 @@ impl DataType for HashValue {
         let Repr::Large(large) = self.0 else {
             return Garbage::default();
         };
-        // What a clone shares is left to the clone.
+        // The last owner frees shared contents.
         match Arc::into_inner(large) {
             Some(Large::Fields(tree)) => tree.into_garbage(),
             Some(Large::Expiring(expiring)) => {

@@ -69,7 +69,7 @@ pub(super) fn drop_estimate(sketch: &mut [u8]) {
     sketch[HEADER_BYTES - 1] |= 0x80;
 }
 
-/// Returns true if an element would change a sketch, or if nobody can tell, because it is malformed.
+/// Returns true if an element would change a sketch, or if the sketch is malformed.
 pub(super) fn is_new(sketch: &[u8], element: &[u8]) -> bool {
     let (index, value) = register_of(element);
     let before = match encoding(sketch) {

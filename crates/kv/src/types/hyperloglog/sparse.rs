@@ -6,8 +6,8 @@
 //! | `01nnnnnn nnnnnnnn` | n + 1 zeros, the higher bits of n first |
 //! | `1vvvvvnn` | n + 1 registers of the value v + 1 |
 //!
-//! One set of values can be written in several ways. The way here is that of Redis, so that the same commands
-//! make the same bytes.
+//! The same registers have several encodings. This module chooses as Redis does, so the same
+//! commands give the same bytes.
 
 use super::sketch::{CORRUPTED, HEADER_BYTES, REGISTER_COUNT};
 

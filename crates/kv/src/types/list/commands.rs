@@ -134,7 +134,7 @@ pub(super) fn reply_popped(
     );
 }
 
-/// Removes elements from a list that is there. An empty range changes nothing.
+/// Removes elements from an existing list. An empty range changes nothing.
 pub(super) fn remove(
     context: &mut WriteContext<'_>,
     key: &[u8],

@@ -12,7 +12,7 @@ pub(super) fn encode(list: &List, mark: u64, bytes_max: usize, out: &mut Vec<u8>
     piece::put_elements(elements, mark, bytes_max, out, piece::put_bytes)
 }
 
-/// A list in the making.
+/// Rebuilds a list from snapshot pieces.
 #[derive(Debug)]
 pub(crate) struct ListDecoder {
     /// The elements of the pieces before the last, if there were any.

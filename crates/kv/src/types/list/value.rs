@@ -16,14 +16,14 @@ use crate::task::Task;
 use crate::tree::{Builder, Garbage, Items, Strip, Tree, TreeIter};
 use crate::types::DataType;
 
-/// A list of several elements becomes a tree when it takes more bytes. A change copies so many at most, and on
-/// average moves half of them.
+/// The size above which a list of several elements becomes a tree. It bounds the bytes that a
+/// change copies.
 pub(super) const SMALL_BYTES_MAX: usize = 2_000;
 
-/// Elements that are removed one by one. If there are more, it is faster to build the list anew.
+/// The number of elements that are always removed one by one, without a rebuild.
 const REMOVED_ALONE_MAX: usize = 64;
 
-/// Building a list anew takes as long as removing this fraction of its elements one by one.
+/// A rebuild costs as much as removing this fraction of the elements one by one.
 const REBUILT_FROM: usize = 16;
 
 /// A list of byte strings.
@@ -138,7 +138,7 @@ impl List {
         std::mem::replace(self, kept).into_garbage()
     }
 
-    /// The element behind `index` others.
+    /// Returns the element at `index`.
     pub(super) fn at(&self, index: usize) -> Option<&[u8]> {
         match self {
             List::Small(strip) => strip.at(index),
@@ -234,7 +234,7 @@ impl DataType for List {
     fn into_garbage(self) -> Garbage {
         match self {
             List::Small(_) => Garbage::default(),
-            // Somebody else has it, too, and frees it.
+            // The last owner frees shared contents.
             List::Large(tree) => {
                 Arc::into_inner(tree).map_or_else(Garbage::default, Tree::into_garbage)
             }

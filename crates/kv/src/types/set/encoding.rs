@@ -1,4 +1,4 @@
-//! Sets in snapshots: each member behind its length, in the order of the set.
+//! The snapshot encoding of sets: length-prefixed members, in the set's order.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub(super) fn encode(
     })
 }
 
-/// A set in the making.
+/// Rebuilds a set from snapshot pieces.
 #[derive(Debug)]
 pub(crate) enum SetDecoder {
     Small(Strip<crate::tree::Items>),

@@ -128,7 +128,7 @@ impl SetValue {
         }
     }
 
-    /// Removes a member. Returns true if it was there.
+    /// Removes a member. Returns true if it existed.
     pub(crate) fn remove(&mut self, member: &[u8]) -> bool {
         if !self.contains(member) {
             return false;
@@ -199,7 +199,7 @@ impl Default for SetValue {
     }
 }
 
-/// Sets are equal if they hold the same and are kept in the same way, since that shows.
+/// Compares the contents and the representation, because clients can observe both.
 impl PartialEq for SetValue {
     fn eq(&self, other: &Self) -> bool {
         self.form() == other.form() && self.len() == other.len() && self.iter().eq(other.iter())
@@ -277,7 +277,7 @@ impl DataType for SetValue {
 
     fn into_garbage(self) -> Garbage {
         match self.0 {
-            // What a clone shares is left to the clone.
+            // The last owner frees shared contents.
             Repr::Shared(shared) => match Arc::into_inner(shared) {
                 Some(Shared::Large(tree)) => tree.into_garbage(),
                 _ => Garbage::default(),

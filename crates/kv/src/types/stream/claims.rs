@@ -50,7 +50,7 @@ pub(super) fn touch(stream: &mut Stream, group: u64, name: &[u8], now_ms: u64) -
     (consumer.number, before.is_none())
 }
 
-/// The group of a stream, which must both be there.
+/// Looks up a stream's group. Replies with an error if either is missing.
 fn find(
     context: &WriteContext<'_>,
     args: &[&[u8]],
@@ -64,7 +64,7 @@ fn find(
     })
 }
 
-/// The options of XCLAIM, and what both commands do with an entry.
+/// The options of XCLAIM and XAUTOCLAIM.
 #[derive(Clone, Copy, Debug)]
 struct Claim {
     /// Entries that were delivered later are left to their consumers.
@@ -353,7 +353,7 @@ struct Walked {
     claimed: Vec<StreamId>,
     /// Entries that are not in the stream any more.
     gone: Vec<StreamId>,
-    /// The pending entry with which the next call goes on.
+    /// The pending entry at which the next call continues.
     next: Option<StreamId>,
 }
 

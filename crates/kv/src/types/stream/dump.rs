@@ -44,7 +44,7 @@ fn dump_groups(stream: &Stream, writer: &mut Writer) {
     }
 }
 
-/// Writes the consumers of a group, each with what is pending for it.
+/// Writes a group's consumers and their pending entries.
 fn dump_consumers(groups: &Groups, group: &[u8], number: u64, writer: &mut Writer) {
     for (_, name, consumer) in groups.consumers(groups.consumer_places(number)) {
         writer.push(Element::Consumer {
@@ -69,7 +69,7 @@ fn dump_consumers(groups: &Groups, group: &[u8], number: u64, writer: &mut Write
     }
 }
 
-/// Adds an element. Returns false if it cannot be there, or is.
+/// Adds an element. Returns false if it is invalid or a duplicate.
 pub(super) fn restore(stream: &mut Stream, element: Element<'_>) -> bool {
     match element {
         Element::Entry { id, fields } => {

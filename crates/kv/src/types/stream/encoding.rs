@@ -1,5 +1,5 @@
-//! Streams in snapshots: the counters, the lists of names, the entries, and the groups with their consumers and
-//! pending entries. A byte before each element says what it is.
+//! The snapshot encoding of streams: counters, field names, entries, groups, consumers and pending
+//! entries. Each element starts with a tag byte.
 
 use super::fields::NameLists;
 use super::groups::{Consumer, Delivery, Group, GroupsBuilder};
@@ -129,7 +129,7 @@ fn take_id(piece: &mut &[u8]) -> Result<StreamId, MalformedPiece> {
     Ok(StreamId::new(time_ms, piece::take_number(piece)?))
 }
 
-/// A stream in the making.
+/// Rebuilds a stream from snapshot pieces.
 #[derive(Debug, Default)]
 pub(crate) struct StreamDecoder {
     counters: Option<Counters>,

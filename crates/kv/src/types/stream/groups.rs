@@ -37,8 +37,7 @@ pub(super) struct Group {
     pub(super) number: u64,
     /// The id of the last entry that was delivered.
     pub(super) last_id: StreamId,
-    /// The number of entries, of all that were ever added, up to the last one that was delivered. `None` if it cannot
-    /// be known.
+    /// The number of entries ever added up to `last_id`, if known.
     pub(super) entries_read: Option<u64>,
 }
 
@@ -158,7 +157,7 @@ impl Groups {
             .insert((pending_key(group, id), delivery.words()));
     }
 
-    /// Removes an entry from those that are pending. Returns true if it was there.
+    /// Removes an entry from those that are pending. Returns true if it existed.
     pub(super) fn acknowledge(&mut self, group: u64, id: StreamId) -> bool {
         let Some(delivery) = self.delivery(group, id) else {
             return false;
@@ -296,7 +295,7 @@ impl Groups {
         })
     }
 
-    /// The places of what is pending for a consumer, from an id on.
+    /// Returns the positions of a consumer's pending entries, from an id on.
     pub(super) fn owned_places(&self, group: u64, consumer: u64, first: StreamId) -> Range<usize> {
         let rank = |id| self.owned.rank(owned_key(group, consumer, id));
         let start = rank(first).unwrap_or_else(|place| place);
@@ -304,7 +303,7 @@ impl Groups {
         start..end
     }
 
-    /// The ids of what is pending at some places of [`Groups::owned_places`].
+    /// Returns the ids at positions from [`Groups::owned_places`].
     pub(super) fn owned(&self, places: Range<usize>) -> impl ExactSizeIterator<Item = StreamId> {
         let owned = self.owned.range(places);
         owned.map(|([_, _, time_ms, sequence], _)| StreamId::new(time_ms, sequence))
@@ -381,7 +380,7 @@ fn owned_key(group: u64, consumer: u64, id: StreamId) -> [u64; 4] {
     [group, consumer, id.time_ms(), id.sequence()]
 }
 
-/// Groups from a snapshot. Each part comes in its order, and behind what it belongs to.
+/// Rebuilds groups from a snapshot. Parts arrive in order, each after its owner.
 #[derive(Debug, Default)]
 pub(super) struct GroupsBuilder {
     groups: Groups,

@@ -63,7 +63,7 @@ impl StreamId {
         }
     }
 
-    /// Reads the first id of a range. Behind a `(` stands the id before it.
+    /// Parses the first id of a range. A leading `(` excludes the id.
     pub(super) fn parse_start(text: &[u8]) -> Result<Self, &'static str> {
         match text {
             [b'(', id @ ..] if !id.is_empty() => StreamId::parse(id, 0)?
@@ -99,7 +99,7 @@ impl StreamId {
     }
 }
 
-/// Reads a number as Redis does: a plain integer, or else what C's `strtoull` takes for one.
+/// Parses a number as Redis does: as a plain integer, or else like C's `strtoull`.
 fn parse_number(text: &[u8]) -> Option<u64> {
     if let Some(integer) = parse_integer(text) {
         return u64::try_from(integer).ok();

@@ -1,4 +1,4 @@
-//! XINFO: what is known of a stream, its groups and their consumers.
+//! XINFO: reports on streams, groups and consumers.
 
 use resp::Encoder;
 
@@ -18,7 +18,7 @@ use crate::types::Replied;
 /// The number of entries and of pending ones that FULL shows.
 const COUNT_DEFAULT: usize = 10;
 
-/// The stream of a key, which must be there.
+/// Looks up a stream. Replies with an error if it is missing.
 fn find<'c>(
     context: &ReadContext<'c>,
     args: &[&[u8]],

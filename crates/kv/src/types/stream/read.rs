@@ -118,7 +118,7 @@ pub(crate) fn waits(args: &[&[u8]]) -> bool {
 
 /// `XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]`
 ///
-/// This is what a client gets that does not wait.
+/// This handles the case in which the client does not wait.
 pub(super) fn xread(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     context.set_wait(None);
     let request = match Request::parse(args) {
@@ -133,8 +133,8 @@ pub(super) fn xread(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
     }
 }
 
-/// Repeats the XREAD of a client that waits. Returns false if it goes on waiting. A key that has got another
-/// type is no error now.
+/// Repeats the XREAD of a waiting client. Returns false if it keeps waiting. A key that has changed
+/// its type is no error here.
 pub(crate) fn read_again(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) -> bool {
     Request::parse(args).is_ok_and(|request| {
         let after: Vec<StreamId> = request

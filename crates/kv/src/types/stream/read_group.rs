@@ -122,7 +122,7 @@ fn read(
     Ok(task.finish(context.work(), found).is_none() || stream_count > 0)
 }
 
-/// Checks that all groups are there, and reads the ids.
+/// Checks that all groups exist, and parses the ids.
 fn check(
     context: &WriteContext<'_>,
     request: &Request<'_>,

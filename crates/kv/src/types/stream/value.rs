@@ -39,7 +39,7 @@ static NO_GROUPS: LazyLock<Groups> = LazyLock::new(Groups::default);
 /// The numbers of a stream that outlive its entries.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) struct Counters {
-    /// The greatest id that was ever given, or one that XSETID has set. A new entry gets a greater one.
+    /// The greatest id so far, or the id set by XSETID. New entries get greater ids.
     pub(super) last_id: StreamId,
     /// The number of entries that were ever added.
     pub(super) entries_added: u64,
@@ -73,7 +73,7 @@ impl Stream {
         parts.counters.entries_added += 1;
     }
 
-    /// Removes an entry. Returns true if it was there.
+    /// Removes an entry. Returns true if it existed.
     pub(super) fn remove(&mut self, id: StreamId) -> bool {
         if self.get(id).is_none() {
             return false;
@@ -231,7 +231,7 @@ impl DataType for Stream {
     }
 
     fn into_garbage(self) -> Garbage {
-        // What a clone shares is left to the clone.
+        // The last owner frees shared contents.
         let parts = self.0.and_then(Arc::into_inner);
         let Some(parts) = parts else {
             return Garbage::default();

@@ -109,7 +109,7 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     }
 }
 
-/// The stream of a key and the group of a name, which must both be there.
+/// Looks up a stream's group. Replies with an error if either is missing.
 fn find<'c>(
     context: &'c WriteContext<'_>,
     args: &[&[u8]],

@@ -52,7 +52,7 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
         Ok(expiry) => expiry,
         Err(error) => return out.error(error),
     };
-    // A plain SET does not care what was there, and looking costs as much as setting.
+    // A plain SET ignores the old value, and a lookup would double its cost.
     let old = match options.replies_old || !matches!(options.condition, Condition::None) {
         true => context.get(key),
         false => None,

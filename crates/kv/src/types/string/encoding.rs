@@ -24,7 +24,7 @@ pub(super) fn encode(
     (end < string.length()).then_some(end as u64)
 }
 
-/// A string in the making.
+/// Rebuilds a string from snapshot pieces.
 #[derive(Debug)]
 pub(crate) struct StringDecoder {
     form: u8,

@@ -61,12 +61,12 @@ impl Operation {
 struct Counted {
     /// `None` if nothing happens.
     value: Option<StringValue>,
-    /// The texts of the value and of what was added to it.
+    /// The new value and the increment, as text.
     reply: [String; 2],
 }
 
 impl<'a> Increment<'a> {
-    /// Reads the options. Each may be there once, in any order.
+    /// Parses the options. Each may occur once, in any order.
     fn parse(mut args: &[&'a [u8]]) -> Option<Increment<'a>> {
         let (mut by, mut lower, mut upper) = (None, None, None);
         let (mut saturates, mut keeps_expiry) = (false, false);

@@ -1,10 +1,8 @@
 //! LCS: the longest common subsequence of two strings.
 //!
-//! The table of lengths of common subsequences of all pairs of prefixes is filled, and walked back
-//! from its end. Among several longest subsequences, and of the ways to place one, the walk picks
-//! the one that Redis' does: where both ways lead to as long a rest, it drops a byte of the second
-//! string. Memory is four bytes per cell; Redis refuses tables larger than `proto-max-bulk-len`, and
-//! so do we.
+//! A table holds the LCS length of every pair of prefixes, and a backward walk finds the
+//! subsequence. On a tie the walk drops a byte of the second string, as Redis does. A cell takes
+//! four bytes. Tables larger than `proto-max-bulk-len` are refused, as in Redis.
 
 use std::ops::RangeInclusive;
 

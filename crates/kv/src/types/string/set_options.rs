@@ -105,8 +105,8 @@ pub(super) struct SetOptions<'a> {
 }
 
 impl<'a> SetOptions<'a> {
-    /// Reads what follows the value. As in Redis, an option may be repeated (the last one counts),
-    /// and two that contradict each other are a syntax error.
+    /// Parses the options after the value. As in Redis, the last of repeated options counts, and
+    /// contradictory options are a syntax error.
     pub(super) fn parse(mut args: &[&'a [u8]]) -> Option<SetOptions<'a>> {
         let mut options = SetOptions {
             condition: Condition::None,

@@ -1,11 +1,11 @@
-//! The options of ZADD, and what they do to a score. GEOADD has some of them.
+//! The options of ZADD and their effect on a score. GEOADD shares some of them.
 
 use crate::errors;
 
 /// The options of ZADD.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct AddOptions {
-    /// NX: members that are there are left alone.
+    /// NX: existing members are not changed.
     pub(crate) only_new: bool,
     /// XX: no member is added.
     pub(crate) only_present: bool,
@@ -15,7 +15,7 @@ pub(crate) struct AddOptions {
     pub(crate) only_less: bool,
     /// CH: the reply counts changed members, too.
     pub(crate) counts_changed: bool,
-    /// INCR: scores are added to those that are there.
+    /// INCR: the score is added to the current one.
     pub(crate) increments: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Commands on several sorted sets: union, intersection, difference. Sets may stand among them; their members have the
-//! score 1.
+//! Union, intersection and difference of sorted sets. Plain sets are accepted, with a score of 1
+//! for each member.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -44,7 +44,7 @@ enum SourceValue<'a> {
     SortedSet(&'a ZSetValue),
 }
 
-/// The way in which a command replies, which decides about the options that it takes.
+/// The kind of reply, which determines the allowed options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reply {
     Members,

@@ -7,7 +7,7 @@ use crate::double::parse_bound;
 use crate::errors;
 use crate::number::{index_range, parse_integer};
 
-/// The way in which a command names a range.
+/// The kind of a range's bounds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RangeKind {
     Rank,

@@ -24,7 +24,7 @@ pub(super) fn encode(
     })
 }
 
-/// A sorted set in the making.
+/// Rebuilds a sorted set from snapshot pieces.
 #[derive(Debug)]
 pub(crate) enum ZSetDecoder {
     Small(ZSetValue),

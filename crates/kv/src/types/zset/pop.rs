@@ -184,7 +184,7 @@ fn reply_members(
     );
 }
 
-/// Removes members at an end from a sorted set that is there.
+/// Removes members from one end of an existing sorted set.
 pub(super) fn remove(
     context: &mut WriteContext<'_>,
     key: &[u8],

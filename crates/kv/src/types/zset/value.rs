@@ -18,8 +18,8 @@ use crate::types::collection::{is_same_member, member_hash};
 pub(super) const SMALL_MEMBERS_MAX: usize = 128;
 pub(super) const SMALL_BYTES_MAX: usize = 64;
 
-/// Members with their scores, ordered by (score, member). No score is NaN: whoever inserts checks that. A score of -0
-/// becomes 0, as in the small sets of Redis.
+/// Members ordered by (score, member). Callers must not insert NaN. A score of -0 becomes 0, as in
+/// Redis's small sets.
 #[derive(Clone, Debug)]
 pub(crate) struct ZSetValue(pub(super) Repr);
 
@@ -178,7 +178,7 @@ impl ZSetValue {
         Some((self.place(score, member).ok()?, score))
     }
 
-    /// The place of a member with this score, or, as `Err`, the one that it would have.
+    /// Returns the rank of a member with this score, or its insertion point as `Err`.
     pub(crate) fn place(&self, score: f64, member: &[u8]) -> Result<usize, usize> {
         match &self.0 {
             Repr::Small(strip) => place_in(strip, score, member),
@@ -186,7 +186,7 @@ impl ZSetValue {
         }
     }
 
-    /// The member behind `place` others, with its score.
+    /// Returns the member at `place` and its score.
     pub(crate) fn at(&self, place: usize) -> Option<(&[u8], f64)> {
         let element = match &self.0 {
             Repr::Small(strip) => strip.at(place),
@@ -242,7 +242,7 @@ impl ZSetValue {
     }
 }
 
-/// The place of an element in a small set, or, as `Err`, the one that it would have.
+/// Returns the rank of a member with this score, or its insertion point as `Err`.
 fn place_in(strip: &Strip<Scores>, score: f64, member: &[u8]) -> Result<usize, usize> {
     let is_before = |it: &(f64, &[u8])| it.0 < score || it.0 == score && it.1 < member;
     match strip.iter().enumerate().find(|(_, it)| !is_before(it)) {
@@ -256,7 +256,7 @@ impl Trees {
     /// Trees of the members of one.
     ///
     /// # Errors
-    /// If a member is there twice.
+    /// If a member occurs twice.
     pub(super) fn of_scores(by_score: Tree<Scores>) -> Result<Trees, OutOfOrder> {
         /// Members that are sorted at once, and into how many parts the members of a larger set are divided for
         /// that: so it takes a small part of the memory of the set.
@@ -303,7 +303,7 @@ impl Trees {
 
     /// Removes a range of places, not all.
     fn remove_range(&mut self, range: Range<usize>) -> Garbage {
-        /// Building a tree anew takes as long as removing this part of its elements one by one.
+        /// A rebuild costs as much as removing this fraction of the elements one by one.
         const REBUILT_FROM: usize = 8;
         let mut garbage = Garbage::default();
         if range.len() > self.by_score.len() / REBUILT_FROM {
@@ -338,7 +338,7 @@ impl Default for ZSetValue {
     }
 }
 
-/// Sorted sets are equal if they hold the same and are kept in the same way, since that shows.
+/// Compares the contents and the representation, because clients can observe both.
 impl PartialEq for ZSetValue {
     fn eq(&self, other: &Self) -> bool {
         self.form() == other.form() && self.len() == other.len() && self.iter().eq(other.iter())
@@ -407,7 +407,7 @@ impl DataType for ZSetValue {
 
     fn into_garbage(self) -> Garbage {
         match self.0 {
-            // What a clone shares is left to the clone.
+            // The last owner frees shared contents.
             Repr::Large(trees) => Arc::into_inner(trees).map_or_else(Garbage::default, |trees| {
                 let mut garbage = trees.by_score.into_garbage();
                 garbage.append(trees.by_member.into_garbage());

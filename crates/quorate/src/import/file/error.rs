@@ -6,7 +6,7 @@ use rdb::{Dialect, Malformed};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("at byte {offset}: {damage}")]
 pub(crate) struct RdbError {
-    /// Offset in the file of what is wrong.
+    /// The offset of the error in the file.
     pub(crate) offset: u64,
     pub(crate) damage: Damage,
 }

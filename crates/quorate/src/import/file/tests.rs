@@ -1,4 +1,4 @@
-//! Files that are built byte by byte: what a Redis at hand cannot be made to write, and damage.
+//! Tests with files built byte by byte: damage, and formats that the installed Redis cannot write.
 
 use rdb::crc64;
 
@@ -101,7 +101,7 @@ fn strings() -> Vec<u8> {
         .raw(&[0x80, 0, 0, 0, 1, b'y'])
         .key(0, "l64")
         .raw(&[0x81, 0, 0, 0, 0, 0, 0, 0, 1, b'z'])
-        // Seconds, milliseconds, and what is known of the next key's use.
+        // Expiries in seconds and milliseconds, and usage statistics of the next key.
         .raw(&[253, 10, 0, 0, 0])
         .key(0, "seconds")
         .text("s")
@@ -132,7 +132,7 @@ fn strings_of_every_encoding() {
     assert_eq!(read(&strings()).unwrap(), expected);
 }
 
-/// Lists, a hash that refers to names further in front, and what is said about keys.
+/// Lists, a hash that refers to an earlier template, and key metadata.
 fn others() -> Vec<u8> {
     Builder::new(15)
         .raw(&[242, 7, 2, 1, b'a', 1, b'b'])
@@ -163,7 +163,7 @@ fn keys_of_other_types() {
 #[test]
 fn what_is_no_key_is_passed_over() {
     let file = Builder::new(13)
-        // A function, a module's data, a slot's sizes, what modules keep about a key.
+        // A function, a module's data, a slot's sizes, and a module's key metadata.
         .raw(&[245])
         .text("#!lua name=f")
         .raw(&[247, 0x40, 200, 2, 1, 5, 1, b's', 0])

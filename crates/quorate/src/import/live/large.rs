@@ -16,7 +16,7 @@ const PAGE_ELEMENTS_MAX: u64 = 10_000;
 
 /// The reason why reading a collection ended early.
 enum Stopped {
-    /// It is not what it was.
+    /// The value changed while it was read.
     Changed(&'static str),
     Failed(Failure),
 }
@@ -112,7 +112,7 @@ impl Source {
         Ok(())
     }
 
-    /// Hands on what one step of a scan has found. Scans may find an element twice.
+    /// Uploads one page of a scan. Scans may return an element twice.
     fn hand_on(
         &mut self,
         database: u32,
@@ -145,7 +145,7 @@ impl Source {
                         .and_then(|it| it.parse().ok());
                     Element::Scored(
                         name,
-                        score.ok_or(Stopped::Changed("it has a score that is no number"))?,
+                        score.ok_or(Stopped::Changed("one of its scores is not a number"))?,
                     )
                 }
             })?;
@@ -182,7 +182,7 @@ impl Source {
         key: &[u8],
         upload: &mut Upload<'_>,
     ) -> Result<(), Stopped> {
-        const UNREADABLE: &str = "it is a stream, and the source does not let us DUMP it";
+        const UNREADABLE: &str = "it is a stream, and the source refuses DUMP";
         let dumped = match self.ask(database, &[b"DUMP", key])? {
             Value::Bulk(dumped) => dumped,
             Value::Null => return Err(Stopped::Changed(GONE)),
