@@ -4,3 +4,4 @@
 //! stable over `corpus/` and mutations of it, so that CI needs no nightly compiler.
 
 pub mod resp;
+pub mod restore;

@@ -1,5 +1,8 @@
 //! DUMP and RESTORE: round trips, and payloads that are damaged. `golden/dump.txt` has payloads of Redis.
 
+#[path = "../../../fuzz/src/restore.rs"]
+#[allow(unreachable_pub)]
+mod fuzz;
 mod support;
 
 use kv::{Handler, ReadEnv};
@@ -236,5 +239,22 @@ fn payloads_and_restored_values_do_not_depend_on_pauses() {
         assert_eq!(restore(&mut replica, "copy", &payload), "+OK|", "{key}");
         assert!(replica.pause_count > 0, "{key}");
         assert_eq!(dump(&replica, "copy"), payload, "{key}");
+    }
+}
+
+/// The corpus holds payloads of Redis 7.0 without their footers.
+#[test]
+fn the_fuzz_target_passes_with_each_byte_of_its_corpus_changed() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/restore");
+    for file in std::fs::read_dir(folder).expect("the corpus") {
+        let input = std::fs::read(file.expect("a file").path()).expect("a readable file");
+        fuzz::restore(&input);
+        for at in 0..input.len() {
+            for mask in [1, 0x80] {
+                let mut changed = input.clone();
+                changed[at] ^= mask;
+                fuzz::restore(&changed);
+            }
+        }
     }
 }
