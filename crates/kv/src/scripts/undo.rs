@@ -75,7 +75,11 @@ impl Journal {
                 Change::Key(number, key, entry) => {
                     databases[usize::from(number)].restore(&key, entry);
                 }
-                Change::Flushed(number, database) => databases[usize::from(number)] = *database,
+                Change::Flushed(number, database) => {
+                    let current = &mut databases[usize::from(number)];
+                    let undone = std::mem::replace(current, *database);
+                    current.discard_database(undone);
+                }
                 Change::Swapped(first, second) => {
                     databases.swap(usize::from(first), usize::from(second));
                 }
