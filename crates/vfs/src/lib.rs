@@ -187,8 +187,8 @@ fn concatenated(buffers: &[IoSlice<'_>]) -> Vec<u8> {
     bytes
 }
 
-/// Returns true if the disk is full or the quota is exhausted. Unlike other errors, this casts no
-/// doubt on earlier writes.
+/// Returns true if the disk is full or the quota is exhausted. If a write fails this way, earlier
+/// writes are safe. If a sync does, all unsynced bytes must be written again.
 pub fn is_no_space(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -160,8 +160,9 @@ impl Wal {
         Ok((wal, recovery))
     }
 
-    /// Sets the function that waits when a write finds no space inside its segment, as on a copy-on-write file
-    /// system. The write is repeated while `wait` returns true. Otherwise it fails and latches the log.
+    /// Sets the function that waits when a write or a sync finds no space inside its segment, as on
+    /// a copy-on-write file system. The bytes are written again while `wait` returns true.
+    /// Otherwise the call fails and latches the log.
     pub fn wait_for_space_with(&mut self, wait: impl FnMut() -> bool + Send + 'static) {
         self.space_wait = SpaceWait(Box::new(wait));
     }
@@ -208,17 +209,19 @@ impl Wal {
     /// Makes all appended records durable.
     ///
     /// A failure latches. The kernel may have dropped the unwritten pages, so a retry could falsely
-    /// succeed.
+    /// succeed. For a lack of space, see [`Wal::wait_for_space_with`].
     pub fn sync(&mut self) -> Result<(), WalError> {
         self.check_latch()?;
         if self.writer.durable == self.writer.end {
             return Ok(());
         }
         if !self.options.sync {
-            self.writer.durable = self.writer.end;
+            self.writer.mark_durable();
             return Ok(());
         }
-        self.writer.sync().map_err(|source| {
+        let result = self.writer.sync();
+        let result = result.or_else(|error| self.writer.resync(error, &mut self.space_wait));
+        result.map_err(|source| {
             self.is_latched = true;
             WalError::Sync {
                 segment: self.writer.segment,
@@ -239,10 +242,12 @@ impl Wal {
         }
         if self.writer.can_zero_ahead() {
             let segment = self.writer.segment;
-            self.writer.zero_ahead().map_err(|source| {
-                self.is_latched = true;
-                WalError::Prepare { segment, source }
-            })?;
+            self.writer
+                .zero_ahead(&mut self.space_wait)
+                .map_err(|source| {
+                    self.is_latched = true;
+                    WalError::Prepare { segment, source }
+                })?;
             return Ok(Preparation::More);
         }
         let step = if self.reserve.is_filling() {
@@ -512,7 +517,7 @@ impl Wal {
         }
         let (segment, offset) = self.position();
         self.space_wait
-            .write(|| self.writer.write(&self.batch))
+            .write(|| self.writer.write(&mut self.batch))
             .map_err(|source| WalError::Write {
                 segment,
                 offset,

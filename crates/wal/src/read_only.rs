@@ -10,7 +10,7 @@ use crate::format::{segment_name, segment_seed};
 use crate::index::GroupIndex;
 use crate::readback::Readback;
 use crate::recovery::{self, Examination, ExamineError, failed};
-use crate::segment::writer::Writer;
+use crate::segment::writer::{Batch, Writer};
 use crate::{Identity, OpenError, Record, Recovery, WalError};
 
 /// A log opened without repairs. Torn writes and leftover files are skipped but not removed.
@@ -53,6 +53,7 @@ impl ReadOnlyLog {
             chain: read.chain,
             durable: read.end,
             zeroed: header.segment_bytes,
+            unsynced: Batch::default(),
         };
         let recovery = examination.recovery();
         let log = ReadOnlyLog {

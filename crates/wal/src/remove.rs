@@ -160,8 +160,11 @@ impl Wal {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
             _ => {}
         }
-        self.vfs.sync_dir(&self.dir).map_err(failed)?;
-        Ok(true)
+        match self.vfs.sync_dir(&self.dir) {
+            // Nothing relies on this sync: a start removes an obsolete file that has come back.
+            Err(error) if vfs::is_no_space(&error) => Ok(false),
+            synced => synced.map(|()| true).map_err(failed),
+        }
     }
 
     /// Returns the oldest segment that is needed once all appended records are durable.

@@ -185,15 +185,20 @@ impl Reserve {
         if !vfs::is_no_space(&source) {
             return PrepareError::Io { segment, source };
         }
-        match self.vfs.remove(&self.dir.join(preparing_name(segment))) {
-            Ok(()) => {}
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) if vfs::is_no_space(&error) => return PrepareError::NoSpace,
-            Err(source) => return PrepareError::Io { segment, source },
-        }
-        match self.vfs.sync_dir(&self.dir) {
-            Ok(()) => PrepareError::NoSpace,
-            Err(source) => PrepareError::Io { segment, source },
+        let remove = |name| self.vfs.remove(&self.dir.join(name));
+        let removed = match remove(preparing_name(segment)) {
+            // The file has its final name if only the sync of the directory failed.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => remove(segment_name(segment)),
+            removed => removed,
+        };
+        // A file that stays is harmless: the next attempt replaces it.
+        match removed.and_then(|()| self.vfs.sync_dir(&self.dir)) {
+            Err(source)
+                if source.kind() != io::ErrorKind::NotFound && !vfs::is_no_space(&source) =>
+            {
+                PrepareError::Io { segment, source }
+            }
+            _ => PrepareError::NoSpace,
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::index::Carried;
 use crate::log::Wal;
 use crate::recovery::{Carries, failed};
 use crate::reserve::{PrepareError, Reserve};
-use crate::segment::writer::{Content, Writer};
+use crate::segment::writer::{Batch, Content, Writer};
 use crate::space_wait::SpaceWait;
 use crate::{Identity, OpenError, WalError};
 
@@ -25,6 +25,7 @@ impl Wal {
         if self.options.sync {
             self.writer
                 .sync()
+                .or_else(|error| self.writer.resync(error, &mut self.space_wait))
                 .map_err(|source| WalError::Sync { segment, source })?;
         }
         let spare = self
@@ -176,6 +177,12 @@ fn begin_segment(
         })?;
     if sync {
         file.sync_data()
+            .or_else(|error| {
+                space_wait.redo(error, || {
+                    file.write_all_at(0, &bytes)?;
+                    file.sync_data()
+                })
+            })
             .map_err(|source| WalError::Sync { segment, source })?;
     }
     Ok(Writer {
@@ -188,5 +195,6 @@ fn begin_segment(
         chain,
         durable: SEGMENT_HEADER_BYTES as u64,
         zeroed,
+        unsynced: Batch::default(),
     })
 }

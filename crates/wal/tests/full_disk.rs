@@ -283,17 +283,29 @@ fn a_disk_that_fails_while_a_segment_is_prepared_latches() {
     }
 }
 
-/// On a copy-on-write file system any write, cut or removal may find no space.
+/// On a copy-on-write file system any write, sync, cut or removal may find no space.
 #[test]
-fn no_lack_of_space_outside_of_a_sync_ends_a_log_whose_owner_waits() {
-    use OperationKind::{Allocate, Create, Remove, Rename, Truncate, Write};
-    for kind in [Write, Create, Allocate, Rename, Truncate, Remove] {
+fn no_lack_of_space_ends_a_log_whose_owner_waits() {
+    use OperationKind::{Allocate, Create, Remove, Rename, Sync, SyncDirectory, Truncate, Write};
+    for kind in [
+        Write,
+        Create,
+        Allocate,
+        Rename,
+        Truncate,
+        Remove,
+        Sync,
+        SyncDirectory,
+    ] {
         for nth in 1..60 {
             let disk = MemVfs::new(nth);
             let (mut log, _) = open(&disk).unwrap();
             log.wait_for_space_with(|| true);
             disk.inject(kind, nth, Fault::Short);
             disk.inject(kind, nth + u64::from(kind == Write), Fault::NoSpace);
+            if matches!(kind, Sync | SyncDirectory) {
+                disk.inject(kind, nth + 1, Fault::NoSpace);
+            }
             if kind == Allocate {
                 disk.inject(Remove, 1, Fault::NoSpace);
             }
@@ -312,5 +324,91 @@ fn no_lack_of_space_outside_of_a_sync_ends_a_log_whose_owner_waits() {
             let (log, _) = open(&disk).unwrap();
             assert_eq!(log.read(GROUP, 40, 40, BODY).unwrap(), [entry(40, BODY)]);
         }
+    }
+}
+
+/// Writes 14 entries into two segments, until the first error. The sync of number `nth` and the
+/// following one find no space. Returns the last index that was reported durable.
+fn write_with_full_syncs(disk: &MemVfs, nth: u64, halt_after: u64) -> u64 {
+    let (mut log, _) = open(disk).unwrap();
+    log.wait_for_space_with(|| true);
+    disk.inject(OperationKind::Sync, nth, Fault::NoSpace);
+    disk.inject(OperationKind::Sync, nth + 1, Fault::NoSpace);
+    disk.halt_at_operation(disk.operations() + halt_after);
+    let mut write_pair = |last| {
+        log.append(&[entry(last - 1, BODY)])?;
+        log.prepare_next()?;
+        log.append(&[entry(last, BODY)])?;
+        log.sync()
+    };
+    let pairs = (2..=14).step_by(2);
+    pairs
+        .take_while(|last| write_pair(*last).is_ok())
+        .last()
+        .unwrap_or(0)
+}
+
+/// The simulated disk drops the data of a failed sync, so a sync that is only repeated fails here.
+#[test]
+fn syncs_without_space_lose_nothing_wherever_the_power_fails() {
+    for crash in [Crash::LoseUnsynced, Crash::Torn, Crash::Process] {
+        for nth in 1..=14 {
+            for halt_after in 1.. {
+                let disk = MemVfs::new(nth * 100 + halt_after);
+                let durable = write_with_full_syncs(&disk, nth, halt_after);
+                let has_halted = disk.halted_in().is_some();
+                disk.crash(crash);
+                let case = format!("{crash:?}, sync {nth}, operation {halt_after}");
+                let recovered = last_index(&open(&disk).expect(&case).1);
+                assert!(recovered >= durable, "{case}");
+                disk.crash(Crash::LoseUnsynced);
+                check_entries(&open(&disk).expect(&case).0, recovered, BODY);
+                if !has_halted {
+                    assert_eq!(durable, 14, "{case}");
+                    break;
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn large_bodies_are_written_again_after_a_sync_without_space() {
+    let (disk, body) = (MemVfs::new(1), 40 << 10);
+    let open = || {
+        let options = wal::Options {
+            segment_bytes: 256 << 10,
+            ..common::options()
+        };
+        let disk = std::sync::Arc::new(disk.clone());
+        wal::Wal::open(disk, common::dir(), common::IDENTITY, options)
+            .unwrap()
+            .0
+    };
+    let mut log = open();
+    log.wait_for_space_with(|| true);
+    for index in 1..=3 {
+        log.append(&[entry(index, body)]).unwrap();
+    }
+    disk.inject(OperationKind::Sync, 1, Fault::NoSpace);
+    disk.inject(OperationKind::Write, 1, Fault::NoSpace);
+    log.sync().unwrap();
+    disk.crash(Crash::LoseUnsynced);
+    check_entries(&open(), 3, body);
+}
+
+#[test]
+fn a_sync_without_space_latches_if_the_owner_gives_up_or_the_disk_breaks() {
+    for waits in [false, true] {
+        let disk = MemVfs::new(1);
+        let (mut log, _) = open(&disk).unwrap();
+        log.wait_for_space_with(move || waits);
+        log.append(&[entry(1, BODY)]).unwrap();
+        disk.inject(OperationKind::Sync, 1, Fault::NoSpace);
+        if waits {
+            disk.inject(OperationKind::Sync, 2, Fault::Io);
+        }
+        assert!(matches!(log.sync(), Err(WalError::Sync { .. })));
+        assert!(log.is_latched());
     }
 }

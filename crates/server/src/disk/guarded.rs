@@ -2,7 +2,9 @@
 //!
 //! A write that finds no space is repeated with space from the ballast. The log waits when it cannot open a file for
 //! lack of descriptors or kernel memory. Both are safe to repeat, because the failed call changed nothing.
-//! A failed sync is never repeated.
+//!
+//! A sync that finds no space may have lost the unsynced bytes, so it is never just repeated. During a start, this
+//! module keeps those bytes and writes them again. Later it only frees ballast, and the caller writes them again.
 
 use std::ffi::OsString;
 use std::io::{self, IoSlice};
@@ -28,6 +30,9 @@ const KEPT_BY_SNAPSHOTS: usize = 2;
 
 /// The longest segment that may use the ballast: enough for votes and the first entry of a term.
 const SHORT_SEGMENT_BYTES: u64 = 16 << 10;
+
+/// The most unsynced bytes that are kept for one file. The ballast has no room for more.
+const UNSYNCED_BYTES_MAX: usize = PIECES * PIECE_BYTES;
 
 const OPEN_PAUSE: Duration = Duration::from_millis(20);
 
@@ -55,6 +60,8 @@ struct GuardedFile {
     inner: Box<dyn File>,
     guard: Arc<Guard>,
     pieces_kept: usize,
+    /// The offset and bytes of every write since the file was opened. `None` if they are not all known.
+    unsynced: Option<Vec<(u64, Vec<u8>)>>,
 }
 
 impl GuardedVfs {
@@ -138,6 +145,7 @@ impl GuardedVfs {
             inner,
             guard: Arc::clone(&self.0),
             pieces_kept: self.pieces_kept(path),
+            unsynced: Some(Vec::new()),
         })
     }
 }
@@ -213,6 +221,22 @@ impl Vfs for GuardedVfs {
     }
 }
 
+impl GuardedFile {
+    /// Keeps the first `count` bytes of `buffers` while the node starts.
+    fn remember(&mut self, offset: u64, buffers: &[IoSlice<'_>], count: usize) {
+        let Some(writes) = &mut self.unsynced else {
+            return;
+        };
+        let kept: usize = writes.iter().map(|(_, bytes)| bytes.len()).sum();
+        if self.guard.is_serving() || kept + count > UNSYNCED_BYTES_MAX {
+            self.unsynced = None;
+        } else {
+            let bytes = buffers.iter().flat_map(|buffer| buffer.iter().copied());
+            writes.push((offset, bytes.take(count).collect()));
+        }
+    }
+}
+
 impl File for GuardedFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         self.inner.read_at(offset, buffer)
@@ -220,20 +244,34 @@ impl File for GuardedFile {
 
     fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<usize> {
         let write = || self.inner.write_at(offset, bytes);
-        self.guard.with_space(self.pieces_kept, write)
+        let count = self.guard.with_space(self.pieces_kept, write)?;
+        self.remember(offset, &[IoSlice::new(bytes)], count);
+        Ok(count)
     }
 
     fn write_vectored_at(&mut self, offset: u64, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
         let write = || self.inner.write_vectored_at(offset, buffers);
-        self.guard.with_space(self.pieces_kept, write)
+        let count = self.guard.with_space(self.pieces_kept, write)?;
+        self.remember(offset, buffers, count);
+        Ok(count)
     }
 
     fn sync_data(&mut self) -> io::Result<()> {
-        self.inner.sync_data()
+        let unsynced = self.unsynced.take().filter(|writes| !writes.is_empty());
+        let mut is_repeated = false;
+        self.guard.with_space(self.pieces_kept, || {
+            if std::mem::replace(&mut is_repeated, true) {
+                for (offset, bytes) in unsynced.as_ref().ok_or(io::ErrorKind::StorageFull)? {
+                    self.inner.write_all_at(*offset, bytes)?;
+                }
+            }
+            self.inner.sync_data()
+        })
     }
 
     /// The ballast gets free space before a new segment does. So the disk counts as full until both fit.
     fn allocate(&mut self, len: u64) -> io::Result<()> {
+        self.unsynced = None;
         if len <= SHORT_SEGMENT_BYTES {
             let allocate = || self.inner.allocate(len);
             return self.guard.with_space(self.pieces_kept, allocate);
@@ -248,6 +286,7 @@ impl File for GuardedFile {
     }
 
     fn truncate(&mut self, len: u64) -> io::Result<()> {
+        self.unsynced = None;
         self.inner.truncate(len)
     }
 
@@ -262,7 +301,7 @@ impl File for GuardedFile {
 
 #[cfg(test)]
 mod tests {
-    use vfs::{Fault, MemVfs, OperationKind};
+    use vfs::{Crash, Fault, MemVfs, OperationKind};
 
     use super::*;
 
@@ -317,7 +356,27 @@ mod tests {
     fn a_sync_that_finds_no_space_is_not_repeated() {
         let (disk, guarded) = full_disk();
         let mut file = guarded.create("/data/wal/1".as_ref()).expect("created");
+        file.write_all_at(0, b"x").expect("space from the ballast");
         disk.inject(OperationKind::Sync, 1, Fault::NoSpace);
-        file.sync_data().expect_err("the failure is final");
+        let error = file.sync_data().expect_err("the caller must write again");
+        assert!(vfs::is_no_space(&error));
+        assert_eq!(pieces(&disk), KEPT_BY_LOG);
+    }
+
+    #[test]
+    fn a_start_writes_again_after_a_sync_without_space() {
+        let (disk, _) = full_disk();
+        let starting = GuardedVfs::new(Arc::new(disk.clone()), "/data".as_ref());
+        let path = Path::new("/IDENTITY");
+        let mut file = starting.create(path).expect("created");
+        disk.inject(OperationKind::Write, 2, Fault::Short);
+        file.write_all_at(0, b"node 1").expect("written");
+        for nth in [1, 2] {
+            disk.inject(OperationKind::Sync, nth, Fault::NoSpace);
+        }
+        file.sync_data().expect("space from the ballast");
+        disk.sync_dir("/".as_ref()).expect("synced");
+        disk.crash(Crash::LoseUnsynced);
+        assert_eq!(disk.contents(path).expect("durable"), b"node 1");
     }
 }

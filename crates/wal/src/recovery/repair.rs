@@ -12,7 +12,7 @@ use crate::format::{RECORD_HEADER_BYTES, segment_name, segment_seed};
 use crate::recovery::{Examination, SegmentRead, TornTail, failed};
 use crate::remove::Segments;
 use crate::reserve::Spare;
-use crate::segment::writer::{Writer, write_zeros};
+use crate::segment::writer::{Batch, Writer, write_zeros};
 
 /// The open files and segment lists of a repaired log.
 pub(crate) struct Opened {
@@ -97,6 +97,7 @@ fn reopen_last(
         chain: last.chain,
         durable: last.end,
         zeroed: header.segment_bytes,
+        unsynced: Batch::default(),
     })
 }
 

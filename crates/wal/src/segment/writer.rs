@@ -9,6 +9,7 @@ use vfs::File;
 use crate::format::{
     DiskKind, END_MARK, RecordHeader, SEGMENT_HEADER_BYTES, padding_bytes, record_bytes,
 };
+use crate::space_wait::SpaceWait;
 
 /// Bodies of at least this size are written without a copy. For smaller ones, a copy is cheaper
 /// than another element in the I/O vector.
@@ -35,6 +36,8 @@ pub(crate) struct Writer {
     pub(crate) durable: u64,
     /// Zeros were written up to this offset, ahead of the records.
     pub(crate) zeroed: u64,
+    /// The bytes from `durable` to `end`, kept for [`Writer::resync`].
+    pub(crate) unsynced: Batch,
 }
 
 impl Writer {
@@ -43,8 +46,9 @@ impl Writer {
         self.segment_bytes - self.end
     }
 
-    /// Writes a gathered batch with one system call, if the disk takes it whole.
-    pub(crate) fn write(&mut self, batch: &Batch) -> io::Result<()> {
+    /// Writes a gathered batch with one system call, if the disk takes it whole. After a success,
+    /// `batch` must be restarted.
+    pub(crate) fn write(&mut self, batch: &mut Batch) -> io::Result<()> {
         assert!(
             batch.len <= self.room(),
             "{} bytes into room for {}",
@@ -53,16 +57,37 @@ impl Writer {
         );
         let mut slices = batch.slices();
         self.file.write_all_vectored_at(self.end, &mut slices)?;
+        let is_first_unsynced = self.durable == self.end;
         self.end += batch.len;
         self.chain = batch.chain;
+        match is_first_unsynced {
+            true => std::mem::swap(&mut self.unsynced, batch),
+            false => self.unsynced.take_from(batch),
+        }
         Ok(())
     }
 
     /// Makes everything written durable.
     pub(crate) fn sync(&mut self) -> io::Result<()> {
         self.file.sync_data()?;
-        self.durable = self.end;
+        self.mark_durable();
         Ok(())
+    }
+
+    /// Recovers from a sync that failed for lack of space: waits, writes the unsynced records again
+    /// and syncs them. Any other error is returned.
+    pub(crate) fn resync(&mut self, error: io::Error, wait: &mut SpaceWait) -> io::Result<()> {
+        wait.redo(error, || {
+            let mut slices = self.unsynced.slices();
+            self.file.write_all_vectored_at(self.durable, &mut slices)?;
+            self.sync()
+        })
+    }
+
+    /// Counts all records as durable, and releases their bodies.
+    pub(crate) fn mark_durable(&mut self) {
+        self.durable = self.end;
+        self.unsynced.pieces.clear();
     }
 
     /// Returns true if part of the segment has not been filled with zeros yet.
@@ -74,7 +99,7 @@ impl Writer {
     ///
     /// The first write to preallocated space changes file metadata, which makes the next sync write
     /// the journal too. This moves that cost out of the commit path.
-    pub(crate) fn zero_ahead(&mut self) -> io::Result<()> {
+    pub(crate) fn zero_ahead(&mut self, wait: &mut SpaceWait) -> io::Result<()> {
         let from = self.zero_from();
         let len = ZERO_PIECE_BYTES.min(self.segment_bytes - from);
         match write_zeros(self.file.as_mut(), from, len) {
@@ -85,7 +110,11 @@ impl Writer {
             }
             written => written?,
         }
-        self.file.sync_data()?;
+        if let Err(error) = self.file.sync_data() {
+            // The failure also affects the records that were not synced yet.
+            self.zeroed = self.segment_bytes;
+            return self.resync(error, wait);
+        }
         self.zeroed = from + len;
         Ok(())
     }
@@ -191,6 +220,17 @@ impl Batch {
         self.len += record_bytes(body.len() as u64);
         self.chain = checksum;
         (offset, header)
+    }
+
+    /// Moves the bytes of the following batch to the end of this one.
+    fn take_from(&mut self, next: &mut Batch) {
+        for piece in next.pieces.drain(..) {
+            match piece {
+                Piece::Copied(range) => self.copy(&next.buffer[range]),
+                shared => self.pieces.push(shared),
+            }
+        }
+        self.len += next.len;
     }
 
     fn copy(&mut self, bytes: &[u8]) {
