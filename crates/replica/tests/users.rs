@@ -94,6 +94,22 @@ fn a_gateway_that_lags_does_nothing_that_was_just_forbidden() {
 }
 
 #[test]
+fn a_node_that_is_cut_off_hands_out_no_backup() {
+    let (mut world, admin, ann) = with_ann("~* +@all");
+    world.isolate(ann.node);
+    expect(
+        &mut world,
+        admin,
+        &[("ACL SETUSER ann resetpass -@admin", "OK")],
+    );
+    let refused = ("QUORATE BACKUP BEGIN", "-NOQUORUM");
+    expect(&mut world, ann, &[refused]);
+    visit(&mut world, ann.node, &[("AUTH ann hunter2", "OK"), refused]);
+    world.send(ann, &[&["QUORATE", "BACKUP", "BEGIN"]]);
+    assert!(healed(&mut world, ann, 1)[0].starts_with("-NOPERM"));
+}
+
+#[test]
 fn a_login_by_old_users_is_void_and_an_earlier_one_stays() {
     let (mut world, admin, ann) = with_ann("~* +@all");
     let idle = world.client(ann.node);

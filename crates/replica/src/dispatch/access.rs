@@ -5,6 +5,8 @@
 //!
 //! - those that would be refused, or that list users: another node may just have acknowledged a change;
 //! - administrative commands of a provisional login, since nothing checks them again.
+//!
+//! A backup hands out every key. Like a read, it is refused if it gets no read index.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
@@ -26,6 +28,7 @@ const PATIENCE_US: u64 = 500_000;
 const CATCHING_UP: &str =
     "LOADING this node is catching up and does not know the users yet, nothing was done; try again";
 const AWAITS_FILE: &str = "LOADING the users of acl-file are not in the log yet, nothing was done; that needs a leader and feature level 2";
+const BACKUP_UNCONFIRMED: &str = "NOQUORUM no majority confirmed this node's users, nothing was read; without a majority, use `quorate recover` on the data directory";
 
 /// The arguments of [`CHANGE`].
 type Change = Vec<Vec<u8>>;
@@ -86,7 +89,7 @@ impl Node<'_> {
             is_local && !is_harmless && !self.gateway.access.rounds.is_confirmed(round);
         let is_admin = spec.flags.contains(CommandFlags::ADMIN) && spec.name != "members";
         let needs_current = denial.is_some()
-            || (is_admin && (is_exposed || spec.container == "acl"))
+            || (is_admin && (is_exposed || spec.container == "acl" || begins_backup(spec, args)))
             || (logs_in && commands::is_wrong_login(self, args))
             || self.awaits_acl_file();
         if needs_current {
@@ -153,6 +156,7 @@ impl Node<'_> {
         }
         let refusal = match self.awaits_acl_file() {
             true => Some(AWAITS_FILE),
+            false if begins_backup(spec, args) => Some(BACKUP_UNCONFIRMED),
             false => self.is_catching_up().then_some(CATCHING_UP),
         };
         let patience_us = match refusal {
@@ -320,6 +324,14 @@ impl Node<'_> {
         self.gateway.stats.count_rejection(spec.id, &reply);
         self.reply_error(client, run, &reply)
     }
+}
+
+/// Only BEGIN needs current users: READ returns the file that the same connection was allowed to select.
+fn begins_backup(spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    (spec.container, spec.name) == ("quorate", "backup")
+        && args
+            .get(2)
+            .is_some_and(|step| step.eq_ignore_ascii_case(b"begin"))
 }
 
 fn is_requirepass(pair: &[&[u8]]) -> bool {
