@@ -49,6 +49,8 @@ pub(crate) fn push_command<'a>(
     out.extend_from_slice(&(args.len() as u32).to_le_bytes());
     for arg in args {
         out.extend_from_slice(&(arg.len() as u32).to_le_bytes());
+        // The margin keeps an option after a huge value from moving that value.
+        out.reserve(arg.len() + arg.len() / 1024);
         out.extend_from_slice(arg);
     }
 }

@@ -6,6 +6,11 @@ use resp::RequestParser;
 const STALLED_BYTES_MAX: usize = 256 << 10;
 /// The largest empty buffer that a session keeps.
 const BUFFER_RETAINED_MAX: usize = 64 << 10;
+/// Once this much of a request has arrived, the rest of its argument is allocated at once. Each
+/// doubling would leave a copy behind.
+const LARGE_REQUEST_BYTES: usize = 4 << 20;
+/// The most that is allocated ahead: the upper limit of `max-entry-size`.
+const AHEAD_BYTES_MAX: usize = 512 << 20;
 
 /// Received bytes whose requests have not started.
 #[derive(Debug, Default)]
@@ -54,6 +59,13 @@ impl InputBuffer {
         } else if start > buffer.len() / 2 {
             buffer.drain(..start);
             start = 0;
+        } else if buffer.len() >= LARGE_REQUEST_BYTES
+            && !parser.is_discarding()
+            && parser.bytes_needed() <= AHEAD_BYTES_MAX
+            && parser.bytes_needed() > buffer.capacity() - buffer.len()
+        {
+            // A lack of memory is reported when the bytes arrive.
+            let _ = buffer.try_reserve(parser.bytes_needed() + LARGE_REQUEST_BYTES);
         }
         (self.parser, self.buffer, self.start) = (parser, buffer, start);
         self.taken_bytes = 0;

@@ -283,7 +283,7 @@ pub(super) fn encode_frame(message: &impl prost::Message, out: &mut Vec<u8>) {
     finish_frame(out, start);
 }
 
-fn message_body(message: &PeerMessage) -> Body {
+pub(super) fn message_body(message: &PeerMessage) -> Body {
     match message {
         PeerMessage::Raft(message) => raft_body(message),
         PeerMessage::Forward(forward) => Body::Forward(wire::Forward {

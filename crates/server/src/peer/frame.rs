@@ -22,7 +22,11 @@ pub const FRAME_BYTES_MAX: usize = 576 * 1024 * 1024;
 
 pub const FRAME_HEADER_BYTES: usize = 8;
 
-/// The most that the buffer grows ahead of received data, whatever length a header announces.
+/// The size of a large frame. Once this much has arrived, the reader believes the announced length
+/// and allocates it at once, because each doubling would leave a copy behind.
+pub(super) const LARGE_BYTES: usize = 4 << 20;
+
+/// The least that the buffer grows at a time.
 const GROW_BYTES: usize = 64 * 1024;
 
 /// An invalid frame. Always the fault of the sender or the network.
@@ -111,6 +115,11 @@ impl FrameReader {
             });
         }
         let Some(body) = rest.get(..bytes) else {
+            if rest.len() >= LARGE_BYTES {
+                // The last read may also bring the start of the next frames.
+                let missing = bytes - rest.len();
+                self.buffer.reserve(missing + LARGE_BYTES);
+            }
             return Ok(None);
         };
         let computed = crc32c::crc32c(body);
@@ -122,6 +131,10 @@ impl FrameReader {
             });
         }
         let mut frame = self.buffer.split_to(FRAME_HEADER_BYTES + bytes).freeze();
+        if bytes >= LARGE_BYTES {
+            // Otherwise the connection would keep the large allocation for ever.
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
         Ok(Some(frame.split_off(FRAME_HEADER_BYTES)))
     }
 

@@ -22,6 +22,7 @@ pub mod transfer;
 mod compression;
 mod history;
 mod inbound;
+mod large;
 mod outbound;
 mod reports;
 mod resolver;

@@ -265,7 +265,9 @@ impl Outbound {
             self.statistics.messages_dropped += 1;
             return false;
         };
-        if self.compression.compresses() {
+        if let Some((head, payload)) = super::large::split_frame(context.scope, message) {
+            stream.push_shared(&head, payload);
+        } else if self.compression.compresses() {
             self.statistics.saved_bytes +=
                 codec::encode_compressed(context.scope, message, compressor, stream.out());
         } else {

@@ -1,7 +1,9 @@
 //! The read and write buffers of a peer connection.
 
+use std::collections::VecDeque;
 use std::io;
 
+use bytes::{Buf, Bytes};
 use mio::Registry;
 
 use crate::transport::Transport;
@@ -23,6 +25,8 @@ const DELAY_ACKS_READS: u32 = 64;
 pub(super) struct Stream {
     pub(super) transport: Transport,
     pub(super) reader: FrameReader,
+    /// Large payloads and the bytes before them. They are sent before `out`.
+    shared: VecDeque<Bytes>,
     /// Frames in the order they will be sent: from `sent` on.
     out: Vec<u8>,
     sent: usize,
@@ -61,6 +65,7 @@ impl Stream {
         Stream {
             transport,
             reader: FrameReader::new(HANDSHAKE_BYTES_MAX),
+            shared: VecDeque::new(),
             out: Vec::new(),
             sent: 0,
             is_readable: false,
@@ -131,9 +136,17 @@ impl Stream {
         &mut self.out
     }
 
+    /// Queues a frame without copying its payload.
+    pub(super) fn push_shared(&mut self, head: &[u8], payload: Bytes) {
+        let before = [&self.out[self.sent..], head].concat();
+        self.shared.extend([before.into(), payload]);
+        self.out.clear();
+        self.sent = 0;
+    }
+
     /// Bytes that wait to be sent.
     pub(super) fn queued_bytes(&self) -> usize {
-        self.out.len() - self.sent
+        self.shared.iter().map(Bytes::len).sum::<usize>() + self.out.len() - self.sent
     }
 
     /// Writes as much as the socket accepts, with one system call for all frames of a turn.
@@ -153,6 +166,17 @@ impl Stream {
 
     fn write_queued(&mut self) -> io::Result<()> {
         self.transport.flush()?;
+        while let Some(piece) = self.shared.front_mut() {
+            let count = self.transport.write(piece)?;
+            if count == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            self.sent_bytes += count as u64;
+            piece.advance(count);
+            if piece.is_empty() {
+                self.shared.pop_front();
+            }
+        }
         while self.sent < self.out.len() {
             let count = self.transport.write(&self.out[self.sent..])?;
             if count == 0 {
