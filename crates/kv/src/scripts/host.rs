@@ -54,7 +54,12 @@ pub(super) struct Commands<T> {
     pub(super) unfinished: Option<Cost>,
     /// A command is being executed: if this program fails now, it is not the engine's fault.
     pub(super) is_executing: bool,
+    /// True at the node that holds the client. Only that node writes the lines of `redis.log`.
+    pub(super) has_client: bool,
 }
+
+/// The longest message of `redis.log`. The rest is cut off.
+const LOG_BYTES_MAX: usize = 1024;
 
 /// Commands whose replies depend on the node. A script that changes data must not see them.
 const LOCAL: [&str; 4] = [
@@ -205,8 +210,15 @@ impl<T: Target> Host for Commands<T> {
         Some(self.target.store().check_acting(spec, args).is_ok())
     }
 
-    /// Every replica would write the line. Scripts that log are written for one server's log.
-    fn log(&mut self, _: u8, _: &[u8]) {}
+    fn log(&mut self, level: u8, message: &[u8]) {
+        let line = String::from_utf8_lossy(&message[..message.len().min(LOG_BYTES_MAX)]);
+        match level {
+            _ if !self.has_client => {}
+            0 | 1 => tracing::debug!("script: {line:?}"),
+            2 => tracing::info!("script: {line:?}"),
+            _ => tracing::warn!("script: {line:?}"),
+        }
+    }
 }
 
 /// A script that is applied.

@@ -136,6 +136,7 @@ impl Run {
             gate: self.gate,
             unfinished: self.unfinished,
             is_executing: false,
+            has_client: !out.is_discarding(),
         };
         let ended = go_on(&mut self.runner, &mut commands, &self.name, out);
         (self.database, self.draws) = (commands.database, commands.target.draws);
@@ -196,6 +197,7 @@ impl Run {
             gate: self.gate,
             unfinished: self.unfinished,
             is_executing: false,
+            has_client: !out.is_discarding(),
         };
         let ended = go_on(&mut self.runner, &mut commands, &self.name, out);
         (self.database, self.unfinished) = (commands.database, commands.unfinished);
