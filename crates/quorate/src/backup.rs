@@ -4,7 +4,6 @@
 //! chunks over its client port. The file keeps its checksums, so it can be verified anywhere later.
 
 use std::{
-    io::Write,
     path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
@@ -13,6 +12,7 @@ use std::{
 use clap::{Args, Subcommand};
 use replica::BACKUP_PIECE_BYTES_MAX;
 use resp::Value;
+use serde_json::json;
 use snapshot::{Report, format::finished_name, verify};
 use vfs::{File, StdVfs, Vfs, parent_of};
 
@@ -21,6 +21,7 @@ use crate::{
     cluster::Cluster,
     failure::Failure,
     local::ClusterArguments,
+    outcome::{Format, cluster_id},
     progress::{Progress, bytes_text, grouped, per_second},
 };
 
@@ -51,6 +52,8 @@ pub(crate) struct BackupArguments {
     to: Option<PathBuf>,
     #[command(flatten)]
     cluster: ClusterArguments,
+    #[command(flatten)]
+    format: Format,
 }
 
 /// Subcommands of `quorate backup`.
@@ -62,6 +65,8 @@ enum BackupCommand {
     Verify {
         /// The file.
         file: PathBuf,
+        #[command(flatten)]
+        format: Format,
     },
 }
 
@@ -76,10 +81,9 @@ struct Offer {
 
 /// Takes or checks a backup.
 pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
-    if let Some(BackupCommand::Verify { file }) = &arguments.command {
+    if let Some(BackupCommand::Verify { file, format }) = &arguments.command {
         let report = verify(&StdVfs::new(), file).map_err(Failure::running)?;
-        writeln!(std::io::stdout(), "{}", describe(file, &report)?)?;
-        return Ok(ExitCode::SUCCESS);
+        return describe(file, &report, *format);
     }
     let to = arguments.to.as_deref().unwrap_or(Path::new("."));
     let is_directory = to.is_dir();
@@ -96,15 +100,14 @@ pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
     };
     check_name(&file)?;
     let report = fetch(connection, offer, &file)?;
-    writeln!(std::io::stdout(), "{}", describe(&file, &report)?)?;
-    Ok(ExitCode::SUCCESS)
+    describe(&file, &report, arguments.format)
 }
 
 /// Summarises a valid backup in one line.
-fn describe(file: &Path, report: &Report) -> Result<String, Failure> {
+fn describe(file: &Path, report: &Report, format: Format) -> Result<ExitCode, Failure> {
     let summary = replica::summary(&report.meta.head);
     let summary = summary.map_err(|error| about(file, error))?;
-    Ok(format!(
+    let text = format!(
         "{}: good: {} keys at entry {} of cluster {:016x}, as of {} s ago, {}",
         file.display(),
         grouped(summary.keys),
@@ -112,7 +115,16 @@ fn describe(file: &Path, report: &Report) -> Result<String, Failure> {
         report.meta.cluster,
         age_seconds(report.meta.time_ms),
         bytes_text(report.bytes),
-    ))
+    );
+    let json = json!({
+        "file": file.to_string_lossy(),
+        "cluster": cluster_id(report.meta.cluster),
+        "keys": summary.keys,
+        "index": report.meta.index,
+        "time_ms": report.meta.time_ms,
+        "bytes": report.bytes,
+    });
+    format.print(text, json)
 }
 
 fn age_seconds(time_ms: u64) -> u64 {

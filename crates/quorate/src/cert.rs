@@ -20,9 +20,10 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
     sign::CertifiedKey,
 };
+use serde_json::json;
 use server::config::Members;
 
-use crate::failure::Failure;
+use crate::{failure::Failure, outcome::Format};
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
@@ -50,6 +51,11 @@ pub(crate) struct CertArguments {
     /// Replace the certificates and keys of the nodes. Without it, those that exist are kept.
     #[arg(long)]
     renew: bool,
+    /// Also write a random password to the file `password`, unless that file exists.
+    #[arg(long)]
+    with_password: bool,
+    #[command(flatten)]
+    format: Format,
 }
 
 /// The paths of a certificate and its key.
@@ -66,6 +72,10 @@ pub(crate) fn run(arguments: &CertArguments) -> Result<ExitCode, Failure> {
     if !authority.cert.exists() && !authority.key.exists() {
         create_authority(&authority)?;
     }
+    let password = dir.join("password");
+    if arguments.with_password && !password.exists() {
+        create_password(&password)?;
+    }
     let members = arguments.cluster.iter().flat_map(Members::iter);
     let mut nodes: Vec<_> = members
         .map(|(id, address)| (format!("node-{id}"), Some(address.host.as_str())))
@@ -73,9 +83,13 @@ pub(crate) fn run(arguments: &CertArguments) -> Result<ExitCode, Failure> {
     if nodes.is_empty() {
         nodes.push(("node".to_owned(), None));
     }
+    let mut files = Vec::new();
     for (name, own_host) in nodes {
         let pair = Pair::named(dir, &name);
-        if pair.cert.exists() && !arguments.renew {
+        let is_kept = pair.cert.exists() && !arguments.renew;
+        let (cert, key) = (pair.cert.to_string_lossy(), pair.key.to_string_lossy());
+        files.push(json!({"cert": cert, "key": key, "kept": is_kept}));
+        if is_kept {
             eprintln!("kept {}; --renew replaces it", pair.cert.display());
             continue;
         }
@@ -97,7 +111,23 @@ pub(crate) fn run(arguments: &CertArguments) -> Result<ExitCode, Failure> {
         "give each node its own two files as peer-tls-cert and peer-tls-key, and ca.crt as peer-tls-ca; \
          no node needs ca.key"
     );
+    if arguments.format.json {
+        let json = json!({"ca": authority.cert.to_string_lossy(), "nodes": files});
+        writeln!(std::io::stdout(), "{json}")?;
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+fn create_password(path: &Path) -> Result<(), Failure> {
+    let mut bytes = [0; 16];
+    let random = rustls::crypto::ring::default_provider().secure_random;
+    random
+        .fill(&mut bytes)
+        .map_err(|_| Failure::running("cannot get random bytes for a password"))?;
+    let password = format!("{:032x}", u128::from_le_bytes(bytes));
+    replace(path, &password, 0o600).map_err(unusable(path))?;
+    eprintln!("wrote {}", path.display());
+    Ok(())
 }
 
 fn create_authority(pair: &Pair) -> Result<(), Failure> {

@@ -60,6 +60,9 @@ fn sample_config() -> String {
         .iter()
         .filter(|setting| !setting.is_hidden)
     {
+        if let Some(heading) = setting.heading() {
+            text += &format!("\n{:#<LINE_WIDTH$}\n", format!("#### {heading} "));
+        }
         let mut line = String::from("\n##");
         for word in setting.help().split(' ') {
             if line.len() + word.len() > LINE_WIDTH {

@@ -14,7 +14,7 @@ pub(crate) mod url;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
-    io::{Read, Seek, Write},
+    io::{Read, Seek},
     path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, Instant},
@@ -82,6 +82,8 @@ pub(crate) struct ImportArguments {
     /// How long the cluster, or the source, may be out of reach before the import is given up.
     #[arg(long, value_name = "SECONDS", default_value = "60")]
     patience: u64,
+    #[command(flatten)]
+    format: crate::outcome::Format,
 }
 
 pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
@@ -98,11 +100,10 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
         (None, Some(url)) => from_redis(url, patience, &mut target)?,
         (None, None) => return Err(Failure::usage("name an RDB file, or a Redis by --from")),
     };
-    write!(
-        std::io::stdout(),
-        "{}",
-        target.tally.summary(started.elapsed())
-    )?;
+    let summary = target.tally.summary(started.elapsed()).to_string();
+    arguments
+        .format
+        .print(summary.trim_end(), target.tally.to_json())?;
     Ok(match target.tally.failed() {
         0 => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,

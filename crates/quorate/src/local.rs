@@ -45,19 +45,25 @@ impl ClusterArguments {
         if !self.cluster.is_empty() {
             return Ok((self.cluster.clone(), login));
         }
-        let config = config(self.config.as_deref())?;
-        if login.password.is_none() && login.user.is_none() {
-            let password = config.requirepass.as_ref();
-            login.password = password.map(|password| password.expose().as_bytes().to_vec());
-        }
-        if let (None, Some(cert)) = (&login.tls, config.tls_cert.as_deref()) {
-            let authority = config.tls_ca.as_deref().or(config.peer_tls_ca.as_deref());
-            let identity = Some(cert).zip(config.tls_key.as_deref());
-            let identity = identity.filter(|_| config.tls_client_auth == TlsClientAuth::Required);
-            login.tls = Some(transport::client_tls(authority.unwrap_or(cert), identity)?);
-        }
-        Ok((vec![config.client_address()], login))
+        Ok((vec![node(self.config.as_deref(), &mut login)?], login))
     }
+}
+
+/// Returns the local node's address, and fills the gaps in `login` from its settings. An error
+/// leaves `login` unchanged.
+pub(crate) fn node(file: Option<&Path>, login: &mut Login) -> Result<Address, Failure> {
+    let config = config(file)?;
+    if let (None, Some(cert)) = (&login.tls, config.tls_cert.as_deref()) {
+        let authority = config.tls_ca.as_deref().or(config.peer_tls_ca.as_deref());
+        let identity = Some(cert).zip(config.tls_key.as_deref());
+        let identity = identity.filter(|_| config.tls_client_auth == TlsClientAuth::Required);
+        login.tls = Some(transport::client_tls(authority.unwrap_or(cert), identity)?);
+    }
+    if login.password.is_none() && login.user.is_none() {
+        let password = config.requirepass.as_ref();
+        login.password = password.map(|password| password.expose().as_bytes().to_vec());
+    }
+    Ok(config.client_address())
 }
 
 /// Loads the local node's settings from a file and the environment. The package's file is skipped

@@ -1,6 +1,9 @@
 //! Connection options that the command-line tools share.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use clap::Args;
 use rustls::ClientConfig;
@@ -28,6 +31,9 @@ pub(crate) struct LoginArguments {
     /// Password; also taken from REDISCLI_AUTH, where others on this machine cannot see it.
     #[arg(short = 'a', long, value_name = "PASSWORD", allow_hyphen_values = true)]
     pass: Option<String>,
+    /// File whose first line is the password.
+    #[arg(long, value_name = "FILE", conflicts_with = "pass")]
+    pass_file: Option<PathBuf>,
     /// User name.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
@@ -68,7 +74,8 @@ impl LoginArguments {
         password: Option<Vec<u8>>,
     ) -> Result<Login, Failure> {
         let of_environment = || std::env::var("REDISCLI_AUTH").ok().map(String::into_bytes);
-        let of_flag = self.pass.clone().map(String::into_bytes);
+        let of_file = self.pass_file.as_deref().map(read_password).transpose()?;
+        let of_flag = self.pass.clone().or(of_file).map(String::into_bytes);
         let wants_tls = is_tls || self.tls || self.cacert.is_some();
         Ok(Login {
             tls: wants_tls.then(|| self.client_tls()).transpose()?,
@@ -93,4 +100,14 @@ impl LoginArguments {
         };
         transport::client_tls(&cacert, self.cert.as_deref().zip(self.key.as_deref()))
     }
+}
+
+fn read_password(path: &Path) -> Result<String, Failure> {
+    let refuse =
+        |reason: &str| Failure::usage(format!("--pass-file: {}: {reason}", path.display()));
+    let text = std::fs::read_to_string(path).map_err(|error| refuse(&error.to_string()))?;
+    let password = text.lines().next().filter(|line| !line.is_empty());
+    password
+        .map(str::to_owned)
+        .ok_or_else(|| refuse("its first line is empty"))
 }

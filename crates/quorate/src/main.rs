@@ -24,6 +24,7 @@ mod join;
 mod local;
 mod login;
 mod members;
+mod outcome;
 mod progress;
 mod recover;
 mod restore;
@@ -193,6 +194,19 @@ fn suggestion(error: &clap::Error) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_subcommand_with_a_result_has_json() {
+        Arguments::command().debug_assert();
+        let program = Arguments::command();
+        let with_result = program
+            .get_subcommands()
+            .filter(|it| !["serve", "dev", "generate"].contains(&it.get_name()));
+        for command in with_result.flat_map(|it| it.get_subcommands().chain([it])) {
+            let has_json = command.get_arguments().any(|it| it.get_id() == "json");
+            assert!(has_json || command.get_name() == "wal", "{command}");
+        }
+    }
 
     #[test]
     fn near_misses_get_a_suggestion() {

@@ -2,13 +2,13 @@
 //! `replace-node`.
 
 use std::{
-    io::Write,
     process::ExitCode,
     thread,
     time::{Duration, Instant},
 };
 
 use clap::Args;
+use serde_json::json;
 use server::config::Address;
 
 use crate::{
@@ -16,12 +16,13 @@ use crate::{
     cluster::CONNECT_TIMEOUT,
     failure::Failure,
     local::ClusterArguments,
+    outcome::Format,
 };
 
 /// The interval for polling progress.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval for printing progress.
-const TELL_INTERVAL: Duration = Duration::from_secs(1);
+const PRINT_INTERVAL: Duration = Duration::from_secs(1);
 
 impl ClusterArguments {
     fn admin(&self) -> Result<Admin, Failure> {
@@ -53,6 +54,8 @@ pub(crate) struct AddArguments {
     no_wait: bool,
     #[command(flatten)]
     cluster: ClusterArguments,
+    #[command(flatten)]
+    format: Format,
 }
 
 /// Arguments of `quorate replace-node`.
@@ -68,6 +71,8 @@ pub(crate) struct ReplaceArguments {
     no_wait: bool,
     #[command(flatten)]
     cluster: ClusterArguments,
+    #[command(flatten)]
+    format: Format,
 }
 
 /// Arguments of `quorate remove-node` and `quorate demote`.
@@ -81,6 +86,8 @@ pub(crate) struct TakeArguments {
     force: bool,
     #[command(flatten)]
     cluster: ClusterArguments,
+    #[command(flatten)]
+    format: Format,
 }
 
 /// Arguments of `quorate promote` and `quorate transfer`.
@@ -90,6 +97,8 @@ pub(crate) struct NodeArguments {
     id: u64,
     #[command(flatten)]
     cluster: ClusterArguments,
+    #[command(flatten)]
+    format: Format,
 }
 
 pub(crate) fn add(arguments: &AddArguments) -> Result<ExitCode, Failure> {
@@ -104,7 +113,8 @@ pub(crate) fn add(arguments: &AddArguments) -> Result<ExitCode, Failure> {
         request.push("LEARNER");
     }
     let id = number(&admin.ask(&request, false)?)?;
-    expect(&mut admin, id, &address, arguments.no_wait)
+    let line = await_node(&mut admin, id, &address, arguments.no_wait)?;
+    report(&mut admin, id, &line, arguments.format)
 }
 
 pub(crate) fn replace(arguments: &ReplaceArguments) -> Result<ExitCode, Failure> {
@@ -124,7 +134,8 @@ pub(crate) fn replace(arguments: &ReplaceArguments) -> Result<ExitCode, Failure>
         }
     };
     let id = number(&admin.ask(&["QUORATE", "REPLACE", &old, &address], false)?)?;
-    expect(&mut admin, id, &address, arguments.no_wait)
+    let line = await_node(&mut admin, id, &address, arguments.no_wait)?;
+    report(&mut admin, id, &line, arguments.format)
 }
 
 fn number(reply: &resp::Value) -> Result<u64, Failure> {
@@ -133,15 +144,14 @@ fn number(reply: &resp::Value) -> Result<u64, Failure> {
 }
 
 /// Prints the command that starts the new node, then reports its progress.
-fn expect(admin: &mut Admin, id: u64, address: &str, no_wait: bool) -> Result<ExitCode, Failure> {
+fn await_node(admin: &mut Admin, id: u64, address: &str, no_wait: bool) -> Result<String, Failure> {
     eprintln!(
         "node {id} is expected at {address}; start it there, by the command line of the node that it replaces, or by\n  \
          quorate serve --join {} --peer-bind {address} --data-dir DIR",
         admin.seed()
     );
     if no_wait {
-        writeln!(std::io::stdout(), "node {id} is added")?;
-        return Ok(ExitCode::SUCCESS);
+        return Ok(format!("node {id} is added"));
     }
     watch(admin, |members| {
         let Some(node) = members.find(id) else {
@@ -160,8 +170,8 @@ fn expect(admin: &mut Admin, id: u64, address: &str, no_wait: bool) -> Result<Ex
             () if is_settled && !node.is_voter && node.matched > 0 && behind == 0 => {
                 Progress::Done(format!("node {id} has caught up, as a learner"))
             }
-            () if node.matched == 0 => Progress::Under(format!("node {id} is waited for")),
-            () => Progress::Under(format!(
+            () if node.matched == 0 => Progress::Pending(format!("node {id} is waited for")),
+            () => Progress::Pending(format!(
                 "node {id}: {} of {} entries",
                 node.matched, members.commit
             )),
@@ -172,25 +182,23 @@ fn expect(admin: &mut Admin, id: u64, address: &str, no_wait: bool) -> Result<Ex
 pub(crate) fn remove(arguments: &TakeArguments) -> Result<ExitCode, Failure> {
     let (mut admin, id) = (arguments.cluster.admin()?, arguments.id);
     take(&mut admin, "REMOVE-NODE", arguments)?;
-    watch(&mut admin, |members| match members.find(id) {
+    let line = watch(&mut admin, |members| match members.find(id) {
         None => Progress::Done(format!(
             "node {id} is removed, and its id is not used again; the voters are {}",
             members.voters()
         )),
-        Some(node) => Progress::Under(format!("node {id} {}", node.intent)),
-    })
+        Some(node) => Progress::Pending(format!("node {id} {}", node.intent)),
+    })?;
+    report(&mut admin, id, &line, arguments.format)
 }
 
 /// Turns a voter into a learner.
 pub(crate) fn demote(arguments: &TakeArguments) -> Result<ExitCode, Failure> {
     let mut admin = arguments.cluster.admin()?;
     take(&mut admin, "DEMOTE", arguments)?;
-    told(&mut admin, |voters| {
-        format!(
-            "node {} is a learner; the voters are {voters}",
-            arguments.id
-        )
-    })
+    let (id, voters) = (arguments.id, admin.members()?.voters());
+    let line = format!("node {id} is a learner; the voters are {voters}");
+    report(&mut admin, id, &line, arguments.format)
 }
 
 fn take(admin: &mut Admin, name: &str, arguments: &TakeArguments) -> Result<(), Failure> {
@@ -206,51 +214,59 @@ fn take(admin: &mut Admin, name: &str, arguments: &TakeArguments) -> Result<(), 
 pub(crate) fn promote(arguments: &NodeArguments) -> Result<ExitCode, Failure> {
     let mut admin = arguments.cluster.admin()?;
     admin.ask(&["QUORATE", "PROMOTE", &arguments.id.to_string()], false)?;
-    told(&mut admin, |voters| {
-        format!("node {} votes; the voters are {voters}", arguments.id)
-    })
+    let (id, voters) = (arguments.id, admin.members()?.voters());
+    let line = format!("node {id} votes; the voters are {voters}");
+    report(&mut admin, id, &line, arguments.format)
 }
 
 /// Transfers leadership.
 pub(crate) fn transfer(arguments: &NodeArguments) -> Result<ExitCode, Failure> {
     let mut admin = arguments.cluster.admin()?;
     admin.ask(&["QUORATE", "TRANSFER", &arguments.id.to_string()], false)?;
-    writeln!(std::io::stdout(), "node {} leads", arguments.id)?;
-    Ok(ExitCode::SUCCESS)
+    let line = format!("node {} leads", arguments.id);
+    report(&mut admin, arguments.id, &line, arguments.format)
 }
 
-fn told(admin: &mut Admin, line: impl FnOnce(String) -> String) -> Result<ExitCode, Failure> {
-    let voters = admin.members()?.voters();
-    writeln!(std::io::stdout(), "{}", line(voters))?;
-    Ok(ExitCode::SUCCESS)
+/// Prints the result of a change to node `id`. The JSON form also lists the members.
+fn report(admin: &mut Admin, id: u64, line: &str, format: Format) -> Result<ExitCode, Failure> {
+    let mut json = json!({"node": id, "text": line});
+    if format.json {
+        let members = admin.members()?;
+        json["leader"] = members.leader.into();
+        for (field, is_voter) in [("voters", true), ("learners", false)] {
+            let listed = members
+                .members
+                .iter()
+                .filter(|member| member.is_voter == is_voter);
+            json[field] = listed.map(|member| member.id).collect();
+        }
+    }
+    format.print(line, json)
 }
 
 enum Progress {
     Done(String),
-    Under(String),
+    Pending(String),
     Failed(String),
 }
 
 /// Polls the members and prints changes until `judge` reports success or failure.
-fn watch(admin: &mut Admin, judge: impl Fn(&Members) -> Progress) -> Result<ExitCode, Failure> {
-    let mut told: Option<(String, Instant)> = None;
+fn watch(admin: &mut Admin, judge: impl Fn(&Members) -> Progress) -> Result<String, Failure> {
+    let mut printed: Option<(String, Instant)> = None;
     loop {
         match judge(&admin.members()?) {
-            Progress::Done(line) => {
-                writeln!(std::io::stdout(), "{line}")?;
-                return Ok(ExitCode::SUCCESS);
-            }
+            Progress::Done(line) => return Ok(line),
             Progress::Failed(line) => return Err(Failure::running(line)),
-            Progress::Under(line) => {
-                let is_due = told
+            Progress::Pending(line) => {
+                let is_due = printed
                     .as_ref()
-                    .is_none_or(|(last, at)| *last != line && at.elapsed() >= TELL_INTERVAL);
+                    .is_none_or(|(last, at)| *last != line && at.elapsed() >= PRINT_INTERVAL);
                 if is_due {
                     eprintln!("{line}");
-                    told = Some((line, Instant::now()));
+                    printed = Some((line, Instant::now()));
                 }
             }
         }
-        thread::sleep(LOOK_INTERVAL);
+        thread::sleep(POLL_INTERVAL);
     }
 }

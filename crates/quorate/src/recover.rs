@@ -3,17 +3,17 @@
 //! It picks the most up-to-date log, comparing last entries by term and then index (Raft paper,
 //! section 5.4.1). The longest log may belong to a deposed leader and lack acknowledged entries.
 
-use std::{
-    io::{IsTerminal, Write},
-    path::PathBuf,
-    process::ExitCode,
-};
+use std::{io::IsTerminal, path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use raft::{EntryId, LogIndex};
+use serde_json::json;
 use server::SurvivingData;
 
-use crate::failure::Failure;
+use crate::{
+    failure::Failure,
+    outcome::{Format, cluster_id},
+};
 
 /// Arguments of `quorate recover`.
 #[derive(Debug, Args)]
@@ -40,6 +40,8 @@ pub(crate) struct RecoverArguments {
     /// Do not ask.
     #[arg(long)]
     yes: bool,
+    #[command(flatten)]
+    format: Format,
 }
 
 /// Chooses a node, says what may be lost, asks, and makes the new cluster.
@@ -69,15 +71,20 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
     }
     let cluster = survivor.found_cluster(&arguments.to);
     let cluster = cluster.map_err(Failure::running)?;
-    writeln!(
-        std::io::stdout(),
+    let text = format!(
         "cluster {cluster:016x} of node {} alone is in {}; start it with --data-dir {}, and let others \
          --join it",
         survivor.node(),
         arguments.to.display(),
         arguments.to.display()
-    )?;
-    Ok(ExitCode::SUCCESS)
+    );
+    let json = json!({
+        "data_dir": arguments.to.to_string_lossy(),
+        "cluster": cluster_id(cluster),
+        "node": survivor.node(),
+        "index": survivor.last().index.0,
+    });
+    arguments.format.print(text, json)
 }
 
 /// Opens each data directory and prints its log position.
@@ -213,6 +220,7 @@ mod tests {
             to: to.clone(),
             cluster_name: "quorate".into(),
             yes: true,
+            format: Format::default(),
         };
         let refused = run(&arguments).expect_err("two clusters");
         let Failure::Usage(line) = refused else {

@@ -5,12 +5,11 @@
 //! refuses nodes that start empty or from another backup. Two such nodes could otherwise form a
 //! majority and serve the wrong data.
 
-use std::{
-    collections::BTreeMap, fs, io::Write, path::Path, path::PathBuf, process::ExitCode, sync::Arc,
-};
+use std::{collections::BTreeMap, fs, path::Path, path::PathBuf, process::ExitCode, sync::Arc};
 
 use clap::Args;
 use raft::NodeId;
+use serde_json::json;
 use server::{config::Config, write_charter};
 use snapshot::{Directory, Meta, Reader, Report, Writer, verify};
 use vfs::{StdVfs, Vfs};
@@ -19,6 +18,7 @@ use wal::{Charter, DataDir};
 use crate::{
     backup::{about, about_usage},
     failure::Failure,
+    outcome::{Format, cluster_id},
     progress::{Progress, bytes_text, grouped},
     serve::ServeArguments,
 };
@@ -35,6 +35,8 @@ pub(crate) struct RestoreArguments {
     /// Leave out the users and passwords of the backup; give it for every node or for none.
     #[arg(long)]
     without_users: bool,
+    #[command(flatten)]
+    format: Format,
     #[command(flatten)]
     serve: ServeArguments,
 }
@@ -71,8 +73,7 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
         let _ = fs::remove_dir(&config.data_dir);
         return Err(failure);
     }
-    writeln!(std::io::stdout(), "{}", outcome(&config, &meta, &members)?)?;
-    Ok(ExitCode::SUCCESS)
+    describe(&config, &meta, &members, arguments.format)
 }
 
 /// Loads a backup and removes its users.
@@ -166,11 +167,12 @@ fn make_directory(
 }
 
 /// Describes the result and the next step.
-fn outcome(
+fn describe(
     config: &Config,
     meta: &Meta,
     members: &BTreeMap<NodeId, String>,
-) -> Result<String, Failure> {
+    format: Format,
+) -> Result<ExitCode, Failure> {
     let summary = replica::summary(&meta.head).map_err(Failure::running)?;
     let mut text = format!(
         "{}: {} keys at entry {}, for node {} of the new cluster {:016x}",
@@ -189,5 +191,12 @@ fn outcome(
         ));
     }
     text.push_str("; then start it by `quorate serve` with the same settings");
-    Ok(text)
+    let json = json!({
+        "data_dir": config.data_dir.to_string_lossy(),
+        "cluster": cluster_id(meta.cluster),
+        "node": config.node_id,
+        "keys": summary.keys,
+        "index": meta.index,
+    });
+    format.print(text, json)
 }

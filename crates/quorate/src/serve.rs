@@ -131,7 +131,10 @@ impl Args for ServeArguments {
         let command = JoinArguments::augment_args(command);
         Config::settings()
             .iter()
-            .fold(command, |command, setting| command.arg(flag(setting)))
+            .fold(command, |command, setting| match setting.heading() {
+                Some(heading) => command.next_help_heading(heading).arg(flag(setting)),
+                None => command.arg(flag(setting)),
+            })
     }
 
     fn augment_args_for_update(command: clap::Command) -> clap::Command {

@@ -9,13 +9,15 @@ use std::{
 
 use clap::Subcommand;
 use raft::EntryKind;
+use replica::inspect::BatchStart;
+use serde_json::{Value, json};
 use vfs::StdVfs;
 use wal::{
     DumpLine, DumpRecord,
     format::{BASE_EMPTIES, DiskKind},
 };
 
-use crate::{dev::DEV_DATA_DIRECTORY, failure::Failure};
+use crate::{dev::DEV_DATA_DIRECTORY, failure::Failure, outcome::Format};
 
 /// Subcommands of `quorate wal`.
 #[derive(Debug, Subcommand)]
@@ -26,18 +28,22 @@ pub(crate) enum WalCommand {
     Verify {
         /// A node's data directory, or its directory of `quorate dev`.
         dir: PathBuf,
+        #[command(flatten)]
+        format: Format,
     },
     /// Print every record, one a line. Goes on behind damaged places.
     Dump {
         /// A node's data directory, or its directory of `quorate dev`.
         dir: PathBuf,
+        #[command(flatten)]
+        format: Format,
     },
 }
 
 pub(crate) fn run(command: &WalCommand) -> Result<ExitCode, Failure> {
     match command {
-        WalCommand::Verify { dir } => verify(&data_directory(dir)),
-        WalCommand::Dump { dir } => dump(&data_directory(dir)),
+        WalCommand::Verify { dir, format } => verify(&data_directory(dir), *format),
+        WalCommand::Dump { dir, format } => dump(&data_directory(dir), *format),
     }
 }
 
@@ -50,9 +56,16 @@ fn data_directory(dir: &Path) -> Cow<'_, Path> {
     dir.into()
 }
 
-fn verify(dir: &Path) -> Result<ExitCode, Failure> {
+fn verify(dir: &Path, format: Format) -> Result<ExitCode, Failure> {
     let report = wal::verify(&StdVfs::new(), dir).map_err(Failure::usage)?;
-    writeln!(io::stdout(), "{}", report.to_string().trim_end())?;
+    let text = report.to_string();
+    let json = json!({
+        "intact": report.is_intact(),
+        "torn_tail": report.torn.is_some(),
+        "segments": report.segments.len(),
+        "text": text,
+    });
+    format.print(text.trim_end(), json)?;
     Ok(if report.is_intact() {
         ExitCode::SUCCESS
     } else {
@@ -60,12 +73,13 @@ fn verify(dir: &Path) -> Result<ExitCode, Failure> {
     })
 }
 
-fn dump(dir: &Path) -> Result<ExitCode, Failure> {
+fn dump(dir: &Path, format: Format) -> Result<ExitCode, Failure> {
     let mut output = io::BufWriter::new(io::stdout().lock());
     let mut written = Ok(());
     let mut print = |line: DumpLine| {
         if written.is_ok() {
             written = match &line {
+                _ if format.json => writeln!(output, "{}", to_json(&line)),
                 DumpLine::Record(record) => match meaning(record) {
                     Some(meaning) => writeln!(output, "{line} # {meaning}"),
                     None => writeln!(output, "{line}"),
@@ -78,6 +92,21 @@ fn dump(dir: &Path) -> Result<ExitCode, Failure> {
     written?;
     output.flush()?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn to_json(line: &DumpLine) -> Value {
+    let DumpLine::Record(record) = line else {
+        return json!({"text": line.to_string()});
+    };
+    json!({
+        "text": line.to_string(),
+        "segment": record.segment,
+        "offset": record.offset,
+        "term": record.term,
+        "index": record.index,
+        "bytes": record.body_bytes,
+        "meaning": meaning(record),
+    })
 }
 
 /// Describes an entry or base record. Returns `None` for other records.
@@ -103,32 +132,19 @@ fn meaning(record: &DumpRecord) -> Option<String> {
     })
 }
 
-/// Reads the beginning of a batch, as `replica::batch` describes it: `u8 version | u64 gateway | u64
-/// incarnation | u64 sequence`, then commands or transactions.
-fn batch_meaning(payload: &[u8]) -> Option<String> {
-    /// The reserved command id that marks a transaction.
-    const TRANSACTION: u16 = 0xFFFF;
-    let number = |at: usize| {
-        Some(u64::from_le_bytes(
-            payload.get(at..at + 8)?.try_into().ok()?,
-        ))
-    };
-    if *payload.first()? != 1 {
-        return None;
-    }
-    let (gateway, incarnation, sequence) = (number(1)?, number(9)?, number(17)?);
-    let record = match payload.get(25..)? {
-        // The caller of the first record: a command of id 0xFFFD with one short argument.
-        [0xFD, 0xFF, _, 1, 0, 0, 0, length, 0, 0, 0, rest @ ..] => {
-            rest.get(usize::from(*length)..)?
-        }
-        record => record,
-    };
-    let id = u16::from_le_bytes(*record.first_chunk()?);
-    let first = match replica::COMMANDS.by_id(kv::CommandId(id)) {
-        _ if id == TRANSACTION => "a transaction".to_owned(),
-        Some(spec) => spec.full_name().replace('|', " ").to_ascii_uppercase(),
-        None => format!("command {id}, which this release does not know"),
+/// Describes a batch from its first bytes.
+fn batch_meaning(preview: &[u8]) -> Option<String> {
+    let BatchStart {
+        gateway,
+        incarnation,
+        sequence,
+        first,
+    } = BatchStart::decode(preview).ok()?;
+    let gateway = gateway.0;
+    let first = match first.map(|id| replica::COMMANDS.by_id(id).ok_or(id.0)) {
+        None => "a transaction".to_owned(),
+        Some(Ok(spec)) => spec.full_name().replace('|', " ").to_ascii_uppercase(),
+        Some(Err(id)) => format!("command {id}, which this release does not know"),
     };
     Some(format!(
         "batch {sequence} of node {gateway}, start {incarnation}: first {first}"

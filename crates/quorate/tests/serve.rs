@@ -1,5 +1,7 @@
 //! Startup refusals and shutdown of `quorate serve`.
 
+#[path = "serve/tools.rs"]
+mod tools;
 #[path = "serve/users.rs"]
 mod users;
 

@@ -131,6 +131,13 @@ impl<'a> BatchReader<'a> {
         Ok(Some(Record::Transaction { watches, writes }))
     }
 
+    /// Reads only the id of the next record's command. Returns `None` for a transaction.
+    pub(crate) fn next_id(mut self) -> Result<Option<CommandId>, MalformedCommand> {
+        self.read_caller()?;
+        let id = self.reader.u16()?;
+        Ok((id != TRANSACTION).then_some(CommandId(id)))
+    }
+
     /// Reads the next command of a transaction.
     pub(crate) fn next_command(&mut self) -> Result<Command<'a>, MalformedCommand> {
         self.read_caller()?;

@@ -56,6 +56,29 @@ pub struct MalformedBatch {
     pub at: usize,
 }
 
+/// The beginning of a batch, for tools that have only its first bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchStart {
+    pub gateway: NodeId,
+    pub incarnation: u64,
+    pub sequence: u64,
+    /// The first command, or `None` if the batch begins with a transaction.
+    pub first: Option<CommandId>,
+}
+
+impl BatchStart {
+    /// Decodes a prefix of a Batch entry's payload.
+    pub fn decode(prefix: &[u8]) -> Result<BatchStart, MalformedBatch> {
+        let (header, reader) = BatchReader::open(prefix)?;
+        Ok(BatchStart {
+            gateway: header.gateway,
+            incarnation: header.incarnation,
+            sequence: header.sequence,
+            first: reader.next_id()?,
+        })
+    }
+}
+
 impl<'a> Batch<'a> {
     /// Decodes a Batch entry's payload. Fails if any part is malformed, whereas a replica executes
     /// the records before that part.

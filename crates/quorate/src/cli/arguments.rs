@@ -19,6 +19,7 @@ use crate::{
     cluster::Cluster,
     failure::Failure,
     import::url::RedisUrl,
+    local,
     login::{Login, LoginArguments},
 };
 
@@ -32,7 +33,8 @@ use crate::{
                   The exit code is 1 if a command was answered by an error or not at all, and 2 if an option is wrong."
 )]
 pub(crate) struct CliArguments {
-    /// Nodes to talk to; the others are learned from them [default: QUORATE_CLUSTER_ADDRESSES, or 127.0.0.1:6379].
+    /// Nodes to talk to; the others are learned from them [default: QUORATE_CLUSTER_ADDRESSES, else the node of --config,
+    /// else 127.0.0.1:6379].
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = node)]
     cluster: Vec<Address>,
     /// Host of one node.
@@ -47,6 +49,10 @@ pub(crate) struct CliArguments {
     /// One node and the login, as `redis://USER:PASSWORD@HOST:PORT/DB`; rediss for TLS.
     #[arg(short, long, value_name = "URI", conflicts_with = "cluster")]
     uri: Option<String>,
+    /// Take the address, password and certificates from a node's settings [default: QUORATE_CONFIG, else
+    /// /etc/quorate/quorate.toml]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["cluster", "host", "port", "socket", "uri"])]
+    config: Option<PathBuf>,
     #[command(flatten)]
     login: LoginArguments,
     /// Read the password from standard input, without showing it.
@@ -250,7 +256,8 @@ impl CliArguments {
         if self.askpass {
             login.password = Some(password::ask().map_err(unreadable_input)?);
         }
-        let mut cluster = Cluster::new(self.addresses(uri.map(|uri| &uri.address))?, login);
+        let addresses = self.addresses(uri.map(|uri| &uri.address), &mut login)?;
+        let mut cluster = Cluster::new(addresses, login);
         if let Some(timeout) = self.timeout {
             cluster.set_connect_timeout(if timeout.is_zero() {
                 SECONDS_MAX
@@ -261,10 +268,18 @@ impl CliArguments {
         Ok(cluster)
     }
 
-    fn addresses(&self, of_uri: Option<&Address>) -> Result<Vec<Address>, Failure> {
+    /// Returns the nodes to try. Only the local node gets the password from its settings.
+    fn addresses(
+        &self,
+        of_uri: Option<&Address>,
+        login: &mut Login,
+    ) -> Result<Vec<Address>, Failure> {
         const VARIABLE: &str = "QUORATE_CLUSTER_ADDRESSES";
         if !self.cluster.is_empty() {
             return Ok(self.cluster.clone());
+        }
+        if let Some(file) = &self.config {
+            return Ok(vec![local::node(Some(file), login)?]);
         }
         if let Some(path) = &self.socket {
             let path = std::path::absolute(path)
@@ -278,6 +293,15 @@ impl CliArguments {
             let addresses: Result<_, String> =
                 listed.split(',').map(|one| one.trim().parse()).collect();
             return addresses.map_err(|error| Failure::usage(format!("{VARIABLE}: {error}")));
+        }
+        if host.is_none() && port.is_none() {
+            match local::node(None, login) {
+                // Scripts for redis-cli must also run for a user who cannot read the node's files.
+                Err(Failure::Usage(line)) => {
+                    eprintln!("quorate: ignoring the local settings: {line}")
+                }
+                address => return Ok(vec![address?]),
+            }
         }
         Ok(vec![Address::new(
             host.unwrap_or("127.0.0.1"),

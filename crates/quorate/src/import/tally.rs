@@ -75,6 +75,16 @@ impl Tally {
         self.imported + self.expired + self.failed + skipped
     }
 
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        serde_json::json!({
+            "imported": self.imported,
+            "bytes": self.imported_bytes,
+            "expired": self.expired,
+            "skipped": self.all() - self.imported - self.expired - self.failed,
+            "failed": self.failed,
+        })
+    }
+
     /// The summary, several lines.
     pub(crate) fn summary(&self, time: Duration) -> Summary<'_> {
         Summary { tally: self, time }

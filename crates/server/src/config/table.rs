@@ -2,6 +2,18 @@
 
 use super::Config;
 
+/// The headings in the help and the sample file, each with the first setting under it.
+const GROUPS: [(&str, &str); 8] = [
+    ("Node and addresses", "node-id"),
+    ("Passwords and users", "requirepass"),
+    ("TLS", "tls-cert"),
+    ("Timeouts and restarts", "election-timeout"),
+    ("Data and memory", "max-entry-size"),
+    ("Clients", "notify-keyspace-events"),
+    ("Log, snapshots and upgrades", "wal-segment-size"),
+    ("Logging", "log-format"),
+];
+
 /// One setting, as the command line, the environment, the file and the help need it.
 pub struct Setting {
     /// Name in a file, and of the flag without its dashes: `election-timeout`.
@@ -32,6 +44,12 @@ impl Setting {
             "QUORATE_{}",
             self.key.replace('-', "_").to_ascii_uppercase()
         )
+    }
+
+    /// Returns the heading of the group that begins with this setting, if any.
+    pub fn heading(&self) -> Option<&'static str> {
+        let group = GROUPS.iter().find(|(_, first)| *first == self.key);
+        group.map(|(heading, _)| *heading)
     }
 
     /// The documentation as one paragraph.

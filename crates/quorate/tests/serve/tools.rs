@@ -1,0 +1,74 @@
+//! The tools on a node's own machine, as a script uses them.
+
+use std::{fs, path::Path};
+
+use serde_json::{Value, json};
+
+use crate::{Output, Running, free_port, output, quorate, serve, stop};
+
+fn run(directory: &Path, line: &str) -> Output {
+    let mut command = quorate();
+    command.current_dir(directory).args(line.split(' '));
+    output(command.env("QUORATE_CONFIG", "node.toml"))
+}
+
+/// Runs a tool with `--json`, and returns its last object.
+fn result(directory: &Path, line: &str) -> Value {
+    let run = run(directory, &format!("{line} --json"));
+    assert_eq!(run.code, 0, "{line}: {run:?}");
+    let objects = serde_json::Deserializer::from_str(&run.stdout).into_iter();
+    let objects: Result<Vec<Value>, _> = objects.collect();
+    objects.expect("only JSON").pop().expect("a result")
+}
+
+#[test]
+fn tools_find_the_local_node_and_print_json() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (here, port) = (directory.path(), free_port());
+    let made = result(here, "cert --dir . --with-password");
+    assert_eq!(made["nodes"][0]["kept"], false);
+    let settings = format!(
+        "bind = '127.0.0.1:{port}'\npeer-bind = '127.0.0.1:{}'\nrequirepass-file = 'password'\n\
+         tls-cert = 'node.crt'\ntls-key = 'node.key'",
+        free_port()
+    );
+    fs::write(here.join("node.toml"), settings).expect("written");
+    let mut node = Running::start(&mut serve(here, port, &["--config", "node.toml"]));
+    result(here, "status --wait ready");
+    assert_eq!(run(here, "cli set k v").stdout, "OK\n");
+    run(here, r"cli eval redis.log(redis.LOG_WARNING,'a\nb',7) 0");
+    node.wait_for(r#"script: "a\nb 7""#);
+
+    // A node that is named by its address does not get the local password.
+    let named = |rest| run(here, &format!("cli -p {port} --cacert ca.crt {rest}"));
+    assert_eq!(named("get k").code, 1);
+    assert_eq!(named("--pass-file password get k").stdout, "v\n");
+    assert_eq!(named("--pass-file missing get k").code, 2);
+
+    let add = format!("add-node 127.0.0.1:{} --learner --no-wait", free_port());
+    let added = result(here, &add);
+    assert_eq!(
+        [&added["voters"], &added["learners"]],
+        [&json!([1]), &json!([2])]
+    );
+    assert_eq!(result(here, "remove-node 2")["learners"], json!([]));
+    let backup = result(here, "backup copy");
+    assert_eq!(backup, result(here, "backup verify copy"));
+    stop(node);
+
+    let restored = result(here, "restore copy --data-dir restored");
+    assert_eq!(restored["index"], backup["index"]);
+    assert_ne!(restored["cluster"], backup["cluster"]);
+    assert_eq!(result(here, "wal verify quorate-data")["intact"], true);
+    assert!(result(here, "wal dump quorate-data")["text"].is_string());
+    let recover = "recover --force-new-cluster --data-dir quorate-data --to new --yes";
+    assert_eq!(result(here, recover)["node"], 1);
+}
+
+#[test]
+fn the_sample_configuration_has_groups() {
+    let sample = output(quorate().args(["generate", "config"])).stdout;
+    let groups: Vec<&str> = sample.split("\n#### ").skip(1).collect();
+    assert_eq!(groups.len(), 8);
+    assert!(groups[2].starts_with("TLS") && groups[2].contains("# peer-tls-ca ="));
+}
