@@ -156,7 +156,7 @@ impl Admin {
                 }
                 Err(CallError::AfterSent(error)) if !is_repeatable => {
                     return Err(Failure::running(format!(
-                        "{error}: the change may or may not have been made; quorate status shows it"
+                        "{error}: the change may or may not have been made; check with `quorate status`"
                     )));
                 }
                 Err(CallError::AfterSent(error)) => {

@@ -27,7 +27,7 @@ use crate::{
 
 /// The timeout for finding a node and for short requests.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How long to wait when the node is busy with another snapshot.
+/// The delay when the node is busy with another snapshot.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// The interval between progress updates while the node writes the snapshot.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
@@ -40,14 +40,14 @@ const PARTIAL_SUFFIX: &str = ".partial";
 #[command(
     args_conflicts_with_subcommands = true,
     subcommand_negates_reqs = true,
-    after_help = "A backup is the whole state at one moment: every write that was acknowledged before the backup \
-    was begun is in it. It is taken while the cluster works, and read again and checked when it is complete.\n\n\
-    `quorate restore FILE` makes a new cluster of it."
+    after_help = "A backup holds all data at one moment, including every write acknowledged \
+     before it began. The cluster keeps serving, and the finished file is verified.\n\n\
+    `quorate restore FILE` creates a new cluster from it."
 )]
 pub(crate) struct BackupArguments {
     #[command(subcommand)]
     command: Option<BackupCommand>,
-    /// The file to be written; or a directory, in which its name is its position in the log.
+    /// File to write. In a directory, the file is named after its log position.
     #[arg(value_name = "DIR|FILE", required = true)]
     to: Option<PathBuf>,
     #[command(flatten)]
@@ -138,12 +138,15 @@ fn check_name(file: &Path) -> Result<(), Failure> {
     if file.exists() {
         return Err(about_usage(
             file,
-            "is there already; choose another name, or remove it",
+            "already exists; choose another name, or remove it",
         ));
     }
     let directory = parent_of(file);
     if !directory.is_dir() {
-        return Err(about_usage(&directory, "is no directory; make it first"));
+        return Err(about_usage(
+            &directory,
+            "is not a directory; create it first",
+        ));
     }
     Ok(())
 }
@@ -160,7 +163,9 @@ fn obtain(connection: &mut Connection) -> Result<Offer, Failure> {
         .lines()
         .find_map(|line| line.trim_end().strip_prefix("raft_applied_index:"))
         .and_then(|index| index.parse::<u64>().ok())
-        .ok_or_else(|| Failure::running(format!("{} is no Quorate node", connection.address())))?;
+        .ok_or_else(|| {
+            Failure::running(format!("{} is not a Quorate node", connection.address()))
+        })?;
     let mut progress = Progress::new();
     loop {
         let is_saved = save(connection, &mut progress)?;
@@ -184,7 +189,7 @@ fn save(connection: &mut Connection, progress: &mut Progress) -> Result<bool, Fa
             Err(ClientError::TimedOut { .. }) => {
                 let seconds = started.elapsed().as_secs();
                 let address = connection.address();
-                progress.show(|| format!("{address} writes a snapshot: {seconds} s"));
+                progress.show(|| format!("{address} is writing a snapshot: {seconds} s"));
             }
             other => break other,
         }
@@ -240,7 +245,10 @@ fn fetch(connection: &mut Connection, offer: Offer, file: &Path) -> Result<Repor
         checksum: report.checksum,
     };
     if found != offer {
-        return Err(about(&partial.0, "another snapshot arrived; try again"));
+        return Err(about(
+            &partial.0,
+            "the node sent a different snapshot than it announced; try again",
+        ));
     }
     vfs.rename(&partial.0, file).map_err(failed(file))?;
     vfs.sync_dir(&parent_of(file)).map_err(failed(file))?;

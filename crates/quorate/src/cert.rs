@@ -35,7 +35,7 @@ const LOCAL_HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
 /// The arguments of `quorate cert`.
 #[derive(Debug, Args)]
 pub(crate) struct CertArguments {
-    /// Directory of the files. An authority in it (ca.crt, ca.key) is used again.
+    /// Output directory. An existing authority (ca.crt, ca.key) is reused.
     #[arg(long, value_name = "DIR", default_value = "quorate-certs")]
     dir: PathBuf,
     /// The nodes, as in the setting `cluster`: each gets node-ID.crt and node-ID.key. Without it, all nodes share
@@ -207,7 +207,7 @@ fn since_1970() -> Duration {
 fn unusable<E: Display>(path: &Path) -> impl FnOnce(E) -> Failure {
     move |error| {
         Failure::running(format!(
-            "{}: {error}; mend it, or choose another --dir",
+            "{}: {error}; fix it, or choose another --dir",
             path.display()
         ))
     }

@@ -278,7 +278,7 @@ impl Connection {
             true => ClientError::NotTls {
                 address: self.address.clone(),
                 reason: match is_noise {
-                    true => "it answered something else".to_owned(),
+                    true => "it sent an unexpected reply".to_owned(),
                     false => reason,
                 },
             },

@@ -45,17 +45,17 @@ pub(crate) struct DevArguments {
     /// Number of nodes.
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// First port: clients are served on BASE, BASE+1, …; metrics on BASE+2000, … if those
-    /// are free. Other ports are chosen.
+    /// First client port. The nodes use BASE, BASE+1 and so on, and serve metrics from BASE+2000 if
+    /// those ports are free. Other ports are chosen automatically.
     #[arg(long, value_name = "BASE", default_value_t = 7001)]
     port: u16,
     /// Directory of data and logs [default: quorate-dev].
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Remove data and logs at the end; without --data-dir they are in a directory of their own.
+    /// Remove data and logs on exit. Without --data-dir, use a temporary directory.
     #[arg(long)]
     ephemeral: bool,
-    /// Start a node again when it dies.
+    /// Restart a node when it dies.
     #[arg(long)]
     restart: bool,
     /// Flags of `quorate serve` for every node, after `--`.
@@ -173,7 +173,7 @@ fn complaint(last_words: &[String]) -> String {
         .rev()
         .find_map(|line| line.strip_prefix("quorate: "));
     let line = refusal.or(last_words.last().map(String::as_str));
-    line.unwrap_or("it has said nothing").to_owned()
+    line.unwrap_or("its log is empty").to_owned()
 }
 
 /// Asks all nodes to stop. Kills the remaining ones after the timeout or a second Ctrl-C.
@@ -200,7 +200,7 @@ fn stop_all(mut nodes: Vec<Node>, plan: &Plan, stop: &AtomicBool) -> Result<(), 
         return Ok(());
     }
     Err(Failure::running(format!(
-        "did not stop by themselves and were killed: node {}",
+        "killed after the shutdown timeout: node {}",
         killed.join(", ")
     )))
 }

@@ -17,11 +17,11 @@ use crate::{
 /// Arguments of `quorate serve` for a node without data.
 #[derive(Debug, Default, Clone, Args)]
 pub(crate) struct JoinArguments {
-    /// Join the cluster that has a node at this client address (any of its nodes). A node that has data
-    /// ignores it. With --cluster: join only if the cluster lives and this node is none of its members.
+    /// Join a cluster through the client address of any member. Ignored if this node has data. With
+    /// --cluster: join only if the cluster is running and this node is not a member.
     #[arg(long, value_name = "HOST:PORT", help_heading = "Joining a cluster")]
     join: Option<Address>,
-    /// With --join: take the place of this member, which does not come back.
+    /// With --join: replace this lost member.
     #[arg(
         long,
         value_name = "ID",
@@ -29,7 +29,7 @@ pub(crate) struct JoinArguments {
         help_heading = "Joining a cluster"
     )]
     replace: Option<u64>,
-    /// With --join: get no vote before QUORATE PROMOTE gives one.
+    /// With --join: stay a learner until `quorate promote`.
     #[arg(
         long,
         requires = "join",
@@ -37,8 +37,8 @@ pub(crate) struct JoinArguments {
         help_heading = "Joining a cluster"
     )]
     learner: bool,
-    /// Found a new cluster although first members do not answer: they are gone for good, with their data.
-    /// A node that has data ignores it.
+    /// Create a new cluster even if some first members do not answer. Use this only if their data
+    /// is permanently lost. Ignored if this node has data.
     #[arg(long, conflicts_with = "replace", help_heading = "Joining a cluster")]
     new_cluster: bool,
     /// Credentials for the join request.
@@ -126,7 +126,7 @@ impl JoinArguments {
         let reply = admin.ask(&request, true)?;
         let charter = answered(&reply, charter, &peer_addr).ok_or_else(|| {
             Failure::running(format!(
-                "{} gave an answer that is not understood: is it of another release?",
+                "{} sent an unexpected reply: check which release it runs",
                 admin.seed()
             ))
         })?;
@@ -139,7 +139,7 @@ impl JoinArguments {
         };
         server::write_charter(&config.data_dir, &charter).map_err(Failure::running)?;
         eprintln!(
-            "quorate: this is node {} of cluster {}; it catches up now, and votes when it has",
+            "quorate: this is node {} of cluster {}; it is now catching up",
             charter.node, charter.cluster_name
         );
         Ok(())

@@ -20,7 +20,7 @@ const PACKAGE_CONFIG: &str = "/etc/quorate/quorate.toml";
 /// The flags that name a cluster and log in to it.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArguments {
-    /// Nodes to ask; the others are learned from them [default: the node of --config, else
+    /// Nodes to connect to; the others are discovered [default: the node of --config, else
     /// 127.0.0.1:6379]
     #[arg(
         long,

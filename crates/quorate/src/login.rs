@@ -28,7 +28,7 @@ pub(crate) struct Login {
 /// The flags of a login, named as redis-cli names them.
 #[derive(Debug, Default, Clone, Args)]
 pub(crate) struct LoginArguments {
-    /// Password; also taken from REDISCLI_AUTH, where others on this machine cannot see it.
+    /// Password. Other users of this machine can see flags, so prefer --pass-file or REDISCLI_AUTH.
     #[arg(short = 'a', long, value_name = "PASSWORD", allow_hyphen_values = true)]
     pass: Option<String>,
     /// File whose first line is the password.
@@ -37,16 +37,16 @@ pub(crate) struct LoginArguments {
     /// User name.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// Speak TLS.
+    /// Connect with TLS.
     #[arg(long)]
     tls: bool,
-    /// Authorities (PEM) one of which must have signed the node's certificate [default: the system's].
+    /// CA certificates (PEM) for verifying the node [default: the system's].
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
     /// Name that the node's certificate must have, if it is not the host.
     #[arg(long, value_name = "NAME")]
     sni: Option<String>,
-    /// Certificate (PEM) to show to the node.
+    /// Client certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
     /// Private key (PEM) of the certificate.
@@ -95,7 +95,7 @@ impl LoginArguments {
         };
         let Some(cacert) = self.cacert.clone().or_else(of_system) else {
             return Err(Failure::usage(
-                "this system lists no authorities for TLS: add --cacert FILE",
+                "no CA certificates were found on this system: add --cacert FILE",
             ));
         };
         transport::client_tls(&cacert, self.cert.as_deref().zip(self.key.as_deref()))

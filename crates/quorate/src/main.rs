@@ -57,38 +57,38 @@ enum Command {
     Serve(Box<serve::ServeArguments>),
     /// Run a whole cluster on this machine, to try things out.
     Dev(dev::DevArguments),
-    /// Talk to a cluster: a prompt, commands from a pipe, or one command.
+    /// Send commands to a cluster, from a prompt, a pipe or the arguments.
     Cli(Box<cli::CliArguments>),
-    /// Show if a cluster serves, its nodes, and its problems.
+    /// Show a cluster's state, nodes and problems.
     Status(status::StatusArguments),
-    /// Ask the node of this machine if it is ready, for health checks.
+    /// Check that the local node is ready.
     Health(health::HealthArguments),
-    /// Add a node to a cluster: it votes as soon as it has caught up.
+    /// Add a node, which becomes a voter once it has caught up.
     AddNode(members::AddArguments),
-    /// Remove a node from a cluster, for good.
+    /// Remove a node permanently.
     RemoveNode(members::TakeArguments),
-    /// Add a node to a cluster in the place of one that does not come back.
+    /// Replace a lost node with a new one.
     ReplaceNode(members::ReplaceArguments),
-    /// Give a learner that has caught up a vote.
+    /// Turn a learner into a voter.
     Promote(members::NodeArguments),
-    /// Take a node's vote; it goes on receiving the log.
+    /// Turn a voter into a learner, which still receives the log.
     Demote(members::TakeArguments),
-    /// Hand the leadership to a node.
+    /// Transfer leadership to a node.
     Transfer(members::NodeArguments),
-    /// Make a certificate authority and certificates for the nodes.
+    /// Create a certificate authority and certificates for the nodes.
     Cert(cert::CertArguments),
-    /// Import the keys of a Redis, from its RDB file or while it runs.
+    /// Import keys from an RDB file or a running Redis.
     Import(import::ImportArguments),
-    /// Write the state of a running cluster to a file, and check such files.
+    /// Back up a running cluster, or verify a backup.
     Backup(backup::BackupArguments),
-    /// Begin a new cluster with the state of a backup.
+    /// Create a new cluster from a backup.
     Restore(Box<restore::RestoreArguments>),
-    /// Make a new cluster out of what one node of a lost one has left.
+    /// Create a new cluster from a surviving node, after the majority is lost.
     Recover(recover::RecoverArguments),
-    /// Look into the log of a node that is not running.
+    /// Inspect the log of a stopped node.
     #[command(subcommand)]
     Wal(wal_tools::WalCommand),
-    /// Make man pages, shell completions or a sample configuration.
+    /// Generate man pages, shell completions or a sample configuration.
     #[command(subcommand)]
     Generate(generate::GenerateCommand),
 }
@@ -166,7 +166,9 @@ fn refuse(error: &clap::Error) -> ExitCode {
     let reason = reason.strip_prefix("error: ").unwrap_or(&reason);
     match suggestion(error) {
         Some(meant) => eprintln!("quorate: {reason}; did you mean '{meant}'?"),
-        None => eprintln!("quorate: {reason}; see 'quorate help' or --help behind the subcommand"),
+        None => {
+            eprintln!("quorate: {reason}; see 'quorate help' or add --help after the subcommand")
+        }
     }
     ExitCode::from(2)
 }

@@ -40,16 +40,16 @@ impl ClusterArguments {
 /// Arguments of `quorate add-node`.
 #[derive(Debug, Args)]
 pub(crate) struct AddArguments {
-    /// Where the other nodes will reach the new one.
+    /// Peer address of the new node.
     #[arg(value_name = "PEER-HOST:PORT")]
     peer_address: Address,
     /// The id of the new node, if not the next free one. Ids are never used twice.
     #[arg(long, value_name = "ID")]
     id: Option<u64>,
-    /// Give it no vote when it has caught up.
+    /// Keep the node as a learner, without a vote.
     #[arg(long)]
     learner: bool,
-    /// Do not wait until it has been started and has caught up.
+    /// Do not wait for the new node to start and catch up.
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
@@ -61,12 +61,12 @@ pub(crate) struct AddArguments {
 /// Arguments of `quorate replace-node`.
 #[derive(Debug, Args)]
 pub(crate) struct ReplaceArguments {
-    /// The node that does not come back.
+    /// Id of the lost node.
     id: u64,
-    /// Where the other nodes will reach the new one, if not at the address of the old one.
+    /// Peer address of the new node, if it differs from the old node's.
     #[arg(value_name = "PEER-HOST:PORT")]
     peer_address: Option<Address>,
-    /// Do not wait until the new node has been started and has caught up.
+    /// Do not wait for the new node to start and catch up.
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
@@ -80,8 +80,8 @@ pub(crate) struct ReplaceArguments {
 pub(crate) struct TakeArguments {
     /// The node.
     id: u64,
-    /// Do it although all voters that are left and answer will then be needed: the next failure of one
-    /// of them stops all reads and writes. (What would lose the quorum at once is never done.)
+    /// Proceed even if one more failure would then stop the cluster. A change that would lose the
+    /// quorum at once is always refused.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -127,7 +127,7 @@ pub(crate) fn replace(arguments: &ReplaceArguments) -> Result<ExitCode, Failure>
             let member = members.find(arguments.id);
             let member = member.ok_or_else(|| {
                 Failure::running(format!(
-                    "node {old} is not a member: quorate status shows all"
+                    "node {old} is not a member: `quorate status` lists the members"
                 ))
             })?;
             member.peer_addr.clone()
@@ -140,13 +140,18 @@ pub(crate) fn replace(arguments: &ReplaceArguments) -> Result<ExitCode, Failure>
 
 fn number(reply: &resp::Value) -> Result<u64, Failure> {
     let number = reply.as_integer().and_then(|id| u64::try_from(id).ok());
-    number.ok_or_else(|| Failure::running("the answer of the leader is not understood"))
+    number.ok_or_else(|| {
+        Failure::running(
+            "the leader sent an unexpected reply; check the result \
+     with `quorate status`",
+        )
+    })
 }
 
 /// Prints the command that starts the new node, then reports its progress.
 fn await_node(admin: &mut Admin, id: u64, address: &str, no_wait: bool) -> Result<String, Failure> {
     eprintln!(
-        "node {id} is expected at {address}; start it there, by the command line of the node that it replaces, or by\n  \
+        "node {id} is expected at {address}; start it there with the replaced node's command line, or with\n  \
          quorate serve --join {} --peer-bind {address} --data-dir DIR",
         admin.seed()
     );
@@ -170,7 +175,7 @@ fn await_node(admin: &mut Admin, id: u64, address: &str, no_wait: bool) -> Resul
             () if is_settled && !node.is_voter && node.matched > 0 && behind == 0 => {
                 Progress::Done(format!("node {id} has caught up, as a learner"))
             }
-            () if node.matched == 0 => Progress::Pending(format!("node {id} is waited for")),
+            () if node.matched == 0 => Progress::Pending(format!("waiting for node {id} to start")),
             () => Progress::Pending(format!(
                 "node {id}: {} of {} entries",
                 node.matched, members.commit

@@ -18,26 +18,24 @@ use crate::{
 /// Arguments of `quorate recover`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "For the loss of a majority of the voters only: while a majority can be brought back, \
-                  bring it back. The old directory is only read."
+    after_help = "Use this only if a majority of the voters is permanently lost. The old directory is only read."
 )]
 pub(crate) struct RecoverArguments {
-    /// Make a new cluster of what this one node has. Acknowledged writes that only the lost nodes had
-    /// are lost with them.
+    /// Create a new cluster from one node's data. Acknowledged writes that only other nodes had are
+    /// lost.
     #[arg(long, required = true)]
     force_new_cluster: bool,
-    /// The data directory of a node, which must not be running. Give it once for every node that is left:
-    /// the one that has the most is taken, which is the one whose last entry has the highest term, and of
-    /// those the highest index.
+    /// Data directory of a stopped node. Repeat this for every surviving node. The most up-to-date
+    /// log is used, compared by last term and then by last index.
     #[arg(long, value_name = "DIR", required = true)]
     data_dir: Vec<PathBuf>,
-    /// Where to put the new cluster's data: a directory that does not exist.
+    /// Directory for the new cluster's data. It must not exist yet.
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
     /// Name of the cluster, if it is not `quorate`.
     #[arg(long, value_name = "NAME", default_value = "quorate")]
     cluster_name: String,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -51,18 +49,17 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
     let survivor = &survivor[choice(&lasts)];
     match lasts.len() {
         1 => eprintln!(
-            "If data of other nodes is left, name it too, by a --data-dir for each: the node whose last \
-             entry has the highest term, and of those the highest index, has the most, and is taken."
+            "If other nodes still have data, add a --data-dir for each. The most up-to-date log is then used."
         ),
         _ => eprintln!(
-            "Node {} is taken: its last entry has the highest term, and of those the highest index.",
+            "Using node {}: its log is the most up to date, by last term and then by last index.",
             survivor.node()
         ),
     }
     eprintln!(
         "Lost: every acknowledged write that only other nodes have.\n\
          {}\n\
-         Nodes of the old cluster will never be let into the new one: stop them, and let them join with \
+         The new cluster refuses nodes of the old one: stop them, and let them join with \
          new directories.",
         doubtful(survivor.last().index, survivor.committed()),
     );
@@ -72,7 +69,7 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
     let cluster = survivor.found_cluster(&arguments.to);
     let cluster = cluster.map_err(Failure::running)?;
     let text = format!(
-        "cluster {cluster:016x} of node {} alone is in {}; start it with --data-dir {}, and let others \
+        "cluster {cluster:016x} with only node {} was created in {}; start it with --data-dir {}, and let others \
          --join it",
         survivor.node(),
         arguments.to.display(),
@@ -96,7 +93,8 @@ fn look_at_all(arguments: &RecoverArguments) -> Result<Vec<SurvivingData>, Failu
             && first.cluster() != survivor.cluster()
         {
             return Err(Failure::usage(format!(
-                "{}: belongs to cluster {:016x}, and {} to cluster {:016x}: name directories of one",
+                "{}: belongs to cluster {:016x}, and {} to cluster {:016x}: all directories must \
+                 belong to one cluster",
                 path.display(),
                 survivor.cluster(),
                 arguments.data_dir[0].display(),
@@ -105,8 +103,7 @@ fn look_at_all(arguments: &RecoverArguments) -> Result<Vec<SurvivingData>, Failu
         }
         let last = survivor.last();
         eprintln!(
-            "{}: node {} of cluster {:016x} has entries up to {}, the last one of term {}, and knew those \
-             up to {} to be committed.",
+            "{}: node {} of cluster {:016x} has entries up to {} (term {}), committed up to {}.",
             path.display(),
             survivor.node(),
             survivor.cluster(),
@@ -134,7 +131,7 @@ fn choice(lasts: &[EntryId]) -> usize {
 /// Describes the kept entries that may never have been acknowledged.
 fn doubtful(last: LogIndex, committed: LogIndex) -> String {
     if committed >= last {
-        return format!("Kept: everything that it has, entries up to {last}; all are committed.");
+        return format!("Kept: entries up to {last}; all are committed.");
     }
     let first = committed.next();
     format!("Kept, though perhaps never acknowledged: entries {first} to {last}.")
@@ -143,10 +140,10 @@ fn doubtful(last: LogIndex, committed: LogIndex) -> String {
 fn is_confirmed() -> Result<bool, Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::usage(
-            "nobody is there to be asked: give --yes if that is what you want",
+            "cannot ask for confirmation without a terminal: add --yes to proceed",
         ));
     }
-    eprint!("Type yes to go on: ");
+    eprint!("Type yes to continue: ");
     let mut line = String::new();
     let read = std::io::stdin().read_line(&mut line);
     read.map_err(|error| Failure::running(format!("cannot read the answer: {error}")))?;

@@ -32,7 +32,7 @@ pub(crate) struct RestoreArguments {
     /// The backup.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Leave out the users and passwords of the backup; give it for every node or for none.
+    /// Omit the backup's users and passwords. Use this on all nodes or on none.
     #[arg(long)]
     without_users: bool,
     #[command(flatten)]
@@ -118,7 +118,7 @@ fn check_directory(dir: &Path) -> Result<(), Failure> {
         Ok(0) => Ok(()),
         Ok(_) => Err(about_usage(
             dir,
-            "is not empty; a restored node begins with a new directory: choose another --data-dir",
+            "is not empty; a restore needs a new directory: choose another --data-dir",
         )),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(about_usage(dir, error)),
@@ -190,7 +190,7 @@ fn describe(
             others.join(" and node ")
         ));
     }
-    text.push_str("; then start it by `quorate serve` with the same settings");
+    text.push_str("; then start it with `quorate serve` with the same settings");
     let json = json!({
         "data_dir": config.data_dir.to_string_lossy(),
         "cluster": cluster_id(meta.cluster),

@@ -99,8 +99,8 @@ impl Args for ServeArguments {
     fn augment_args(command: clap::Command) -> clap::Command {
         let command = command
             .after_help(
-                "Every setting can also be given by the environment (QUORATE_NODE_ID) and by a TOML \
-                 file\n(node-id = 1). A flag wins over the environment, the environment over the file.",
+                "Every setting can also come from the environment (QUORATE_NODE_ID) or a TOML \
+                 file\n(node-id = 1). Flags override the environment, which overrides the file.",
             )
             .arg(
                 Arg::new("config")
@@ -113,7 +113,7 @@ impl Args for ServeArguments {
                 Arg::new("print-config")
                     .long("print-config")
                     .action(ArgAction::SetTrue)
-                    .help("Print the settings in force and where each came from, and exit"),
+                    .help("Print the effective settings and their sources, and exit"),
             )
             .arg(
                 Arg::new("check")

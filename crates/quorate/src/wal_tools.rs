@@ -22,18 +22,18 @@ use crate::{dev::DEV_DATA_DIRECTORY, failure::Failure, outcome::Format};
 /// Subcommands of `quorate wal`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum WalCommand {
-    /// Check every record as a start of the node would, and change nothing.
+    /// Check every record, without changing anything.
     ///
     /// The exit code is 0 if a node would start on this log, else 1.
     Verify {
-        /// A node's data directory, or its directory of `quorate dev`.
+        /// A node's data directory, or a node directory of `quorate dev`.
         dir: PathBuf,
         #[command(flatten)]
         format: Format,
     },
-    /// Print every record, one a line. Goes on behind damaged places.
+    /// Print one record per line, continuing after damage.
     Dump {
-        /// A node's data directory, or its directory of `quorate dev`.
+        /// A node's data directory, or a node directory of `quorate dev`.
         dir: PathBuf,
         #[command(flatten)]
         format: Format,

@@ -239,7 +239,7 @@ fn a_flipped_byte_is_named_and_nothing_is_restored_from_it() {
     // A second backup does not overwrite the file.
     let refused = run(&["backup", path(&backup), "--cluster", &from]).expect_err("it is there");
     assert_eq!(refused.0, 2);
-    assert!(refused.1.contains("is there already"), "{}", refused.1);
+    assert!(refused.1.contains("already exists"), "{}", refused.1);
 
     let good = fs::read(&backup).expect("readable");
     for place_of_flip in [3, 70, good.len() / 2, good.len() - 1] {

@@ -127,11 +127,11 @@ fn each_refusal_is_one_line_with_exit_code_2_and_touches_nothing() {
             &["--bind", "0.0.0.0:6379"],
             "bind = 0.0.0.0:6379 (--bind) can be reached by other machines, and nothing protects it: \
              set requirepass or tls-client-auth = \"required\", or bind to 127.0.0.1 (protected-mode \
-             = \"no\" allows it as it is)",
+             = \"no\" turns this check off)",
         ),
         (
             &["--tls-cert", "cert.pem"],
-            "tls-cert (--tls-cert) needs tls-key, which is not set: set it, or take tls-cert away",
+            "tls-cert (--tls-cert) needs tls-key, which is not set: set it, or remove tls-cert",
         ),
     ];
     for (flags, expected) in cases {
@@ -169,8 +169,8 @@ fn a_file_is_refused_with_its_line() {
 fn a_bad_variable_is_refused_by_its_name() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let output = serve(directory.path(), &[("QUORATE_MAX_ENTRY_SIZE", "16m")], &[]);
-    let expected = "QUORATE_MAX_ENTRY_SIZE: max-entry-size = \"16m\" is not a size with one meaning, \
-                    1000 or 1024 each: write 16MiB or 16000000B";
+    let expected = "QUORATE_MAX_ENTRY_SIZE: max-entry-size = \"16m\" is not a clear size, because \
+                    the unit may count by 1000 or 1024: write 16MiB or 16000000B";
     assert_refused(directory.path(), &output, expected);
 }
 

@@ -78,7 +78,7 @@ fn a_port_in_use_is_one_line_and_exit_code_2_and_touches_nothing() {
     let run = output(dev(base, &[]).current_dir(directory.path()));
     assert_eq!(run.code, 2, "{run:?}");
     let expected = format!(
-        "quorate: port {} (clients of node 2) is in use: stop what uses it, or choose other ports with \
+        "quorate: port {} (clients of node 2) is in use: free the port, or choose other ports with \
          --port BASE\n",
         base + 1
     );
@@ -131,7 +131,7 @@ fn an_ephemeral_cluster_does_not_remove_what_it_did_not_make() {
     assert_eq!(run.code, 2, "{run:?}");
     assert!(
         run.stderr
-            .contains("--ephemeral would remove what is in there already"),
+            .contains("--ephemeral would remove the files that are already there"),
         "{run:?}"
     );
     assert!(directory.path().join("precious").exists());

@@ -42,12 +42,12 @@ pub use self::{
 };
 
 settings! {
-    /// Id of this node, 1 or more. It is one of the ids in `cluster`, and never given to another node.
-    /// `hostname`: the number that ends the host name, plus one (quorate-0 is node 1).
+    /// Id of this node, 1 or more. It must appear in `cluster`, and is never reused. The value
+    /// `hostname` means the number at the end of the host name, plus one (quorate-0 is node 1).
     "node-id" node_id: u64, "ID", "1";
 
-    /// Name of the cluster. Together with the list of first members it makes the cluster's id, which
-    /// keeps nodes of different clusters apart, on the network and on disk.
+    /// Name of the cluster. The cluster's id is derived from it and the first members. Nodes refuse
+    /// peers and data with another id.
     "cluster-name" cluster_name: String, "NAME", "quorate";
 
     /// The first members with their peer addresses, the same on every node. Not set: a cluster of one.
@@ -56,10 +56,10 @@ settings! {
     /// Addresses to serve clients on.
     "bind" bind: Vec<Address>, "HOST:PORT,...", "127.0.0.1:6379";
 
-    /// Path of a unix socket to serve clients of this machine on as well. Not set: none.
+    /// Path of an additional unix socket for local clients. Not set: none.
     "unixsocket" unixsocket: Option<PathBuf>, "PATH", "";
 
-    /// Who may use `unixsocket`: permissions in octal digits, such as 770. Not set: as the process's umask says.
+    /// Permissions of `unixsocket` in octal, such as 770. Not set: the umask applies.
     "unixsocketperm" unixsocketperm: Option<FileMode>, "MODE", "";
 
     /// Address to serve other nodes on. Not set: this node's address in `cluster`. A cluster of one has
@@ -69,8 +69,9 @@ settings! {
     /// Address to serve the status page, /metrics, /healthz and /readyz on. Not set: none.
     "admin-bind" admin_bind: Option<Address>, "HOST:PORT", "";
 
-    /// Address at which clients reach this node, told to them by CLUSTER and INFO. Not set: the first
-    /// of `bind`; for 0.0.0.0, the host of this node's peer address, or the address that the client dialled.
+    /// Address at which clients reach this node, as reported by CLUSTER and INFO. Not set: the
+    /// first of `bind`; for 0.0.0.0, the host of this node's peer address, or the address that the
+    /// client dialled.
     "advertise-client" advertise_client: Option<Address>, "HOST:PORT", "";
 
     /// Address at which other nodes reach this node, if it is not `peer-bind` (behind a proxy or NAT).
@@ -87,55 +88,55 @@ settings! {
     /// File whose first line is the password that clients must give.
     "requirepass-file" requirepass_file: Option<PathBuf>, "FILE", "";
 
-    /// File of users, in the format of Redis; a change of it is applied to the whole cluster.
+    /// File of users in Redis's format. Changes to it apply to the whole cluster.
     "acl-file" acl_file: Option<PathBuf>, "FILE", "";
 
-    /// Refuse addresses that other machines can reach, unless clients need a password or a
-    /// certificate, and peers a certificate.
+    /// Refuse to listen on a network address without authentication. Clients need a password or a
+    /// certificate, and peers need a certificate.
     "protected-mode" protected_mode: bool, "yes|no", "yes";
 
-    /// Certificate chain (PEM) shown to clients; with it, `bind` speaks TLS.
+    /// Certificate chain (PEM) presented to clients. Enables TLS on `bind`.
     "tls-cert" tls_cert: Option<PathBuf>, "FILE", "";
 
     /// Private key (PEM) of `tls-cert`.
     "tls-key" tls_key: Option<PathBuf>, "FILE", "";
 
-    /// Authorities (PEM) whose certificates clients may show.
+    /// CA certificates (PEM) for verifying clients.
     "tls-ca" tls_ca: Option<PathBuf>, "FILE", "";
 
-    /// Whether clients must show a certificate.
+    /// Ask clients for a certificate, or require one.
     "tls-client-auth" tls_client_auth: TlsClientAuth, "no|optional|required", "no";
 
-    /// Certificate chain (PEM) shown to other nodes; with it, nodes speak TLS and check each other.
+    /// Certificate chain (PEM) presented to other nodes. Enables mutual TLS between nodes.
     "peer-tls-cert" peer_tls_cert: Option<PathBuf>, "FILE", "";
 
     /// Private key (PEM) of `peer-tls-cert`.
     "peer-tls-key" peer_tls_key: Option<PathBuf>, "FILE", "";
 
-    /// Authorities (PEM) whose certificates other nodes must show.
+    /// CA certificates (PEM) for verifying other nodes.
     "peer-tls-ca" peer_tls_ca: Option<PathBuf>, "FILE", "";
 
-    /// Shortest time without word from a leader before a node stands for election; the time of each
-    /// election is drawn between once and twice this.
+    /// Minimum time without a message from the leader before a node starts an election. The actual
+    /// time is random, up to twice this value.
     "election-timeout" election_timeout: Duration, "DURATION", "500ms";
 
-    /// Time between a leader's signs of life.
+    /// Time between the leader's heartbeats.
     "heartbeat-interval" heartbeat_interval: Duration, "DURATION", "50ms";
 
-    /// Resolution of the timers of elections and heartbeats.
+    /// Resolution of the election and heartbeat timers.
     "tick" tick: Duration, "DURATION", "10ms";
 
     /// Time after which a command that found no quorum is answered with NOQUORUM or UNCERTAIN.
     "request-timeout" request_timeout: Duration, "DURATION", "5s";
 
-    /// Time a stopping node takes to hand its leadership over and to finish what is in flight.
+    /// Time limit for a stopping node to transfer leadership and finish pending requests.
     "shutdown-timeout" shutdown_timeout: Duration, "DURATION", "10s";
 
     /// Exit code of a start that may succeed later, because an address or a certificate is not there
     /// yet. With 75 a supervisor can tell it from a mistake, which has code 2.
     "retry-exit-code" retry_exit_code: u32, "CODE", "2";
 
-    /// Largest entry of the log, and so the largest command that writes: up to 512MiB, the same on
+    /// Maximum size of a log entry, and so of a write command, up to 512MiB. Use the same value on
     /// all nodes. Above 32MiB the defaults of `election-timeout`, `request-timeout` and
     /// `wal-segment-size` grow with it.
     "max-entry-size" max_entry_size: ByteSize, "SIZE", "16MiB";
@@ -160,50 +161,51 @@ settings! {
     /// With no, a dead node's waiting clients lose jobs.
     "confirm-blocking-pops" confirm_blocking_pops: Option<Confirmation>, "yes|no", "";
 
-    /// Client connections at a time.
+    /// Maximum number of client connections.
     "max-clients" max_clients: u32, "COUNT", "10000";
 
-    /// Messages waiting for one subscriber at which it is disconnected. Of replies, eight times as
-    /// much may wait for any client before no more of its requests are started.
+    /// A subscriber is disconnected when its unread messages reach this size. Any client's requests
+    /// pause when its unread replies reach eight times this size.
     "client-output-limit" client_output_limit: ByteSize, "SIZE", "64MiB";
 
-    /// Output waiting for one client that it may not exceed for longer than
-    /// `client-output-soft-time` without reading any of it (a subscriber: even if it does).
+    /// A client is disconnected if its unread output exceeds this size for
+    /// `client-output-soft-time` while it reads nothing. A subscriber is disconnected even if it
+    /// reads.
     "client-output-soft-limit" client_output_soft_limit: ByteSize, "SIZE", "16MiB";
 
-    /// How long a client may stay above `client-output-soft-limit`.
+    /// Time that a client may stay above `client-output-soft-limit`.
     "client-output-soft-time" client_output_soft_time: Duration, "DURATION", "60s";
 
-    /// Size of a file of the log on disk.
+    /// Size of each log file.
     "wal-segment-size" wal_segment_size: ByteSize, "SIZE", "64MiB";
 
-    /// Least size of the log since the last snapshot at which the next one is taken.
+    /// Minimum growth of the log between two snapshots.
     "snapshot-log-size-min" snapshot_log_size_min: ByteSize, "SIZE", "64MiB";
 
-    /// Size of the log since the last snapshot at which the next one is always taken.
+    /// Growth of the log that always triggers a snapshot.
     "snapshot-log-size-max" snapshot_log_size_max: ByteSize, "SIZE", "16GiB";
 
-    /// Size of the log since the last snapshot, in percent of the state's size, at which the next one
-    /// is taken, within the two limits above. More: fewer snapshots, more disk, longer starts.
+    /// Growth of the log that triggers a snapshot, in percent of the data size, within the two
+    /// limits above. A higher value means fewer snapshots, more disk space and slower starts.
     "snapshot-log-percent" snapshot_log_percent: u32, "PERCENT", "100";
 
-    /// Part of the log that is kept behind a snapshot, so that a node that was away for a moment
-    /// catches up from the log.
+    /// Amount of older log kept after a snapshot, so that a briefly absent node can catch up from
+    /// the log.
     "log-tail-size" log_tail_size: ByteSize, "SIZE", "32MiB";
 
-    /// How many entries of the log lie between two comparisons of the nodes' data; 0 for none. A node
-    /// that differs from the majority stops.
+    /// Number of log entries between two comparisons of the nodes' data; 0 for none. A node that
+    /// differs from the majority stops.
     "state-check-entries" state_check_entries: u32, "COUNT", "1024";
 
-    /// Highest feature level to which this node raises the cluster while it leads; 0: the highest that
-    /// all nodes know. Set it on all nodes before an upgrade that is to be undone if need be.
+    /// Highest feature level to which this node raises the cluster while it leads; 0: the highest
+    /// that all nodes know. Set it on all nodes before an upgrade to keep a rollback possible.
     "feature-level-max" feature_level_max: u32, "LEVEL", "0";
 
-    /// Most bytes of a snapshot written per second. While the log is written to, it may be fewer: the
-    /// disk is left to the log for nine tenths of the time. Neither binds while the disk runs short of space.
+    /// Rate limit for writing a snapshot. While the log is busy, a snapshot also uses at most a
+    /// tenth of the disk's time. Both limits are lifted when disk space is low.
     "snapshot-bytes-per-second" snapshot_bytes_per_second: ByteSize, "SIZE", "64MiB";
 
-    /// Bytes of a snapshot sent to each node that needs one, per second.
+    /// Rate limit for sending a snapshot to each node.
     "snapshot-send-bytes-per-second" snapshot_send_bytes_per_second: ByteSize, "SIZE", "64MiB";
 
     /// Compress snapshots, and so backups and transfers. Takes effect from feature level 3 on.
@@ -213,22 +215,21 @@ settings! {
     /// round trip takes 0.5 ms or more.
     "peer-compression" peer_compression: PeerCompression, "auto|yes|no", "auto";
 
-    /// Bytes of the log, and of the snapshot, that are read again per second in spare time, to find damage
-    /// while other nodes, or the memory, still have what was damaged. 0: never.
+    /// Rate at which the log and the snapshot are each reread in the background, to find damage
+    /// while good copies exist. 0 turns this off.
     "scrub-bytes-per-second" scrub_bytes_per_second: ByteSize, "SIZE", "1MiB";
 
-    /// Form of the node's own log, on standard error.
+    /// Format of log messages on standard error.
     "log-format" log_format: LogFormat, "text|json", "text";
 
-    /// Least severity of lines in the node's own log.
+    /// Minimum severity of log messages.
     "log-level" log_level: LogLevel, "error|warn|info|debug|trace", "info";
 
-    /// For tests only: the disk as it is, one that forgets at a kill what was not synced, or one that
-    /// moreover is never synced.
+    /// For tests only: `lossy` loses unsynced data when the node is killed, and `lossy-nosync` also
+    /// ignores syncs.
     hidden "test-vfs" test_vfs: TestVfs, "std|lossy|lossy-nosync", "std";
 
-    /// For tests only: the highest feature level that this program says it knows; 0: the one that it
-    /// does know.
+    /// For tests only: the highest feature level that this program reports. 0 means its real level.
     hidden "test-feature-level" test_feature_level: u32, "LEVEL", "0";
 }
 
@@ -279,7 +280,7 @@ impl Config {
         Config::load_all(file, environment, flags).map_err(|mut errors| errors.swap_remove(0))
     }
 
-    /// Does what [`Config::load_any`] does, but goes on after a mistake.
+    /// Like [`Config::load_any`], but continues after a mistake.
     ///
     /// # Errors
     /// Every value that cannot be read. If all can be read, the contradictions between them.
@@ -340,7 +341,7 @@ impl Config {
         print::to_toml(self)
     }
 
-    /// Where the value of a setting came from.
+    /// Returns the source of a setting's value.
     pub fn origin(&self, key: &str) -> &Origin {
         self.origins.get(key).unwrap_or(&Origin::Default)
     }

@@ -164,10 +164,7 @@ impl Published {
         };
         let metrics = &snapshot.replica;
         if published.elapsed() > STALE_AFTER {
-            Some(format!(
-                "stuck: nothing was done for {:?}",
-                published.elapsed()
-            ))
+            Some(format!("stuck: no progress for {:?}", published.elapsed()))
         } else if snapshot.is_stopping {
             Some("stopping".into())
         } else if metrics.ready {
@@ -225,24 +222,24 @@ pub(crate) fn registry(
     let registry = root.sub_registry_with_prefix("quorate");
     registry.register_with_unit(
         "wal_sync_duration",
-        "Time one sync of the log took",
+        "Duration of a log sync",
         Unit::Seconds,
         disk.sync_seconds.clone(),
     );
     registry.register(
         "wal_batch_records",
-        "Records that one append carried",
+        "Records per append",
         disk.batch_records.clone(),
     );
     registry.register_with_unit(
         "wal_batch",
-        "Bytes that one append carried",
+        "Bytes per append",
         Unit::Bytes,
         disk.batch_bytes.clone(),
     );
     registry.register_with_unit(
         "wal_disk",
-        "Space that the files of the log take",
+        "Size of the log on disk",
         Unit::Bytes,
         disk.disk_bytes.clone(),
     );
@@ -254,12 +251,12 @@ pub(crate) fn registry(
     );
     registry.register(
         "wal_damage_found",
-        "Places of the log that were found damaged; the node stops at the first",
+        "Damaged places found in the log; the node stops at the first",
         disk.damage.clone(),
     );
     registry.register_with_unit(
         "tls_certificate_expiry_timestamp",
-        "When the certificate shown at a port ends, in seconds since 1970",
+        "Expiry time of a port's certificate, in seconds since 1970",
         Unit::Seconds,
         certificates.expiry.clone(),
     );
@@ -317,10 +314,10 @@ type Figure = (&'static str, &'static str, u64);
 fn gauges(snapshot: &Snapshot) -> Vec<Figure> {
     let (replica, host) = (&snapshot.replica, &snapshot.host);
     vec![
-        ("raft_term", "Term this node is in", replica.term),
+        ("raft_term", "Current Raft term", replica.term),
         (
             "raft_leader_id",
-            "Node that leads, 0 if none is known",
+            "Id of the leader, 0 if none is known",
             replica.leader,
         ),
         (
@@ -464,7 +461,7 @@ fn snapshot_counters(snapshots: &SnapshotStatistics) -> [Figure; 9] {
         ),
         (
             "snapshot_damage_found",
-            "Snapshot files found damaged while the node runs, and written anew: an alarm, look after the disk",
+            "Damaged snapshot files that were found and rewritten; check the disk",
             snapshots.damage_found,
         ),
         (
@@ -479,7 +476,7 @@ fn snapshot_counters(snapshots: &SnapshotStatistics) -> [Figure; 9] {
         ),
         (
             "snapshot_send_failures",
-            "Transfers to a peer that were given up",
+            "Abandoned snapshot transfers to peers",
             snapshots.send_failures,
         ),
         (
@@ -535,7 +532,7 @@ fn counters(snapshot: &Snapshot) -> Vec<Figure> {
         ),
         (
             "batches_resent",
-            "Batches handed to a leader again",
+            "Batches resent to a leader",
             replica.batches_resent,
         ),
         (
@@ -555,7 +552,7 @@ fn counters(snapshot: &Snapshot) -> Vec<Figure> {
         ),
         (
             "state_mismatches",
-            "Differences found between this node's data and that of other nodes: an alarm",
+            "Differences found between this node's data and that of other nodes",
             replica.state_mismatches,
         ),
         ("keys_expired", "Keys that expired", replica.keys_expired),
@@ -658,7 +655,7 @@ fn peers(encoder: &mut DescriptorEncoder<'_>, peers: &[PeerStatistics]) -> Resul
         ("peer_connected", "1 while the peer is connected", |peer| {
             peer.is_connected.into()
         }),
-        ("peer_queue_bytes", "Bytes that wait for the peer", |peer| {
+        ("peer_queue_bytes", "Bytes queued for the peer", |peer| {
             peer.queued_bytes
         }),
         (

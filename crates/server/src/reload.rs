@@ -38,7 +38,7 @@ impl Reload {
         Ok(Reload { asks, reloaded })
     }
 
-    /// Has the configuration read now.
+    /// Asks the thread to read the configuration now.
     pub(crate) fn ask(&self) {
         // The thread lives as long as `self`.
         let _ = self.asks.send(());

@@ -226,7 +226,7 @@ impl Status {
             _ => None,
         });
         match (self.voters().is_empty(), refusal) {
-            (true, Some(refusal)) => format!("no node tells its state, {refusal}"),
+            (true, Some(refusal)) => format!("no node reports its state, {refusal}"),
             (true, None) if self.authority().is_some() => {
                 "Not serving: the node is joining and does not know the members yet".to_owned()
             }

@@ -75,7 +75,7 @@ fn parse_users(path: &Path, contents: Contents) -> Result<UsersFile, String> {
     let users = text.and_then(|text| {
         UsersFile::parse(&replica::COMMANDS, &text).map_err(|error| error.to_string())
     });
-    users.map_err(|reason| format!("cannot take the users from {}: {reason}", path.display()))
+    users.map_err(|reason| format!("cannot read the users from {}: {reason}", path.display()))
 }
 
 /// The state of the thread.
@@ -124,7 +124,7 @@ impl Watch {
         match file.changed().map(first_line) {
             Some(Ok(password)) => self.tell(UserNews::Requirepass(password)),
             Some(Err(error)) => error!(
-                "cannot take the password from {}: {error}; the old one stays",
+                "cannot read the password from {}: {error}; the old one stays",
                 file.path.display()
             ),
             None => {}
@@ -153,7 +153,7 @@ impl Watch {
                 self.tell(reset);
             }
             Err(error) => error!(
-                "cannot take the password from {}: {error}; no user was changed",
+                "cannot read the password from {}: {error}; no user was changed",
                 path.display()
             ),
         }

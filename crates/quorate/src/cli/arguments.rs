@@ -29,12 +29,12 @@ use crate::{
     disable_help_flag = true,
     args_override_self = true,
     group = ArgGroup::new("tool").conflicts_with_all(["command", "eval"]),
-    after_help = "Without COMMAND: a prompt on a terminal, else commands from standard input, one a line.\n\
-                  The exit code is 1 if a command was answered by an error or not at all, and 2 if an option is wrong."
+    after_help = "Without COMMAND, opens a prompt or reads one command per line from a pipe.\n\
+                  The exit code is 1 if a command got an error or no reply, and 2 if an option is wrong."
 )]
 pub(crate) struct CliArguments {
-    /// Nodes to talk to; the others are learned from them [default: QUORATE_CLUSTER_ADDRESSES, else the node of --config,
-    /// else 127.0.0.1:6379].
+    /// Nodes to connect to; the others are discovered [default: QUORATE_CLUSTER_ADDRESSES, else the
+    /// node of --config, else 127.0.0.1:6379].
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = node)]
     cluster: Vec<Address>,
     /// Host of one node.
@@ -61,17 +61,17 @@ pub(crate) struct CliArguments {
     /// Time to wait for a connection; 0 for no limit.
     #[arg(short, long, value_name = "SECONDS", value_parser = seconds)]
     timeout: Option<Duration>,
-    /// Numbered database.
+    /// Database number.
     #[arg(short = 'n', long = "db", value_name = "NUMBER")]
     database: Option<u32>,
-    /// Speak RESP2, also with --json.
+    /// Use RESP2, even with --json.
     #[arg(short = '2', long, conflicts_with = "resp3")]
     resp2: bool,
-    /// Speak RESP3.
+    /// Use RESP3.
     #[arg(short = '3', long)]
     resp3: bool,
 
-    /// Run the command so many times; -1 for ever.
+    /// Run the command COUNT times; -1 repeats until interrupted.
     #[arg(
         short,
         long,
@@ -96,10 +96,10 @@ pub(crate) struct CliArguments {
     #[arg(long, value_name = "FILE")]
     eval: Option<PathBuf>,
 
-    /// Write replies as plain bytes also on a terminal.
+    /// Write replies as plain bytes, even on a terminal.
     #[arg(long, overrides_with_all = ["no_raw", "csv", "json", "quoted_json"])]
     raw: bool,
-    /// Write replies as for a terminal also in a pipe.
+    /// Write replies as for a terminal, even in a pipe.
     #[arg(long, overrides_with_all = ["csv", "json", "quoted_json"])]
     no_raw: bool,
     /// Write replies as comma-separated values.
@@ -114,7 +114,7 @@ pub(crate) struct CliArguments {
     /// Text between the elements of a raw reply [default: a line feed].
     #[arg(short = 'd', value_name = "TEXT")]
     element_delimiter: Option<String>,
-    /// Text behind a raw reply [default: a line feed].
+    /// Text after a raw reply [default: a line feed].
     #[arg(short = 'D', value_name = "TEXT")]
     reply_delimiter: Option<String>,
     /// Write the messages that RESP3 pushes between replies [default: yes].
@@ -130,25 +130,25 @@ pub(crate) struct CliArguments {
     /// Find the key of each type that takes the most memory.
     #[arg(long, group = "tool")]
     pub(super) memkeys: bool,
-    /// As --memkeys, looking at so many elements of each key.
+    /// Like --memkeys, but sample COUNT elements of each key.
     #[arg(long, value_name = "COUNT", conflicts_with = "command")]
     pub(super) memkeys_samples: Option<u32>,
     /// Keys that --scan, --bigkeys and --memkeys look at.
     #[arg(long, value_name = "GLOB", default_value = "*")]
     pattern: OsString,
-    /// As --pattern, read as a quoted string.
+    /// Like --pattern, but read as a quoted string.
     #[arg(long, value_name = "GLOB")]
     quoted_pattern: Option<String>,
     /// Keys in one page of SCAN.
     #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) count: u32,
-    /// Write a line of the node's figures each second.
+    /// Print the node's statistics every second.
     #[arg(long, group = "tool")]
     pub(super) stat: bool,
-    /// Measure the time of PING; in a pipe for one second, or for -i.
+    /// Measure PING latency. In a pipe, stop after one second, or after -i.
     #[arg(long, group = "tool")]
     pub(super) latency: bool,
-    /// As --latency, with a line for every 15 seconds, or for -i.
+    /// Like --latency, but print a line every 15 seconds, or every -i.
     #[arg(long, group = "tool")]
     pub(super) latency_history: bool,
     /// Send the requests on standard input, in Redis's protocol, and count the replies.
@@ -221,7 +221,7 @@ impl CliArguments {
             ),
             (
                 *insecure,
-                "--insecure: certificates are always checked; trust one by --cacert and --sni",
+                "--insecure: certificates are always checked; trust one with --cacert and --sni",
             ),
             (
                 *ldb,

@@ -18,5 +18,5 @@ pub(super) fn ask() -> io::Result<Vec<u8>> {
     if let Some(before) = &terminal {
         tcsetattr(&input, OptionalActions::Now, before)?;
     }
-    line.unwrap_or_else(|| Err(io::Error::other("it ends before the password")))
+    line.unwrap_or_else(|| Err(io::Error::other("no password was entered")))
 }

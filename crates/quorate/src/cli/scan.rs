@@ -55,7 +55,7 @@ impl Scan {
             count.as_bytes(),
         ])?;
         let Some([Value::Bulk(next), Value::Array(keys)]) = reply.as_slice() else {
-            return Err("the reply to SCAN is no cursor with keys".into());
+            return Err("SCAN returned an unexpected reply".into());
         };
         self.cursor = (next != b"0").then(|| next.clone());
         Ok(Some(

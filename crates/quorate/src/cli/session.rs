@@ -167,7 +167,7 @@ impl Session {
     pub(super) fn lose_connection(&mut self, reason: &str) {
         self.notice(reason);
         if std::mem::take(&mut self.is_in_transaction) {
-            self.notice("the transaction begun on it is gone; begin again with MULTI");
+            self.notice("its transaction was discarded; begin again with MULTI");
         }
         self.cluster.abandon();
     }
@@ -410,9 +410,9 @@ impl Session {
             (ClientError::Unreachable { .. }, false, 1) => {
                 "; name a node with --cluster HOST:PORT (`quorate dev` listens on 127.0.0.1:7001)"
             }
-            (ClientError::Unreachable { .. }, _, 2..) => "; nor can any other node be reached",
+            (ClientError::Unreachable { .. }, _, 2..) => "; no other node can be reached",
             (ClientError::TimedOut { .. } | ClientError::Lost { .. }, _, 2..) => {
-                "; nor does any other node answer"
+                "; no other node answers"
             }
             _ => "",
         };

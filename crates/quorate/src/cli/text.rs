@@ -88,7 +88,7 @@ pub(super) fn help(words: &[String], colours: Colours) -> String {
 
 fn overview(colours: Colours) -> String {
     let mut text =
-        String::from("Every Redis command of this list can be typed, and these plain words:\n\n");
+        String::from("Type any Redis command listed below, or one of these shortcuts:\n\n");
     for word in PLAIN_WORDS {
         let syntax = format!("{} {}", word.name, word.arguments);
         text.push_str(&format!("  {syntax:24} {}\n", word.summary));

@@ -19,7 +19,7 @@ use crate::failure::Failure;
 /// Lines of a log that are shown when its node died.
 const LAST_WORDS_MAX: usize = 5;
 
-/// How a node died.
+/// The cause of a node's exit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Death {
     /// The cause, as the end of a sentence: `was killed by signal 9 (SIGKILL)`.
@@ -86,7 +86,7 @@ impl Node {
         self.started.elapsed()
     }
 
-    /// How it died, if it has.
+    /// Returns the cause of the node's exit, if it has exited.
     pub(super) fn death(&mut self) -> Option<Death> {
         if self.death.is_none()
             && let Ok(Some(status)) = self.child.try_wait()

@@ -77,7 +77,7 @@ impl Plan {
         let config = check_configurations(&nodes)?;
         if config.has_client_tls() {
             return Err(Failure::usage(
-                "after `--`: dev talks to its nodes in the clear: leave tls-cert out",
+                "after `--`: dev does not support TLS: remove tls-cert",
             ));
         }
         let password = config
@@ -119,7 +119,7 @@ impl Plan {
                         _ => "choose other ports with --port BASE",
                     };
                     return Err(Failure::usage(format!(
-                        "port {} ({what} of node {}) {reason}: stop what uses it, or {advice}",
+                        "port {} ({what} of node {}) {reason}: free the port, or {advice}",
                         address.port, node.id
                     )));
                 }
@@ -152,7 +152,7 @@ impl Plan {
             && std::fs::read_dir(&self.directory).is_ok_and(|mut entries| entries.next().is_some())
         {
             return Err(Failure::usage(format!(
-                "{}: --ephemeral would remove what is in there already: name an empty directory, or none",
+                "{}: --ephemeral would remove the files that are already there: name an empty directory, or none",
                 self.directory.display()
             )));
         }

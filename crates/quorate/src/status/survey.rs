@@ -15,7 +15,7 @@ use crate::{
     login::Login,
 };
 
-/// How long a node may take to answer before it counts as unreachable.
+/// The time that a node has to answer before it counts as unreachable.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Asks one node for its INFO.
@@ -140,7 +140,7 @@ fn name_by_address(rows: &mut [Row]) {
     }
 }
 
-/// Adds rows for voters that nobody gave an address of, and names the one that is left over.
+/// Adds rows for voters without a known address. A single leftover row gets the leftover id.
 fn add_silent_voters(rows: &mut Vec<Row>) {
     let voters: BTreeSet<u64> = rows
         .iter()

@@ -67,7 +67,7 @@ pub enum Problem {
     },
     /// A setting is too small for the value of another.
     #[error(
-        "{key} = {value} ({origin}) is too small beside {other} = {other_value} ({other_origin}): \
+        "{key} = {value} ({origin}) is too small for {other} = {other_value} ({other_origin}): \
          make it at least {least}"
     )]
     TooSmallBeside {
@@ -96,7 +96,7 @@ pub enum Problem {
     },
     /// The node's peer address differs from its entry in `cluster`.
     #[error(
-        "{key} = {address} ({origin}) is not where cluster ({cluster_origin}) has node {node}, \
+        "{key} = {address} ({origin}) differs from the address in cluster ({cluster_origin}) for node {node}, \
          {listed}: make them equal, or set advertise-peer = {listed} if that address leads here"
     )]
     PeerAddressDiffers {
@@ -125,18 +125,18 @@ pub enum Problem {
     #[error(
         "bind = {address} ({origin}) can be reached by other machines, and nothing protects it: set \
          requirepass or tls-client-auth = \"required\", or bind to 127.0.0.1 (protected-mode = \"no\" \
-         allows it as it is)"
+         turns this check off)"
     )]
     UnprotectedClients { address: Address, origin: Origin },
     /// The peer port is exposed without TLS.
     #[error(
         "peer-bind = {address} ({origin}) can be reached by other machines, and nothing protects it: \
          set peer-tls-cert, peer-tls-key and peer-tls-ca, or use 127.0.0.1 (protected-mode = \"no\" \
-         allows it as it is)"
+         turns this check off)"
     )]
     UnprotectedPeers { address: Address, origin: Origin },
     /// A setting of TLS needs another that is not set.
-    #[error("{key} ({origin}) needs {missing}, which is not set: set it, or take {key} away")]
+    #[error("{key} ({origin}) needs {missing}, which is not set: set it, or remove {key}")]
     TlsIncomplete {
         /// The setting that was given.
         key: &'static str,
@@ -158,7 +158,7 @@ pub enum Problem {
         reason: String,
     },
     /// The password file is unusable.
-    #[error("{origin}: cannot take the password from {}: {reason}", path.display())]
+    #[error("{origin}: cannot read the password from {}: {reason}", path.display())]
     PasswordFile {
         origin: Origin,
         path: PathBuf,

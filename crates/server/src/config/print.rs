@@ -7,7 +7,7 @@ const ORIGIN_COLUMN: usize = 48;
 
 pub(super) fn to_toml(config: &Config) -> String {
     let mut text = String::from(
-        "# The settings in force, each with where its value came from. Sources, the first wins:\n\
+        "# The effective settings and their sources. In order of priority, the sources are\n\
          # flags, environment, configuration file, defaults. This is a configuration file itself.\n",
     );
     for setting in Config::settings() {

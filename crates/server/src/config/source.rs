@@ -87,7 +87,8 @@ fn decode(bytes: Vec<u8>) -> Result<String, &'static str> {
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
         return Err("the file is in UTF-16: save it in UTF-8");
     }
-    let text = String::from_utf8(bytes).map_err(|_| "the file is not in UTF-8: save it so")?;
+    let text =
+        String::from_utf8(bytes).map_err(|_| "the file is not in UTF-8: save it as UTF-8")?;
     Ok(match text.strip_prefix('\u{feff}') {
         Some(rest) => rest.to_owned(),
         None => text,

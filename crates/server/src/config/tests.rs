@@ -218,7 +218,7 @@ fn each_bad_value_is_one_line_with_its_place() {
         (
             "max-entry-size",
             "16m",
-            "not a size with one meaning, 1000 or 1024 each: write 16MiB or 16000000B",
+            "not a clear size, because the unit may count by 1000 or 1024: write 16MiB or 16000000B",
         ),
         (
             "max-entry-size",
@@ -310,7 +310,7 @@ fn each_contradiction_is_one_line_that_says_what_to_do() {
         ),
         (
             &[three, ("peer-bind", "127.0.0.1:8009")],
-            "peer-bind = 127.0.0.1:8009 (--peer-bind) is not where cluster (--cluster) has node 1, \
+            "peer-bind = 127.0.0.1:8009 (--peer-bind) differs from the address in cluster (--cluster) for node 1, \
              127.0.0.1:8001: make them equal, or set advertise-peer = 127.0.0.1:8001 if that address \
              leads here",
         ),
@@ -321,12 +321,12 @@ fn each_contradiction_is_one_line_that_says_what_to_do() {
         ),
         (
             &[("election-timeout", "50ms")],
-            "election-timeout = 50ms (--election-timeout) is too small beside heartbeat-interval = \
+            "election-timeout = 50ms (--election-timeout) is too small for heartbeat-interval = \
              50ms (default): make it at least 150ms",
         ),
         (
             &[("heartbeat-interval", "5ms")],
-            "heartbeat-interval = 5ms (--heartbeat-interval) is too small beside tick = 10ms \
+            "heartbeat-interval = 5ms (--heartbeat-interval) is too small for tick = 10ms \
              (default): make it at least 10ms",
         ),
         (
@@ -335,24 +335,24 @@ fn each_contradiction_is_one_line_that_says_what_to_do() {
         ),
         (
             &[("max-entry-size", "512KiB")],
-            "max-entry-size = 512KiB (--max-entry-size) is too small beside max-batch-size = 1MiB \
+            "max-entry-size = 512KiB (--max-entry-size) is too small for max-batch-size = 1MiB \
              (default): make it at least 1MiB",
         ),
         (
             &[("bind", "0.0.0.0:6379")],
             "bind = 0.0.0.0:6379 (--bind) can be reached by other machines, and nothing protects it: \
              set requirepass or tls-client-auth = \"required\", or bind to 127.0.0.1 \
-             (protected-mode = \"no\" allows it as it is)",
+             (protected-mode = \"no\" turns this check off)",
         ),
         (
             &[("cluster", "1=10.0.0.1:8001,2=10.0.0.2:8001")],
             "peer-bind = 10.0.0.1:8001 (--cluster) can be reached by other machines, and nothing \
              protects it: set peer-tls-cert, peer-tls-key and peer-tls-ca, or use 127.0.0.1 \
-             (protected-mode = \"no\" allows it as it is)",
+             (protected-mode = \"no\" turns this check off)",
         ),
         (
             &[("tls-cert", "c.pem")],
-            "tls-cert (--tls-cert) needs tls-key, which is not set: set it, or take tls-cert away",
+            "tls-cert (--tls-cert) needs tls-key, which is not set: set it, or remove tls-cert",
         ),
         (
             &[
@@ -360,13 +360,13 @@ fn each_contradiction_is_one_line_that_says_what_to_do() {
                 ("tls-key", "k.pem"),
                 ("tls-client-auth", "required"),
             ],
-            "tls-client-auth (--tls-client-auth) needs tls-ca, which is not set: set it, or take \
-             tls-client-auth away",
+            "tls-client-auth (--tls-client-auth) needs tls-ca, which is not set: set it, or remove \
+             tls-client-auth",
         ),
         (
             &[("peer-tls-key", "k.pem")],
-            "peer-tls-key (--peer-tls-key) needs peer-tls-cert, which is not set: set it, or take \
-             peer-tls-key away",
+            "peer-tls-key (--peer-tls-key) needs peer-tls-cert, which is not set: set it, or remove \
+             peer-tls-key",
         ),
     ];
     for (flags, expected) in cases {

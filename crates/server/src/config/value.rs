@@ -247,7 +247,7 @@ impl Value for ByteSize {
                 .map(|bytes| format!(" or {bytes}B"))
                 .unwrap_or_default();
             return Err(format!(
-                "not a size with one meaning, 1000 or 1024 each: write {number}{unit}iB{decimal}"
+                "not a clear size, because the unit may count by 1000 or 1024: write {number}{unit}iB{decimal}"
             ));
         }
         let is_meant = |name: &str| {
@@ -360,7 +360,7 @@ impl Value for FileMode {
         let mode = u32::from_str_radix(text.trim(), 8).ok();
         mode.filter(|mode| *mode <= 0o777)
             .map(Self)
-            .ok_or_else(|| "not permissions: write octal digits, such as 770".into())
+            .ok_or_else(|| "not a file mode: write octal digits, such as 770".into())
     }
 
     fn print(&self) -> Option<String> {

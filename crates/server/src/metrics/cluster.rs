@@ -62,7 +62,7 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -
 }
 
 fn durations(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Result {
-    let help = "Lead of this node's wall clock over the median of the members";
+    let help = "Offset of this node's wall clock from the median of the members";
     encoder
         .encode_descriptor("clock_offset_seconds", help, None, MetricType::Gauge)?
         .encode_gauge(&(snapshot.replica.clock_off_ms as f64 / 1e3))?;

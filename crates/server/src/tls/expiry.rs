@@ -40,9 +40,11 @@ impl Expiry {
             return None;
         }
         Some(match days {
-            0 => format!("the certificate for {port} has expired: nobody can connect by it"),
+            0 => format!(
+                "the certificate for {port} has expired: new connections fail until the file is replaced"
+            ),
             _ => format!(
-                "the certificate for {port} expires in {} hours: replace the file, it is read again",
+                "the certificate for {port} expires in {} hours: replace the file, no restart is needed",
                 left.as_secs() / 3_600
             ),
         })

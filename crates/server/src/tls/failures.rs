@@ -21,13 +21,19 @@ pub(crate) struct TlsFailures {
 }
 
 impl TlsFailures {
-    /// A connection with `whom`, "a client" or "a node", has ended with an error. Logs it if TLS is the reason.
-    pub(crate) fn note(&mut self, whom: &str, address: IpAddr, error: &io::Error, now_us: u64) {
+    /// Logs a connection error if TLS caused it. `other_side` is "a client" or "a node".
+    pub(crate) fn note(
+        &mut self,
+        other_side: &str,
+        address: IpAddr,
+        error: &io::Error,
+        now_us: u64,
+    ) {
         let Some(reason) = reason(error) else {
             return;
         };
         if self.is_news(address, &reason, now_us) {
-            warn!(%address, "no TLS connection with {whom}: {reason}");
+            warn!(%address, "no TLS connection with {other_side}: {reason}");
         }
     }
 

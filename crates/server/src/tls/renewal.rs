@@ -20,7 +20,7 @@ use crate::error::ServeError;
 use crate::metrics::CertificateMetrics;
 use crate::peer::PeerTls;
 
-/// How often the files are looked at.
+/// The interval between checks of the files.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Looks at files that do not fit together before that is an error.
@@ -53,7 +53,7 @@ pub(crate) struct Renewal {
     renewed: Arc<Renewed>,
 }
 
-/// Where the thread leaves what it has read.
+/// The certificates that the thread has read.
 #[derive(Debug, Default)]
 struct Renewed {
     is_there: AtomicBool,
@@ -97,7 +97,7 @@ impl Renewal {
         }
     }
 
-    /// What was renewed since the last call.
+    /// Returns the certificates that were renewed since the last call.
     pub(crate) fn take(&self) -> Option<NodeTls> {
         if !self.renewed.is_there.swap(false, Ordering::Acquire) {
             return None;
