@@ -98,7 +98,8 @@ pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
         true => to.join(finished_name(offer.index, offer.term)),
         false => to.to_owned(),
     };
-    check_name(&file)?;
+    // A scheduled backup of an idle cluster finds its file from last time, and keeps it.
+    let file = unused_name(file);
     let report = fetch(connection, offer, &file)?;
     describe(&file, &report, arguments.format)
 }
@@ -131,6 +132,17 @@ fn age_seconds(time_ms: u64) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now_ms = now.map_or(0, |now| now.as_millis() as u64);
     now_ms.saturating_sub(time_ms) / 1_000
+}
+
+/// Returns `file`, with a number before its extension if the name is taken.
+fn unused_name(file: PathBuf) -> PathBuf {
+    let extension = file.extension().unwrap_or_default().to_string_lossy();
+    let (mut name, mut number) = (file.clone(), 1);
+    while name.exists() {
+        number += 1;
+        name = file.with_extension(format!("{number}.{extension}"));
+    }
+    name
 }
 
 /// Refuses to overwrite an existing file.

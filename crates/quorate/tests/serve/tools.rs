@@ -54,6 +54,8 @@ fn tools_find_the_local_node_and_print_json() {
     assert_eq!(result(here, "remove-node 2")["learners"], json!([]));
     let backup = result(here, "backup copy");
     assert_eq!(backup, result(here, "backup verify copy"));
+    let [first, second] = ["backup ."; 2].map(|line| result(here, line));
+    assert_ne!(first["file"], second["file"]);
     stop(node);
 
     let restored = result(here, "restore copy --data-dir restored");
