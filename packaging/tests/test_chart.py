@@ -23,7 +23,7 @@ def template(*flags, code=0, **values):
 def render(*flags, **values):
     """Returns the `spec` of each object, by its kind and the suffix of its name."""
     objects = filter(None, yaml.safe_load_all(template(*flags, **values)))
-    return {it["kind"] + it["metadata"]["name"].removeprefix("quorate"): it["spec"] for it in objects}
+    return {it["kind"] + it["metadata"]["name"].removeprefix("quorate"): it.get("spec", it) for it in objects}
 
 
 def container_of(objects):
@@ -62,6 +62,17 @@ class Rendering(Case):
         container = container_of(render(memory="10Gi", settings={"max-entry-size": 8388608}))
         self.assertIn("--max-entry-size=8388608", container["args"])
         self.assertIn({"name": "QUORATE_MAXMEMORY", "value": "4096MiB"}, container["env"])
+
+    def test_the_job_makes_every_file_of_the_secret(self):
+        objects = render(createSecret={"enabled": True, "kubectlImage": "kubectl"}, auth={"existingSecret": "tls"})
+        self.assertEqual(objects["Role-secret"]["rules"][0]["verbs"], ["create"])
+        pod = objects["Job-secret"]["template"]["spec"]
+        generate, store = ([word.replace("/certs", str(self.directory)) for word in pod[kind][0]["args"]]
+                           for kind in ("initContainers", "containers"))
+        run(QUORATE, *generate)
+        files = dict(word.split("=")[1:] for word in store)
+        self.assertEqual({key for key, path in files.items() if os.path.getsize(path)},
+                         {"password", "ca.crt", "tls.crt", "tls.key"})
 
     def test_mistakes_are_named(self):
         for values, message in [({"auth": {}}, "auth.existingSecret"), ({"tls": {}}, "tls.issuerRef"),
@@ -128,6 +139,13 @@ class Pods(Case):
                                      "-a", "secret", "incr", "checks")
         self.assertEqual(reply.split()[-1], str(count))
 
+    def check_backup(self):
+        """Runs the CronJob's command twice in a pod, which has the same mounts."""
+        job = render(tls={"issuerRef": {"name": "ca"}, "clients": True}, backup={"existingClaim": "b"})["CronJob-backup"]
+        arguments = job["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]["args"]
+        for _ in range(2):
+            self.assertIn("good", self.pods[1].quorate(*arguments))
+
     def test_one_template_serves_every_start(self):
         # The first pod waits for the others, and no probe may kill it meanwhile.
         self.start(0)
@@ -168,3 +186,4 @@ class Pods(Case):
         self.start(3)
         self.start(4)
         self.check([1, 3, 4, 5, 6], 5)
+        self.check_backup()

@@ -67,6 +67,7 @@ class Debian(Case):
         run("sed", "-i", "s/^Version: .*/&~old/", tree / "DEBIAN/control")
         if old := os.environ.get("QUORATE_OLD_PROGRAM"):
             run("install", "--strip", old, tree / "usr/bin/quorate")
+        if old and "--check" not in run(old, "serve", "--help"):
             # The first release has neither `serve --check` nor readiness notices.
             run("sed", "-i", "s/serve --check/serve --print-config/; s/^Type=notify/Type=exec/",
                 tree / "DEBIAN/postinst", tree / "lib/systemd/system/quorate.service")
@@ -96,7 +97,11 @@ class Debian(Case):
         self.assertEqual(machine.sh("find /etc /var/lib/quorate* -name 'quorate.*' -o -name wal 2>/dev/null || true"), "")
 
     def check_files(self, machine):
-        self.assertNotIn("quorate", machine.sh("systemd-analyze verify --man=no quorate.service quorate@a.service"))
+        units = "quorate.service quorate@a.service quorate-backup.service quorate-backup.timer"
+        self.assertNotIn("quorate", machine.sh(f"systemd-analyze verify --man=no {units}"))
+        self.assertIn("good", machine.sh("""install -d -o quorate /var/lib/quorate-backups
+            setpriv --reuid quorate --regid quorate --init-groups \
+              $(sed -n 's/^ExecStart=//p' /lib/systemd/system/quorate-backup.service)"""))
         machine.sh("systemd-analyze security --offline=yes --threshold=20 quorate.service")
         self.assertIn(r"election\-timeout", machine.sh("zcat /usr/share/man/man1/quorate-serve.1.gz"))
         self.assertEqual(machine.sh("bash", input="""

@@ -24,6 +24,18 @@ tls:
   # Serve clients over TLS too.
   clients: false
 
+# For a first try: a Job creates the Secret that both `existingSecret` values name, at installation.
+# It fails if the Secret exists.
+createSecret:
+  enabled: false
+  # An image that has kubectl.
+  kubectlImage: ""
+
+# A CronJob writes backups to this PersistentVolumeClaim. Empty: no backups.
+backup:
+  existingClaim: ""
+  schedule: "0 3 * * *"
+
 # Request and limit of each pod, in Mi or Gi. `maxmemory` starts at 40 % of it, because a node holds
 # two copies of the data while it installs a snapshot.
 memory: 1Gi

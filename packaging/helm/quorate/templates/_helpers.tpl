@@ -46,3 +46,14 @@ labels:
 {{- end }}
 {{- .Values.tls.existingSecret | default (print (include "quorate.name" .) "-tls") }}
 {{- end }}
+
+{{/* The image and the confinement of a container that runs a tool. */}}
+{{- define "quorate.tool" -}}
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{ include "quorate.confinement" . }}
+{{- end }}
+
+{{- define "quorate.confinement" -}}
+securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+{{- end }}

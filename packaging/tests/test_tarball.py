@@ -1,0 +1,23 @@
+"""The tarballs. The built program stands in for the cross-compiled ones."""
+
+import os
+
+from support import PACKAGING, QUORATE, Case, run
+
+
+class Tarball(Case):
+    def build(self, target, **options):
+        run("install", "-D", "--strip", QUORATE, self.directory / target / "release/quorate")
+        environment = os.environ | {"CARGO": "true", "CARGO_TARGET_DIR": str(self.directory)}
+        return run(PACKAGING / "tarball/build", self.directory, target, env=environment, **options)
+
+    def test_the_checksum_matches_and_the_unpacked_program_runs(self):
+        self.build("x86_64-unknown-linux-gnu")
+        version = run(QUORATE, "--version")
+        name = f"quorate-{version.split()[1]}-x86_64-unknown-linux-gnu"
+        self.assertEqual(run("sha256sum", "--check", "SHA256SUMS", cwd=self.directory), f"{name}.tar.gz: OK\n")
+        run("tar", "xf", f"{name}.tar.gz", cwd=self.directory)
+        self.assertEqual(run(self.directory / name / "quorate", "--version"), version)
+
+    def test_a_dynamic_program_is_not_packed_as_static(self):
+        self.assertIn("is not static", self.build("x86_64-unknown-linux-musl", code=1))
