@@ -174,6 +174,8 @@ struct Inbox {
     is_thread_asleep: bool,
     /// An inline write has left work for the disk thread.
     has_follow_up: bool,
+    /// A new scrub rate, in bytes per second.
+    scrub_rate: Option<u64>,
     is_closed: bool,
 }
 
@@ -244,6 +246,12 @@ impl Disk {
         if is_asleep {
             self.shared.filled.notify_one();
         }
+    }
+
+    /// Changes the scrub rate. Zero disables scrubbing.
+    pub(crate) fn set_scrub_rate(&mut self, bytes_per_second: u64) {
+        lock(&self.shared.inbox).scrub_rate = Some(bytes_per_second);
+        self.shared.filled.notify_one();
     }
 
     /// Moves new completions into `completions`.
@@ -326,7 +334,11 @@ fn run(shared: &Shared, writer: &Mutex<Writer>) {
 
 impl Inbox {
     fn needs_thread(&self) -> bool {
-        !self.writes.is_empty() || !self.reads.is_empty() || self.has_follow_up || self.is_closed
+        !self.writes.is_empty()
+            || !self.reads.is_empty()
+            || self.has_follow_up
+            || self.scrub_rate.is_some()
+            || self.is_closed
     }
 }
 

@@ -65,6 +65,7 @@ fn reload(config: &mut Config, load: &Loader) {
     config.log_level = new.log_level;
     config.snapshot_bytes_per_second = new.snapshot_bytes_per_second;
     config.snapshot_send_bytes_per_second = new.snapshot_send_bytes_per_second;
+    config.scrub_bytes_per_second = new.scrub_bytes_per_second;
     logging::set_level(config.log_level);
     for key in config.differences(&new) {
         warn!("{key} has changed and needs a restart: its old value stays in force");

@@ -1,10 +1,12 @@
 //! The tools on a node's own machine, as a script uses them.
 
-use std::{fs, path::Path};
+use std::{fs, io::Write, net::TcpStream, path::Path};
 
+use harness::{Output, Running, output, quorate, wait_until};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use crate::{Output, Running, free_port, output, quorate, serve, stop};
+use crate::{free_port, serve, stop};
 
 fn run(directory: &Path, line: &str) -> Output {
     let mut command = quorate();
@@ -73,4 +75,36 @@ fn the_sample_configuration_has_groups() {
     let groups: Vec<&str> = sample.split("\n#### ").skip(1).collect();
     assert_eq!(groups.len(), 8);
     assert!(groups[2].starts_with("TLS") && groups[2].contains("# peer-tls-ca ="));
+}
+
+#[test]
+fn a_reload_turns_scrubbing_on() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (here, port, admin) = (directory.path(), free_port(), free_port());
+    let settings = format!("bind = '127.0.0.1:{port}'\nadmin-bind = '127.0.0.1:{admin}'\n");
+    let write = |rate| {
+        let text = format!("{settings}scrub-bytes-per-second = '{rate}'");
+        fs::write(here.join("node.toml"), text).expect("written");
+    };
+    let count_idle_scrubs = || {
+        let mut stream = TcpStream::connect(("127.0.0.1", admin)).expect("the admin port");
+        stream
+            .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
+            .expect("sent");
+        let metrics = std::io::read_to_string(stream).expect("text");
+        let counters = metrics.lines().filter(|line| line.contains("_scrubbed_"));
+        counters.filter(|line| line.ends_with(" 0")).count()
+    };
+    write("0");
+    let node = Running::start(&mut serve(here, port, &["--config", "node.toml"]));
+    result(here, "status --wait ready");
+    for line in ["cli set k v", "cli save"] {
+        assert_eq!(run(here, line).stdout, "OK\n");
+    }
+    wait_until("both counters are published", || count_idle_scrubs() == 2);
+    write("64MiB");
+    kill_process(Pid::from_child(&node.child), Signal::HUP).expect("our child");
+    wait_until("the log and the snapshot are read", || {
+        count_idle_scrubs() == 0
+    });
 }

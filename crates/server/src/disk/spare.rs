@@ -69,6 +69,10 @@ impl SpareTime {
         }
     }
 
+    pub(super) fn set_scrub_rate(&mut self, bytes_per_second: u64, now: Instant) {
+        self.scrub = SpareTime::new(bytes_per_second, now).scrub;
+    }
+
     /// Accounts for written bytes.
     pub(super) fn written(&mut self, bytes: u64) {
         self.should_prepare = true;

@@ -121,6 +121,9 @@ impl Writer {
         let has_requests = !inbox.writes.is_empty() || !inbox.reads.is_empty();
         self.writes.extend(inbox.writes.drain(..));
         self.reads.append(&mut inbox.reads);
+        if let Some(rate) = inbox.scrub_rate.take() {
+            self.spare.set_scrub_rate(rate, Instant::now());
+        }
         let is_closed = inbox.is_closed;
         drop(inbox);
         // During a sleep, the disk may have gained space, or an inline write may have used it up.

@@ -381,7 +381,9 @@ impl Reactor {
             parts.snapshots.set_rates(
                 config.snapshot_bytes_per_second.0,
                 config.snapshot_send_bytes_per_second.0,
+                config.scrub_bytes_per_second.0,
             );
+            parts.disk.set_scrub_rate(config.scrub_bytes_per_second.0);
         }
         parts.user_files.tick(&mut parts.replica);
         parts.peers.tick(now.mono_us);

@@ -293,11 +293,11 @@ impl Snapshots {
     }
 
     /// Sets the bytes per second at which later snapshots are written and sent.
-    pub(crate) fn set_rates(&mut self, write: u64, send: u64) {
+    pub(crate) fn set_rates(&mut self, write: u64, send: u64, scrub: u64) {
         self.settings.send_bytes_per_second = send;
         if let Some(jobs) = &self.jobs {
             // The thread ends only after `jobs` is dropped.
-            let _ = jobs.send(Job::SetRate(write));
+            let _ = jobs.send(Job::SetRates(write, scrub));
         }
     }
 

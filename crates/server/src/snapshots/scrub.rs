@@ -65,6 +65,12 @@ impl Scrub {
         }
     }
 
+    pub(super) fn set_rate(&mut self, bytes_per_second: u64, now: Instant) {
+        self.bytes_per_second = bytes_per_second;
+        self.pace = Pace::new(bytes_per_second, now);
+        self.due = now;
+    }
+
     /// Returns the time until the next step, or `None` if scrubbing is off.
     pub(super) fn wait(&self, now: Instant) -> Option<Duration> {
         let is_on = self.bytes_per_second > 0;

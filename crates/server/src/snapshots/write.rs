@@ -32,8 +32,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) enum Job {
     Write(Box<Snapshot>),
-    /// Write later snapshots at this many bytes per second.
-    SetRate(u64),
+    /// Sets the bytes per second for writing and for scrubbing.
+    SetRates(u64, u64),
     /// Frees the state that a received snapshot replaced, which is slow, and removes files older
     /// than this entry.
     Replaced(Box<Retired>, EntryId),
@@ -74,7 +74,7 @@ impl Writing {
             match job {
                 Ok(job) => {
                     scrub.forget();
-                    self.carry_out(job);
+                    self.carry_out(job, &mut scrub);
                 }
                 Err(RecvTimeoutError::Timeout) => {
                     let step = scrub.step(Instant::now());
@@ -92,13 +92,16 @@ impl Writing {
         }
     }
 
-    fn carry_out(&mut self, job: Job) {
+    fn carry_out(&mut self, job: Job, scrub: &mut Scrub) {
         match job {
             Job::Replaced(state, by) => {
                 drop(state);
                 self.remove_replaced(by);
             }
-            Job::SetRate(rate) => self.bytes_per_second = rate,
+            Job::SetRates(write_rate, scrub_rate) => {
+                self.bytes_per_second = write_rate;
+                scrub.set_rate(scrub_rate, Instant::now());
+            }
             Job::Write(snapshot) => self.write_and_tell(*snapshot),
         }
     }
