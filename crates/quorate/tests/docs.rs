@@ -1,14 +1,57 @@
 //! Tests the manual: its list of commands matches the command table, and its `sh` blocks run.
 //!
-//! A page marks steps that it describes only in prose, such as the loss of a node, with
-//! `<!-- test: … -->`.
+//! Every command in such a block runs here, unless [`ELSEWHERE`] lists it or the test of the Debian
+//! package runs its section. A page marks steps that it describes only in prose, such as the loss
+//! of a node, with `<!-- test: … -->`.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+
+use harness::{Redis, Running, Signal, output, output_with_input, signal, wait_until};
+
+/// The reason why this test does not run a command.
+enum Elsewhere {
+    /// CI runs the command or a short form of it: `.ci/run` contains this text.
+    Ci(&'static str),
+    /// Another test does the same: the file contains the text.
+    Test(&'static str, &'static str),
+    /// No test runs the command, because CI lacks this.
+    Needs(&'static str),
+}
+use Elsewhere::{Ci, Needs, Test};
+
+/// Commands that do not run here, by prefix.
+const ELSEWHERE: &[(&str, Elsewhere)] = &[
+    ("cargo build --release", Ci("cargo build --release")),
+    (
+        "cargo install --locked --path crates/quorate",
+        Ci("cargo build --release"),
+    ),
+    ("cargo test --workspace", Ci("cargo test --workspace")),
+    ("cargo run -p sim --release -- run", Ci("simulator run")),
+    ("crates/sim/mistakes/run canaries", Ci("simulator canaries")),
+    ("cargo run -p sim --release -- model", Ci("simulator model")),
+    ("bench/failover", Ci("bench/failover --smoke")),
+    ("bench/large", Ci("bench/large --smoke")),
+    ("bench/operations", Ci("bench/operations --smoke")),
+    ("bench/run", Ci("bench/run --smoke")),
+    ("tests/apps/run", Ci("tests/apps/run --quick")),
+    ("tests/real/run", Ci("tests/real/run --quick")),
+    ("tests/upgrade/run", Ci("tests/upgrade/run\n")),
+    ("apt install ./quorate_", Test(DEBIAN_TEST, "--install")),
+    (
+        "echo 'new password' | sudo",
+        Test("crates/quorate/tests/serve/users.rs", "RESET-PASSWORD"),
+    ),
+    ("docker ", Needs("a container engine")),
+    ("helm ", Needs("Kubernetes")),
+    ("kubectl ", Needs("Kubernetes")),
+];
+
+/// Runs sections of the installation guide, by heading, on simulated machines.
+const DEBIAN_TEST: &str = "packaging/tests/test_debian.py";
 
 const BEGIN: &str = "<!-- commands: written from the command table; QUORATE_REWRITE=1 cargo test -p quorate --test docs -->\n";
 const END: &str = "<!-- /commands -->";
@@ -63,46 +106,70 @@ fn the_manual_lists_the_commands_of_the_table() {
 #[test]
 fn every_command_that_the_manual_shows_runs() {
     // The README starts `quorate dev`, and the other pages use that cluster.
-    follow(&[
-        "README.md",
-        "docs/backup.md",
-        "docs/certificates.md",
-        "docs/coming-from-redis.md",
-        "docs/commands.md",
-        "docs/production.md",
-        "docs/scripts.md",
-        "docs/sizes.md",
-        "docs/troubleshooting.md",
-        "docs/upgrading.md",
-    ]);
-    follow(&["docs/cluster.md"]);
+    let mut pages = vec!["README.md".to_owned()];
+    for entry in std::fs::read_dir(root().join("docs")).expect("the manual") {
+        let name = entry.expect("an entry").file_name();
+        pages.push(format!("docs/{}", name.display()));
+    }
+    pages.retain(|page| page.ends_with(".md") && page != "docs/cluster.md");
+    pages[1..].sort();
+    follow(&pages);
+    follow(&["docs/cluster.md".to_owned()]);
 }
 
 /// Follows the pages from top to bottom, in one new directory.
-fn follow(pages: &[&str]) {
+fn follow(pages: &[String]) {
     let dir = tempfile::tempdir().expect("a folder");
     let mut terminal = Terminal {
         dir: dir.path(),
-        redis: Redis::start(dir.path()),
+        redis: Redis::start(&["--repl-diskless-sync-delay", "0"]),
         base_port: free_ports(),
         servers: Vec::new(),
         starting: Vec::new(),
     };
+    if let Some(redis) = &terminal.redis {
+        redis
+            .connect()
+            .call(&["MSET", "greeting", "hi", "visitor", "you"]);
+    }
+    let debian_test = read(DEBIAN_TEST);
     for page in pages {
-        let text = read(page);
-        assert!(text.contains("```sh\n"), "{page} shows no commands");
-        let mut is_shell = false;
-        for line in text.lines() {
+        println!("{page}");
+        let text = read(page).replace("\\\n", " ");
+        let mut lines = text.lines().map(str::trim_start);
+        let mut runs_in_debian_test = false;
+        while let Some(line) = lines.next() {
             if let Some(language) = line.strip_prefix("```") {
-                is_shell = language == "sh";
-                terminal.await_servers();
+                let block: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
+                if !runs_in_debian_test {
+                    terminal.block(language, &block);
+                }
             } else if let Some(step) = line.strip_prefix("<!-- test: ") {
                 terminal.hidden_step(step.trim_end_matches(" -->"));
-            } else if is_shell {
-                terminal.enter(line);
+            } else if line.starts_with('#') && page == "docs/install.md" {
+                let heading = line.trim_start_matches(['#', ' ']);
+                runs_in_debian_test = debian_test.contains(&format!("guide({heading:?})"));
             }
         }
     }
+}
+
+/// Returns true if [`ELSEWHERE`] lists the command. Panics if its entry is out of date.
+fn is_listed(command: &str) -> bool {
+    let (file, text) = match ELSEWHERE
+        .iter()
+        .find(|(prefix, _)| command.starts_with(prefix))
+    {
+        None => return false,
+        Some((_, Needs(missing))) => {
+            println!("skipped, needs {missing}: {command}");
+            return true;
+        }
+        Some((_, Ci(text))) => (".ci/run", *text),
+        Some((_, Test(file, text))) => (*file, *text),
+    };
+    assert!(read(file).contains(text), "{file} does not run {command:?}");
+    true
 }
 
 /// Runs the manual's commands, and owns the servers that they start.
@@ -112,23 +179,47 @@ struct Terminal<'a> {
     /// The port that stands in for 7001.
     base_port: u16,
     /// Running servers with their command lines.
-    servers: Vec<(String, Running)>,
+    servers: Vec<(String, Server)>,
     /// Client addresses of the servers that the current block has started.
     starting: Vec<String>,
 }
 
 impl Terminal<'_> {
+    fn block(&mut self, language: &str, lines: &[&str]) {
+        if language == "sh" {
+            for line in lines.iter().filter(|line| !is_listed(line)) {
+                self.enter(line);
+            }
+            self.await_servers();
+        } else if lines.first().is_some_and(|line| line.starts_with("> ")) {
+            self.replay(lines);
+        } else {
+            assert!(
+                ["text", "toml", "yaml", "json", "lua", "mermaid"].contains(&language),
+                "mark this block as `sh` if it holds commands, or else as `text`: {lines:?}"
+            );
+        }
+    }
+
+    /// Sends the requests of a session at the prompt, and compares the replies.
+    fn replay(&self, lines: &[&str]) {
+        let (mut requests, mut replies) = (String::new(), String::new());
+        for line in lines {
+            match line.strip_prefix("> ") {
+                Some(request) => requests.extend([request, "\n"]),
+                None => replies.extend([*line, "\n"]),
+            }
+        }
+        let session = output_with_input(&mut self.shell("quorate cli --no-raw 2>&1"), &requests);
+        assert_eq!(session.stdout, replies);
+    }
+
     fn enter(&mut self, shown: &str) {
         let command = self.with_free_ports(shown);
         let words: Vec<&str> = command.split_whitespace().collect();
         match words[..] {
-            // Cargo has already built this crate's binary for the test.
-            ["cargo", "install", "--locked", "--path", "crates/quorate"] => {}
-            ["cargo" | "tests/real/run" | "tests/upgrade/run", ..] => {
-                assert!(read(".ci/run").contains(shown), "CI does not run {shown:?}");
-            }
-            // The full benchmark needs minutes on a quiet machine.
-            ["bench/run", ..] => assert!(read(".ci/run").contains("bench/run --smoke")),
+            [] | ["#", ..] => {}
+            ["redis-cli", flag, ..] if flag != "-p" => panic!("name the port first: {shown}"),
             [tool @ ("redis-cli" | "curl"), ..] if !is_installed(tool) => {
                 eprintln!("skipped, {tool} is not installed: {shown}");
             }
@@ -136,8 +227,8 @@ impl Terminal<'_> {
                 eprintln!("skipped, Redis is not installed: {shown}");
             }
             ["quorate", "dev"] => {
-                let dev = Running::start(self.dir, &format!("{command} --port {}", self.base_port));
-                dev.wait_for("Ctrl-C stops");
+                let mut dev = self.start(&format!("{command} --port {}", self.base_port));
+                dev.0.wait_for("Ctrl-C stops");
                 self.servers.push((command, dev));
             }
             [
@@ -145,19 +236,27 @@ impl Terminal<'_> {
                 "serve",
                 "--help" | "--print-config" | "--check",
                 ..,
-            ] => run(self.dir, &command),
+            ] => self.run(&command),
             ["quorate", "serve", ..] => {
                 let bind = words.iter().position(|word| *word == "--bind");
                 self.starting
                     .push(words[bind.expect("--bind") + 1].to_owned());
-                let server = Running::start(self.dir, &command);
+                let server = self.start(&command);
                 self.servers.push((command, server));
             }
-            _ => run(self.dir, &command),
+            // Other programs might change the machine that runs the test.
+            [
+                "quorate" | "redis-cli" | "curl" | "mkdir" | "head" | "export" | "for",
+                ..,
+            ] => self.run(&command),
+            _ => panic!("no test runs {shown:?}: allow its program here, or list it in ELSEWHERE"),
         }
     }
 
     fn hidden_step(&mut self, step: &str) {
+        if let Some(command) = step.strip_prefix("run ") {
+            return self.run(command);
+        }
         match step.rsplit_once(' ') {
             Some(("stop", data_dir)) => self
                 .servers
@@ -171,7 +270,7 @@ impl Terminal<'_> {
                 self.await_success(&format!("{info} | grep -x raft_voters:{ids}"));
                 self.await_success(&format!("{info} | grep -x raft_learners:"));
                 // A write commits only after the last membership change has.
-                run(self.dir, &format!("quorate cli {cluster} incr changes"));
+                self.run(&format!("quorate cli {cluster} incr changes"));
                 self.await_success(&format!("quorate status {cluster}"));
             }
             _ => panic!("unknown step {step:?}"),
@@ -186,11 +285,36 @@ impl Terminal<'_> {
     }
 
     fn await_success(&self, command: &str) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !succeeds(self.dir, command) {
-            assert!(Instant::now() < deadline, "never succeeded: {command}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        wait_until(command, || output(&mut self.shell(command)).code == 0);
+    }
+
+    fn run(&self, command: &str) {
+        let result = output(&mut self.shell(command));
+        assert_eq!(result.code, 0, "{command}: {result:?}");
+    }
+
+    fn start(&self, command: &str) -> Server {
+        Server(Running::start(&mut self.shell(&format!("exec {command}"))))
+    }
+
+    /// Prepares a shell in which `quorate` is the built program and defaults to this test's cluster.
+    fn shell(&self, command: &str) -> Command {
+        let program = harness::program();
+        let folder = program.parent().expect("a folder").display();
+        let path = std::env::var("PATH").unwrap_or_default();
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-c", command])
+            .env_clear()
+            .env("PATH", format!("{folder}:{path}"))
+            .env("HOME", self.dir)
+            .env(
+                "QUORATE_CLUSTER_ADDRESSES",
+                format!("127.0.0.1:{}", self.base_port),
+            )
+            .current_dir(self.dir)
+            .stdin(Stdio::null());
+        shell
     }
 
     /// Replaces the manual's ports with those of this test.
@@ -225,73 +349,6 @@ fn free_ports() -> u16 {
         .expect("free ports")
 }
 
-/// Prepares a shell that finds the built binary first.
-fn shell(dir: &Path, command: &str) -> Command {
-    let binary = Path::new(env!("CARGO_BIN_EXE_quorate"));
-    let path = std::env::var("PATH").unwrap_or_default();
-    let mut shell = Command::new("sh");
-    shell
-        .args(["-c", command])
-        .env(
-            "PATH",
-            format!("{}:{path}", binary.parent().expect("a folder").display()),
-        )
-        .env("HOME", dir)
-        .current_dir(dir)
-        .stdin(Stdio::null());
-    shell
-}
-
-fn run(dir: &Path, command: &str) {
-    let output = shell(dir, command).output().expect("a shell");
-    assert!(
-        output.status.success(),
-        "{command}: {}\n{}{}",
-        output.status,
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
-}
-
-fn succeeds(dir: &Path, command: &str) -> bool {
-    shell(dir, command)
-        .output()
-        .expect("a shell")
-        .status
-        .success()
-}
-
-/// The Redis that the manual imports from.
-struct Redis {
-    port: u16,
-    _process: Running,
-}
-
-impl Redis {
-    /// Returns `None` if Redis is not installed.
-    fn start(dir: &Path) -> Option<Redis> {
-        if !is_installed("redis-server") || !is_installed("redis-cli") {
-            return None;
-        }
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let port = listener.local_addr().expect("bound").port();
-        drop(listener);
-        let process = Running::start(
-            dir,
-            &format!("redis-server --bind 127.0.0.1 --port {port} --save ''"),
-        );
-        process.wait_for("Ready to accept connections");
-        run(
-            dir,
-            &format!("redis-cli -p {port} mset greeting hi visitor you"),
-        );
-        Some(Redis {
-            port,
-            _process: process,
-        })
-    }
-}
-
 fn is_installed(tool: &str) -> bool {
     let found = Command::new("sh")
         .args(["-c", &format!("command -v {tool}")])
@@ -299,40 +356,12 @@ fn is_installed(tool: &str) -> bool {
     found.is_ok_and(|output| output.status.success())
 }
 
-/// A background process that stops when dropped.
-struct Running {
-    child: Child,
-}
+/// A server that shuts down gracefully when dropped, so that `dev` stops its children.
+struct Server(Running);
 
-impl Running {
-    fn start(dir: &Path, command: &str) -> Running {
-        let child = shell(dir, &format!("exec {command}"))
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("a shell");
-        Running { child }
-    }
-
-    /// Reads its output up to a line with this text.
-    fn wait_for(&self, text: &str) {
-        let stdout = self.child.stdout.as_ref().expect("piped");
-        let handle = std::os::fd::AsFd::as_fd(stdout)
-            .try_clone_to_owned()
-            .expect("a handle");
-        let mut lines = BufReader::new(std::fs::File::from(handle)).lines();
-        assert!(
-            lines.any(|line| line.is_ok_and(|line| line.contains(text))),
-            "it ended without saying {text:?}"
-        );
-    }
-}
-
-impl Drop for Running {
+impl Drop for Server {
     fn drop(&mut self) {
-        // SIGTERM lets `dev` stop its children.
-        let pid = self.child.id().to_string();
-        let _ = Command::new("kill").args(["-TERM", &pid]).status();
-        let _ = self.child.wait();
+        signal(self.0.child.id(), Signal::TERM);
+        let _ = self.0.child.wait();
     }
 }
