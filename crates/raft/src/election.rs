@@ -63,8 +63,8 @@ impl Raft {
         let promise_is_durable = self.writes.durable_promise() == self.promise();
         // If the last vote is not durable yet, the disk is slow. Further terms would only queue up
         // behind that write.
-        let may_stand = self.may_campaign() && self.may_lead();
-        if !may_stand || self.is_leader() || !promise_is_durable {
+        let is_eligible = self.may_campaign() && self.may_lead();
+        if !is_eligible || self.is_leader() || !promise_is_durable {
             return;
         }
         self.change_state(State::PreCandidate(Votes::new()));

@@ -320,7 +320,7 @@ impl Raft {
             return Err(StepError::NotAPeer { from: *from });
         }
         let highest = message.highest_claim();
-        if self.is_absurd(highest) {
+        if self.is_implausible(highest) {
             return Err(StepError::Absurd {
                 term: highest.term,
                 index: highest.index,
@@ -334,7 +334,7 @@ impl Raft {
 
     /// Returns true if a term or index is too high to come from a correct peer. Adopting it could
     /// exhaust the range of numbers.
-    pub(crate) fn is_absurd(&self, claim: EntryId) -> bool {
+    pub(crate) fn is_implausible(&self, claim: EntryId) -> bool {
         let term_max = Term(self.term.0.saturating_add(Term::LEAP_MAX));
         claim.term > term_max || claim.index > LogIndex::CLAIM_MAX
     }

@@ -66,7 +66,7 @@ impl ReadBack {
     }
 
     /// Cancels reads of entries up to the new `base`. Returns the affected followers.
-    pub(crate) fn begins_behind(&mut self, base: LogIndex) -> Vec<NodeId> {
+    pub(crate) fn cancel_up_to(&mut self, base: LogIndex) -> Vec<NodeId> {
         let is_gone = |read: &ReadEntries| read.first <= base;
         self.unsent.retain(|read| !is_gone(read));
         self.to_apply.retain(|entry| entry.id.index > base);
@@ -99,7 +99,7 @@ impl ReadBack {
 
 /// Returns the prefix of `entries` that matches both the request and the current log, or `None` if
 /// it is empty.
-fn believable(log: &Log, read: &ReadEntries, mut entries: Vec<Entry>) -> Option<Vec<Entry>> {
+fn matching_prefix(log: &Log, read: &ReadEntries, mut entries: Vec<Entry>) -> Option<Vec<Entry>> {
     let fits = |(index, entry): (u64, &Entry)| {
         entry.id.index.0 == index && entry.id.index <= read.last && log.contains(entry.id)
     };
@@ -124,8 +124,8 @@ impl Raft {
         let Some((read, purpose)) = self.read_back.take(request) else {
             return;
         };
-        let entries =
-            believable(&self.log, &read, entries).filter(|_| !buggify::point(Point::ReadBackFails));
+        let entries = matching_prefix(&self.log, &read, entries)
+            .filter(|_| !buggify::point(Point::ReadBackFails));
         match (purpose, entries) {
             (Purpose::Apply, Some(entries)) => {
                 let last = entries.last().map_or(read.first, |entry| entry.id.index);
@@ -219,7 +219,7 @@ mod tests {
                 .iter()
                 .map(|&(term, index)| entry(term, index))
                 .collect();
-            let count = believable(&log, &read, entries).map_or(0, |entries| entries.len());
+            let count = matching_prefix(&log, &read, entries).map_or(0, |entries| entries.len());
             assert_eq!(count, believed, "{came:?}");
         }
     }

@@ -14,7 +14,7 @@
 //!
 //! No crash can thus leave a gap between snapshot and log (compare redisraft issue 43, openraft
 //! issues 559 and 561). A crash during an installation leaves the snapshot ahead of the log, and
-//! `Log::meet` completes the installation.
+//! `Log::align_with_snapshot` completes the installation.
 //!
 //! # Lagging followers
 //!
@@ -114,7 +114,7 @@ impl Raft {
     fn compact_to(&mut self, cut: LogIndex) {
         self.log.compact_to(cut);
         self.confs.cut_to(self.log.base().index);
-        let called_off = self.read_back.begins_behind(self.log.base().index);
+        let called_off = self.read_back.cancel_up_to(self.log.base().index);
         if let State::Leader(leader) = &mut self.state {
             for node in called_off {
                 if let Some(progress) = leader.progress.get_mut(&node) {
@@ -139,7 +139,7 @@ impl Raft {
         if last.index <= commit || self.is_leader() {
             return false;
         }
-        if self.is_absurd(last) {
+        if self.is_implausible(last) {
             return false;
         }
         if last.term > self.term {
@@ -154,16 +154,16 @@ impl Raft {
             // Pending writes belong to the discarded log.
             self.writes.truncated(commit);
         }
-        self.read_back.begins_behind(last.index);
+        self.read_back.cancel_up_to(last.index);
         self.snapshot = snapshot;
-        self.tell_installed(last.index);
+        self.acknowledge_snapshot(last.index);
         self.check();
         true
     }
 
     /// Acknowledges the snapshot, so that the leader resumes appends. The message waits until the
     /// log's new base is durable.
-    fn tell_installed(&mut self, match_index: LogIndex) {
+    fn acknowledge_snapshot(&mut self, match_index: LogIndex) {
         let State::Follower(follower) = &mut self.state else {
             return;
         };

@@ -8,24 +8,16 @@ use crate::lzf::LzfError;
 pub enum Malformed {
     /// The input is truncated.
     #[error("the file ends too early: {wanted} bytes should follow and {left} do")]
-    Ends {
-        wanted: u64,
-        left: u64,
-    },
+    Ends { wanted: u64, left: u64 },
     /// A byte that is not a valid length prefix.
     #[error("damaged: {byte:#04x} is not a valid length prefix")]
-    Length {
-        byte: u8,
-    },
+    Length { byte: u8 },
     /// A string was found instead of a number.
     #[error("damaged: a string where a number should be")]
     NotANumber,
     /// The element count exceeds the remaining bytes.
     #[error("damaged: {count} elements in the {left} bytes that are left")]
-    Count {
-        count: u64,
-        left: u64,
-    },
+    Count { count: u64, left: u64 },
     /// A compressed string cannot be unpacked.
     #[error("damaged: {0}")]
     Compression(#[from] LzfError),

@@ -117,7 +117,7 @@ impl Compaction {
     pub(crate) fn note_loaded(&mut self, meta: &SnapshotMeta, bytes: u64) {
         // A snapshot in progress is now obsolete.
         self.applied = meta.last.index;
-        self.places.begin_behind(meta.last.index);
+        self.places.reset_after(meta.last.index);
         self.last = Some(Last {
             last: meta.last,
             bytes,

@@ -107,7 +107,7 @@ impl Gateway {
     }
 
     /// Records the durable indexes that the leader reported.
-    fn told_copies(&mut self, held: Vec<(NodeId, LogIndex)>) {
+    fn record_copies(&mut self, held: Vec<(NodeId, LogIndex)>) {
         if self.copies.waiting.is_empty() {
             return;
         }
@@ -178,7 +178,7 @@ impl Replica {
         {
             let held = self.copies_held();
             self.tell_watchers(&held);
-            self.gateway.told_copies(held);
+            self.gateway.record_copies(held);
         }
         let node = self.node();
         let waiting = &node.gateway.copies.waiting;
@@ -195,7 +195,7 @@ impl Replica {
     }
 
     /// Handles a follower's request for the durable indexes.
-    pub(crate) fn asked_for_copies(&mut self, from: NodeId, asked: AskCopies) {
+    pub(crate) fn on_ask_copies(&mut self, from: NodeId, asked: AskCopies) {
         if self.group.raft.is_leader() {
             let watcher = Watcher {
                 until: asked.until,
@@ -206,9 +206,9 @@ impl Replica {
     }
 
     /// Handles the leader's report.
-    pub(crate) fn copies_told(&mut self, from: NodeId, copies: Copies) {
+    pub(crate) fn on_copies(&mut self, from: NodeId, copies: Copies) {
         if self.group.raft.leader() == Some(from) {
-            self.gateway.told_copies(copies.held);
+            self.gateway.record_copies(copies.held);
         }
     }
 

@@ -240,7 +240,7 @@ impl Node<'_> {
         let spec = match find_command(args) {
             Ok(spec) => spec,
             Err(reply) => {
-                let reply = self.spoil_transaction(client, args[0], reply);
+                let reply = self.fail_transaction(client, args[0], reply);
                 let taken = self.reply_error(client, run, &reply);
                 if taken == Taken::Yes {
                     self.gateway.stats.count_error(&reply);
@@ -274,7 +274,7 @@ impl Node<'_> {
             },
         };
         if let Some(refusal) = refusal {
-            let refusal = self.spoil_transaction(client, args[0], refusal.into_bytes());
+            let refusal = self.fail_transaction(client, args[0], refusal.into_bytes());
             let taken = self.reply_error(client, run, &refusal);
             if taken == Taken::Yes {
                 self.gateway.stats.count_rejection(spec.id, &refusal);

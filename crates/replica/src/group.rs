@@ -165,7 +165,7 @@ impl Group {
         self.ask_for_clock(peer, info.feature_level);
         match self.members.contains_key(&peer) {
             true => self.member_connected(peer, info),
-            false => self.stranger_connected(peer, info),
+            false => self.non_member_connected(peer, info),
         }
         self.changes.note_connected();
         self.raft.peer_connected(peer);
@@ -177,7 +177,7 @@ impl Group {
             member.connected = false;
             member.stopping = None;
         }
-        self.stranger_disconnected(peer);
+        self.non_member_disconnected(peer);
         if reason == Disconnect::Reset {
             self.raft.peer_reset(peer);
         }

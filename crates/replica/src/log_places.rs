@@ -30,7 +30,7 @@ impl LogPlaces {
     }
 
     /// Resets to an empty log after `last`.
-    pub(crate) fn begin_behind(&mut self, last: LogIndex) {
+    pub(crate) fn reset_after(&mut self, last: LogIndex) {
         self.last = last;
         self.marks.clear();
         self.marks.push_back((last, self.end));

@@ -62,7 +62,7 @@ impl Node<'_> {
             match verdict {
                 Verdict::Stays => {}
                 Verdict::StartsOver => self.log_in(client, &default, None),
-                Verdict::Closes => self.gateway.expel(client),
+                Verdict::Closes => self.gateway.force_disconnect(client),
             }
         }
         let (users, requirepass) = (self.group.machine.store.users(), self.gateway.requirepass());
@@ -181,7 +181,7 @@ impl Gateway {
     }
 
     /// Closes a connection, and ends its wait at once so that it is handed nothing more.
-    fn expel(&mut self, client: ClientId) {
+    fn force_disconnect(&mut self, client: ClientId) {
         let session = self.session(client);
         session.authenticated = false;
         match session.waits.take() {

@@ -133,7 +133,7 @@ impl Reads {
     }
 
     /// Returns true if a run may go on.
-    pub(crate) fn is_to_go_on(&self) -> bool {
+    pub(crate) fn has_resumable_run(&self) -> bool {
         !self.begun.is_empty()
     }
 

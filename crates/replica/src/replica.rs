@@ -111,7 +111,7 @@ impl Replica {
         }
         self.gateway.stats.sample(now, &self.gateway.host);
         if self.draining {
-            self.go_on_stopping();
+            self.continue_stop();
         }
         self.group.machine.store.tidy();
         self.group
@@ -171,16 +171,16 @@ impl Replica {
                 self.group.step(from, message);
             }
             PeerMessage::Forward(forward) => self.group.forwarded(from, forward),
-            PeerMessage::StateHash(told) => self.group.state_told(from, told),
-            PeerMessage::DiskState(state) => self.group.disk_told(from, state),
-            PeerMessage::AskSubscribers(ask) => self.subscribers_asked(from, &ask),
-            PeerMessage::Subscribers(answer) => self.subscribers_told(from, &answer),
+            PeerMessage::StateHash(told) => self.group.on_state_hash(from, told),
+            PeerMessage::DiskState(state) => self.group.on_disk_state(from, state),
+            PeerMessage::AskSubscribers(ask) => self.on_ask_subscribers(from, &ask),
+            PeerMessage::Subscribers(answer) => self.on_subscribers(from, &answer),
             PeerMessage::Stopping(stopping) => self.peer_stops(from, stopping),
             PeerMessage::KillScript(script) => self.propose_verdict(script, kv::Verdict::Kill),
-            PeerMessage::AskCopies(asked) => self.asked_for_copies(from, asked),
-            PeerMessage::Copies(copies) => self.copies_told(from, copies),
-            PeerMessage::ClockRequest(request) => self.group.clock_asked(from, request),
-            PeerMessage::ClockResponse(response) => self.group.clock_told(from, response),
+            PeerMessage::AskCopies(asked) => self.on_ask_copies(from, asked),
+            PeerMessage::Copies(copies) => self.on_copies(from, copies),
+            PeerMessage::ClockRequest(request) => self.group.on_clock_request(from, request),
+            PeerMessage::ClockResponse(response) => self.group.on_clock_response(from, response),
             PeerMessage::ForwardRefused(refusal) => {
                 self.gateway.outbox.refused(from, &refusal);
                 self.answer_refused();

@@ -135,7 +135,7 @@ impl Replica {
         self.answer_subscriber_counts();
     }
 
-    pub(crate) fn subscribers_asked(&mut self, from: NodeId, ask: &AskSubscribers) {
+    pub(crate) fn on_ask_subscribers(&mut self, from: NodeId, ask: &AskSubscribers) {
         if let Ok(command) = Reader::new(&ask.command).command()
             && let Some(query) = Query::parse(&command.args)
         {
@@ -147,7 +147,7 @@ impl Replica {
         }
     }
 
-    pub(crate) fn subscribers_told(&mut self, from: NodeId, answer: &Subscribers) {
+    pub(crate) fn on_subscribers(&mut self, from: NodeId, answer: &Subscribers) {
         if let Some(pending) = self.gateway.subscriber_counts.0.get_mut(&answer.id)
             && pending.unanswered.remove(&from)
         {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use raft::{EntryId, HardState, LogIndex, NodeId, Term};
 use replica::{SnapshotLoader, storage};
-use snapshot::{Choice, Directory, Found, Misfit, Position, Reader, SnapshotError, Writer};
+use snapshot::{Choice, Directory, Found, LogMismatch, Position, Reader, SnapshotError, Writer};
 use thiserror::Error;
 use vfs::{StdVfs, Vfs};
 use wal::data_dir::{DataDir, IdentityFile, LockedToRead};
@@ -64,11 +64,11 @@ pub enum RecoverError {
 }
 
 impl RecoverError {
-    fn of(misfit: Misfit, path: &Path, base: u64) -> RecoverError {
+    fn of(misfit: LogMismatch, path: &Path, base: u64) -> RecoverError {
         let path = path.to_path_buf();
         match misfit {
-            Misfit::Gap => RecoverError::Gap { path, base },
-            Misfit::OtherHistory { .. } => RecoverError::OtherHistory { path, index: base },
+            LogMismatch::Gap => RecoverError::Gap { path, base },
+            LogMismatch::OtherHistory { .. } => RecoverError::OtherHistory { path, index: base },
         }
     }
 }

@@ -36,7 +36,7 @@ use crate::{listener, logging, supervisor, tls};
 const TURN: Duration = Duration::from_millis(10);
 
 /// A reason for waiting is logged after this delay, and again every [`REMINDER_INTERVAL`].
-const WAIT_BEFORE_WORDS: Duration = Duration::from_millis(400);
+const LOG_DELAY: Duration = Duration::from_millis(400);
 
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -308,7 +308,7 @@ impl Shell {
             _ => (now, None),
         };
         let is_due = match logged {
-            None => now - since >= WAIT_BEFORE_WORDS,
+            None => now - since >= LOG_DELAY,
             Some(at) => now - at >= REMINDER_INTERVAL,
         };
         if is_due {

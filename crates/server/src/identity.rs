@@ -40,7 +40,7 @@ impl Identity {
             }),
             Some(charter) => {
                 check(config, &charter)?;
-                Ok(Identity::chartered(config, charter))
+                Ok(Identity::from_charter(config, charter))
             }
         }
     }
@@ -113,7 +113,7 @@ impl Identity {
         }
     }
 
-    fn chartered(config: &Config, charter: Charter) -> Identity {
+    fn from_charter(config: &Config, charter: Charter) -> Identity {
         let is_joined = charter.is_joined();
         let members = charter.members.into_iter();
         let mut members: BTreeMap<NodeId, String> =

@@ -72,7 +72,7 @@ pub use tls::server_verifier;
 /// If the node cannot start or continue. Print the error and exit with [`ServeError::exit_code`].
 pub fn serve(config: &Config, loader: Loader) -> Result<(), ServeError> {
     logging::init(config);
-    signals::outlive_hangups().map_err(ServeError::system("handle signals"))?;
+    signals::survive_sighup().map_err(ServeError::system("handle signals"))?;
     let options = Options {
         loader: Some(loader),
         ..Options::default()

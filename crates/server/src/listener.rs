@@ -192,8 +192,8 @@ impl Listener {
                 }
                 Accepted::Refused(error) => {
                     self.resume_at_us = Some(now_us + ACCEPT_PAUSE.as_micros() as u64);
-                    let is_news = !std::mem::replace(&mut self.has_complained, true);
-                    return is_news.then_some(error);
+                    let should_log = !std::mem::replace(&mut self.has_complained, true);
+                    return should_log.then_some(error);
                 }
             }
         }

@@ -36,7 +36,7 @@ pub(crate) struct Asked {
 }
 
 /// From now on SIGHUP does not end the process, not even while the node starts.
-pub(crate) fn outlive_hangups() -> io::Result<()> {
+pub(crate) fn survive_sighup() -> io::Result<()> {
     flag::register(SIGHUP, Arc::default()).map(drop)
 }
 

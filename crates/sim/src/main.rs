@@ -62,7 +62,7 @@ fn main() -> ExitCode {
     };
     let exit = outcome.unwrap_or_else(|wrong| {
         eprintln!("quorate-sim: {wrong}");
-        Exit::WrongUse
+        Exit::UsageError
     });
     exit.into()
 }
@@ -77,7 +77,7 @@ fn refuse(error: &clap::Error) -> ExitCode {
     ) {
         let _ = error.print();
         return match error.kind() {
-            ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => Exit::WrongUse.into(),
+            ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => Exit::UsageError.into(),
             _ => Exit::Fine.into(),
         };
     }
@@ -85,5 +85,5 @@ fn refuse(error: &clap::Error) -> ExitCode {
     let line = text.lines().next().unwrap_or("wrong use");
     let line = line.strip_prefix("error: ").unwrap_or(line);
     eprintln!("quorate-sim: {line} (see --help)");
-    Exit::WrongUse.into()
+    Exit::UsageError.into()
 }

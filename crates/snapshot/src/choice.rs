@@ -41,12 +41,12 @@ pub struct Choice<S> {
     pub found: Option<Found>,
     pub state: Option<S>,
     /// Newer files that are unusable, newest first.
-    pub passed_over: Vec<PassedOver>,
+    pub passed_over: Vec<SkippedFile>,
 }
 
 /// An unusable file that was skipped.
 #[derive(Debug)]
-pub struct PassedOver {
+pub struct SkippedFile {
     pub path: PathBuf,
     pub error: SnapshotError,
 }
@@ -62,7 +62,7 @@ pub struct Settled {
 
 /// A mismatch between the snapshot and the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Misfit {
+pub enum LogMismatch {
     /// The entries between them are missing.
     Gap,
     /// They have different terms for the same index.
@@ -94,7 +94,7 @@ impl Directory {
                     break;
                 }
                 Err(error) if error.is_damage() => {
-                    choice.passed_over.push(PassedOver { path, error });
+                    choice.passed_over.push(SkippedFile { path, error });
                 }
                 Err(error) => return Err(error),
             }
@@ -129,7 +129,7 @@ impl<S> Choice<S> {
     }
 
     /// Checks that the log, which begins after `base`, continues the snapshot without a gap.
-    pub fn judge(&self, base: Position) -> Result<(), Misfit> {
+    pub fn judge(&self, base: Position) -> Result<(), LogMismatch> {
         judge(self.last(), base)
     }
 
@@ -150,13 +150,13 @@ impl<S> Choice<S> {
     }
 }
 
-fn judge(snapshot: Option<Position>, base: Position) -> Result<(), Misfit> {
+fn judge(snapshot: Option<Position>, base: Position) -> Result<(), LogMismatch> {
     let last = snapshot.unwrap_or_default();
     if last.index < base.index {
-        return Err(Misfit::Gap);
+        return Err(LogMismatch::Gap);
     }
     if last.index == base.index && base.term != 0 && last.term != base.term {
-        return Err(Misfit::OtherHistory {
+        return Err(LogMismatch::OtherHistory {
             snapshot_term: last.term,
         });
     }
@@ -182,13 +182,13 @@ mod tests {
         assert_eq!(judge(Some(at(2, 50)), at(2, 50)), Ok(()));
         assert_eq!(judge(Some(at(2, 50)), NONE), Ok(()));
         // A log that begins too late, with and without a snapshot.
-        assert_eq!(judge(Some(at(2, 50)), at(2, 51)), Err(Misfit::Gap));
-        assert_eq!(judge(None, at(1, 1)), Err(Misfit::Gap));
+        assert_eq!(judge(Some(at(2, 50)), at(2, 51)), Err(LogMismatch::Gap));
+        assert_eq!(judge(None, at(1, 1)), Err(LogMismatch::Gap));
     }
 
     #[test]
     fn a_snapshot_of_another_history_is_not_taken_for_the_base_of_the_log() {
-        let misfit = Misfit::OtherHistory { snapshot_term: 3 };
+        let misfit = LogMismatch::OtherHistory { snapshot_term: 3 };
         assert_eq!(judge(Some(at(3, 50)), at(2, 50)), Err(misfit));
         assert_eq!(judge(Some(at(3, 50)), at(0, 50)), Ok(()));
     }

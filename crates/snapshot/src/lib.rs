@@ -35,7 +35,7 @@ mod writer;
 
 use bytes::Bytes;
 
-pub use choice::{Choice, Misfit, PassedOver, Position, Settled};
+pub use choice::{Choice, LogMismatch, Position, Settled, SkippedFile};
 pub use damage::{Damage, DamageKind};
 pub use directory::{Directory, Found};
 pub use error::SnapshotError;

@@ -5,7 +5,7 @@
 //! sender: TransferSource                  receiver: Directory
 //! begin()        the newest file  ---->   answer_offer()
 //!                                 <----   Unwanted: its state reaches as far
-//! go_on_with()                    <----   HasPart: it has begun with another file
+//! resume_with()                   <----   HasPart: it has begun with another file
 //!                that file, or the
 //!                newest again     ---->   answer_offer()
 //!                                 <----   Take: Receiver::begin says from which byte on
@@ -125,7 +125,7 @@ impl TransferSource {
     /// gone or the log no longer continues it.
     ///
     /// Fails if the file is damaged or unreadable. The newest file is then offered again.
-    pub fn go_on_with(
+    pub fn resume_with(
         &mut self,
         part: FileId,
         watch: &mut Watch<'_>,

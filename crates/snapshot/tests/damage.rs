@@ -7,7 +7,7 @@ use std::path::Path;
 use common::{blocks_of, choose, directory, meta, read_all, remove_older_than, write};
 use proptest::prelude::*;
 use snapshot::format::{HEADER_BYTES, Header, RECORD_HEADER_BYTES, RecordHeader, RecordKind};
-use snapshot::{DamageKind, Misfit, Position, SnapshotError, identify, verify};
+use snapshot::{DamageKind, LogMismatch, Position, SnapshotError, identify, verify};
 use vfs::{Fault, MemVfs, OperationKind, Vfs};
 
 /// Asserts that a file is refused by everything that reads it, and returns where it is damaged.
@@ -259,6 +259,6 @@ fn a_choice_changes_nothing_and_what_cannot_be_read_now_is_not_passed_over() {
     assert_eq!(choice.last(), Some(Position { term: 3, index: 5 }));
     // The log does not reach back to the older file, so the start fails and changes neither.
     let base = Position { term: 3, index: 6 };
-    assert_eq!(choice.judge(base), Err(Misfit::Gap));
+    assert_eq!(choice.judge(base), Err(LogMismatch::Gap));
     assert_eq!(directory.list().unwrap().len(), 2);
 }

@@ -84,7 +84,7 @@ fn a_transfer_goes_on_with_the_file_that_was_begun() {
     assert_eq!(offered, newest.id());
     let answer = to.answer_offer(offered, 0, true).unwrap();
     assert_eq!(answer, Answer::HasPart(begun.id()));
-    assert!(source.go_on_with(begun.id(), &mut |_, _| true).unwrap());
+    assert!(source.resume_with(begun.id(), &mut |_, _| true).unwrap());
     assert_eq!(source.file().id(), begun.id());
     let answer = to.answer_offer(begun.id(), 0, false).unwrap();
     assert_eq!(answer, Answer::Take);
@@ -102,7 +102,7 @@ fn a_file_that_is_of_no_use_to_the_sender_is_not_gone_on_with() {
     let go_on = |least, part| {
         let mut source = choose(&from, &checked, least).unwrap();
         source.begin();
-        let goes_on = source.go_on_with(part, &mut |_, _| true);
+        let goes_on = source.resume_with(part, &mut |_, _| true);
         (goes_on.unwrap(), source.file().id().index)
     };
     assert_eq!(go_on(9, begun.id()), (true, 9));

@@ -53,7 +53,7 @@ pub(crate) fn check_order(
 
 /// A group's predicted state partway through an append.
 #[derive(Clone, Debug)]
-struct Ahead {
+struct PredictedGroup {
     /// The first and last index, or `None` if the group never had an entry or base.
     held: Option<(u64, u64)>,
     /// The base, if a record of the call set it.
@@ -64,10 +64,10 @@ struct Ahead {
     term_runs: Vec<(u64, u64)>,
 }
 
-impl Ahead {
-    fn of(index: Option<&GroupIndex>) -> Ahead {
+impl PredictedGroup {
+    fn of(index: Option<&GroupIndex>) -> PredictedGroup {
         let held = index.and_then(GroupIndex::held);
-        Ahead {
+        PredictedGroup {
             held,
             base: None,
             from: held.map_or(0, |(_, last)| last.saturating_add(1)),
@@ -134,7 +134,7 @@ impl Ahead {
 /// Checks a sequence of records against groups without changing them.
 #[derive(Default)]
 pub(crate) struct OrderCheck {
-    ahead: BTreeMap<u64, Ahead>,
+    ahead: BTreeMap<u64, PredictedGroup>,
 }
 
 impl OrderCheck {
@@ -147,7 +147,10 @@ impl OrderCheck {
         id: Id,
     ) -> Result<(), OutOfOrder> {
         let index = groups.get(&group);
-        let ahead = self.ahead.entry(group).or_insert_with(|| Ahead::of(index));
+        let ahead = self
+            .ahead
+            .entry(group)
+            .or_insert_with(|| PredictedGroup::of(index));
         check_order(ahead.held, kind, id.index)?;
         ahead.take(index, kind, id);
         Ok(())

@@ -74,13 +74,13 @@ impl Log {
             applying: (*applied).max(base.index).min(commit),
             applied: (*applied).max(base.index).min(commit),
         };
-        log.meet(snapshot)?;
+        log.align_with_snapshot(snapshot)?;
         Ok(log)
     }
 
     /// Marks the snapshot's entries as applied. If the log lacks the last of them, a crash
     /// interrupted an installation, and this completes it.
-    fn meet(&mut self, snapshot: &SnapshotMeta) -> Result<(), ConfigError> {
+    fn align_with_snapshot(&mut self, snapshot: &SnapshotMeta) -> Result<(), ConfigError> {
         let last = snapshot.last;
         if self.contains(last) || last.index <= self.base.index {
             if last == self.last {

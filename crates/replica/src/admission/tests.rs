@@ -212,7 +212,7 @@ fn a_member_comes_back_in_the_same_run_or_a_later_one_of_the_same_directory() {
 /// Two nodes have met before, and each may have lost its directory since. The node that remembers
 /// wins, regardless of leadership and membership.
 #[test]
-fn evidence_beats_office() {
+fn a_remembered_run_overrides_leadership() {
     #[derive(Debug, PartialEq)]
     enum Verdict {
         LetIn,

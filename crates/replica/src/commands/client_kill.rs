@@ -45,17 +45,17 @@ pub(super) fn kill(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut 
             with_self: true,
             ..Filter::default()
         };
-        return match kill_fitting(node, client, &filter) {
+        return match kill_matching(node, client, &filter) {
             0 => out.error("ERR No such client"),
             _ => out.ok(),
         };
     }
     if let Some(filter) = parse(node, &args[2..], out) {
-        out.integer(kill_fitting(node, client, &filter));
+        out.integer(kill_matching(node, client, &filter));
     }
 }
 
-fn kill_fitting(node: &mut Node, caller: ClientId, filter: &Filter<'_>) -> i64 {
+fn kill_matching(node: &mut Node, caller: ClientId, filter: &Filter<'_>) -> i64 {
     let fitting: Vec<ClientId> = node
         .gateway
         .sessions

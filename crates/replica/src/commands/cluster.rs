@@ -331,7 +331,7 @@ fn client_addr<'a>(node: &'a Node, id: NodeId) -> &'a str {
 }
 
 /// Returns true for this node and for connected members.
-fn is_there(node: &Node, id: NodeId, member: &Member) -> bool {
+fn is_reachable(node: &Node, id: NodeId, member: &Member) -> bool {
     id == node.gateway.config.node || member.connected
 }
 
@@ -432,7 +432,7 @@ fn node_line(node: &Node, client: ClientId, id: NodeId, member: &Member) -> Stri
         flags.push("myself");
     }
     flags.push(if id == owner { "master" } else { "slave" });
-    if !is_there(node, id, member) {
+    if !is_reachable(node, id, member) {
         flags.push("fail?");
     }
     if host.is_empty() {
@@ -447,7 +447,7 @@ fn node_line(node: &Node, client: ClientId, id: NodeId, member: &Member) -> Stri
         node_name(node, id),
         flags.join(","),
         node.group.consensus.term.0,
-        if is_there(node, id, member) {
+        if is_reachable(node, id, member) {
             "connected"
         } else {
             "disconnected"
@@ -462,7 +462,7 @@ fn slots(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'
     let shown: Vec<NodeId> = owner_first(node)
         .into_iter()
         .filter(|(id, member)| {
-            *id == owner || (is_there(node, *id, member) && !client_addr(node, *id).is_empty())
+            *id == owner || (is_reachable(node, *id, member) && !client_addr(node, *id).is_empty())
         })
         .map(|(id, _)| id)
         .collect();
@@ -512,7 +512,7 @@ fn shards(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<
         key(out, "replication-offset");
         out.integer(offset as i64);
         key(out, "health");
-        out.bulk(if is_there(node, id, member) {
+        out.bulk(if is_reachable(node, id, member) {
             b"online"
         } else {
             b"fail"

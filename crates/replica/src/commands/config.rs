@@ -102,7 +102,7 @@ fn set(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
             ));
         }
         Ok(change) => {
-            put_in_force(node.gateway, change.settings);
+            activate_settings(node.gateway, change.settings);
             out.ok();
         }
     }
@@ -159,11 +159,11 @@ pub(crate) fn apply_local_config(node: &mut Node, client: ClientId) {
     let words = std::mem::take(&mut node.session(client).local_config);
     let pairs: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
     if let Ok(change) = check_config(node, &pairs) {
-        put_in_force(node.gateway, change.settings);
+        activate_settings(node.gateway, change.settings);
     }
 }
 
-fn put_in_force(gateway: &mut Gateway, settings: Settings) {
+fn activate_settings(gateway: &mut Gateway, settings: Settings) {
     for parameter in settings.hints.keys() {
         if !gateway.settings.hints.contains_key(parameter) {
             tracing::warn!(

@@ -35,7 +35,7 @@ impl TestNode {
         let config = config(count);
         let member = |id: u64| Member {
             peer_addr: format!("10.0.0.{id}:8000"),
-            told_addr: String::new(),
+            announced_addr: String::new(),
             client_addr: format!("10.0.0.{id}:7000"),
             version: "0.1.0".to_owned(),
             feature_level: 1,

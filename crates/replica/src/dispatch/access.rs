@@ -320,7 +320,7 @@ impl Node<'_> {
         args: &[&[u8]],
         reply: Vec<u8>,
     ) -> Taken {
-        let reply = self.spoil_transaction(client, args[0], reply);
+        let reply = self.fail_transaction(client, args[0], reply);
         self.gateway.stats.count_rejection(spec.id, &reply);
         self.reply_error(client, run, &reply)
     }

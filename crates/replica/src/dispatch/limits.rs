@@ -58,7 +58,7 @@ impl Node<'_> {
             return Partial::Incomplete;
         }
         let text = errors::too_large(bytes, entry_bytes_max).into_bytes();
-        let text = self.spoil_transaction(client, b"", text);
+        let text = self.fail_transaction(client, b"", text);
         if self.reply_error(client, run, &text) == Taken::No {
             return Partial::Stalled;
         }

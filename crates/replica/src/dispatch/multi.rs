@@ -16,7 +16,7 @@ use super::{Run, Taken, Target};
 impl Node<'_> {
     /// Marks the open transaction as failed after a refused command, or ends it if that command is
     /// EXEC. Returns the reply. It is idempotent, so the request may be retried.
-    pub(super) fn spoil_transaction(
+    pub(super) fn fail_transaction(
         &mut self,
         client: ClientId,
         name: &[u8],

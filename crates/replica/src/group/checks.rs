@@ -32,7 +32,7 @@ impl Group {
     }
 
     /// Handles another member's state hash.
-    pub(crate) fn state_told(&mut self, from: NodeId, told: StateHash) {
+    pub(crate) fn on_state_hash(&mut self, from: NodeId, told: StateHash) {
         let own = self.config.node;
         let is_comparable = told.scheme == SCHEME && self.raft.conf().contains(from);
         if !is_comparable || from == own {

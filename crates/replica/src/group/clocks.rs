@@ -49,13 +49,13 @@ impl Group {
         }
     }
 
-    pub(crate) fn clock_asked(&mut self, from: NodeId, request: ClockRequest) {
+    pub(crate) fn on_clock_request(&mut self, from: NodeId, request: ClockRequest) {
         let response = self.log_clock.answer(request);
         self.messages
             .push((from, PeerMessage::ClockResponse(response)));
     }
 
-    pub(crate) fn clock_told(&mut self, from: NodeId, response: ClockResponse) {
+    pub(crate) fn on_clock_response(&mut self, from: NodeId, response: ClockResponse) {
         if self.members.contains_key(&from) {
             // On a bad link, every answer may arrive while no leader is known. The last leader's
             // time is then the best estimate.

@@ -15,7 +15,7 @@ use crate::storage;
 use super::Group;
 
 /// The first feature level whose releases exchange disk states.
-const TELLING_LEVEL: u32 = 2;
+const DISK_STATE_LEVEL: u32 = 2;
 
 /// Heartbeats that a leader waits before it hands over. Equal disks fill together, and it must hear of that first.
 const HAND_OVER_HEARTBEATS: u64 = 2;
@@ -42,7 +42,7 @@ impl Group {
         }
     }
 
-    pub(crate) fn disk_told(&mut self, from: NodeId, state: DiskState) {
+    pub(crate) fn on_disk_state(&mut self, from: NodeId, state: DiskState) {
         match state.is_full {
             true => self
                 .disks
@@ -194,6 +194,6 @@ impl Group {
     fn tells_disk(&self, id: NodeId) -> bool {
         self.members
             .get(&id)
-            .is_some_and(|member| member.feature_level >= TELLING_LEVEL)
+            .is_some_and(|member| member.feature_level >= DISK_STATE_LEVEL)
     }
 }

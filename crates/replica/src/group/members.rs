@@ -14,7 +14,7 @@ pub(crate) struct Member {
     /// The member's peer address.
     pub(crate) peer_addr: String,
     /// The peer address that the member announces. Empty before its first handshake.
-    pub(crate) told_addr: String,
+    pub(crate) announced_addr: String,
     /// The member's client address. Empty before its first handshake.
     pub(crate) client_addr: String,
     /// Its software version: empty until it has been heard from.
@@ -84,7 +84,7 @@ impl Group {
         if let Some(member) = self.members.get_mut(&peer) {
             member.client_addr = info.client_addr;
             member.version = info.version;
-            member.told_addr = info.peer_addr;
+            member.announced_addr = info.peer_addr;
             member.feature_level = info.feature_level;
             member.connected = true;
             member.stopping = None;

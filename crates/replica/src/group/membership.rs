@@ -241,7 +241,7 @@ impl Group {
         Member {
             client_addr: info.client_addr,
             version: info.version,
-            told_addr: info.peer_addr,
+            announced_addr: info.peer_addr,
             feature_level: info.feature_level,
             connected,
             is_alive: true,
@@ -250,12 +250,12 @@ impl Group {
     }
 
     /// Records a connected peer that is not known as a member yet.
-    pub(super) fn stranger_connected(&mut self, peer: NodeId, info: PeerInfo) {
+    pub(super) fn non_member_connected(&mut self, peer: NodeId, info: PeerInfo) {
         self.changes.strangers.insert(peer, info);
     }
 
     /// Forgets a disconnected non-member.
-    pub(super) fn stranger_disconnected(&mut self, peer: NodeId) {
+    pub(super) fn non_member_disconnected(&mut self, peer: NodeId) {
         self.changes.strangers.remove(&peer);
     }
 

@@ -64,7 +64,7 @@ pub(super) fn members(config: &Config) -> BTreeMap<NodeId, Member> {
         let is_self = node == config.node;
         let member = Member {
             peer_addr: peer_addr.clone(),
-            told_addr: String::new(),
+            announced_addr: String::new(),
             client_addr: if is_self {
                 config.client_addr.clone()
             } else {

@@ -27,7 +27,7 @@ impl Replica {
                 self.gateway.close(client);
             }
         }
-        self.go_on_stopping();
+        self.continue_stop();
     }
 
     /// Returns true if the process may exit. All clients are answered, here and at other stopping
@@ -58,7 +58,7 @@ impl Replica {
 
     /// Says that this node stops, and tries to hand leadership over, to whoever is the best choice now.
     /// Called at every tick.
-    pub(super) fn go_on_stopping(&mut self) {
+    pub(super) fn continue_stop(&mut self) {
         let stopping = Stopping {
             has_waiting_clients: self.has_waiting_clients(),
         };

@@ -103,7 +103,7 @@ impl Replica {
     /// Returns true if the replica needs another turn, even without new input.
     pub fn has_work(&self) -> bool {
         !self.gateway.runnable.is_empty()
-            || self.gateway.reads.is_to_go_on()
+            || self.gateway.reads.has_resumable_run()
             || (self.is_busy() && !self.awaits_verdict())
             || self.is_resting
     }

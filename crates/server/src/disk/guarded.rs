@@ -98,7 +98,7 @@ impl GuardedVfs {
     }
 
     /// Runs `open`. For a file of the log, repeats it until it fails with none of `shortages`.
-    fn outwait<T>(
+    fn retry_on_shortage<T>(
         &self,
         path: &Path,
         shortages: &[Errno],
@@ -175,16 +175,16 @@ impl Vfs for GuardedVfs {
     fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let kept = self.pieces_kept(path);
         let create = || self.0.with_space(kept, || self.0.inner.create(path));
-        Ok(self.wrap(path, self.outwait(path, OPEN_SHORTAGES, create)?))
+        Ok(self.wrap(path, self.retry_on_shortage(path, OPEN_SHORTAGES, create)?))
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        let file = self.outwait(path, OPEN_SHORTAGES, || self.0.inner.open(path))?;
+        let file = self.retry_on_shortage(path, OPEN_SHORTAGES, || self.0.inner.open(path))?;
         Ok(self.wrap(path, file))
     }
 
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        self.outwait(path, OPEN_SHORTAGES, || self.0.inner.open_read(path))
+        self.retry_on_shortage(path, OPEN_SHORTAGES, || self.0.inner.open_read(path))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -205,7 +205,7 @@ impl Vfs for GuardedVfs {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.outwait(dir, SYNC_DIR_SHORTAGES, || self.0.inner.sync_dir(dir))
+        self.retry_on_shortage(dir, SYNC_DIR_SHORTAGES, || self.0.inner.sync_dir(dir))
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {

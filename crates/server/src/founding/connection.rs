@@ -106,7 +106,7 @@ impl Connection {
                 Ok(0) if sent < out.len() => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(0) => return Ok(()),
                 Ok(count) => sent += count,
-                Err(error) => self.go_on_after(error)?,
+                Err(error) => self.allow_retry(error)?,
             }
         }
     }
@@ -128,13 +128,13 @@ impl Connection {
             match self.transport.read(&mut scratch) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(count) => self.reader.extend(&scratch[..count]),
-                Err(error) => self.go_on_after(error)?,
+                Err(error) => self.allow_retry(error)?,
             }
         }
     }
 
     /// Returns `Ok` if a system call timed out and may be retried before the deadline.
-    fn go_on_after(&self, error: io::Error) -> io::Result<()> {
+    fn allow_retry(&self, error: io::Error) -> io::Result<()> {
         match error.kind() {
             io::ErrorKind::WouldBlock if Instant::now() < self.deadline => Ok(()),
             io::ErrorKind::WouldBlock => Err(io::ErrorKind::TimedOut.into()),

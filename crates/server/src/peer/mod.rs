@@ -586,7 +586,7 @@ impl Peers {
             outbound::Outcome::Refused(refused) => self.refused(index, now_us, &refused),
             outbound::Outcome::RefusedByPeer(refused) => {
                 self.refused(index, now_us, &refused);
-                self.heed(refused);
+                self.on_refusal(refused);
             }
             outbound::Outcome::Outdated(refused) => {
                 self.refused(index, now_us, &refused);
@@ -605,7 +605,7 @@ impl Peers {
 
     /// Handles a member's refusal of this node. One report of lost data is enough to stop it.
     /// Otherwise it could form a majority with a member that also lacks the data.
-    fn heed(&mut self, refused: Refused) {
+    fn on_refusal(&mut self, refused: Refused) {
         match refused.reason {
             RefusalReason::DataLost | RefusalReason::SecondCluster => {
                 self.events.push(PeerEvent::Outdated(refused));
@@ -642,7 +642,7 @@ impl Peers {
                 let logged = place.map_or(&mut nowhere, |place| &mut self.peers[place].logged);
                 log_refusal(logged, now_us, &refused, &address);
                 self.end_inbound(index, Disconnect::Lost);
-                self.heed(refused);
+                self.on_refusal(refused);
             }
             Err(error) if is_reset(&error) => self.end_inbound(index, Disconnect::Reset),
             Err(error) => {

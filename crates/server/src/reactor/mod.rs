@@ -237,7 +237,7 @@ impl Reactor {
         self.tick(now);
         self.carry_out(now)?;
         self.publish(now);
-        Ok(self.stop_or_go_on(now))
+        Ok(self.poll_stop(now))
     }
 
     fn take_events(&mut self, events: &Events, now: Now) {
@@ -466,8 +466,8 @@ impl Reactor {
     /// Publishes state for the admin port and INFO, periodically and as soon as the node becomes
     /// ready.
     fn publish(&mut self, now: Now) {
-        let is_news = !self.is_ready && self.parts.replica.is_ready();
-        if now.mono_us < self.next_publish_us && !is_news {
+        let should_log = !self.is_ready && self.parts.replica.is_ready();
+        if now.mono_us < self.next_publish_us && !should_log {
             return;
         }
         self.next_publish_us = now.mono_us + PUBLISH_INTERVAL_US;
@@ -536,7 +536,7 @@ impl Reactor {
         self.is_ready = metrics.ready;
     }
 
-    fn stop_or_go_on(&mut self, now: Now) -> Turn {
+    fn poll_stop(&mut self, now: Now) -> Turn {
         if self.parts.stopper.is_wanted() && self.stop_by_us.is_none() {
             self.begin_stop(now, self.parts.shutdown_timeout);
         }

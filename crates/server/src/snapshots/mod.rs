@@ -245,7 +245,7 @@ impl Snapshots {
         let writer = thread::Builder::new()
             .name("snapshots".into())
             .spawn(move || {
-                Writing::be_nice();
+                Writing::lower_priority();
                 let directory = writing.directory.clone();
                 let rate = settings.scrub_bytes_per_second;
                 writing.serve(&todo, Scrub::new(directory, rate, Instant::now()));

@@ -51,7 +51,7 @@ pub(super) struct Receiving {
 }
 
 /// Reports progress on a file, so that the sender does not time out, and checks for cancellation.
-struct Telling<'a> {
+struct ProgressReporter<'a> {
     channel: &'a mut Channel,
     stop: &'a Stop,
     interval: Duration,
@@ -59,7 +59,7 @@ struct Telling<'a> {
     failure: Option<TransferError>,
 }
 
-impl Telling<'_> {
+impl ProgressReporter<'_> {
     /// Reports progress if it is due. Returns false to cancel.
     fn hear(&mut self, done: u64, total: u64) -> bool {
         if self.told.elapsed() >= self.interval {
@@ -236,8 +236,8 @@ impl Receiving {
         begun.map_err(|error| telling.given_up().unwrap_or_else(|| file_error(&error)))
     }
 
-    fn telling<'a>(&self, channel: &'a mut Channel, stop: &'a Stop) -> Telling<'a> {
-        Telling {
+    fn telling<'a>(&self, channel: &'a mut Channel, stop: &'a Stop) -> ProgressReporter<'a> {
+        ProgressReporter {
             channel,
             stop,
             interval: self.working_interval,

@@ -98,7 +98,7 @@ impl Scrub {
         path: PathBuf,
         mut reader: Reader,
         now: Instant,
-    ) -> Result<Step, Trouble> {
+    ) -> Result<Step, FileFailure> {
         let before = reader.offset();
         let read = reader.next_block();
         let read = read.and_then(|block| reader.forget_cached(before).map(|()| block));
@@ -120,7 +120,7 @@ impl Scrub {
         }
     }
 
-    fn open_next(&mut self, now: Instant) -> Result<Step, Trouble> {
+    fn open_next(&mut self, now: Instant) -> Result<Step, FileFailure> {
         let Some(path) = self.left.pop() else {
             return self.begin_pass(now);
         };
@@ -133,7 +133,7 @@ impl Scrub {
         }
     }
 
-    fn begin_pass(&mut self, now: Instant) -> Result<Step, Trouble> {
+    fn begin_pass(&mut self, now: Instant) -> Result<Step, FileFailure> {
         self.due = self.pass_began + PASS_PERIOD;
         if self.due > now {
             return Ok(Step::default());
@@ -199,4 +199,4 @@ impl Scrub {
     }
 }
 
-type Trouble = (PathBuf, SnapshotError);
+type FileFailure = (PathBuf, SnapshotError);

@@ -68,13 +68,13 @@ impl Sending<'_> {
     /// One connection. `reached` is set to how much of the file the peer has confirmed.
     fn attempt(&mut self, reached: &mut u64) -> Result<EntryId, TransferError> {
         let mut channel = Channel::dial(self.target, self.stop.clone())?;
-        let last = self.bring(&mut channel, reached)?;
+        let last = self.run_transfer(&mut channel, reached)?;
         channel.close();
         Ok(last)
     }
 
     /// Runs the transfer protocol on one connection.
-    pub(super) fn bring(
+    pub(super) fn run_transfer(
         &mut self,
         channel: &mut Channel,
         reached: &mut u64,
@@ -92,7 +92,7 @@ impl Sending<'_> {
                     checksum,
                 } if may_hold => {
                     may_hold = false;
-                    self.go_on_with(last, bytes, checksum);
+                    self.resume_with(last, bytes, checksum);
                     offer = offer_of(self.source.file().id());
                     channel.send(&Transfer::Offer(offer))?;
                 }
@@ -127,7 +127,7 @@ impl Sending<'_> {
     }
 
     /// Switches to the peer's partial file, if possible.
-    fn go_on_with(&mut self, last: EntryId, bytes: u64, checksum: u32) {
+    fn resume_with(&mut self, last: EntryId, bytes: u64, checksum: u32) {
         let part = FileId {
             index: last.index.0,
             term: last.term.0,
@@ -136,7 +136,7 @@ impl Sending<'_> {
             ..self.source.file().id()
         };
         let stop = self.stop;
-        match self.source.go_on_with(part, &mut |_, _| !stop.is_raised()) {
+        match self.source.resume_with(part, &mut |_, _| !stop.is_raised()) {
             Ok(true) => (self.on_older)(last),
             Ok(false) => {}
             Err(error) => {

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use raft::EntryId;
 use replica::LoadedSnapshot;
-use snapshot::{Choice, Directory, Misfit, Position, SnapshotError, Watch};
+use snapshot::{Choice, Directory, LogMismatch, Position, SnapshotError, Watch};
 use thiserror::Error;
 use tracing::{error, info, warn};
 use vfs::Vfs;
@@ -127,16 +127,16 @@ impl Start {
         Ok(())
     }
 
-    fn error(&self, misfit: Misfit, base: Position) -> SnapshotStartError {
+    fn error(&self, misfit: LogMismatch, base: Position) -> SnapshotStartError {
         let dir = self.directory.path().to_owned();
         match misfit {
-            Misfit::OtherHistory { snapshot_term } => SnapshotStartError::OtherHistory {
+            LogMismatch::OtherHistory { snapshot_term } => SnapshotStartError::OtherHistory {
                 dir,
                 index: base.index,
                 snapshot_term,
                 log_term: base.term,
             },
-            Misfit::Gap => {
+            LogMismatch::Gap => {
                 let held = match self.last() {
                     None => "there is no snapshot".to_owned(),
                     Some(last) => format!("the newest good snapshot ends at {}", last.index.0),

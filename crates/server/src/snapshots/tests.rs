@@ -203,7 +203,7 @@ fn write_file_at(directory: &Directory, head: &'static [u8], index: u64) -> Foun
 }
 
 /// Runs a transfer to `place`, and returns the last entry of the file sent.
-fn bring(place: &Place, sender: &Directory) -> Result<EntryId, TransferError> {
+fn run_transfer(place: &Place, sender: &Directory) -> Result<EntryId, TransferError> {
     let (mut channel, detached) = connection();
     let arrival = Arrival {
         from: NodeId(1),
@@ -223,7 +223,7 @@ fn bring(place: &Place, sender: &Directory) -> Result<EntryId, TransferError> {
     };
     thread::scope(|scope| {
         scope.spawn(|| place.receiving.serve(arrival));
-        sending.bring(&mut channel, &mut 0)
+        sending.run_transfer(&mut channel, &mut 0)
     })
 }
 
@@ -312,7 +312,7 @@ fn a_transfer_goes_on_with_the_file_that_was_begun_when_there_is_a_newer_one() {
     assert!(begun(&older) > 4000, "nothing was lost by saying so");
     // The file arrives completely, but holds no valid state.
     let before = place.receiving.received_bytes.load(Ordering::Relaxed);
-    bring(&place, &sender).expect_err("it cannot be loaded");
+    run_transfer(&place, &sender).expect_err("it cannot be loaded");
     let received = place.receiving.received_bytes.load(Ordering::Relaxed) - before;
     assert!(
         received < 1100,
@@ -392,7 +392,7 @@ fn a_sender_waits_for_a_receiver_that_says_that_it_is_at_work() {
     let (sender, place) = (directory(), place(Duration::ZERO));
     let file = write_file(&sender);
     leave_partial(&place, &file, &sender);
-    let error = bring(&place, &sender).expect_err("it cannot be loaded");
+    let error = run_transfer(&place, &sender).expect_err("it cannot be loaded");
     // The transfer completed, so `Working` was not treated as an error.
     assert!(matches!(error, TransferError::GivenUp(_)), "{error}");
 }
@@ -418,7 +418,7 @@ fn a_snapshot_that_cannot_be_loaded_leaves_nothing_however_often_it_is_sent() {
     let (sender, place) = (directory(), place(Duration::ZERO));
     write_file(&sender);
     for _ in 0..3 {
-        let error = bring(&place, &sender).expect_err("it cannot be loaded");
+        let error = run_transfer(&place, &sender).expect_err("it cannot be loaded");
         assert!(error.to_string().contains("cannot be loaded"), "{error}");
         let received = &place.receiving.directory;
         assert_eq!(received.disk_bytes().expect("listed"), 0);

@@ -57,7 +57,7 @@ pub(super) struct Writing {
 
 impl Writing {
     /// Lowers this thread's priority, if the system lets it.
-    pub(super) fn be_nice() {
+    pub(super) fn lower_priority() {
         let thread = rustix::thread::gettid();
         if let Err(error) = rustix::process::setpriority_process(Some(thread), NICENESS) {
             warn!(%error, "cannot lower the priority of the snapshot thread");

@@ -32,12 +32,12 @@ impl TlsFailures {
         let Some(reason) = reason(error) else {
             return;
         };
-        if self.is_news(address, &reason, now_us) {
+        if self.should_log(address, &reason, now_us) {
             warn!(%address, "no TLS connection with {other_side}: {reason}");
         }
     }
 
-    fn is_news(&mut self, address: IpAddr, reason: &str, now_us: u64) -> bool {
+    fn should_log(&mut self, address: IpAddr, reason: &str, now_us: u64) -> bool {
         let key = (address, reason.to_owned());
         let before = self.logged.get(&key);
         if before.is_some_and(|at_us| now_us.saturating_sub(*at_us) <= REPEATED_AFTER_US) {
@@ -85,11 +85,11 @@ mod tests {
     fn each_reason_is_said_once_a_machine_and_again_after_an_hour() {
         let mut failures = TlsFailures::default();
         let (one, other) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
-        assert!(failures.is_news(one, "expired", 0));
-        assert!(!failures.is_news(one, "expired", 1_000_000));
-        assert!(failures.is_news(one, "unknown issuer", 1_000_000));
-        assert!(failures.is_news(other, "expired", 1_000_000));
-        assert!(failures.is_news(one, "expired", REPEATED_AFTER_US + 1));
+        assert!(failures.should_log(one, "expired", 0));
+        assert!(!failures.should_log(one, "expired", 1_000_000));
+        assert!(failures.should_log(one, "unknown issuer", 1_000_000));
+        assert!(failures.should_log(other, "expired", 1_000_000));
+        assert!(failures.should_log(one, "expired", REPEATED_AFTER_US + 1));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use sim::canaries::{self, Plan, scenarios, table};
 use sim::profile::Profile;
 use sim::report::RunOptions;
 
-use crate::cli::{self, Exit, WrongUse, default_jobs, files, run};
+use crate::cli::{self, Exit, UsageError, default_jobs, files, run};
 
 /// Makes each canary, a known mistake, seed after seed, until a judge notices; prints the table of seeds
 /// needed. Fails if one is not noticed.
@@ -44,7 +44,7 @@ pub(crate) struct CanariesArguments {
     markdown: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &CanariesArguments) -> Result<Exit, WrongUse> {
+pub(crate) fn run(arguments: &CanariesArguments) -> Result<Exit, UsageError> {
     cli::require_canaries()?;
     if let Some(path) = &arguments.markdown {
         files::must_be_writable(path)?;

@@ -7,7 +7,7 @@ use clap::{Args, value_parser};
 use sim::check::{self, Checked};
 use sim::judges::linearizable::Limits;
 
-use crate::cli::{self, Exit, WrongUse};
+use crate::cli::{self, Exit, UsageError};
 
 /// Judges a history of clients, of this simulator or of real processes: JSON lines, as
 /// `crates/sim/src/history` describes them.
@@ -24,7 +24,7 @@ pub(crate) struct CheckArguments {
     any_order: bool,
 }
 
-pub(crate) fn run(arguments: &CheckArguments) -> Result<Exit, WrongUse> {
+pub(crate) fn run(arguments: &CheckArguments) -> Result<Exit, UsageError> {
     let usual = Limits::default();
     let limits = Limits {
         steps_max: arguments.steps.unwrap_or(usual.steps_max),
@@ -35,8 +35,8 @@ pub(crate) fn run(arguments: &CheckArguments) -> Result<Exit, WrongUse> {
     match checked {
         Ok(Checked::Passed) => Ok(Exit::Fine),
         Ok(Checked::Violation) => Ok(Exit::Broke),
-        Ok(Checked::Unreadable) => Ok(Exit::WrongUse),
+        Ok(Checked::Unreadable) => Ok(Exit::UsageError),
         Ok(Checked::Inconclusive) => Ok(Exit::Inconclusive),
-        Err(error) => Err(WrongUse(format!("cannot write the result: {error}"))),
+        Err(error) => Err(UsageError(format!("cannot write the result: {error}"))),
     }
 }

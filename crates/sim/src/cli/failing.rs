@@ -12,7 +12,7 @@ use sim::tape_file::TapeFile;
 use sim::trace::text;
 
 use crate::cli::totals::count;
-use crate::cli::{WrongUse, commit_or_version, files, program, replay_command, world};
+use crate::cli::{UsageError, commit_or_version, files, program, replay_command, world};
 
 /// How many events are shown.
 const EVENTS_SHOWN: usize = 200;
@@ -24,7 +24,7 @@ pub(crate) fn explain(
     failure: &Failure,
     shrink_for: Duration,
     jobs: usize,
-) -> Result<RunReport, WrongUse> {
+) -> Result<RunReport, UsageError> {
     let commit = commit_or_version();
     let report = with_trace(options);
     println!("{}", describe(options, failure, &report, &commit));
@@ -99,7 +99,7 @@ pub(crate) fn shrink_to(
     jobs: usize,
     any_property: bool,
     commit: &str,
-) -> Result<Option<Shrunk>, WrongUse> {
+) -> Result<Option<Shrunk>, UsageError> {
     let started = Instant::now();
     let is_terminal = stderr().is_terminal();
     eprintln!("shrinking for up to {} s", budget.as_secs());

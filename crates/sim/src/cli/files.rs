@@ -10,10 +10,10 @@ use sim::report::{RunOptions, RunReport};
 use sim::tape_file::TapeFile;
 use sim::trace::html;
 
-use crate::cli::{WrongUse, commit_or_version, require_canaries};
+use crate::cli::{UsageError, commit_or_version, require_canaries};
 
 /// Reads a tape file.
-pub(crate) fn read_tape(path: &Path) -> Result<TapeFile, WrongUse> {
+pub(crate) fn read_tape(path: &Path) -> Result<TapeFile, UsageError> {
     let text = fs::read_to_string(path).map_err(|error| wrong(path, &error))?;
     let tape = TapeFile::parse(&text).map_err(|error| wrong(path, &error))?;
     if tape.canary.is_some() {
@@ -23,7 +23,7 @@ pub(crate) fn read_tape(path: &Path) -> Result<TapeFile, WrongUse> {
 }
 
 /// Writes a text.
-pub(crate) fn write_text(path: &Path, text: &str) -> Result<(), WrongUse> {
+pub(crate) fn write_text(path: &Path, text: &str) -> Result<(), UsageError> {
     fs::write(path, text).map_err(|error| wrong(path, &error))
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn write_artifacts(
     report: &RunReport,
     trace: Option<&Path>,
     history: Option<&Path>,
-) -> Result<(), WrongUse> {
+) -> Result<(), UsageError> {
     if let Some(path) = trace {
         write_text(path, &html::render(options, report, &commit_or_version()))?;
         eprintln!("trace: {}", path.display());
@@ -54,13 +54,13 @@ fn write_history(path: &Path, history: Option<&History>) -> io::Result<()> {
 }
 
 /// Refuses to run for an hour and then find out that the result cannot be written.
-pub(crate) fn must_be_writable(path: &Path) -> Result<(), WrongUse> {
+pub(crate) fn must_be_writable(path: &Path) -> Result<(), UsageError> {
     match path.parent() {
         Some(parent) if parent.as_os_str().is_empty() || parent.is_dir() => Ok(()),
         _ => Err(wrong(path, &"there is no such directory")),
     }
 }
 
-fn wrong(path: &Path, error: &dyn Display) -> WrongUse {
-    WrongUse(format!("{}: {error}", path.display()))
+fn wrong(path: &Path, error: &dyn Display) -> UsageError {
+    UsageError(format!("{}: {error}", path.display()))
 }

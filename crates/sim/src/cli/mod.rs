@@ -36,7 +36,7 @@ pub(crate) enum Exit {
     /// A property broke.
     Broke = 1,
     /// It was called in a wrong way.
-    WrongUse = 2,
+    UsageError = 2,
     /// Nothing broke, but a check was given up.
     Inconclusive = 3,
 }
@@ -49,9 +49,9 @@ impl From<Exit> for ExitCode {
 
 /// Why a request cannot be carried out, in a line.
 #[derive(Debug)]
-pub(crate) struct WrongUse(pub(crate) String);
+pub(crate) struct UsageError(pub(crate) String);
 
-impl fmt::Display for WrongUse {
+impl fmt::Display for UsageError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.0)
     }
@@ -99,11 +99,11 @@ pub(crate) fn canary(text: &str) -> Result<Canary, String> {
 }
 
 /// Fails unless this build contains the mistakes.
-pub(crate) fn require_canaries() -> Result<(), WrongUse> {
+pub(crate) fn require_canaries() -> Result<(), UsageError> {
     if buggify::HAS_CANARIES {
         return Ok(());
     }
-    Err(WrongUse(format!(
+    Err(UsageError(format!(
         "this build has no canaries: pass the same arguments to {PATCHED_PROGRAM}"
     )))
 }

@@ -5,7 +5,7 @@ use std::io;
 use clap::{Args, value_parser};
 use sim::model::{self, Limits, Outcome, Scope};
 
-use crate::cli::{self, Exit, WrongUse};
+use crate::cli::{self, Exit, UsageError};
 
 /// Searches small scopes of the Raft crate exhaustively: every order of events in a small cluster.
 #[derive(Debug, Args)]
@@ -32,7 +32,7 @@ fn scope(name: &str) -> Result<Scope, String> {
     })
 }
 
-pub(crate) fn run(arguments: &ModelArguments) -> Result<Exit, WrongUse> {
+pub(crate) fn run(arguments: &ModelArguments) -> Result<Exit, UsageError> {
     if arguments.list {
         for scope in Scope::ALL {
             println!("{:<16}{}", scope.name, scope.about);
@@ -54,6 +54,6 @@ pub(crate) fn run(arguments: &ModelArguments) -> Result<Exit, WrongUse> {
         Ok(Outcome::Sound) => Ok(Exit::Fine),
         Ok(Outcome::Broken) => Ok(Exit::Broke),
         Ok(Outcome::Incomplete) => Ok(Exit::Inconclusive),
-        Err(error) => Err(WrongUse(format!("cannot write the result: {error}"))),
+        Err(error) => Err(UsageError(format!("cannot write the result: {error}"))),
     }
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::cli::{self, Exit, WrongUse, commit, commit_or_version, failing, files, totals};
+use crate::cli::{self, Exit, UsageError, commit, commit_or_version, failing, files, totals};
 
 /// Repeats the run of a tape file and shows what happens.
 #[derive(Debug, Args)]
@@ -20,7 +20,7 @@ pub(crate) struct ReplayArguments {
     history: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &ReplayArguments) -> Result<Exit, WrongUse> {
+pub(crate) fn run(arguments: &ReplayArguments) -> Result<Exit, UsageError> {
     for path in [&arguments.trace, &arguments.history].into_iter().flatten() {
         files::must_be_writable(path)?;
     }

@@ -16,7 +16,7 @@ use sim::report::RunOptions;
 use sim::runner::{self, News, Plan, Summary};
 
 use crate::cli::{
-    self, Exit, WrongUse, commit_or_version, default_jobs, failing, files, replay_command, totals,
+    self, Exit, UsageError, commit_or_version, default_jobs, failing, files, replay_command, totals,
 };
 
 /// How many seeds are run if nothing is said.
@@ -71,7 +71,7 @@ pub(crate) struct RunArguments {
     history: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &RunArguments) -> Result<Exit, WrongUse> {
+pub(crate) fn run(arguments: &RunArguments) -> Result<Exit, UsageError> {
     if arguments.canary.is_some() {
         cli::require_canaries()?;
     }
@@ -130,11 +130,11 @@ fn plan(arguments: &RunArguments) -> Plan {
 }
 
 /// A flag that Ctrl-C sets. The second Ctrl-C ends the program at once.
-pub(crate) fn stop_flag() -> Result<Arc<AtomicBool>, WrongUse> {
+pub(crate) fn stop_flag() -> Result<Arc<AtomicBool>, UsageError> {
     let stop = Arc::new(AtomicBool::new(false));
     flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&stop))
         .and_then(|_| flag::register(SIGINT, Arc::clone(&stop)))
-        .map_err(|error| WrongUse(format!("cannot listen for Ctrl-C: {error}")))?;
+        .map_err(|error| UsageError(format!("cannot listen for Ctrl-C: {error}")))?;
     Ok(stop)
 }
 
@@ -157,7 +157,7 @@ fn headline(arguments: &RunArguments, plan: &Plan) -> String {
 }
 
 /// Explains what failed, writes the files, prints the totals.
-fn finish(arguments: &RunArguments, plan: &Plan, summary: &Summary) -> Result<Exit, WrongUse> {
+fn finish(arguments: &RunArguments, plan: &Plan, summary: &Summary) -> Result<Exit, UsageError> {
     let mut explained = Vec::new();
     let mut shown = None;
     for seed in &summary.failing {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, value_parser};
 
-use crate::cli::{self, Exit, WrongUse, commit_or_version, default_jobs, failing, files, replay};
+use crate::cli::{self, Exit, UsageError, commit_or_version, default_jobs, failing, files, replay};
 
 /// Makes the failing run of a tape file smaller: leaves out choices and time as long as the same
 /// property breaks.
@@ -28,7 +28,7 @@ pub(crate) struct ShrinkArguments {
     any_property: bool,
 }
 
-pub(crate) fn run(arguments: &ShrinkArguments) -> Result<Exit, WrongUse> {
+pub(crate) fn run(arguments: &ShrinkArguments) -> Result<Exit, UsageError> {
     let out = arguments.out.as_ref().unwrap_or(&arguments.file);
     files::must_be_writable(out)?;
     let tape = files::read_tape(&arguments.file)?;
@@ -43,7 +43,7 @@ pub(crate) fn run(arguments: &ShrinkArguments) -> Result<Exit, WrongUse> {
     )?;
     match shrunk {
         Some(_) => Ok(Exit::Broke),
-        None => Err(WrongUse(format!(
+        None => Err(UsageError(format!(
             "{}: the run does not fail, there is nothing to shrink",
             arguments.file.display()
         ))),

@@ -90,9 +90,9 @@ pub struct Progress {
 
 /// A hasher for keys that are already hashes.
 #[derive(Debug, Default)]
-struct AsItIs(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for AsItIs {
+impl Hasher for IdentityHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -120,7 +120,7 @@ struct Origin {
 #[derive(Debug)]
 struct Search {
     group: Group,
-    seen: HashSet<u64, BuildHasherDefault<AsItIs>>,
+    seen: HashSet<u64, BuildHasherDefault<IdentityHasher>>,
     /// By the number of a state, in the order in which they were met; the start is 0.
     origins: Vec<Origin>,
     transitions: u64,

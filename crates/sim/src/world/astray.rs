@@ -21,7 +21,7 @@ use crate::world::nemesis::Undo;
 use crate::world::node::{CLUSTER, DATA_DIR, Down, Process};
 
 /// A node on the wrong data directory.
-pub(super) struct Astray {
+pub(super) struct WrongDirectory {
     /// The founding plan that the node follows if it has no data.
     pub(super) plan: Plan,
     /// Its own data directory, which its operator will find again.
@@ -80,7 +80,7 @@ impl World {
         let place = &mut self.nodes[node];
         place.rolled_back = Some(incarnation);
         if old.is_alone {
-            place.astray = Some(Astray {
+            place.astray = Some(WrongDirectory {
                 plan: place.plan(Command::Usual, self.swarm.nodes),
                 right: None,
                 reach: BTreeMap::new(),
@@ -115,7 +115,7 @@ impl World {
         let commands = [Command::Usual, Command::Usual, Command::Both, Command::Join];
         let command = commands[self.below(class, commands.len())];
         let plan = self.nodes[node].plan(command, self.swarm.nodes);
-        self.nodes[node].astray = Some(Astray {
+        self.nodes[node].astray = Some(WrongDirectory {
             plan,
             right,
             reach: BTreeMap::new(),

@@ -131,14 +131,14 @@ impl World {
 
     /// Refuses a peer and notifies it.
     fn denied(&mut self, node: usize, other: usize, ours: &Hello, denial: Denial) {
-        self.heed(other, &denial.answer(ours));
+        self.on_refusal(other, &denial.answer(ours));
         if let Denial::Stop(refused) = denial {
             self.turned_away(node, &refused.text);
         }
     }
 
     /// A node learns that a member refuses it. Some reasons are final.
-    fn heed(&mut self, node: usize, refused: &Refused) {
+    fn on_refusal(&mut self, node: usize, refused: &Refused) {
         match refused.reason {
             RefusalReason::DataLost | RefusalReason::SecondCluster => {
                 self.turned_away(node, &refused.text);

@@ -33,7 +33,7 @@ impl World {
     }
 
     /// A replica tells its shell who belongs to the cluster.
-    pub(super) fn membership_told(&mut self, node: usize, membership: &Membership) {
+    pub(super) fn on_membership(&mut self, node: usize, membership: &Membership) {
         if let Some(process) = &mut self.nodes[node].process {
             process.membership.clone_from(membership);
         }

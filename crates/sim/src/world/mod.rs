@@ -21,7 +21,7 @@
 //! | `operator` | the people who change the members |
 //! | `gateways` | connections of clients |
 //! | `nemesis` | faults, and their ends |
-//! | `phases`, `reign`, `order` | healing, and what must follow |
+//! | `phases`, `stable_leader`, `order` | healing, and what must follow |
 //! | `watch` | facts for the judges, and the trace |
 
 mod astray;
@@ -38,8 +38,8 @@ mod peers;
 mod phases;
 mod process;
 mod queue;
-mod reign;
 mod snapshots;
+mod stable_leader;
 mod swarm;
 mod transfers;
 mod watch;

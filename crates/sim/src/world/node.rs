@@ -13,7 +13,7 @@ use wal::known_peers::PeerRun;
 use wal::{DataDirError, KnownPeers, OpenError, Options, Record, Space, Wal, WalError};
 
 use crate::tape::{Site, SiteKind, Tape};
-use crate::world::astray::{Astray, OldDisk};
+use crate::world::astray::{OldDisk, WrongDirectory};
 use crate::world::founding::Command;
 use crate::world::snapshots::{Opened, Snapshots};
 use crate::world::swarm::Swarm;
@@ -90,7 +90,7 @@ pub(super) struct Node {
     /// It has no data, and asks the others before it serves anybody.
     pub(super) asking: Option<Founding>,
     /// It runs on a data directory that is not the cluster's.
-    pub(super) astray: Option<Astray>,
+    pub(super) astray: Option<WrongDirectory>,
     /// The charter in its own data directory, while that directory is mislaid.
     pub(super) mislaid_charter: Option<BTreeMap<NodeId, String>>,
     /// It was told that it was removed. The mark in its data directory may be there even if setting it

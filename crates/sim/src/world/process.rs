@@ -172,7 +172,7 @@ impl World {
             Ok(_) => {
                 place.process = None;
                 let detail = format!("n{} was removed, and starts again", node + 1);
-                let property = "farewell";
+                let property = "removal_committed";
                 self.fail(Violation { property, detail });
             }
         }
@@ -295,7 +295,7 @@ impl World {
         let id = self.nodes[node].id;
         let membership = output.membership.take();
         if let Some(membership) = &membership {
-            self.membership_told(node, membership);
+            self.on_membership(node, membership);
         }
         for write in output.writes.drain(..) {
             if self.crashes_here(node) {

@@ -245,7 +245,7 @@ impl World {
             },
             Answer::HasPart(part) => {
                 // If it cannot be read, the newest file is offered again.
-                if let Ok(true) = transfer.source.go_on_with(part, &mut |_, _| true) {
+                if let Ok(true) = transfer.source.resume_with(part, &mut |_, _| true) {
                     let peer = NodeId(to as u64 + 1);
                     self.input(from, |replica, now| {
                         replica.snapshot_sending(now, peer, last_of(&part));

@@ -46,7 +46,7 @@ impl Examination {
         if group.check(found.kind, header.index).is_err() {
             return false;
         }
-        if found.kind == DiskKind::Base && !base_is_true(group, header) {
+        if found.kind == DiskKind::Base && !base_matches_log(group, header) {
             return false;
         }
         if !self.keep_tags.is_empty() {
@@ -102,7 +102,7 @@ impl Examination {
 }
 
 /// Returns true if a base record's tag agrees with the log before it.
-fn base_is_true(group: &GroupIndex, header: &RecordHeader) -> bool {
+fn base_matches_log(group: &GroupIndex, header: &RecordHeader) -> bool {
     let id = Id {
         term: header.term,
         index: header.index,

@@ -46,8 +46,8 @@ impl Group {
         }
         let mut roster = self.own_roster();
         for (id, member) in &self.members {
-            if member.connected && is_address(&member.told_addr) {
-                roster.members.entry(*id).or_default().peer_addr = member.told_addr.clone();
+            if member.connected && is_address(&member.announced_addr) {
+                roster.members.entry(*id).or_default().peer_addr = member.announced_addr.clone();
             }
         }
         let is_moved = |(id, enrolled): (&NodeId, &RosterEntry)| {

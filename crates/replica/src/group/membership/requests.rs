@@ -127,7 +127,7 @@ impl Group {
             return self.add_known(id, *is_join, *token);
         }
         let intent = match (replaces, is_learner) {
-            (Some(old), _) => self.take_place(*old, &mut roster)?,
+            (Some(old), _) => self.plan_replacement(*old, &mut roster)?,
             (None, true) => Intent::Stay,
             (None, false) => Intent::Vote,
         };
@@ -149,7 +149,7 @@ impl Group {
 
     /// Returns the intent of a node that replaces `old`. An old voter leaves once the new node has
     /// caught up. An old learner leaves at once, and the new node inherits its intent.
-    fn take_place(&self, old: NodeId, roster: &mut Roster) -> Result<Intent, String> {
+    fn plan_replacement(&self, old: NodeId, roster: &mut Roster) -> Result<Intent, String> {
         self.must_be_member(old, roster)?;
         if self.is_alive(old) {
             return Err(format!(
@@ -212,7 +212,7 @@ impl Group {
             let entry = self.propose_change(MembershipChange::RemoveLearner(id), &roster)?;
             return Ok(Begun::Proposed(Goal::Applied(entry), Answer::Done));
         }
-        self.must_be_spared(id, force)?;
+        self.check_fault_tolerance(id, force)?;
         set_intent(&mut roster, id, Intent::Leave);
         let first = self.propose_change(MembershipChange::Demote(id), &roster)?;
         // The next leader removes this one, which does not hear of it.
@@ -229,7 +229,7 @@ impl Group {
         if !self.raft.conf().is_voter(id) {
             return Err(format!("ERR node {} is a learner already", id.0));
         }
-        self.must_be_spared(id, force)?;
+        self.check_fault_tolerance(id, force)?;
         set_intent(&mut roster, id, Intent::Stay);
         let entry = self.propose_change(MembershipChange::Demote(id), &roster)?;
         Ok(Begun::Proposed(Goal::Applied(entry), Answer::Done))
@@ -264,7 +264,7 @@ impl Group {
     }
 
     /// Refuses to take a node's vote if that would leave no room for a failure.
-    fn must_be_spared(&self, id: NodeId, force: bool) -> Result<(), String> {
+    fn check_fault_tolerance(&self, id: NodeId, force: bool) -> Result<(), String> {
         let voters = &self.raft.conf().voters;
         if voters.len() == 1 {
             return Err(format!(

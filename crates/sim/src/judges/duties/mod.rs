@@ -4,14 +4,14 @@
 //! from losing data, which other judges notice late or never.
 
 pub mod campaign;
-pub mod mandate;
-pub mod office;
+pub mod current_term_only;
+pub mod leader_limits;
 pub mod round;
 pub mod transfer;
 
 use crate::judges::duties::campaign::Campaign;
-use crate::judges::duties::mandate::Mandate;
-use crate::judges::duties::office::Office;
+use crate::judges::duties::current_term_only::CurrentTermOnly;
+use crate::judges::duties::leader_limits::LeaderLimits;
 use crate::judges::duties::round::Round;
 use crate::judges::duties::transfer::Transfer;
 use crate::judges::{Fact, Judge, Shadow, Violation};
@@ -20,9 +20,9 @@ use crate::judges::{Fact, Judge, Shadow, Violation};
 #[derive(Debug, Default)]
 pub struct Duties {
     campaign: Campaign,
-    mandate: Mandate,
+    current_term_only: CurrentTermOnly,
     transfer: Transfer,
-    office: Office,
+    leader_limits: LeaderLimits,
     round: Round,
 }
 
@@ -35,19 +35,19 @@ impl Duties {
         match fact {
             Fact::Sent { .. } => {
                 self.campaign.see(fact, shadow)?;
-                self.mandate.see(fact, shadow)?;
+                self.current_term_only.see(fact, shadow)?;
                 self.transfer.see(fact, shadow)
             }
             Fact::Stepped { .. } => {
-                self.mandate.see(fact, shadow)?;
+                self.current_term_only.see(fact, shadow)?;
                 self.transfer.see(fact, shadow)?;
-                self.office.see(fact, shadow)?;
+                self.leader_limits.see(fact, shadow)?;
                 self.round.see(fact, shadow)
             }
             Fact::Ended { .. } => self.transfer.see(fact, shadow),
             Fact::Started { .. } => {
                 self.campaign.see(fact, shadow)?;
-                self.mandate.see(fact, shadow)
+                self.current_term_only.see(fact, shadow)
             }
             _ => Ok(()),
         }

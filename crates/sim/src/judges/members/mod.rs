@@ -5,23 +5,23 @@
 
 pub mod ballot;
 pub mod elected;
-pub mod escort;
-pub mod farewell;
 pub mod ids_once;
 pub mod in_force;
 pub mod one_at_a_time;
 pub mod one_step;
 pub mod promotion;
+pub mod removal_committed;
+pub mod replication_targets;
 
 use crate::judges::members::ballot::Ballot;
 use crate::judges::members::elected::Elected;
-use crate::judges::members::escort::Escort;
-use crate::judges::members::farewell::Farewell;
 use crate::judges::members::ids_once::IdsOnce;
 use crate::judges::members::in_force::InForce;
 use crate::judges::members::one_at_a_time::OneAtATime;
 use crate::judges::members::one_step::OneStep;
 use crate::judges::members::promotion::Promotion;
+use crate::judges::members::removal_committed::RemovalCommitted;
+use crate::judges::members::replication_targets::ReplicationTargets;
 use crate::judges::{Fact, Judge, Shadow, Violation};
 
 /// All judges of changes of members.
@@ -29,8 +29,8 @@ use crate::judges::{Fact, Judge, Shadow, Violation};
 pub struct Members {
     ballot: Ballot,
     elected: Elected,
-    escort: Escort,
-    farewell: Farewell,
+    replication_targets: ReplicationTargets,
+    removal_committed: RemovalCommitted,
     ids_once: IdsOnce,
     in_force: InForce,
     one_at_a_time: OneAtATime,
@@ -54,7 +54,7 @@ impl Members {
             }
             Fact::Persisted { .. } => self.ballot.see(fact, shadow),
             Fact::Started { .. } => self.elected.see(fact, shadow),
-            Fact::Retired { .. } => self.farewell.see(fact, shadow),
+            Fact::Retired { .. } => self.removal_committed.see(fact, shadow),
             Fact::Stepped { node, .. } => {
                 self.ballot.see(fact, shadow)?;
                 self.elected.see(fact, shadow)?;
@@ -67,7 +67,7 @@ impl Members {
                 if shadow.node(node).changed {
                     self.ids_once.see(fact, shadow)?;
                 }
-                self.escort.see(fact, shadow)
+                self.replication_targets.see(fact, shadow)
             }
             _ => Ok(()),
         }

@@ -21,9 +21,9 @@ const DISK_TIMEOUTS_MAX: u32 = 2;
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct Office {}
+pub struct LeaderLimits {}
 
-impl Office {
+impl LeaderLimits {
     fn leader(&self, status: &Status, config: &Config) -> Result<(), Violation> {
         let (id, term) = (status.id, status.term);
         let conf = &status.conf;
@@ -60,9 +60,9 @@ impl Office {
     }
 }
 
-impl Judge for Office {
+impl Judge for LeaderLimits {
     fn property(&self) -> &'static str {
-        "office"
+        "leader_limits"
     }
 
     fn see(&mut self, fact: &Fact<'_>, shadow: &Shadow) -> Result<(), Violation> {
@@ -128,7 +128,7 @@ mod tests {
         };
         let mut status = status();
         change(&mut status);
-        let outcome = Office::default().leader(&status, &config);
+        let outcome = LeaderLimits::default().leader(&status, &config);
         outcome.map_err(|violation| violation.to_string())
     }
 

@@ -5,11 +5,11 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct Farewell {}
+pub struct RemovalCommitted {}
 
-impl Judge for Farewell {
+impl Judge for RemovalCommitted {
     fn property(&self) -> &'static str {
-        "farewell"
+        "removal_committed"
     }
 
     fn see(&mut self, fact: &Fact<'_>, shadow: &Shadow) -> Result<(), Violation> {
@@ -34,8 +34,8 @@ mod tests {
     use crate::judges::made_up::{MadeUp, conf, conf_entry, leader};
     use raft::NodeId;
 
-    fn retire(node: u64) -> MadeUp<Farewell> {
-        let mut made_up = MadeUp::with_room(3, 5, Farewell::default());
+    fn retire(node: u64) -> MadeUp<RemovalCommitted> {
+        let mut made_up = MadeUp::with_room(3, 5, RemovalCommitted::default());
         made_up.hand(1, 1, &[conf_entry(1, 1, &conf(&[1, 2], &[3]))]);
         made_up.hand(1, 2, &[conf_entry(1, 2, &conf(&[1, 2], &[]))]);
         made_up.step(1, leader(1, 2, 2));

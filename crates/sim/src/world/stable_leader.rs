@@ -23,7 +23,7 @@ impl World {
     /// Nobody deposes a leader that others hear. A follower that does not hear it, and is heard by all,
     /// asks in vain for their votes (thesis, sections 4.2.3 and 9.6).
     pub(super) fn demand_stability(&mut self, core: &[usize]) {
-        let Some((leader, term, node)) = self.reign(core) else {
+        let Some((leader, term, node)) = self.current_leader(core) else {
             return;
         };
         let (_, conf) = self.shadow.conf_committed();
@@ -36,7 +36,9 @@ impl World {
         self.wait_for(3 * self.swarm.election_timeout_max_us(), |_| false);
         self.network.link(leads, node).cuts = 0;
         let others: Vec<usize> = core.iter().copied().filter(|&one| one != node).collect();
-        let now = self.reign(&others).map(|(leader, term, _)| (leader, term));
+        let now = self
+            .current_leader(&others)
+            .map(|(leader, term, _)| (leader, term));
         if now != Some((leader, term)) && self.failure.is_none() {
             self.fail(Violation {
                 property: "stability",
@@ -49,7 +51,7 @@ impl World {
     }
 
     /// Returns the leader, its term and one follower, or `None` if a property broke.
-    fn reign(&self, core: &[usize]) -> Option<(NodeId, Term, usize)> {
+    fn current_leader(&self, core: &[usize]) -> Option<(NodeId, Term, usize)> {
         let view = self.views(core).ok()?[0];
         let leader = view.leader.filter(|_| self.failure.is_none())?;
         let (_, conf) = self.shadow.conf_committed();
@@ -65,7 +67,7 @@ impl World {
     /// under a live leader, it must learn of the leader, and the leader of it, by other means (etcd
     /// pull request 5468).
     pub(super) fn demand_rejoin(&mut self, patience_us: u64, core: &[usize]) {
-        let Some((leader, term, node)) = self.reign(core) else {
+        let Some((leader, term, node)) = self.current_leader(core) else {
             return;
         };
         self.cut_off(node, true);

@@ -10,9 +10,9 @@ use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct Escort {}
+pub struct ReplicationTargets {}
 
-impl Escort {
+impl ReplicationTargets {
     fn leader(
         &self,
         node: NodeId,
@@ -39,9 +39,9 @@ impl Escort {
     }
 }
 
-impl Judge for Escort {
+impl Judge for ReplicationTargets {
     fn property(&self) -> &'static str {
-        "escort"
+        "replication_targets"
     }
 
     fn see(&mut self, fact: &Fact<'_>, shadow: &Shadow) -> Result<(), Violation> {
@@ -67,7 +67,7 @@ mod tests {
 
     /// Entry 3 removes learner 4, and the leader sends to `peers`.
     fn removed(commit: u64, peers: &[u64]) -> Result<(), Violation> {
-        let mut made_up = MadeUp::with_room(3, 4, Escort::default());
+        let mut made_up = MadeUp::with_room(3, 4, ReplicationTargets::default());
         let records = [
             entry(1, 1, "a"),
             conf_entry(1, 2, &conf(&[1, 2, 3], &[4])),
@@ -76,7 +76,7 @@ mod tests {
         made_up.hand(1, 1, &records);
         let peers = peers.iter().copied().map(NodeId).collect();
         let view = leader(1, 3, commit);
-        Escort::default().leader(NodeId(1), &view, &peers, &made_up.shadow)
+        ReplicationTargets::default().leader(NodeId(1), &view, &peers, &made_up.shadow)
     }
 
     #[test]

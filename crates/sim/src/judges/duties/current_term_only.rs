@@ -16,14 +16,14 @@ const PERIOD_STEPS: u64 = 8;
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct Mandate {
+pub struct CurrentTermOnly {
     /// For each candidate, the latest term in which it got votes, and the voters.
     votes: BTreeMap<NodeId, (Term, BTreeSet<NodeId>)>,
     /// By follower and leader, the latest term in which it has accepted entries, and up to where.
     accepted: BTreeMap<(NodeId, NodeId), (Term, LogIndex)>,
 }
 
-impl Mandate {
+impl CurrentTermOnly {
     fn voted(&mut self, voter: NodeId, candidate: NodeId, term: Term) {
         let (latest, voters) = self.votes.entry(candidate).or_default();
         if term > *latest {
@@ -92,9 +92,9 @@ impl Mandate {
     }
 }
 
-impl Judge for Mandate {
+impl Judge for CurrentTermOnly {
     fn property(&self) -> &'static str {
-        "mandate"
+        "current_term_only"
     }
 
     fn see(&mut self, fact: &Fact<'_>, shadow: &Shadow) -> Result<(), Violation> {
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn a_leader_that_a_quorum_voted_for_is_well() {
-        let mut made_up = MadeUp::new(5, Mandate::default());
+        let mut made_up = MadeUp::new(5, CurrentTermOnly::default());
         made_up.send(2, 1, vote(3, true));
         made_up.send(4, 1, vote(3, true));
         made_up.step(1, leader(3, 0, 0));
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn a_leader_by_votes_of_other_terms_or_by_refusals_is_noticed() {
         for wrong in [vote(2, true), vote(3, false)] {
-            let mut made_up = MadeUp::new(3, Mandate::default());
+            let mut made_up = MadeUp::new(3, CurrentTermOnly::default());
             made_up.send(2, 1, wrong);
             made_up.step(1, leader(3, 0, 0));
             made_up.fired("n1 leads term t3, in which 0 others voted for it");
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn books_that_say_more_than_was_accepted_in_the_term_are_noticed() {
-        let mut judge = Mandate::default();
+        let mut judge = CurrentTermOnly::default();
         let mut accept = |term, index| {
             let outcome = AppendOutcome::Accepted {
                 match_index: LogIndex(index),
