@@ -1,5 +1,5 @@
 //! Measures the time per insert, overwrite and GET, and the memory per key. Run
-//! `cargo bench -p kv --bench keyspace [-- KEYS]`.
+//! `cargo bench -p quorate-kv --bench keyspace [-- KEYS]`.
 //!
 //! Memory is the growth of the resident set, so it includes allocator overhead. Linux only.
 

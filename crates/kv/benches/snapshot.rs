@@ -1,5 +1,5 @@
 //! Measures freezing, writes to a frozen store, encoding and loading. Run
-//! `cargo bench -p kv --bench snapshot [-- KEYS [VALUE_BYTES]]`.
+//! `cargo bench -p quorate-kv --bench snapshot [-- KEYS [VALUE_BYTES]]`.
 //!
 //! Times are CPU time, so other load on the machine matters little. Linux only.
 

@@ -1,5 +1,5 @@
 //! Measures collections: time per insertion, change, look-up and range of 100 elements, and resident bytes per
-//! element. `cargo bench -p kv --bench tree [-- ELEMENTS]`.
+//! element. `cargo bench -p quorate-kv --bench tree [-- ELEMENTS]`.
 //!
 //! Elements have 20 bytes and come in random order, but for the list. "Shared" is a change while a clone of the
 //! collection lives, as a snapshot does: the mean, and the time that one of a thousand exceeds. Times are processor time. Bytes are the

@@ -1,4 +1,4 @@
-//! The cost of scripts without the rest of the server: `cargo bench -p script`.
+//! The cost of scripts without the rest of the server: `cargo bench -p quorate-script`.
 
 use divan::{Bencher, black_box};
 use script::{Engine, Host, Outcome, Stop};

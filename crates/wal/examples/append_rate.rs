@@ -1,4 +1,4 @@
-//! Measures append + sync on real files: `cargo run --release -p wal --example append_rate -- DIR`.
+//! Measures append + sync on real files: `cargo run --release -p quorate-wal --example append_rate -- DIR`.
 //!
 //! One line for each size of a batch: how many syncs a second, how long one takes, and what that is in
 //! bytes. Then how long it takes to read the log back. `prepared` runs after the log was filled with zeros ahead, `unprepared` on space that is only
