@@ -10,9 +10,9 @@ use crate::judges::evidence::{Evidence, asked, milliseconds, told};
 use crate::judges::linearizable::{self, Limits, Verdict};
 use crate::judges::{deliveries, list_append, queues};
 
-/// How many operations of a violation are shown.
+/// The maximum number of operations shown for a violation.
 const SHOWN_MAX: usize = 40;
-/// How wide the column of commands may be.
+/// The maximum width of the command column.
 const ASKED_WIDTH_MAX: usize = 64;
 
 /// The result of a check.
@@ -40,10 +40,10 @@ impl Checked {
     }
 }
 
-/// Reads a history of JSON lines and judges it. Says on `out` what was judged and what was found.
+/// Reads a history of JSON lines, checks it, and writes the result to `out`.
 ///
 /// # Errors
-/// If `out` does not take it.
+/// If writing to `out` fails.
 pub fn check_file(path: &Path, limits: Limits, out: &mut impl Write) -> io::Result<Checked> {
     let file = match File::open(path) {
         Ok(file) => file,
@@ -61,10 +61,10 @@ pub fn check_file(path: &Path, limits: Limits, out: &mut impl Write) -> io::Resu
     }
 }
 
-/// Judges a history. Says on `out` what was judged and what was found.
+/// Checks a history and writes the result to `out`.
 ///
 /// # Errors
-/// If `out` does not take it.
+/// If writing to `out` fails.
 pub fn check_history(
     history: &History,
     limits: Limits,

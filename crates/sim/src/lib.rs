@@ -1,8 +1,8 @@
-//! The simulator: whole clusters of the production code in one thread, broken from one seed, and
-//! judged at every step.
+//! The simulator runs whole clusters of the production code in one thread. It draws faults from one
+//! seed, and judges check every step.
 //!
-//! Without the feature `world` there are no clusters, and the production crates have no switches: what is left are
-//! the checkers of histories, for tests of real processes.
+//! Without the feature `world`, the crate has only the history checkers, for tests of real
+//! processes. The production crates then have no switches.
 
 #[cfg(feature = "world")]
 pub mod canaries;

@@ -1,7 +1,7 @@
 //! `quorate-sim`: runs seeds, replays and shrinks failures, checks histories.
 //!
-//! What the subcommands do is in the library; what is here is how they are called and what people see.
-//! Standard output is for what was asked for; progress and complaints go to standard error.
+//! The library does the work. This program parses arguments and formats results.
+//! Results go to standard output; progress and errors go to standard error.
 
 mod cli;
 
@@ -12,8 +12,7 @@ use clap::{Parser, Subcommand};
 
 use crate::cli::{Exit, canaries, check, model, profiles, replay, run, shrink};
 
-/// Runs clusters of the production code in one thread each, breaks everything around them, and judges
-/// what they do.
+/// Simulates clusters of the production code, injects faults, and checks the results.
 #[derive(Debug, Parser)]
 #[command(
     name = "quorate-sim",
@@ -29,15 +28,15 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run seeds, one world each.
+    /// Run one simulated cluster for each seed.
     Run(run::RunArguments),
     /// Repeat the run of a tape file, and show what happens.
     Replay(replay::ReplayArguments),
     /// Make the failing run of a tape file smaller.
     Shrink(shrink::ShrinkArguments),
-    /// Judge a history of clients, of this simulator or of real processes.
+    /// Check a client history from the simulator or from real processes.
     Check(check::CheckArguments),
-    /// See whether each known mistake is noticed.
+    /// Check that the judges catch each known mistake.
     Canaries(canaries::CanariesArguments),
     /// Search small scopes of the Raft crate exhaustively.
     Model(model::ModelArguments),
@@ -67,7 +66,7 @@ fn main() -> ExitCode {
     exit.into()
 }
 
-/// Help and the version go out as they are; for the rest the line that says what is wrong is enough.
+/// Prints help and version in full, and only the first line of any other error.
 fn refuse(error: &clap::Error) -> ExitCode {
     if matches!(
         error.kind(),

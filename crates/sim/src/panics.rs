@@ -14,7 +14,7 @@ thread_local! {
 #[must_use = "panics are loud again when this is dropped"]
 pub struct Quiet(());
 
-/// Says that this thread runs a world.
+/// Silences this thread's panics until the guard is dropped.
 pub fn while_running() -> Quiet {
     RUNNING.set(RUNNING.get() + 1);
     Quiet(())

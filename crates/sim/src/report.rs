@@ -88,7 +88,7 @@ pub struct RunReport {
     pub fingerprint: u64,
 }
 
-/// Why a run failed.
+/// The failure of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// The property that broke.
@@ -166,9 +166,9 @@ fault_classes! {
     CrashStorm = "crash storm";
     /// All processes end at once.
     CrashAll = "all killed";
-    /// The power fails: what was not synced is lost.
+    /// The power fails, and unsynced writes are lost.
     PowerLoss = "power lost";
-    /// The power fails, and a part of what was not synced is there.
+    /// The power fails, and some unsynced writes survive.
     TornWrite = "torn writes";
     /// A process stands still, and goes on with a clock that jumped.
     Pause = "process paused";
@@ -184,7 +184,7 @@ fault_classes! {
     HungDisk = "hung disk";
     /// A write fails.
     WriteError = "write error";
-    /// A sync fails, and what was to be synced is lost.
+    /// A sync fails, and its writes are lost.
     SyncError = "sync error";
     /// A read fails.
     ReadError = "read error";
@@ -222,9 +222,9 @@ fault_classes! {
     DamagedSnapshot = "snapshot damaged";
     /// The transfer of a snapshot breaks.
     FailedTransfer = "snapshot transfer broken";
-    /// An operator adds a node that is to vote.
+    /// An operator adds a voter.
     NodeAdded = "node added";
-    /// An operator adds a node that is to be a learner.
+    /// An operator adds a learner.
     LearnerAdded = "learner added";
     /// An operator has a learner vote.
     LearnerPromoted = "learner promoted";
@@ -246,7 +246,7 @@ fault_classes! {
     KilledInJoint = "killed in a joint conf";
     /// A node that was removed is started again.
     RemovedReturns = "removed node started";
-    /// A learner that is dead is to vote.
+    /// An operator tries to promote a dead learner.
     DeadPromoted = "dead learner promoted";
     /// A node is started on an empty data directory for a while, as if its disk were not mounted.
     Unmounted = "disk not mounted";

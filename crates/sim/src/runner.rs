@@ -68,7 +68,7 @@ pub struct Totals {
 /// A seed that failed.
 #[derive(Clone, Debug)]
 pub struct FailingSeed {
-    /// How it was run.
+    /// The options of the run.
     pub options: RunOptions,
     /// The run's failure.
     pub failure: Failure,

@@ -87,7 +87,7 @@ pub struct Choice {
     pub nth: u32,
 }
 
-/// The source of all choices of a run. See the module.
+/// The source of all choices of a run.
 #[derive(Debug)]
 pub struct Tape {
     seed: u64,

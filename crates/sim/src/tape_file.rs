@@ -1,4 +1,4 @@
-//! Tapes as text files: what it takes to repeat a run, and nothing else.
+//! Tape files, which hold everything needed to repeat a run.
 //!
 //! ```text
 //! quorate-sim tape 1
@@ -71,7 +71,7 @@ pub struct TapeFile {
     pub choices: Option<Vec<Choice>>,
 }
 
-/// Why a text is not a tape file.
+/// An error in a tape file.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TapeFileError {
@@ -167,7 +167,7 @@ impl TapeFile {
     /// Reads the text of a file.
     ///
     /// # Errors
-    /// Says which line is wrong, and how.
+    /// If a line is invalid. The error names the line.
     pub fn parse(text: &str) -> Result<TapeFile, TapeFileError> {
         let mut lines = text
             .trim_start_matches('\u{feff}')

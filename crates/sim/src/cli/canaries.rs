@@ -1,4 +1,4 @@
-//! `canaries`: whether the judges notice each mistake.
+//! `canaries`: checks that the judges catch each known mistake.
 
 use std::path::PathBuf;
 
@@ -10,30 +10,30 @@ use sim::report::RunOptions;
 
 use crate::cli::{self, Exit, UsageError, default_jobs, files, run};
 
-/// Makes each canary, a known mistake, seed after seed, until a judge notices; prints the table of seeds
-/// needed. Fails if one is not noticed.
+/// Runs seeds with each canary (a known mistake) until a judge catches it, and prints the number of
+/// seeds needed. Fails if a canary is missed. Start it with crates/sim/mistakes/run.
 #[derive(Debug, Args)]
 #[command(after_help = cli::EXIT_CODES)]
 pub(crate) struct CanariesArguments {
-    /// Only these; `profiles --canaries` lists them [default: all].
+    /// The canaries to test; `profiles --canaries` lists them [default: all].
     #[arg(value_name = "NAME", value_parser = cli::canary)]
     names: Vec<Canary>,
-    /// One start, few seeds, and only canaries that are noticed soon: some minutes.
+    /// Use one start and few seeds, and skip the slow canaries.
     #[arg(long)]
     quick: bool,
-    /// From how many starts each is looked for [default: 5, or 1 with --quick].
+    /// The number of independent searches for each canary [default: 5, or 1 with --quick].
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     starts: Option<u16>,
     /// The first seed of the first start [default: 1].
     #[arg(long)]
     seed: Option<u64>,
-    /// At most so many seeds from each start [default: 2000, or 200 with --quick].
+    /// The maximum number of seeds per start [default: 2000, or 200 with --quick].
     #[arg(long, value_parser = value_parser!(u64).range(1..))]
     seeds: Option<u64>,
-    /// How many runs are made at once [default: one for each core].
+    /// The number of parallel runs [default: one for each core].
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// What else may go wrong.
+    /// The faults to inject; `profiles` lists the choices.
     #[arg(long, default_value = "default", value_parser = cli::profile)]
     profile: Profile,
     /// Simulated seconds of each run.

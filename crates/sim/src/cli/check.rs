@@ -9,17 +9,17 @@ use sim::judges::linearizable::Limits;
 
 use crate::cli::{self, Exit, UsageError};
 
-/// Judges a history of clients, of this simulator or of real processes: JSON lines, as
-/// `crates/sim/src/history` describes them.
+/// Checks a client history from the simulator or from real processes. The file has JSON lines,
+/// as described in `crates/sim/src/history`.
 #[derive(Debug, Args)]
 #[command(after_help = cli::EXIT_CODES)]
 pub(crate) struct CheckArguments {
     /// The history.
     file: PathBuf,
-    /// Steps of the search before a key is given up; 10 million take about a second.
+    /// The maximum number of search steps per key; 10 million take about a second.
     #[arg(long, value_parser = value_parser!(u64).range(1..))]
     steps: Option<u64>,
-    /// Do not demand that the operations of one process take effect in the order it asked them.
+    /// Allow the operations of one process to take effect out of order.
     #[arg(long)]
     any_order: bool,
 }

@@ -1,4 +1,4 @@
-//! What people see of a run that failed, and the small tape that is left for them.
+//! Reports a failing run, and shrinks it to a small tape.
 
 use std::fmt::Write as _;
 use std::io::{IsTerminal, stderr};
@@ -14,10 +14,10 @@ use sim::trace::text;
 use crate::cli::totals::count;
 use crate::cli::{UsageError, commit_or_version, files, program, replay_command, world};
 
-/// How many events are shown.
+/// The number of events shown.
 const EVENTS_SHOWN: usize = 200;
 
-/// Runs a failing seed again and prints all that there is to know; then shrinks it and writes the tape.
+/// Repeats a failing seed and prints the report. Then shrinks the run and writes the tape.
 /// Returns the run, with its trace and history.
 pub(crate) fn explain(
     options: &RunOptions,
@@ -31,7 +31,7 @@ pub(crate) fn explain(
     if failure.violation.property == DETERMINISM {
         println!("{}", first_difference(options));
     } else if report.failure.is_none() {
-        println!("run again, the seed does not fail: something in it is not deterministic");
+        println!("the seed passed when it was repeated: the run is not deterministic");
     } else if !shrink_for.is_zero() {
         let path = PathBuf::from(format!("failing-{}.tape", options.seed));
         shrink_to(&path, options, shrink_for, jobs, false, &commit)?;
@@ -39,7 +39,7 @@ pub(crate) fn explain(
     Ok(report)
 }
 
-/// Makes a run and keeps all that can be shown.
+/// Makes a run that keeps its trace and history.
 pub(crate) fn with_trace(options: &RunOptions) -> RunReport {
     let options = RunOptions {
         trace: true,
@@ -49,7 +49,7 @@ pub(crate) fn with_trace(options: &RunOptions) -> RunReport {
     runner::guarded(&world, &options)
 }
 
-/// The failure, the last events, the nodes.
+/// Describes the failure, the last events and the nodes.
 pub(crate) fn describe(
     options: &RunOptions,
     failure: &Failure,
@@ -158,7 +158,7 @@ fn size(size: &Size) -> String {
     )
 }
 
-/// Where two runs of a seed part.
+/// Describes the first difference between two runs of a seed.
 fn first_difference(options: &RunOptions) -> String {
     let [one, two] = [with_trace(options), with_trace(options)];
     let pairs = one.trace.iter().zip(&two.trace);
@@ -175,7 +175,7 @@ fn first_difference(options: &RunOptions) -> String {
         text::render_tail(&report.trace[..end], report.nodes, 15)
     };
     format!(
-        "two runs part at event {parted} of the trace\none\n{}two\n{}",
+        "two runs differ at event {parted} of the trace\none\n{}two\n{}",
         until(&one),
         until(&two)
     )

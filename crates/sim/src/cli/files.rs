@@ -1,4 +1,4 @@
-//! Files that people name.
+//! Reads and writes the files named on the command line.
 
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -27,7 +27,7 @@ pub(crate) fn write_text(path: &Path, text: &str) -> Result<(), UsageError> {
     fs::write(path, text).map_err(|error| wrong(path, &error))
 }
 
-/// Writes the picture and the history of a run, as far as they are asked for.
+/// Writes the HTML trace and the history of a run, if they were requested.
 pub(crate) fn write_artifacts(
     options: &RunOptions,
     report: &RunReport,
@@ -53,7 +53,7 @@ fn write_history(path: &Path, history: Option<&History>) -> io::Result<()> {
     out.flush()
 }
 
-/// Refuses to run for an hour and then find out that the result cannot be written.
+/// Checks that the file's directory exists, so that a long run does not fail at its end.
 pub(crate) fn must_be_writable(path: &Path) -> Result<(), UsageError> {
     match path.parent() {
         Some(parent) if parent.as_os_str().is_empty() || parent.is_dir() => Ok(()),

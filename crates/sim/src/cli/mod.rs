@@ -1,4 +1,4 @@
-//! The subcommands: how they are called and what people see.
+//! The subcommands, with their arguments and output.
 
 pub(crate) mod canaries;
 pub(crate) mod check;
@@ -22,22 +22,22 @@ use sim::profile::Profile;
 use sim::report::{RunOptions, RunReport};
 use sim::tape_file;
 
-/// What `--help` says of exit codes.
-pub(crate) const EXIT_CODES: &str = "Exit codes: 0 all is well; 1 a property broke; 2 wrong use, \
-     or a file that cannot be read; 3 nothing broke, but a check was given up (inconclusive).";
+/// The exit codes, as `--help` shows them.
+pub(crate) const EXIT_CODES: &str = "Exit codes: 0 success; 1 a property broke; 2 invalid arguments, \
+     or a file that cannot be read; 3 nothing broke, but a check was inconclusive.";
 
 const PATCHED_PROGRAM: &str = "crates/sim/mistakes/run";
 
-/// How the program ends.
+/// The program's exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// All is well.
+    /// All checks passed.
     Fine = 0,
     /// A property broke.
     Broke = 1,
-    /// It was called in a wrong way.
+    /// The arguments were invalid.
     UsageError = 2,
-    /// Nothing broke, but a check was given up.
+    /// No property broke, but a check was inconclusive.
     Inconclusive = 3,
 }
 
@@ -47,7 +47,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Why a request cannot be carried out, in a line.
+/// A one-line error about the arguments or a file.
 #[derive(Debug)]
 pub(crate) struct UsageError(pub(crate) String);
 
@@ -57,18 +57,18 @@ impl fmt::Display for UsageError {
     }
 }
 
-/// How one world is run: what all commands that run worlds have in common.
+/// Runs one world. A panic goes into the report and is not printed.
 pub(crate) fn world(options: &RunOptions) -> RunReport {
     let _quiet = panics::while_running();
     sim::world::run(options)
 }
 
-/// How many runs at once, if nothing is said.
+/// Returns the default number of parallel runs.
 pub(crate) fn default_jobs() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// The commit of the code, with a sign if it was changed since; `None` outside of a repository.
+/// Returns the current commit, marked if there are local changes. `None` outside a repository.
 pub(crate) fn commit() -> Option<String> {
     let git = |arguments: &[&str]| {
         let output = Command::new("git").args(arguments).output().ok()?;

@@ -11,16 +11,16 @@ use crate::cli::{self, Exit, UsageError};
 #[derive(Debug, Args)]
 #[command(after_help = cli::EXIT_CODES)]
 pub(crate) struct ModelArguments {
-    /// Only these scopes; --list names them [default: all].
+    /// The scopes to search; --list names them [default: all].
     #[arg(value_name = "SCOPE", value_parser = scope)]
     scopes: Vec<Scope>,
     /// List the scopes.
     #[arg(long)]
     list: bool,
-    /// Give a scope up after so many states.
+    /// The maximum number of states per scope.
     #[arg(long, value_parser = value_parser!(u64).range(1..))]
     states: Option<u64>,
-    /// Go at most so many steps from the start.
+    /// The maximum number of steps from the start.
     #[arg(long, value_parser = value_parser!(u64).range(1..))]
     depth: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! `profiles`: what may go wrong in which profile.
+//! `profiles`: lists the faults of each profile.
 
 use buggify::Canary;
 use clap::Args;
@@ -42,12 +42,14 @@ pub(crate) fn run(arguments: &ProfilesArguments) -> Exit {
 
 fn summary(profile: Profile) -> &'static str {
     match profile {
-        Profile::Default => "all that the promise covers: a quorum keeps each committed entry",
+        Profile::Default => "all faults under which a quorum keeps each committed entry",
         Profile::Calm => "no faults, only load",
         Profile::Network => "packets lost, late, doubled; links cut; partitions",
         Profile::Crash => "processes that end and start, power that fails",
-        Profile::Disk => "disks, within what the promise covers, and crashes",
-        Profile::Ruin => "disks, beyond what the promise covers: stop, never lie",
+        Profile::Disk => "crashes, and disk faults that leave a quorum intact",
+        Profile::Ruin => {
+            "damage on any number of disks: nodes may stop, but must not serve wrong data"
+        }
         Profile::Clock => "clocks that drift, jump and stand still, and crashes",
         Profile::Client => "clients that leave, give up, burst; and crashes",
     }

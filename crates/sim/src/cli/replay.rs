@@ -12,10 +12,10 @@ use crate::cli::{self, Exit, UsageError, commit, commit_or_version, failing, fil
 pub(crate) struct ReplayArguments {
     /// The tape file.
     file: PathBuf,
-    /// Write the run as a picture.
+    /// Write the trace as an interactive HTML page.
     #[arg(long, value_name = "FILE.html")]
     trace: Option<PathBuf>,
-    /// Write what clients asked and were told, as JSON lines.
+    /// Write the clients' requests and replies as JSON lines.
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 }
@@ -48,7 +48,7 @@ pub(crate) fn run(arguments: &ReplayArguments) -> Result<Exit, UsageError> {
     Ok(Exit::Broke)
 }
 
-/// Other code makes other choices at the same sites, so an old tape may mean nothing.
+/// Warns if the tape comes from another commit, where the same choices may give another run.
 pub(crate) fn warn_of_other_code(recorded: Option<&str>) {
     if let (Some(recorded), Some(current)) = (recorded, commit())
         && recorded != current

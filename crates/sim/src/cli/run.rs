@@ -19,7 +19,7 @@ use crate::cli::{
     self, Exit, UsageError, commit_or_version, default_jobs, failing, files, replay_command, totals,
 };
 
-/// How many seeds are run if nothing is said.
+/// The default number of seeds.
 const SEEDS_DEFAULT: u64 = 100;
 
 /// Runs seeds. It stops at the first that fails, shows why, shrinks it and writes a tape file. Ctrl-C
@@ -27,46 +27,46 @@ const SEEDS_DEFAULT: u64 = 100;
 #[derive(Debug, Args)]
 #[command(after_help = cli::EXIT_CODES)]
 pub(crate) struct RunArguments {
-    /// The first seed; alone, the only one. Without it seeds are drawn that nobody has run.
+    /// The first seed, or the only one without --seeds or --minutes [default: random].
     #[arg(long)]
     seed: Option<u64>,
-    /// How many seeds [default: 100, or as many as fit into --minutes].
+    /// The number of seeds [default: 100, or as many as fit into --minutes].
     #[arg(long, value_parser = value_parser!(u64).range(1..))]
     seeds: Option<u64>,
-    /// Begin no more seeds after so many minutes.
+    /// Start no new seed after this many minutes.
     #[arg(long, value_parser = cli::minutes)]
     minutes: Option<Duration>,
-    /// How many seeds run at once [default: one for each core].
+    /// The number of parallel runs [default: one for each core].
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// What may go wrong; `profiles` lists them.
+    /// The faults to inject; `profiles` lists the choices.
     #[arg(long, default_value = "default", value_parser = cli::profile)]
     profile: Profile,
     /// Simulated seconds of each run.
     #[arg(long, value_name = "SECONDS", default_value = "120", value_parser = cli::seconds_as_us)]
     duration: u64,
-    /// A mistake to make in the production code; `profiles --canaries` lists them.
+    /// A known mistake to switch on; `profiles --canaries` lists them. Needs crates/sim/mistakes/run.
     #[arg(long, value_name = "NAME", value_parser = cli::canary)]
     canary: Option<Canary>,
     /// Draw the seeds from this text, so that each commit has its own.
     #[arg(long, value_name = "COMMIT", conflicts_with = "seed")]
     from: Option<String>,
-    /// Go on after a seed that fails; each property that breaks is explained once.
+    /// Continue after a failing seed. Each broken property is explained once.
     #[arg(long)]
     keep_going: bool,
-    /// End with 0, not 3, if checks were given up but nothing broke.
+    /// Exit with 0 instead of 3 if a check was inconclusive.
     #[arg(long)]
     allow_inconclusive: bool,
-    /// How many of a hundred seeds run twice, to see whether both runs agree.
+    /// The percentage of seeds that run twice, to check determinism.
     #[arg(long, value_name = "PERCENT", default_value_t = 1, value_parser = value_parser!(u64).range(0..=100))]
     twice: u64,
-    /// How long a failing run may be shrunk; 0 for not at all.
+    /// The time limit for shrinking a failing run; 0 turns shrinking off.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     shrink: u64,
-    /// Write the run as a picture: of the first seed that fails, or else of the first.
+    /// Write an HTML trace of the first failing seed, or of the first seed if none fails.
     #[arg(long, value_name = "FILE.html")]
     trace: Option<PathBuf>,
-    /// Write what clients asked and were told, as JSON lines: of the same seed.
+    /// Write that seed's client requests and replies as JSON lines.
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 }

@@ -14,13 +14,13 @@ use crate::cli::{self, Exit, UsageError, commit_or_version, default_jobs, failin
 pub(crate) struct ShrinkArguments {
     /// The tape file.
     file: PathBuf,
-    /// Where the small tape goes [default: FILE itself].
+    /// The output file [default: FILE itself].
     #[arg(short, long)]
     out: Option<PathBuf>,
-    /// How long it may take.
+    /// The time limit.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// How many runs are tried at once [default: one for each core].
+    /// The number of parallel runs [default: one for each core].
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     jobs: Option<u16>,
     /// Let the small run break another property than the large one.

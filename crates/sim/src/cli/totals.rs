@@ -6,7 +6,7 @@ use std::time::Duration;
 use sim::report::{FaultClass, FaultCounts};
 use sim::runner::Totals;
 
-/// How it goes, in a line.
+/// Formats the progress line.
 pub(crate) fn progress_line(totals: &Totals) -> String {
     format!(
         "{}: {} seeds, {} simulated, {} events/s per core, {} operations checked, {} faults of \
@@ -71,7 +71,7 @@ pub(crate) fn table(totals: &Totals) -> String {
     text + &by_class(&totals.faults)
 }
 
-/// Faults by class, in three columns, and what never struck.
+/// Formats the fault counts in three columns, and lists the classes that never occurred.
 fn by_class(counts: &FaultCounts) -> String {
     let mut text = String::new();
     let (seen, unseen): (Vec<&FaultClass>, Vec<&FaultClass>) = FaultClass::ALL
@@ -91,7 +91,7 @@ fn by_class(counts: &FaultCounts) -> String {
     text
 }
 
-/// A number with its thousands apart.
+/// Formats a number with thousands separators.
 pub(crate) fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -104,7 +104,7 @@ pub(crate) fn count(number: u64) -> String {
     text
 }
 
-/// A number in about three digits.
+/// Formats a number with about three digits.
 pub(crate) fn round(number: f64) -> String {
     match number {
         ..1e4 => format!("{number:.0}"),
@@ -115,7 +115,7 @@ pub(crate) fn round(number: f64) -> String {
     }
 }
 
-/// A time, as people say it.
+/// Formats a duration, such as `8 min 05 s`.
 pub(crate) fn time(duration: Duration) -> String {
     let seconds = duration.as_secs();
     match seconds {

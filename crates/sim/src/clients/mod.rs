@@ -105,7 +105,7 @@ pub struct Scene<'a> {
     pub answered: &'a mut Vec<usize>,
 }
 
-/// All clients of a run. See the module.
+/// All clients of a run.
 #[derive(Debug)]
 pub struct Clients {
     clients: Vec<Client>,

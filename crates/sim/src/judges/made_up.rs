@@ -115,7 +115,7 @@ impl<J: Judge> MadeUp<J> {
     }
 
     /// Asserts that the judge found no violation.
-    pub(super) fn is_well(&self) {
+    pub(super) fn assert_passes(&self) {
         assert_eq!(self.outcome, Ok(()));
     }
 

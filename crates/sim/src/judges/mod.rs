@@ -125,13 +125,13 @@ pub enum Fact<'a> {
         /// The reason that it gave.
         reason: &'a str,
     },
-    /// A process stops for good, because its node was removed: its own log says so, or another
+    /// A process stops permanently, because its node was removed: its own log says so, or another
     /// member.
     Retired {
         /// The node.
         node: NodeId,
     },
-    /// A process ended. What it had not synced may be gone.
+    /// A process ended. Its unsynced writes may be lost.
     Ended {
         /// The node.
         node: NodeId,
@@ -229,7 +229,7 @@ pub enum Fact<'a> {
         history: u64,
     },
     /// A node that runs on the wrong data directory answered a client. No other fact is shown of such a node.
-    ServedAstray {
+    ServedFromWrongDirectory {
         /// The node.
         node: NodeId,
         /// The member of the cluster that it could reach for the longest time.
@@ -266,7 +266,7 @@ impl Fact<'_> {
             | Fact::State { node, .. }
             | Fact::Stepped { node, .. }
             | Fact::History { node, .. }
-            | Fact::ServedAstray { node, .. } => Some(node),
+            | Fact::ServedFromWrongDirectory { node, .. } => Some(node),
         }
     }
 }

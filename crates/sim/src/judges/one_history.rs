@@ -12,7 +12,6 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 /// once a second or more often, and a packet takes a while.
 pub const PATIENCE_US: u64 = 1_500_000;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct OneHistory {
     /// The number that was drawn when the cluster was founded.
@@ -32,7 +31,7 @@ impl Judge for OneHistory {
                     format!("{node} belongs to history {history:016x}, others to {founded:016x}")
                 }),
             },
-            Fact::ServedAstray {
+            Fact::ServedFromWrongDirectory {
                 node,
                 member,
                 reachable_us,
@@ -56,7 +55,7 @@ mod tests {
 
     fn served(reachable_us: u64) -> MadeUp<OneHistory> {
         let mut made_up = MadeUp::new(3, OneHistory::default());
-        made_up.show(&Fact::ServedAstray {
+        made_up.show(&Fact::ServedFromWrongDirectory {
             node: NodeId(1),
             member: NodeId(3),
             reachable_us,
@@ -73,14 +72,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_astray_may_serve_until_it_can_hear_of_the_cluster() {
-        served(PATIENCE_US - 1).is_well();
+    fn a_node_on_the_wrong_directory_may_serve_until_it_can_hear_of_the_cluster() {
+        served(PATIENCE_US - 1).assert_passes();
         served(PATIENCE_US).fired("n1 answers a client");
     }
 
     #[test]
     fn members_of_two_foundings_are_noticed() {
-        members_of(&[7, 7, 7]).is_well();
+        members_of(&[7, 7, 7]).assert_passes();
         members_of(&[7, 7, 8]).fired("n3 belongs to history 0000000000000008");
     }
 }

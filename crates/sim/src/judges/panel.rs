@@ -113,7 +113,9 @@ impl Judges {
             | Fact::SnapshotsRemoved { .. }
             | Fact::SnapshotLost { .. } => self.snapshots.see(fact, shadow),
             Fact::State { .. } => self.state_hash.see(fact, shadow),
-            Fact::History { .. } | Fact::ServedAstray { .. } => self.one_history.see(fact, shadow),
+            Fact::History { .. } | Fact::ServedFromWrongDirectory { .. } => {
+                self.one_history.see(fact, shadow)
+            }
             Fact::Damaged { .. } => Ok(()),
         }
     }

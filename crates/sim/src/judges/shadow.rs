@@ -19,7 +19,6 @@ pub use crate::judges::shadow::entry::{Held, Mark, at};
 pub use crate::judges::shadow::ledger::{Committed, Ledger};
 use crate::judges::{Fact, View};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Shadow {
     nodes: Vec<NodeShadow>,
@@ -139,7 +138,7 @@ impl Shadow {
             | Fact::Refused { .. }
             | Fact::Answered { .. }
             | Fact::History { .. }
-            | Fact::ServedAstray { .. }
+            | Fact::ServedFromWrongDirectory { .. }
             | Fact::SnapshotLost { .. }
             | Fact::State { .. } => {}
         }
@@ -341,7 +340,7 @@ impl Shadow {
                     node.handed = state;
                     node.queue.push(Change::State(state), Mark::default());
                 }
-                None => self.contradict(node, "handed over what is no record of a log", record),
+                None => self.contradict(node, "handed over an invalid log record", record),
             }
         }
         let node = self.node_mut(node);
@@ -351,11 +350,7 @@ impl Shadow {
 
     fn handed_base(&mut self, node: NodeId, base: EntryId, record: &Record) {
         if !self.ledger.contains(base) {
-            return self.contradict(
-                node,
-                "begins its log behind what nobody has committed",
-                record,
-            );
+            return self.contradict(node, "begins its log after an uncommitted entry", record);
         }
         let ledger = &self.ledger;
         let shadow = &mut self.nodes[place(node)];
@@ -451,12 +446,12 @@ impl NodeShadow {
         at(&self.log, index)
     }
 
-    /// Returns true if its disk is known to hold an entry, for good.
+    /// Returns true if its disk is known to hold an entry, permanently.
     pub fn holds_durably(&self, index: LogIndex, mark: Mark) -> bool {
         index <= self.settled && at(&self.durable.log, index) == Some(&mark)
     }
 
-    /// Returns true if its disk has confirmed all that was handed to it.
+    /// Returns true if its disk has confirmed every write.
     pub fn is_idle(&self) -> bool {
         self.queue.is_idle()
     }

@@ -13,7 +13,7 @@ use crate::judges::Violation;
 use crate::model::node::{Disk, Facts, Item};
 use crate::model::scope::Start;
 use crate::model::state::{Memory, NODES};
-use crate::model::tables::{MessageFacts, Says};
+use crate::model::tables::{Claim, MessageFacts};
 use crate::model::trace::show;
 
 /// The number of a ledger.
@@ -127,8 +127,8 @@ pub(super) fn sent(
         says,
     } = message;
     let vote = match says {
-        Says::Granted => to,
-        Says::Candidate => from,
+        Claim::Granted => to,
+        Claim::Candidate => from,
         _ => 0,
     };
     if vote != 0 {
@@ -142,10 +142,10 @@ pub(super) fn sent(
     if !check_claims {
         return Ok(());
     }
-    let speaks_as_member = !matches!(says, Says::WouldGrant | Says::WouldCampaign);
+    let speaks_as_member = !matches!(says, Claim::WouldGrant | Claim::WouldCampaign);
     let is_durable = match says {
-        Says::Granted | Says::Candidate => sender.disk_vote == vote && sender.disk_term == term,
-        Says::Holds(index) => {
+        Claim::Granted | Claim::Candidate => sender.disk_vote == vote && sender.disk_term == term,
+        Claim::Holds(index) => {
             let index = usize::from(index);
             let held = sender.disk.get(..index);
             // In a later term another leader may have replaced what this one was sent.
@@ -165,10 +165,10 @@ pub(super) fn sent(
     Ok(())
 }
 
-/// A node has changed: remembers whether it leads, and what it has committed.
+/// Records a changed node's leadership and committed entries.
 ///
 /// # Errors
-/// If that contradicts what is remembered.
+/// If they contradict earlier records.
 pub(super) fn remember(
     memory: &mut Memory,
     ledgers: &mut Ledgers,
@@ -443,7 +443,7 @@ mod tests {
             from: 1,
             to,
             term: 2,
-            says: Says::Granted,
+            says: Claim::Granted,
         };
         let sender = follower(2, &[]);
         assert!(sent(&mut memory, vote(2), &sender, false).is_ok());
@@ -466,16 +466,16 @@ mod tests {
         let mut sender = follower(2, &[1, 1]);
         sender.disk_vote = 2;
         let check = |message, sender: &Facts| sent(&mut Memory::default(), message, sender, true);
-        assert!(check(says(Says::Granted), &sender).is_ok());
-        assert!(check(says(Says::Holds(2)), &sender).is_ok());
+        assert!(check(says(Claim::Granted), &sender).is_ok());
+        assert!(check(says(Claim::Holds(2)), &sender).is_ok());
         sender.disk.pop();
-        assert!(check(says(Says::Holds(2)), &sender).is_err());
-        assert!(check(says(Says::Holds(1)), &sender).is_ok());
+        assert!(check(says(Claim::Holds(2)), &sender).is_err());
+        assert!(check(says(Claim::Holds(1)), &sender).is_ok());
         sender.disk_vote = 0;
-        assert!(check(says(Says::Granted), &sender).is_err());
+        assert!(check(says(Claim::Granted), &sender).is_err());
         sender.disk_term = 1;
-        assert!(check(says(Says::Other), &sender).is_err());
-        assert!(check(says(Says::WouldGrant), &sender).is_ok());
+        assert!(check(says(Claim::Other), &sender).is_err());
+        assert!(check(says(Claim::WouldGrant), &sender).is_ok());
     }
 
     #[test]

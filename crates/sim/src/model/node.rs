@@ -36,7 +36,7 @@ pub(super) enum Input {
     Change(u8),
     /// The connection to a node is reset.
     Reset(u8),
-    /// A snapshot is taken of what is applied, and the log cut behind it.
+    /// The node takes a snapshot and compacts its log.
     Snapshot,
     /// A snapshot of another node has arrived and is durable, by its number.
     Install(u16),
@@ -209,7 +209,7 @@ pub(super) struct Reaction {
 }
 
 impl Node {
-    /// Starts on what the disk holds.
+    /// Starts the node from its disk.
     pub(super) fn start(id: u8, disk: Disk, starts: u8, scope: &Scope) -> Result<Node, String> {
         let mut config = Config::new(NodeId(u64::from(id)), (1..=3).map(NodeId));
         // Time passes only by inputs of the model.
@@ -294,7 +294,7 @@ impl Node {
         self.starts.hash(hasher);
     }
 
-    /// Gives the node an input, and does what it asks for.
+    /// Gives the node an input and handles its output.
     pub(super) fn react(
         &self,
         input: Input,
@@ -442,7 +442,7 @@ impl Reaction {
         Ok(())
     }
 
-    /// Does what the replica asks for, until it asks for nothing.
+    /// Handles the replica's output until there is none.
     fn drain(&mut self, scope: &Scope) {
         while let Some(ready) = self.node.raft.ready() {
             self.sent.extend(ready.messages);

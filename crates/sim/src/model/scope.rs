@@ -122,7 +122,7 @@ impl Scope {
     pub const ALL: &[Scope] = &[
         Scope {
             name: "takeover",
-            about: "pre-votes against a leader that lives, with connections that are reset",
+            about: "pre-votes against a live leader, with connections that are reset",
             start: Start::Led,
             elections: Elections::PreVote,
             timeouts: 2,

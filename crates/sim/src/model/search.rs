@@ -8,7 +8,7 @@ use crate::model::scope::Scope;
 use crate::model::state::{Broken, Group, State, Step};
 use crate::model::trace;
 
-/// Where a search stops before it has seen everything.
+/// Limits that end a search early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The most states to look at. Each takes some 40 bytes, and 100 more until its successors are
@@ -33,7 +33,7 @@ pub struct Explored {
     pub scope: &'static str,
     /// Different states of the group.
     pub states: usize,
-    /// Steps from a state to another, or to one that was known.
+    /// The number of steps taken, including those to known states.
     pub transitions: u64,
     /// The most steps from the start to a state, by the shortest way.
     pub depth: usize,
@@ -108,7 +108,7 @@ impl Hasher for IdentityHasher {
     }
 }
 
-/// Where a state was first met: from which state, by which step.
+/// The state and step from which a state was first reached.
 #[derive(Clone, Copy, Debug)]
 struct Origin {
     parent: u32,

@@ -58,12 +58,12 @@ pub(super) struct MessageFacts {
     pub(super) from: u8,
     pub(super) to: u8,
     pub(super) term: u8,
-    pub(super) says: Says,
+    pub(super) says: Claim,
 }
 
 /// A message's claim, which its sender's disk must support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Says {
+pub(super) enum Claim {
     /// "I have voted for the receiver."
     Granted,
     /// "I have voted for myself."
@@ -82,15 +82,15 @@ impl MessageFacts {
     fn of(envelope: &Envelope) -> MessageFacts {
         let small = |number: u64| u8::try_from(number).unwrap_or(u8::MAX);
         let says = match &envelope.message {
-            Message::RequestVote(_) => Says::Candidate,
-            Message::RequestVoteResponse(response) if response.granted => Says::Granted,
-            Message::RequestPreVoteResponse(response) if response.granted => Says::WouldGrant,
-            Message::RequestPreVote(_) => Says::WouldCampaign,
+            Message::RequestVote(_) => Claim::Candidate,
+            Message::RequestVoteResponse(response) if response.granted => Claim::Granted,
+            Message::RequestPreVoteResponse(response) if response.granted => Claim::WouldGrant,
+            Message::RequestPreVote(_) => Claim::WouldCampaign,
             Message::AppendEntriesResponse(response) => match response.outcome {
-                AppendOutcome::Accepted { match_index } => Says::Holds(small(match_index.0)),
-                AppendOutcome::Rejected { .. } => Says::Other,
+                AppendOutcome::Accepted { match_index } => Claim::Holds(small(match_index.0)),
+                AppendOutcome::Rejected { .. } => Claim::Other,
             },
-            _ => Says::Other,
+            _ => Claim::Other,
         };
         MessageFacts {
             from: small(envelope.from.0),

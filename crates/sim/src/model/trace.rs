@@ -57,7 +57,7 @@ fn tell(group: &Group, step: Step) -> String {
         Input::Beat => format!("{node} sends heartbeats"),
         Input::Propose(number) => format!("{node} is given proposal p{number}"),
         Input::Read(number) => format!("{node} is asked for read {number}"),
-        Input::Transfer(to) => format!("{node} is to hand over to n{to}"),
+        Input::Transfer(to) => format!("{node} is asked to hand over to n{to}"),
         Input::Change(about) => format!("{node} is asked for a change of n{about}"),
         Input::Reset(peer) => format!("{node}'s connection to n{peer} is reset"),
         Input::Snapshot => format!("{node} takes a snapshot, and cuts its log behind it"),

@@ -102,8 +102,8 @@ impl World {
     /// Returns true if a node that is started has no data, and has to ask first.
     pub(super) fn must_ask(&self, node: usize) -> bool {
         let place = &self.nodes[node];
-        let asks = place.astray.is_some() || self.swarm.founds;
-        asks && place.charter.is_none() && place.is_empty()
+        let asks = place.wrong_directory.is_some() || self.swarm.founds;
+        asks && place.join_members.is_none() && place.is_empty()
     }
 
     /// A process has no data: it listens at its peer port, and asks.
@@ -113,7 +113,7 @@ impl World {
         place.life += 1;
         let usual = || place.plan(Command::Usual, first);
         let plan = place
-            .astray
+            .wrong_directory
             .as_ref()
             .map_or_else(usual, |it| it.plan.clone());
         place.asking = Some(Founding::new(plan, self.now_us));
@@ -188,8 +188,10 @@ impl World {
         match decision {
             Decision::Found => {
                 // Several founders are there already, or begin together. One alone begins a second cluster.
-                let astray = self.nodes[node].astray.as_ref();
-                match astray.is_some_and(|astray| astray.plan.founders.len() > 1) {
+                let wrong_directory = self.nodes[node].wrong_directory.as_ref();
+                match wrong_directory
+                    .is_some_and(|wrong_directory| wrong_directory.plan.founders.len() > 1)
+                {
                     true => self.enter(node, None),
                     false => self.start_process(node),
                 }
@@ -219,19 +221,20 @@ impl World {
     }
 
     /// A node without data takes its place: no member has ever met it.
-    fn enter(&mut self, node: usize, charter: Option<BTreeMap<NodeId, String>>) {
-        let astray = self.nodes[node].astray.as_ref();
-        let is_mislaid = astray.is_some_and(|astray| astray.right.is_some());
+    fn enter(&mut self, node: usize, join_members: Option<BTreeMap<NodeId, String>>) {
+        let wrong_directory = self.nodes[node].wrong_directory.as_ref();
+        let is_mislaid =
+            wrong_directory.is_some_and(|wrong_directory| wrong_directory.right.is_some());
         if is_mislaid && !self.may_lose(node) {
             // Its operator notices the mistake first.
             self.nodes[node].down = Down::Refused;
             return;
         }
-        self.nodes[node].astray = None;
+        self.nodes[node].wrong_directory = None;
         if is_mislaid {
             self.damaged(node);
         }
-        self.nodes[node].charter = charter;
+        self.nodes[node].join_members = join_members;
         self.start_process(node);
     }
 }

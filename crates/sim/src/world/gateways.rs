@@ -259,8 +259,8 @@ impl World {
         let bytes = process.replica.client_output(session).to_vec();
         if !bytes.is_empty() {
             process.replica.client_written(session, bytes.len());
-            if self.nodes[node].astray.is_some() {
-                self.served_astray(node, &bytes);
+            if self.nodes[node].wrong_directory.is_some() {
+                self.served_from_wrong_directory(node, &bytes);
                 return self.end_session(client);
             }
             let witnesses = std::mem::take(&mut self.connections[client].witnesses);

@@ -148,7 +148,7 @@ impl World {
         }
     }
 
-    /// A node learns from a peer that it has lost its history: it stops for good.
+    /// A node learns from a peer that it has lost its history: it stops permanently.
     pub(super) fn turned_away(&mut self, node: usize, text: &str) {
         if let Some(process) = &mut self.nodes[node].process {
             // If even that fails it will be turned away again.

@@ -1,7 +1,7 @@
 //! Membership changes: dialling members, starting new machines, and stopping removed nodes.
 //!
 //! A node dials the members that it knows, at the addresses that it knows. A node that learns that it was
-//! removed, from its own log or from a member that refuses it, marks its data directory and stops for good.
+//! removed, from its own log or from a member that refuses it, marks its data directory and stops permanently.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::world::queue::Event;
 impl Node {
     /// Returns true if the node has a machine and may run again.
     pub(super) fn is_present(&self) -> bool {
-        !matches!(self.down, Down::Unborn | Down::Removed)
+        !matches!(self.down, Down::NoMachine | Down::Removed)
     }
 
     /// Returns the membership last reported to the process.
@@ -54,7 +54,7 @@ impl World {
 
     /// A node has learnt that it was removed: it stops, and its data directory is not used again.
     pub(super) fn retire(&mut self, node: usize, text: &str) {
-        if self.nodes[node].astray.is_some() {
+        if self.nodes[node].wrong_directory.is_some() {
             self.crash(node, Crash::Process, text);
             self.nodes[node].down = Down::Refused;
             return;
@@ -79,19 +79,19 @@ impl World {
     }
 
     /// Starts machines for members that have none yet, with a certain chance each.
-    pub(super) fn bear(&mut self, mut is_now: impl FnMut(&mut World) -> bool) {
+    pub(super) fn start_new_machines(&mut self, mut is_now: impl FnMut(&mut World) -> bool) {
         let members = self.shadow.conf_committed().1.members();
         for node in 0..self.nodes.len() {
             let place = &self.nodes[node];
-            if place.down != Down::Unborn || !members.contains(&place.id) || !is_now(self) {
+            if place.down != Down::NoMachine || !members.contains(&place.id) || !is_now(self) {
                 continue;
             }
-            let Some(charter) = self.charter_of(node) else {
+            let Some(join_members) = self.join_members_of(node) else {
                 continue;
             };
             let place = &mut self.nodes[node];
-            place.peer_addr = charter.get(&place.id).cloned().unwrap_or_default();
-            place.charter = Some(charter);
+            place.peer_addr = join_members.get(&place.id).cloned().unwrap_or_default();
+            place.join_members = Some(join_members);
             place.down = Down::Restarts;
             let life = place.life;
             self.phase(&format!("n{} gets a machine", node + 1));
@@ -99,8 +99,8 @@ impl World {
         }
     }
 
-    /// Returns the charter of a joining node: the members and their addresses, its own included.
-    fn charter_of(&self, node: usize) -> Option<BTreeMap<NodeId, String>> {
+    /// Returns the member list of a joining node: the members and their addresses, its own included.
+    fn join_members_of(&self, node: usize) -> Option<BTreeMap<NodeId, String>> {
         let id = self.nodes[node].id;
         let known = self.nodes.iter().filter_map(Node::membership);
         let mut telling =

@@ -17,14 +17,13 @@
 //! | `network`, `peers`, `handshake` | packets, connections, and what nodes say when they meet |
 //! | `members` | dialling during membership changes, and stopping removed nodes |
 //! | `founding` | nodes without data, and what they ask the others |
-//! | `astray` | nodes on the wrong data directory |
+//! | `wrong_directory` | nodes on the wrong data directory |
 //! | `operator` | the people who change the members |
 //! | `gateways` | connections of clients |
 //! | `nemesis` | faults, and their ends |
 //! | `phases`, `stable_leader`, `order` | healing, and what must follow |
 //! | `watch` | facts for the judges, and the trace |
 
-mod astray;
 mod founding;
 mod gateways;
 mod handshake;
@@ -43,6 +42,7 @@ mod stable_leader;
 mod swarm;
 mod transfers;
 mod watch;
+mod wrong_directory;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, PoisonError};

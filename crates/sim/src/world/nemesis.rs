@@ -71,9 +71,9 @@ impl World {
             }
         }
         if self.swarm.churns {
-            self.bear(|world| {
+            self.start_new_machines(|world| {
                 let site = Site::new(SiteKind::Fault, FaultClass::NodeAdded as usize);
-                world.tape.chance(site, world.swarm.birth_ppm)
+                world.tape.chance(site, world.swarm.machine_start_ppm)
             });
         }
     }
@@ -651,7 +651,7 @@ impl World {
     pub(super) fn heal(&mut self) {
         self.is_healing = true;
         if self.swarm.churns {
-            self.bear_the_last();
+            self.start_last_machines();
         }
         for fault in 0..self.faults.len() {
             self.undo(fault as u32);

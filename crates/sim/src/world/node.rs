@@ -13,10 +13,10 @@ use wal::known_peers::PeerRun;
 use wal::{DataDirError, KnownPeers, OpenError, Options, Record, Space, Wal, WalError};
 
 use crate::tape::{Site, SiteKind, Tape};
-use crate::world::astray::{OldDisk, WrongDirectory};
 use crate::world::founding::Command;
 use crate::world::snapshots::{Opened, Snapshots};
 use crate::world::swarm::Swarm;
+use crate::world::wrong_directory::{OldDisk, WrongDirectory};
 
 /// The cluster and the group of every run.
 pub(super) const CLUSTER: u64 = 7;
@@ -59,7 +59,7 @@ impl Clock {
     }
 }
 
-/// Why a node does not run.
+/// The reason why a node is not running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Down {
     /// It runs.
@@ -71,7 +71,7 @@ pub(super) enum Down {
     /// The liveness phase froze it.
     Frozen,
     /// It has no machine yet.
-    Unborn,
+    NoMachine,
     /// It was removed, knows it, and has marked its data directory.
     Removed,
 }
@@ -86,13 +86,13 @@ pub(super) struct Node {
     pub(super) down: Down,
     pub(super) peer_addr: String,
     /// The members and addresses that the node received when it joined. `None` for first members.
-    pub(super) charter: Option<BTreeMap<NodeId, String>>,
+    pub(super) join_members: Option<BTreeMap<NodeId, String>>,
     /// It has no data, and asks the others before it serves anybody.
     pub(super) asking: Option<Founding>,
     /// It runs on a data directory that is not the cluster's.
-    pub(super) astray: Option<WrongDirectory>,
-    /// The charter in its own data directory, while that directory is mislaid.
-    pub(super) mislaid_charter: Option<BTreeMap<NodeId, String>>,
+    pub(super) wrong_directory: Option<WrongDirectory>,
+    /// The member list in its own data directory, while that directory is mislaid.
+    pub(super) unmounted_join_members: Option<BTreeMap<NodeId, String>>,
     /// It was told that it was removed. The mark in its data directory may be there even if setting it
     /// failed.
     pub(super) is_retired: bool,
@@ -139,7 +139,7 @@ pub(super) struct Process {
     pub(super) disk_scheduled: bool,
     pub(super) turn_scheduled: bool,
     pub(super) disk_is_low: bool,
-    /// Where the log ended at the last two syncs, the older first: damage is placed below it.
+    /// The log's end at the last two syncs, the older first. Damage is placed before it.
     pub(super) synced: Vec<(u64, u64)>,
     /// Writes are held back for lack of space.
     pub(super) is_held: bool,
@@ -194,13 +194,13 @@ impl Node {
             down: if is_first {
                 Down::Restarts
             } else {
-                Down::Unborn
+                Down::NoMachine
             },
             peer_addr: first_address(NodeId(index as u64 + 1)),
-            charter: None,
+            join_members: None,
             asking: None,
-            astray: None,
-            mislaid_charter: None,
+            wrong_directory: None,
+            unmounted_join_members: None,
             is_retired: false,
             rolled_back: None,
             is_damaged: false,
@@ -215,7 +215,7 @@ impl Node {
         }
     }
 
-    /// Starts a process on what the disk holds. Returns it, and all that recovery found.
+    /// Starts a process from the disk. Returns the process and the recovered data.
     pub(super) fn start(
         &mut self,
         swarm: &Swarm,
@@ -260,7 +260,7 @@ impl Node {
             directory: dir.directory_id(1 + tape.below(seed, u64::MAX - 1))?,
         };
         let known_peers = dir.take_known_peers().ok_or_else(|| {
-            StartFailure::Refused("the memory of peers was taken before".to_owned())
+            StartFailure::Refused("the list of known peers was already taken".to_owned())
         })?;
         let mut config = self.config(swarm, run.incarnation, tape);
         config.addresses = storage::addresses(group);
@@ -316,22 +316,25 @@ impl Node {
     /// Returns the id of the process. It differs from the node's id if the node was started under
     /// another identity.
     fn process_id(&self) -> NodeId {
-        let astray = self.astray.as_ref().filter(|_| self.charter.is_none());
-        astray.map_or(self.id, |astray| astray.plan.node)
+        let wrong_directory = self
+            .wrong_directory
+            .as_ref()
+            .filter(|_| self.join_members.is_none());
+        wrong_directory.map_or(self.id, |wrong_directory| wrong_directory.plan.node)
     }
 
     fn config(&self, swarm: &Swarm, incarnation: u64, tape: &mut Tape) -> Config {
         let site = Site::new(SiteKind::Seed, 64 + self.id.0 as usize);
         let seed = tape.below(site, u64::MAX) ^ (self.id.0 << 32) ^ incarnation;
-        let members = match (&self.charter, &self.astray) {
-            (Some(charter), _) => charter.clone(),
-            (None, Some(astray)) => astray.plan.founders.clone(),
+        let members = match (&self.join_members, &self.wrong_directory) {
+            (Some(join_members), _) => join_members.clone(),
+            (None, Some(wrong_directory)) => wrong_directory.plan.founders.clone(),
             (None, None) => self.plan(Command::Usual, swarm.nodes).founders,
         };
         Config {
             group: GroupId(GROUP),
             incarnation,
-            is_joined: self.charter.is_some(),
+            is_joined: self.join_members.is_some(),
             tick_ms: swarm.tick_ms,
             election_timeout_ms: swarm.election_timeout_ms,
             heartbeat_ms: swarm.heartbeat_ms,

@@ -41,7 +41,7 @@ struct Asked {
 pub(super) enum Request {
     /// A new node.
     Add {
-        /// Where its machine is reached, if not at an address of its own.
+        /// The new node's address, if it does not get a fresh one.
         peer_addr: Option<String>,
         /// It gets no vote for now.
         is_learner: bool,
@@ -177,7 +177,7 @@ impl World {
         let leads = |&node: &usize| {
             let process = self.nodes[node].process.as_ref();
             process.is_some_and(|process| process.replica.raft().is_leader())
-                && self.nodes[node].astray.is_none()
+                && self.nodes[node].wrong_directory.is_none()
                 && self.nodes[node].is_awake(self.now_us)
         };
         let leaders: Vec<usize> = (0..self.nodes.len()).filter(leads).collect();

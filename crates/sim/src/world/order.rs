@@ -42,10 +42,10 @@ impl World {
     }
 
     /// Gives new members their last chance to get a machine.
-    pub(super) fn bear_the_last(&mut self) {
+    pub(super) fn start_last_machines(&mut self) {
         let site = Site::new(SiteKind::Liveness, 2);
-        let is_born = self.tape.below(site, 2) == 0;
-        self.bear(|_| is_born);
+        let is_started = self.tape.below(site, 2) == 0;
+        self.start_new_machines(|_| is_started);
     }
 
     /// Returns the healed nodes that are members.
@@ -97,7 +97,7 @@ impl World {
             }
             self.fail(Violation {
                 property: "liveness",
-                detail: format!("after healing, the members do not come to rest: {what}; {conf}"),
+                detail: format!("after healing, the membership does not settle: {what}; {conf}"),
             });
         }
         Some(self.members_of(healed))

@@ -109,7 +109,7 @@ impl World {
     }
 
     /// Chooses a quorum of nodes whose disks are whole, starts those of it that are down, and freezes
-    /// the others for good.
+    /// the others permanently.
     fn choose_core(&mut self) -> Vec<usize> {
         let site = Site::new(SiteKind::Liveness, 0);
         let is_whole = |node: &usize| {
@@ -164,7 +164,10 @@ impl World {
             && self.leaders_stay()
             && !may_refuse
         {
-            let detail = format!("nothing is wrong any more: {}", operation_text(operation));
+            let detail = format!(
+                "a request failed after all faults ended: {}",
+                operation_text(operation)
+            );
             self.fail(Violation {
                 property: "service",
                 detail,
@@ -288,7 +291,7 @@ impl World {
                 views[0].term
             )),
             None if !core.contains(&(leader.0 as usize - 1)) => {
-                Some(format!("{leader} is followed, and is gone"))
+                Some(format!("nodes follow {leader}, which is down"))
             }
             None => None,
         }

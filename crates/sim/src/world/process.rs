@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    /// Starts a process on what the disk of its node holds.
+    /// Starts a process from its node's disk.
     pub(super) fn start_process(&mut self, node: usize) {
         let now_us = self.now_us;
         let place = &mut self.nodes[node];
@@ -146,7 +146,10 @@ impl World {
     pub(super) fn refused(&mut self, node: usize, text: String) {
         let place = &mut self.nodes[node];
         place.down = Down::Refused;
-        let (id, is_damaged) = (place.id, place.is_damaged || place.astray.is_some());
+        let (id, is_damaged) = (
+            place.id,
+            place.is_damaged || place.wrong_directory.is_some(),
+        );
         self.see(&Fact::Refused {
             node: id,
             reason: &text,

@@ -21,7 +21,7 @@ pub(super) struct Swarm {
     /// The maximum number of nodes over the whole run.
     pub(super) places: usize,
     /// The chance, in a million for each round of the nemesis, that a new member's machine is started.
-    pub(super) birth_ppm: u64,
+    pub(super) machine_start_ppm: u64,
     /// How long a packet travels at least.
     pub(super) latency_us: u64,
     /// The mean extra packet delay.
@@ -49,11 +49,11 @@ pub(super) struct Swarm {
     pub(super) snapshot_log_bytes: (u64, u64),
     pub(super) snapshot_state_percent: u64,
     pub(super) log_tail_bytes: u64,
-    /// How long a step of writing or reading a snapshot takes, in the mean, beside the disk's time.
+    /// The mean time of one step of writing or reading a snapshot, without the disk's time.
     pub(super) snapshot_step_us: u64,
     /// A piece of a snapshot on its way.
     pub(super) chunk_bytes: usize,
-    /// How long a process stays down, in the mean.
+    /// The mean time for which a process stays down.
     pub(super) restart_us: u64,
     /// By fault class, how often it strikes, in a million per nemesis round; 0 is never.
     pub(super) rates: [u64; FaultClass::ALL.len()],
@@ -94,7 +94,7 @@ impl Swarm {
             } else {
                 nodes
             },
-            birth_ppm: pick(32, &[500_000, 1_000_000, 100_000]),
+            machine_start_ppm: pick(32, &[500_000, 1_000_000, 100_000]),
             latency_us,
             jitter_us: pick(5, &[0, 100, 500, 2_000, 10_000]).min(latency_us * 4),
             reorders: pick(6, &[0, 1]) == 1,

@@ -128,7 +128,7 @@ impl World {
         if !is_unreadable && !is_damaged {
             self.fail(Violation {
                 property: "snapshots",
-                detail: format!("n{} is to send a snapshot: {reason}", node + 1),
+                detail: format!("n{} cannot send a snapshot: {reason}", node + 1),
             });
         }
         self.take_another_snapshot(node);

@@ -15,8 +15,11 @@ const TRACE_EVENTS_MAX: usize = 4_000_000;
 impl World {
     /// Shows the judges a fact. The first violation ends the run.
     pub(super) fn see(&mut self, fact: &Fact<'_>) {
-        let is_astray = |node: NodeId| self.nodes[node.0 as usize - 1].astray.is_some();
-        if fact.node().is_some_and(is_astray) && !matches!(fact, Fact::ServedAstray { .. }) {
+        let has_wrong_directory =
+            |node: NodeId| self.nodes[node.0 as usize - 1].wrong_directory.is_some();
+        if fact.node().is_some_and(has_wrong_directory)
+            && !matches!(fact, Fact::ServedFromWrongDirectory { .. })
+        {
             return;
         }
         self.shadow.take(fact);
@@ -154,9 +157,9 @@ impl World {
                 let id = node.id;
                 let Some(process) = &node.process else {
                     let why = match node.down {
-                        Down::Refused => "refused for good",
+                        Down::Refused => "refused permanently",
                         Down::Frozen => "frozen",
-                        Down::Unborn => "not there yet",
+                        Down::NoMachine => "not there yet",
                         Down::Removed => "removed",
                         _ => "down",
                     };

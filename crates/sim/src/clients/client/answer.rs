@@ -21,7 +21,7 @@ impl Client {
         scene: &mut Scene<'_>,
     ) -> Result<(), String> {
         let position = self.connection.position(start).map_err(|offset| {
-            format!("a witness speaks of a reply at byte {offset}, and there is none")
+            format!("a log position names a reply at byte {offset}, and there is none")
         })?;
         let Some(value) = self.deliver(value, scene)? else {
             return Ok(());

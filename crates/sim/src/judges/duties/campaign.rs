@@ -10,7 +10,6 @@ use replica::PeerMessage;
 use crate::judges::shadow::is_quorum;
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Campaign {
     /// For each node, the latest term in which it was granted pre-votes, and the nodes that granted
@@ -56,7 +55,9 @@ impl Campaign {
         }
         violation(self, || {
             let others = voters.map_or(0, |(_, all)| all.len());
-            format!("{candidate} asks for votes in term {term}; {others} others would, with {conf}")
+            format!(
+                "{candidate} asks for votes in term {term}; {others} others granted a pre-vote, with {conf}"
+            )
         })
     }
 }
@@ -118,13 +119,13 @@ mod tests {
     }
 
     #[test]
-    fn asking_first_or_being_told_is_well() {
+    fn asking_first_or_being_told_passes() {
         let mut made_up = made_up();
         made_up.send(2, 1, would(3, true));
         made_up.send(4, 1, would(3, true));
         made_up.send(1, 2, request(3, false));
         made_up.send(5, 2, request(4, true));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]
@@ -158,9 +159,9 @@ mod tests {
             ..request(3, false)
         };
         made_up.send(1, 2, waited);
-        made_up.is_well();
+        made_up.assert_passes();
         made_up.send(1, 2, request(3, false));
-        made_up.fired("1 others would");
+        made_up.fired("1 others granted a pre-vote");
     }
 
     #[test]
@@ -172,7 +173,7 @@ mod tests {
         made_up.send(2, 1, would(3, true));
         made_up.send(3, 1, would(3, true));
         made_up.send(1, 2, request(3, false));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]
@@ -182,6 +183,6 @@ mod tests {
             made_up.send(voter, 1, would(term, true));
         }
         made_up.send(1, 2, request(3, false));
-        made_up.fired("1 others would");
+        made_up.fired("1 others granted a pre-vote");
     }
 }

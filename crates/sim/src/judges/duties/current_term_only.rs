@@ -14,7 +14,6 @@ use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 /// Steps between checks of a leader's match indexes. A wrong one stays wrong for a long time.
 const PERIOD_STEPS: u64 = 8;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct CurrentTermOnly {
     /// For each candidate, the latest term in which it got votes, and the voters.
@@ -157,13 +156,13 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_a_quorum_voted_for_is_well() {
+    fn a_leader_that_a_quorum_voted_for_passes() {
         let mut made_up = MadeUp::new(5, CurrentTermOnly::default());
         made_up.send(2, 1, vote(3, true));
         made_up.send(4, 1, vote(3, true));
         made_up.step(1, leader(3, 0, 0));
         made_up.step(1, leader(3, 0, 0));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

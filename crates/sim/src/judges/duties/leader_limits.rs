@@ -1,7 +1,7 @@
 //! A leader steps down if it cannot work, and limits the proposals it accepts:
 //!
 //! - it has heard from a quorum within the shortest election timeout (CheckQuorum: thesis, section
-//!   6.2), or others would wait for it in vain;
+//!   6.2), or others granted a pre-vote wait for it in vain;
 //! - its disk completes writes (hashicorp raft issue 503), unless it is alone;
 //! - its uncommitted entries are bounded, except for a single proposal.
 //!
@@ -19,7 +19,6 @@ const PERIOD_STEPS: u64 = 16;
 /// The limit on a leader's wait for its disk, in longest election timeouts.
 const DISK_TIMEOUTS_MAX: u32 = 2;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct LeaderLimits {}
 
@@ -133,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_at_its_limits_is_well() {
+    fn a_leader_at_its_limits_passes() {
         assert_eq!(judge(|_| {}), Ok(()));
         assert_eq!(judge(|status| status.peers[0].quiet_ticks = 99), Ok(()));
         let one_large = |status: &mut Status| {

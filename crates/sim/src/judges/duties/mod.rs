@@ -6,13 +6,13 @@
 pub mod campaign;
 pub mod current_term_only;
 pub mod leader_limits;
-pub mod round;
+pub mod stopping_leaders;
 pub mod transfer;
 
 use crate::judges::duties::campaign::Campaign;
 use crate::judges::duties::current_term_only::CurrentTermOnly;
 use crate::judges::duties::leader_limits::LeaderLimits;
-use crate::judges::duties::round::Round;
+use crate::judges::duties::stopping_leaders::StoppingLeaders;
 use crate::judges::duties::transfer::Transfer;
 use crate::judges::{Fact, Judge, Shadow, Violation};
 
@@ -23,7 +23,7 @@ pub struct Duties {
     current_term_only: CurrentTermOnly,
     transfer: Transfer,
     leader_limits: LeaderLimits,
-    round: Round,
+    stopping_leaders: StoppingLeaders,
 }
 
 impl Duties {
@@ -42,7 +42,7 @@ impl Duties {
                 self.current_term_only.see(fact, shadow)?;
                 self.transfer.see(fact, shadow)?;
                 self.leader_limits.see(fact, shadow)?;
-                self.round.see(fact, shadow)
+                self.stopping_leaders.see(fact, shadow)
             }
             Fact::Ended { .. } => self.transfer.see(fact, shadow),
             Fact::Started { .. } => {

@@ -11,7 +11,6 @@ use replica::PeerMessage;
 use crate::judges::shadow::Held;
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Transfer {
     /// Leaders that were in transfer after their last step.
@@ -40,7 +39,7 @@ impl Transfer {
         violation(self, || {
             let settled = target.settled;
             format!(
-                "{from} tells {to} to stand; its log reaches to {last}, that of {to} to {settled}"
+                "{from} tells {to} to campaign; its log ends at {last}, that of {to} at {settled}"
             )
         })
     }
@@ -134,14 +133,14 @@ mod tests {
         made_up.hand(2, 2, &[entry(1, 2, "b")]);
         made_up.persist(2, 2);
         made_up.send(1, 2, TOLD);
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]
     fn a_target_that_lags_and_is_told_is_noticed() {
         let mut made_up = made_up();
         made_up.send(1, 2, TOLD);
-        made_up.fired("its log reaches to 2, that of n2 to 1");
+        made_up.fired("its log ends at 2, that of n2 at 1");
     }
 
     #[test]
@@ -149,7 +148,7 @@ mod tests {
         let mut made_up = made_up();
         made_up.step(2, view(2, 1, 0));
         made_up.send(1, 2, TOLD);
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

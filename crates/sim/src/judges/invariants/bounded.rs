@@ -23,7 +23,6 @@ const READS_WAITING_MAX: usize = 2 * 4096;
 /// stalls for a minute keeps fewer back than this.
 const HELD_MESSAGES_MAX: usize = 4096;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Bounded {}
 
@@ -125,12 +124,12 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_has_done_nothing_is_well() {
+    fn a_replica_that_has_done_nothing_passes() {
         let mut made_up = MadeUp::new(1, Bounded::default());
         for _ in 0..2 * INTERVAL {
             made_up.step(1, view(0, 0, 0));
         }
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

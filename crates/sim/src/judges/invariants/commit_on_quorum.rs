@@ -13,7 +13,6 @@ use raft::{ConfState, LogIndex, NodeId, Role};
 use crate::judges::shadow::is_quorum;
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct CommitOnQuorum {
     /// The last committed entry that was checked.
@@ -124,12 +123,12 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_that_a_quorum_holds_is_well() {
+    fn a_commit_that_a_quorum_holds_passes() {
         let mut made_up = made_up();
         made_up.persist(2, 1);
         made_up.step(1, leader(1, 2, 2));
         made_up.step(2, view(1, 2, 2));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]
@@ -174,10 +173,10 @@ mod tests {
 
     #[test]
     fn a_quorum_is_one_of_the_configuration_in_the_leaders_log() {
-        with_conf(&conf(&[1, 2, 3], &[4]), &[1, 3]).is_well();
-        with_conf(&joint(&[1, 2, 3], &[1, 2, 4]), &[1, 2]).is_well();
-        with_conf(&joint(&[1, 2, 3], &[1, 2, 4]), &[1, 3, 4]).is_well();
-        with_conf(&conf(&[2, 3, 4], &[1]), &[2, 3]).is_well();
+        with_conf(&conf(&[1, 2, 3], &[4]), &[1, 3]).assert_passes();
+        with_conf(&joint(&[1, 2, 3], &[1, 2, 4]), &[1, 2]).assert_passes();
+        with_conf(&joint(&[1, 2, 3], &[1, 2, 4]), &[1, 3, 4]).assert_passes();
+        with_conf(&conf(&[2, 3, 4], &[1]), &[2, 3]).assert_passes();
     }
 
     #[test]

@@ -8,7 +8,6 @@ use raft::{LogIndex, NodeId};
 use crate::judges::shadow::Held;
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct CommittedLedger {}
 
@@ -72,7 +71,7 @@ mod tests {
         made_up.step(2, view(2, 2, 2));
         made_up.restart(2, &[state(2, None, 1), entry(1, 1, "a")], view(2, 1, 1));
         made_up.step(2, view(2, 1, 1));
-        made_up.is_well();
+        made_up.assert_passes();
         let ledger = made_up.shadow.ledger();
         assert_eq!(ledger.last(), LogIndex(2));
         assert_eq!(

@@ -4,7 +4,6 @@
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct DurablePrefix {}
 
@@ -60,12 +59,12 @@ mod tests {
     }
 
     #[test]
-    fn dropping_what_is_not_committed_is_well() {
+    fn dropping_what_is_not_committed_passes() {
         let mut made_up = made_up();
         made_up.hand(1, 2, &[truncate(3), entry(2, 3, "d")]);
         made_up.hand(3, 1, &[entry(1, 1, "a"), entry(3, 2, "x")]);
         made_up.hand(3, 2, &[truncate(2), entry(1, 2, "b")]);
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

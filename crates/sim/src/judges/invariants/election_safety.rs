@@ -7,7 +7,7 @@ use replica::PeerMessage;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module. Leaders are identified by their views, and by messages that only a leader may
+/// Leaders are identified by their views, and by messages that only a leader may
 /// send.
 #[derive(Debug, Default)]
 pub struct ElectionSafety {
@@ -69,7 +69,7 @@ mod tests {
         made_up.step(2, leader(2));
         made_up.step(1, leader(1));
         made_up.step(1, leader(3));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

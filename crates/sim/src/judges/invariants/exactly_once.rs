@@ -20,7 +20,6 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 /// Steps between looks at a replica's counters.
 pub const INTERVAL: u64 = 61;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct ExactlyOnce {
     /// For each ledger index, the gateway of the batch, if the entry is an admitted batch.
@@ -269,7 +268,7 @@ mod tests {
         answer(&mut made_up, 2, 8);
         made_up.hand(1, 2, &[batch(8, 2, 2, 2, b"f")]);
         made_up.step(1, view(1, 8, 8));
-        made_up.is_well();
+        made_up.assert_passes();
         assert_eq!(made_up.judge.early, []);
     }
 

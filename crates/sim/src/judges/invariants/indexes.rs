@@ -7,7 +7,6 @@ use raft::{NodeId, Term};
 use crate::judges::shadow::NodeShadow;
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Indexes {}
 
@@ -91,7 +90,7 @@ mod tests {
         let mut made_up = made_up();
         made_up.step(1, applied(3, 3, 3));
         made_up.restart(1, &[state(1, None, 1), entry(1, 1, "a")], applied(1, 1, 0));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]
@@ -122,6 +121,6 @@ mod tests {
     fn a_hard_state_that_cannot_be_read_is_noticed() {
         let mut made_up = made_up();
         made_up.hand(1, 2, &[Record::state(1, bytes::Bytes::new())]);
-        made_up.fired("no record of a log");
+        made_up.fired("invalid log record");
     }
 }

@@ -6,7 +6,6 @@ use raft::{LogIndex, NodeId, Role};
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct LeaderAppendOnly {
     /// The lowest entry that each node has dropped in the step under way. Only the end of the step
@@ -85,7 +84,7 @@ mod tests {
         made_up.hand(1, 3, &[truncate(2)]);
         made_up.step(1, view(2, 1, 0));
         made_up.step(1, leader(3, 1, 0));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

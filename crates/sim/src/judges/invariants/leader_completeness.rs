@@ -7,7 +7,6 @@ use raft::{LogIndex, NodeId, Role};
 use crate::judges::shadow::Held;
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct LeaderCompleteness {}
 
@@ -76,7 +75,7 @@ mod tests {
         made_up.step(2, leader(3, 3, 0));
         made_up.hand(3, 1, &[entry(1, 1, "a")]);
         made_up.step(3, leader(1, 1, 0));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

@@ -10,7 +10,6 @@ use wal::{Record, RecordKind};
 use crate::judges::shadow::{NodeShadow, at};
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct LogMatching {
     /// By index, the entry that was seen there first: mostly the only one.
@@ -144,7 +143,7 @@ mod tests {
         made_up.hand(1, 2, &[truncate(2), entry(2, 2, "c"), entry(2, 3, "d")]);
         made_up.restart(2, &[entry(1, 1, "a"), entry(2, 2, "c")], view(2, 2, 0));
         made_up.restart(3, &[entry(1, 1, "a"), entry(1, 2, "b")], view(2, 2, 0));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

@@ -6,7 +6,6 @@ use wal::RecordKind;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct LogTime {}
 
@@ -51,7 +50,7 @@ mod tests {
         };
         made_up.hand(1, 1, &[at(1, 1000), at(2, 1000)]);
         made_up.hand(1, 2, &[at(3, 1001)]);
-        made_up.is_well();
+        made_up.assert_passes();
         made_up.hand(1, 3, &[at(4, 1000)]);
         made_up.fired("n1 has time 1000 ms at 4, behind 1001 ms");
     }

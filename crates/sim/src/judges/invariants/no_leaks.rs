@@ -8,7 +8,6 @@ use replica::{Metrics, Replica};
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct NoLeaks {}
 
@@ -85,7 +84,7 @@ mod tests {
     use raft::LogIndex;
 
     #[test]
-    fn a_replica_that_has_done_all_is_well() {
+    fn a_replica_that_has_done_all_passes() {
         let mut made_up = MadeUp::new(1, NoLeaks::default());
         let replica = replica_that_has_applied();
         assert_eq!(made_up.judge.finish(&[&replica], &made_up.shadow), Ok(()));

@@ -8,7 +8,6 @@ use replica::PeerMessage;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct OneVotePerTerm {
     /// Each node's vote in each term.
@@ -100,7 +99,7 @@ mod tests {
         made_up.send(1, 3, grant(2, true));
         made_up.send(1, 2, candidacy(3));
         made_up.send(1, 3, candidacy(3));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]
@@ -137,6 +136,6 @@ mod tests {
         made_up.damage(1);
         made_up.restart(1, &[], view(0, 0, 0));
         made_up.send(1, 3, grant(1, true));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 }

@@ -10,7 +10,6 @@ use crate::judges::invariants::term_monotonic::claimed_term;
 use crate::judges::shadow::{Held, NodeShadow};
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct PromisesDurable {}
 
@@ -157,7 +156,7 @@ mod tests {
         made_up.send(1, 2, accept(1, 1));
         made_up.persist(1, 2);
         made_up.send(1, 2, accept(1, 2));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]
@@ -169,7 +168,7 @@ mod tests {
         made_up.send(1, 2, accept(1, 1));
         made_up.persist(1, 2);
         made_up.send(1, 2, accept(1, 1));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

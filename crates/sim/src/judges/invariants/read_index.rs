@@ -7,7 +7,6 @@
 use crate::history::{History, HistoryEvent, Outcome, Position};
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct ReadIndex {
     /// Events of the history that were looked at.
@@ -108,7 +107,7 @@ mod tests {
             (3, None),
             (3, Some((6, 0))),
         ]);
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

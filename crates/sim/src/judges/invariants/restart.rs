@@ -9,7 +9,6 @@ use raft::{EntryId, NodeId, Role};
 
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Restart {}
 
@@ -93,15 +92,15 @@ mod tests {
     }
 
     #[test]
-    fn a_start_on_what_the_disk_holds_is_well() {
-        restart(&records(), expected()).is_well();
+    fn a_start_on_what_the_disk_holds_passes() {
+        restart(&records(), expected()).assert_passes();
         let mut later_term = records();
         later_term.push(entry(4, 3, "c"));
         let view = View {
             durable: LogIndex(3),
             ..view(4, 3, 1)
         };
-        restart(&later_term, view).is_well();
+        restart(&later_term, view).assert_passes();
     }
 
     #[test]

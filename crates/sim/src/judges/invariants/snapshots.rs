@@ -10,7 +10,6 @@ use wal::RecordKind;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Snapshots {
     /// By node, the last snapshot that this run of it has taken.
@@ -183,7 +182,7 @@ mod tests {
         remove(&mut made_up, 2);
         start(&mut made_up, Some(2));
         made_up.snapshot(1, id(2));
-        made_up.is_well();
+        made_up.assert_passes();
         assert_eq!(made_up.shadow.node(NodeId(1)).base, id(1));
     }
 
@@ -219,7 +218,7 @@ mod tests {
         made_up.snapshot(1, id(2));
         made_up.show(&Fact::SnapshotLost { node: NodeId(1) });
         made_up.snapshot(1, id(2));
-        made_up.is_well();
+        made_up.assert_passes();
         made_up.snapshot(1, id(2));
         made_up.fired("n1 took a snapshot to 2@t1, after one to");
     }

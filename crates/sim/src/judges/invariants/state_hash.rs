@@ -20,7 +20,6 @@ pub const INTERVAL: u64 = 64;
 /// Hashes kept. Replicas that start anew apply the whole log again, and are compared to the old ones.
 const KEPT_MAX: usize = 1 << 14;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct StateHash {
     hashes: BTreeMap<LogIndex, (u64, NodeId)>,
@@ -108,7 +107,7 @@ mod tests {
         made_up.step_of(2, applied(70), &first);
         made_up.step_of(2, applied(71), &second);
         made_up.step_of(1, applied(71), &first);
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

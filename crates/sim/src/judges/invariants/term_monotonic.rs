@@ -6,7 +6,6 @@ use replica::PeerMessage;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct TermMonotonic {
     /// The highest term that each node has claimed to be in, by node from the first on.
@@ -109,7 +108,7 @@ mod tests {
         };
         made_up.send(1, 2, question);
         made_up.step(1, view(1, 0, 0));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

@@ -26,7 +26,6 @@ use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 /// The maximum rate at which steering moves the log's time against real time, in parts per million.
 const STEERED_PPM: i64 = 10_000;
 
-/// See the module.
 const DRIFT_PPM_MAX: u64 = 1_000;
 
 /// The additional error allowed in a time to live, if no link is slow.
@@ -38,7 +37,6 @@ const RIGHT_US_MAX: i64 = 20_000;
 /// A leader may still go by a reading of another clock that is this old.
 const READING_AGE_US_MAX: i64 = 3_000_000;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct TimeToLive {
     /// The clocks of all nodes, as they are now.
@@ -335,14 +333,14 @@ mod tests {
 
     #[test]
     fn time_that_is_steered_gently_is_well_whatever_the_clock_does() {
-        judged(&[(0, 0, 0), (1_000, 1_000, 1_000), (9_000, 9_000, 9_000)]).is_well();
+        judged(&[(0, 0, 0), (1_000, 1_000, 1_000), (9_000, 9_000, 9_000)]).assert_passes();
         judged(&[
             (0, 0, 0),
             (10_000, 10_000, 3_610_000),
             (20_000, 20_100, 20_000),
         ])
-        .is_well();
-        judged(&[(0, 0, 0), (100_000, 99_000, 0), (200_000, 199_000, 200_000)]).is_well();
+        .assert_passes();
+        judged(&[(0, 0, 0), (100_000, 99_000, 0), (200_000, 199_000, 200_000)]).assert_passes();
     }
 
     #[test]
@@ -354,7 +352,7 @@ mod tests {
     #[test]
     fn time_that_stands_still_holds_keys_too_long() {
         let times = [(0, 0, 0), (1_000, 31_000, 31_000), (9_000, 31_000, 9_000)];
-        judged(&times[..1]).is_well();
+        judged(&times[..1]).assert_passes();
         judged(&times).fired("too early at 2");
         let times = [(0, 3_000, 3_000), (1_000, 3_000, 1_000)];
         judged(&times).fired("a time to live has not ended 990000 us after it should, at 2");
@@ -362,7 +360,7 @@ mod tests {
 
     #[test]
     fn an_absolute_expiry_goes_by_the_clocks_of_a_majority() {
-        judged(&[(0, 40, 0)]).is_well();
+        judged(&[(0, 40, 0)]).assert_passes();
         judged(&[(0, 60, 0)]).fired("goes by a time that is 60000 us ahead");
         judged(&[(5_000, 60, 5_000)]).fired("the clocks of a majority are 0 to 0 us ahead");
     }
@@ -410,7 +408,7 @@ mod tests {
             stamp(&mut made_up, 3, &[(10_100, 15_100, wall_ms + 100)]);
             match wall_ms {
                 10_000 => made_up.fired("too early at 3"),
-                _ => made_up.is_well(),
+                _ => made_up.assert_passes(),
             }
         }
     }

@@ -3,7 +3,6 @@
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct WalRecovery {}
 
@@ -64,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_was_confirmed_and_some_of_the_rest_is_well() {
+    fn all_that_was_confirmed_and_some_of_the_rest_passes() {
         let all = [
             state(1, Some(1), 0),
             entry(1, 1, "a"),
@@ -77,7 +76,7 @@ mod tests {
             made_up.restart(1, &all[..kept], view(1, kept as u64 - 1, 0));
             // The recovered records now count as confirmed.
             made_up.restart(1, &all[..kept], view(1, kept as u64 - 1, 0));
-            made_up.is_well();
+            made_up.assert_passes();
         }
     }
 
@@ -88,7 +87,7 @@ mod tests {
         made_up.persist(1, 3);
         let found = [state(1, Some(1), 0), entry(1, 1, "a"), entry(2, 2, "x")];
         made_up.restart(1, &found, view(2, 2, 0));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]
@@ -125,7 +124,7 @@ mod tests {
         made_up.damage(1);
         made_up.show(&refused);
         made_up.restart(1, &[], view(0, 0, 0));
-        made_up.is_well();
+        made_up.assert_passes();
         let mut made_up = self::made_up();
         made_up.show(&refused);
         made_up.fired("n1 refused to start on its own disk: a hole");

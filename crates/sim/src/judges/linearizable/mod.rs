@@ -165,7 +165,7 @@ struct Check<'a> {
     limits: Limits,
     keys: Keys,
     counts: Counts,
-    /// Why sets of keys were not judged.
+    /// The reasons why sets of keys were not judged.
     given_up: Vec<String>,
 }
 

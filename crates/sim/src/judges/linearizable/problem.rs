@@ -190,7 +190,7 @@ pub(crate) enum Shape {
     Appends {
         /// The longest value read.
         longest: Vec<u8>,
-        /// Where in it each token begins, if all that is appended are different tokens that end in a comma.
+        /// The offset of each token in it, if all appended tokens are distinct and end in a comma.
         tokens: BTreeMap<Vec<u8>, usize>,
     },
     /// Only counted up (or only down) and read: no value comes twice.
@@ -255,7 +255,7 @@ impl Shape {
         }
     }
 
-    /// Where a token begins in the longest value read of a key that is only appended to.
+    /// Returns a token's offset in the longest value read from an append-only key.
     pub(crate) fn place_of(&self, token: &[u8]) -> Option<usize> {
         match self {
             Shape::Appends { tokens, .. } => tokens.get(token).copied(),

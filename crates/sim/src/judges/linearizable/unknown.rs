@@ -74,7 +74,7 @@ pub(crate) fn simplify(items: &mut [Item], shapes: &[Shape]) {
         })
         .map(|step| step.key)
         .collect();
-    // One value stands for all that nobody saw.
+    // One value represents all values that no client read.
     let mut unseen = Vec::new();
     while seen.iter().any(|(_, value)| *value == unseen) {
         unseen.push(b'?');

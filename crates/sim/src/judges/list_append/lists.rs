@@ -59,7 +59,7 @@ struct Entry {
     steps: Vec<Step>,
 }
 
-/// Where the value of a token came from.
+/// The origin of a token's value.
 #[derive(Clone, Copy)]
 struct Source {
     /// The operation in the history.

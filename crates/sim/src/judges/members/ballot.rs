@@ -10,7 +10,7 @@ use replica::PeerMessage;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module. A refusal answers one of the requests that reached the voter since its last
+/// A refusal answers one of the requests that reached the voter since its last
 /// step. If none did, or its disk has completed a write meanwhile, the refusal may have waited for
 /// the disk, and its request is unknown.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub struct Ballot {
     asked: BTreeMap<NodeId, Vec<(NodeId, Message)>>,
     /// The voters whose disk has completed a write since their last step.
     may_have_waited: BTreeSet<NodeId>,
-    /// The terms that somebody has led.
+    /// The terms that have had a leader.
     led: BTreeSet<Term>,
 }
 
@@ -169,13 +169,13 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_for_another_vote_a_better_log_or_a_leader_is_well() {
+    fn a_refusal_for_another_vote_a_better_log_or_a_leader_passes() {
         let mut voted = made_up(Some(3));
         refuse(&mut voted, EntryId::new(1, 1));
-        voted.is_well();
+        voted.assert_passes();
         let mut better = made_up(None);
         refuse(&mut better, EntryId::ZERO);
-        better.is_well();
+        better.assert_passes();
         let mut led = made_up(None);
         let heartbeat = Heartbeat {
             session: Session(0),
@@ -185,7 +185,7 @@ mod tests {
         };
         led.send(3, 2, heartbeat);
         refuse(&mut led, EntryId::new(1, 1));
-        led.is_well();
+        led.assert_passes();
     }
 
     #[test]
@@ -209,7 +209,7 @@ mod tests {
         };
         ask(&mut made_up, sound(3));
         made_up.send(2, 1, refusal);
-        made_up.is_well();
+        made_up.assert_passes();
         made_up.step(2, view(3, 1, 0));
         // It has already answered the earlier requests.
         ask(&mut made_up, sound(4));
@@ -218,11 +218,11 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_that_may_have_waited_for_the_disk_is_well() {
+    fn a_refusal_that_may_have_waited_for_the_disk_passes() {
         let mut made_up = made_up(None);
         made_up.persist(2, 1);
         refuse(&mut made_up, EntryId::new(1, 1));
-        made_up.is_well();
+        made_up.assert_passes();
         made_up.step(2, view(3, 1, 0));
         refuse(&mut made_up, EntryId::new(1, 1));
         made_up.fired("refuses n1 its vote");

@@ -11,7 +11,6 @@ use replica::PeerMessage;
 use crate::judges::shadow::is_quorum;
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Elected {
     /// The vote responses that each candidate received, for the latest term only.
@@ -160,7 +159,7 @@ mod tests {
         made_up.step(3, stands);
         hear(&mut made_up, 1, vote(1, true));
         made_up.step(3, stands);
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]
@@ -168,7 +167,7 @@ mod tests {
         let (mut made_up, stands) = made_up(Role::Candidate);
         hear(&mut made_up, 2, vote(2, true));
         made_up.step(3, stands);
-        made_up.is_well();
+        made_up.assert_passes();
         hear(&mut made_up, 4, vote(2, true));
         made_up.step(3, stands);
         made_up.fired("n3 is still a candidate in t2");
@@ -189,7 +188,7 @@ mod tests {
         hear(&mut made_up, 2, answer(3, true));
         hear(&mut made_up, 4, answer(2, false));
         made_up.step(3, stands);
-        made_up.is_well();
+        made_up.assert_passes();
         hear(&mut made_up, 4, answer(3, true));
         made_up.step(3, stands);
         made_up.fired("n3 is still a pre-candidate in t2");
@@ -210,7 +209,7 @@ mod tests {
         made_up.send(3, 4, request);
         hear(&mut made_up, 4, would);
         made_up.step(3, stands);
-        made_up.is_well();
+        made_up.assert_passes();
         hear(&mut made_up, 2, would);
         made_up.step(3, stands);
         made_up.fired("n3 is still a pre-candidate in t2");

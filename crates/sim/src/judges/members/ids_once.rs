@@ -8,7 +8,6 @@ use raft::NodeId;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct IdsOnce {
     /// The number of committed configurations checked.
@@ -58,10 +57,10 @@ mod tests {
     }
 
     #[test]
-    fn coming_and_going_under_new_ids_is_well() {
+    fn coming_and_going_under_new_ids_passes() {
         let one = conf(&[1, 2, 3], &[4]);
-        run(&[one.clone(), conf(&[1, 2, 3], &[]), conf(&[1, 2, 3], &[5])]).is_well();
-        run(&[one, conf(&[1, 2, 3, 4], &[]), conf(&[1, 2, 4], &[3])]).is_well();
+        run(&[one.clone(), conf(&[1, 2, 3], &[]), conf(&[1, 2, 3], &[5])]).assert_passes();
+        run(&[one, conf(&[1, 2, 3, 4], &[]), conf(&[1, 2, 4], &[3])]).assert_passes();
     }
 
     #[test]

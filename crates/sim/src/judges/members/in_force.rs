@@ -4,7 +4,6 @@
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct InForce {}
 
@@ -23,7 +22,7 @@ impl Judge for InForce {
         }
         violation(self, || {
             let index = shadow.node(node).confs.latest_index();
-            format!("{node} goes by {has}; its log says at {index}: {says}")
+            format!("{node} uses {has}; its log says at {index}: {says}")
         })
     }
 }
@@ -34,11 +33,11 @@ mod tests {
     use crate::judges::made_up::{MadeUp, conf, conf_entry, leader};
 
     #[test]
-    fn a_node_that_goes_by_its_log_is_well() {
+    fn a_node_that_goes_by_its_log_passes() {
         // The replica that is shown is a cluster of one that has done nothing.
         let mut made_up = MadeUp::new(1, InForce::default());
         made_up.step(1, leader(1, 0, 0));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]
@@ -46,6 +45,6 @@ mod tests {
         let mut made_up = MadeUp::with_room(1, 2, InForce::default());
         made_up.hand(1, 1, &[conf_entry(1, 1, &conf(&[1], &[2]))]);
         made_up.step(1, leader(1, 1, 1));
-        made_up.fired("n1 goes by voters {n1}; its log says at 1: voters {n1} learners {n2}");
+        made_up.fired("n1 uses voters {n1}; its log says at 1: voters {n1} learners {n2}");
     }
 }

@@ -7,7 +7,6 @@ use raft::{LogIndex, NodeId, Role};
 
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct OneAtATime {}
 
@@ -85,7 +84,7 @@ mod tests {
         made_up.hand(1, 3, &[conf_entry(1, 3, &conf(&[1, 2, 3, 4], &[]))]);
         made_up.step(1, leader(1, 3, 2));
         made_up.step(1, leader(1, 3, 2));
-        made_up.is_well();
+        made_up.assert_passes();
     }
 
     #[test]

@@ -9,7 +9,6 @@ use raft::{ConfState, NodeId};
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct OneStep {}
 
@@ -21,17 +20,17 @@ fn wrong(before: &ConfState, next: &ConfState) -> Option<&'static str> {
         return Some("it has no voters");
     }
     if before.voters.iter().any(vanishes) {
-        return Some("a voter is gone that was not a learner first");
+        return Some("a voter was removed and was not a learner first");
     }
     let mut new = next.voters.iter().filter(is_new);
     if new.any(|voter| !before.learners.contains(voter)) {
-        return Some("a voter is new that was not a learner first");
+        return Some("a new voter was not a learner first");
     }
     match (before.is_joint(), next.is_joint()) {
         (true, true) => Some("both are joint"),
         (true, false) if next.voters != before.voters => Some("it is not the new half"),
         (false, true) if next.voters_outgoing != before.voters => {
-            Some("its old half is not what there was")
+            Some("its old half is not the previous configuration")
         }
         (false, false) if before.voters.symmetric_difference(&next.voters).count() > 1 => {
             Some("more than one voter differs")
@@ -100,7 +99,7 @@ mod tests {
         let mut made_up = MadeUp::with_room(3, 5, OneStep::default());
         made_up.hand(1, 1, &[conf_entry(1, 1, &conf(&[1, 2, 3], &[4]))]);
         made_up.step(1, leader(1, 1, 1));
-        made_up.is_well();
+        made_up.assert_passes();
         made_up.hand(1, 2, &[conf_entry(1, 2, &conf(&[1, 4], &[2, 3]))]);
         made_up.step(1, leader(1, 2, 1));
         made_up.fired("more than one voter differs");

@@ -5,7 +5,6 @@ use raft::{Config, LogIndex, NodeId, Role, Status};
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Promotion {}
 
@@ -32,7 +31,7 @@ impl Promotion {
             let leader = status.id;
             let known = peer.map(|peer| (peer.match_index, peer.quiet_ticks));
             format!(
-                "{leader} gives {id} a vote at {index}, of which it knows (match, silent ticks) {known:?}; \
+                "{leader} promotes {id} at {index} with (match, silent ticks) {known:?}; \
                  {most} entries and {patience} ticks are allowed"
             )
         })
@@ -113,9 +112,9 @@ mod tests {
         let mut made_up = MadeUp::with_room(1, 2, Promotion::default());
         made_up.hand(1, 1, &[conf_entry(1, 1, &conf(&[1], &[2]))]);
         made_up.step(1, leader(1, 1, 1));
-        made_up.is_well();
+        made_up.assert_passes();
         made_up.hand(1, 2, &[conf_entry(1, 2, &conf(&[1, 2], &[]))]);
         made_up.step(1, leader(1, 2, 1));
-        made_up.fired("n1 gives n2 a vote at 2");
+        made_up.fired("n1 promotes n2 at 2");
     }
 }

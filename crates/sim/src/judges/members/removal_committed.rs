@@ -3,7 +3,6 @@
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct RemovalCommitted {}
 
@@ -23,7 +22,9 @@ impl Judge for RemovalCommitted {
             return Ok(());
         }
         violation(self, || {
-            format!("{node} stops as one that was removed; committed, at {index}, is {conf}")
+            format!(
+                "{node} stops as a removed node, but the configuration committed at {index} is {conf}"
+            )
         })
     }
 }
@@ -46,12 +47,12 @@ mod tests {
 
     #[test]
     fn one_that_was_removed_may_stop() {
-        retire(3).is_well();
+        retire(3).assert_passes();
     }
 
     #[test]
     fn a_member_and_one_that_never_was_are_noticed() {
-        retire(2).fired("n2 stops as one that was removed");
+        retire(2).fired("n2 stops as a removed node");
         retire(4).fired("n4 stops");
     }
 }

@@ -8,7 +8,6 @@ use raft::{NodeId, Role};
 
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct ReplicationTargets {}
 

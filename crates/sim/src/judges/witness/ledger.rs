@@ -70,7 +70,7 @@ pub(super) fn read<'a>(
                 let index = entries.len() + 1;
                 violation(
                     "log",
-                    format!("entry {index} is committed and no batch: {error}"),
+                    format!("entry {index} is committed but is not a valid batch: {error}"),
                 )
             })?;
             let this = (batch.incarnation, batch.sequence);

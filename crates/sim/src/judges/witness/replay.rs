@@ -40,7 +40,7 @@ pub(super) fn replay<'a>(
             None if this.told() != Told::Nothing && !this.calls.is_empty() => {
                 return Err(violation(
                     "witness",
-                    format!("{this} was answered and nobody says where it was executed"),
+                    format!("{this} was answered without a log position"),
                 ));
             }
             None => {}

@@ -4,7 +4,7 @@ use super::*;
 use crate::history::Operation;
 use crate::judges::samples::{Noise, Plan, command, generate};
 
-/// Where the events of an operation stand.
+/// The positions of an operation's events.
 struct Spans {
     starts: Vec<usize>,
     ends: Vec<usize>,

@@ -356,7 +356,7 @@ fn an_answer_without_a_place_is_caught() {
     let mut story = good();
     let op = story.ask(1, "GET r1");
     story.end(op, Outcome::Done(replies("c")), None);
-    story.breaks("witness", "nobody says where");
+    story.breaks("witness", "without a log position");
 }
 
 #[test]

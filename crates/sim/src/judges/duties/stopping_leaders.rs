@@ -9,16 +9,15 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 /// leader that misses it is obeyed when it asks again.
 const TERMS_MAX: u32 = 2;
 
-/// See the module.
 #[derive(Debug, Default)]
-pub struct Round {
+pub struct StoppingLeaders {
     /// The latest term whose leader was seen.
     latest: Term,
     /// Terms in a row, up to the latest, that began under a node that was stopping.
     terms: u32,
 }
 
-impl Round {
+impl StoppingLeaders {
     fn leads(&mut self, term: Term, is_stopping: bool) -> Result<(), Violation> {
         if term <= self.latest {
             return Ok(());
@@ -29,14 +28,14 @@ impl Round {
             return Ok(());
         }
         violation(self, || {
-            format!("nodes that stop have led {TERMS_MAX} terms in a row, and now {term}")
+            format!("stopping nodes have led {TERMS_MAX} terms in a row, and now {term}")
         })
     }
 }
 
-impl Judge for Round {
+impl Judge for StoppingLeaders {
     fn property(&self) -> &'static str {
-        "round"
+        "stopping_leaders"
     }
 
     fn see(&mut self, fact: &Fact<'_>, _shadow: &Shadow) -> Result<(), Violation> {
@@ -55,7 +54,7 @@ mod tests {
 
     #[test]
     fn a_few_terms_are_well_and_many_are_noticed() {
-        let mut judge = Round::default();
+        let mut judge = StoppingLeaders::default();
         for term in 1..=2 {
             assert_eq!(judge.leads(Term(term), true), Ok(()));
             assert_eq!(judge.leads(Term(term), true), Ok(()), "it still leads");
@@ -65,6 +64,6 @@ mod tests {
             assert_eq!(judge.leads(Term(term), true), Ok(()));
         }
         let violation = judge.leads(Term(6), true).expect_err("too many");
-        assert_eq!(violation.property, "round");
+        assert_eq!(violation.property, "stopping_leaders");
     }
 }

@@ -40,7 +40,7 @@ pub(super) struct OldDisk {
 }
 
 impl World {
-    /// A node loses its disk for good, and is started on an empty one.
+    /// A node loses its disk permanently, and is started on an empty one.
     pub(super) fn inject_wiped(&mut self) {
         let class = FaultClass::WipedDisk;
         let node = self.pick_node(class);
@@ -49,9 +49,9 @@ impl World {
         }
         let empty = MemVfs::new(self.below(class, usize::MAX) as u64);
         self.replace_disk(class, node, empty);
-        self.nodes[node].charter = None;
+        self.nodes[node].join_members = None;
         self.nodes[node].rolled_back = None;
-        self.lead_astray(class, node, None);
+        self.use_wrong_directory(class, node, None);
     }
 
     /// The first strike copies a node's disk. Another strike, after a restart, restores the copy.
@@ -60,7 +60,11 @@ impl World {
         let node = self.pick_node(class);
         let may_lose = self.may_lose(node) && self.is_known_to_all(node);
         let place = &mut self.nodes[node];
-        let Some(process) = place.process.as_ref().filter(|_| place.astray.is_none()) else {
+        let Some(process) = place
+            .process
+            .as_ref()
+            .filter(|_| place.wrong_directory.is_none())
+        else {
             return;
         };
         let incarnation = process.run.incarnation;
@@ -80,7 +84,7 @@ impl World {
         let place = &mut self.nodes[node];
         place.rolled_back = Some(incarnation);
         if old.is_alone {
-            place.astray = Some(WrongDirectory {
+            place.wrong_directory = Some(WrongDirectory {
                 plan: place.plan(Command::Usual, self.swarm.nodes),
                 right: None,
                 reach: BTreeMap::new(),
@@ -111,11 +115,11 @@ impl World {
     }
 
     /// Moves a node to another data directory. `right` is its own one, if that is not lost.
-    fn lead_astray(&mut self, class: FaultClass, node: usize, right: Option<MemVfs>) {
+    fn use_wrong_directory(&mut self, class: FaultClass, node: usize, right: Option<MemVfs>) {
         let commands = [Command::Usual, Command::Usual, Command::Both, Command::Join];
         let command = commands[self.below(class, commands.len())];
         let plan = self.nodes[node].plan(command, self.swarm.nodes);
-        self.nodes[node].astray = Some(WrongDirectory {
+        self.nodes[node].wrong_directory = Some(WrongDirectory {
             plan,
             right,
             reach: BTreeMap::new(),
@@ -127,7 +131,7 @@ impl World {
         let class = FaultClass::Unmounted;
         let node = self.pick_node(class);
         let place = &self.nodes[node];
-        if place.process.is_none() || place.astray.is_some() {
+        if place.process.is_none() || place.wrong_directory.is_some() {
             return;
         }
         let seed = self.below(class, usize::MAX) as u64;
@@ -135,22 +139,23 @@ impl World {
         self.struck(class, &[node], || format!("for {lasts_us} us"));
         self.crash(node, Crash::Process, class.label());
         let right = std::mem::replace(&mut self.nodes[node].vfs, MemVfs::new(seed));
-        self.lead_astray(class, node, Some(right));
-        self.nodes[node].mislaid_charter = self.nodes[node].charter.take();
+        self.use_wrong_directory(class, node, Some(right));
+        self.nodes[node].unmounted_join_members = self.nodes[node].join_members.take();
         self.restart_later(node);
         self.undo_later(lasts_us, Undo::Mount(node));
     }
 
     /// The operator of a node finds its own data directory again.
     pub(super) fn mount(&mut self, node: usize) {
-        let astray = self.nodes[node].astray.as_mut();
-        let Some(right) = astray.and_then(|astray| astray.right.take()) else {
+        let wrong_directory = self.nodes[node].wrong_directory.as_mut();
+        let Some(right) = wrong_directory.and_then(|wrong_directory| wrong_directory.right.take())
+        else {
             return;
         };
         self.crash(node, Crash::Process, "stopped by its operator");
         let place = &mut self.nodes[node];
-        place.astray = None;
-        place.charter = place.mislaid_charter.take();
+        place.wrong_directory = None;
+        place.join_members = place.unmounted_join_members.take();
         place.vfs = right;
         place.down = Down::Restarts;
         self.restart_later(node);
@@ -162,7 +167,9 @@ impl World {
         let (one, other) = (self.pick_node(class), self.pick_node(class));
         let is_first = |node: usize| {
             let place = &self.nodes[node];
-            place.process.is_some() && place.charter.is_none() && place.astray.is_none()
+            place.process.is_some()
+                && place.join_members.is_none()
+                && place.wrong_directory.is_none()
         };
         if one == other || !is_first(one) || !is_first(other) {
             return;
@@ -189,7 +196,7 @@ impl World {
     /// Records the members that know this node and that it can reach from the wrong directory.
     pub(super) fn note_reach(&mut self, node: usize) {
         let now_us = self.now_us;
-        let Some(mut astray) = self.nodes[node].astray.take() else {
+        let Some(mut wrong_directory) = self.nodes[node].wrong_directory.take() else {
             return;
         };
         let (_, conf) = self.shadow.conf_committed();
@@ -202,7 +209,7 @@ impl World {
                 process.known_peers.run(id.0).is_some() && process.membership.history != 0
             }) && peer != node
                 && place.is_awake(now_us)
-                && place.astray.is_none()
+                && place.wrong_directory.is_none()
                 && conf.contains(place.id)
                 && self.dials(peer, node)
                 && !self.network.is_cut(node, peer)
@@ -211,24 +218,27 @@ impl World {
         let is_paused = self.nodes[node].paused_until_us > now_us;
         for peer in 0..self.nodes.len() {
             if can_reach(peer) && !is_paused {
-                astray.reach.entry(peer).or_insert(now_us);
+                wrong_directory.reach.entry(peer).or_insert(now_us);
             } else {
-                astray.reach.remove(&peer);
+                wrong_directory.reach.remove(&peer);
             }
         }
-        self.nodes[node].astray = Some(astray);
+        self.nodes[node].wrong_directory = Some(wrong_directory);
     }
 
     /// A node on the wrong directory has an answer for a client.
-    pub(super) fn served_astray(&mut self, node: usize, reply: &[u8]) {
+    pub(super) fn served_from_wrong_directory(&mut self, node: usize, reply: &[u8]) {
         let place = &self.nodes[node];
         let leads = |process: &Process| process.replica.raft().is_leader();
         if reply.starts_with(b"-") || !place.process.as_ref().is_some_and(leads) {
             return;
         }
-        let reach = place.astray.iter().flat_map(|astray| &astray.reach);
+        let reach = place
+            .wrong_directory
+            .iter()
+            .flat_map(|wrong_directory| &wrong_directory.reach);
         if let Some((&peer, &since_us)) = reach.min_by_key(|(_, since_us)| **since_us) {
-            let fact = Fact::ServedAstray {
+            let fact = Fact::ServedFromWrongDirectory {
                 node: place.id,
                 member: NodeId(peer as u64 + 1),
                 reachable_us: self.now_us - since_us,
