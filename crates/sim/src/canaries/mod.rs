@@ -5,6 +5,7 @@
 //! may be lucky; the report gives the first and the median. A canary that no seed of the first
 //! start catches is not tried from the others.
 
+pub mod focus;
 pub mod scenarios;
 pub mod table;
 
@@ -17,23 +18,26 @@ use std::time::{Duration, Instant};
 
 use buggify::Canary;
 
+use crate::canaries::focus::Focus;
 use crate::judges::Violation;
+use crate::profile::Profile;
 use crate::report::{RunOptions, RunReport};
 use crate::runner;
+use crate::world::condition;
 
 /// The distance between starts. It exceeds the number of seeds tried from each.
 const START_DISTANCE: u64 = 1_000_000;
 
-/// Seeds in which a canary must be noticed.
+/// The maximum number of runs per canary and start.
 pub const SEEDS_MAX: u64 = 2_000;
 
-/// Starts from which each is looked for.
+/// The number of independent searches per canary.
 pub const STARTS: usize = 5;
 
-/// How [`Plan::quick`] looks: few seeds, and only for canaries that are noticed in few.
+/// The maximum number of runs per canary in [`Plan::quick`].
 const QUICK_SEEDS_MAX: u64 = 200;
 
-/// How the canaries are looked for.
+/// The options of a search for canaries.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The canaries to test.
@@ -44,7 +48,9 @@ pub struct Plan {
     pub first_seed: u64,
     /// At most this many seeds from each start.
     pub seeds_max: u64,
-    /// How many runs are made at once.
+    /// Runs only the seeds that suit each canary's [`Focus`].
+    pub is_focused: bool,
+    /// The number of parallel runs.
     pub jobs: usize,
     /// The options of each run. The seed and the canary are ignored.
     pub template: RunOptions,
@@ -59,16 +65,19 @@ impl Plan {
             starts: STARTS,
             first_seed: 1,
             seeds_max: SEEDS_MAX,
+            is_focused: false,
             jobs,
             template,
         }
     }
 
-    /// One start, for the canaries that take few seeds: minutes at most.
+    /// Tests all but the slow canaries from one start, with short and focused runs.
     pub fn quick(jobs: usize, template: RunOptions) -> Plan {
         let mut plan = Plan {
             starts: 1,
             seeds_max: QUICK_SEEDS_MAX,
+            // Other profiles may never meet the conditions.
+            is_focused: template.profile == Profile::Default,
             ..Plan::full(jobs, template)
         };
         plan.canaries.retain(|canary| !table::SLOW.contains(canary));
@@ -105,6 +114,8 @@ pub struct Hunt {
 pub struct Catch {
     /// Its seed.
     pub seed: u64,
+    /// The duration that repeats the run.
+    pub duration_us: u64,
     /// The violation found.
     pub violation: Violation,
     /// When, in simulated time.
@@ -205,12 +216,23 @@ where
         simulated_us: 0,
         busy: Duration::ZERO,
     };
-    while hunt.seeds < plan.seeds_max && !stop.load(Ordering::Relaxed) {
-        let seed = first_seed + hunt.seeds;
+    let focus = if plan.is_focused {
+        Focus::of(canary)
+    } else {
+        Focus::NONE
+    };
+    let duration_us = focus.duration_us.min(plan.template.duration_us);
+    let is_suitable =
+        |seed: &u64| condition::all_hold(focus.conditions, *seed, plan.template.profile);
+    for seed in (first_seed..=u64::MAX).filter(is_suitable) {
+        if hunt.seeds == plan.seeds_max || stop.load(Ordering::Relaxed) {
+            break;
+        }
         hunt.seeds += 1;
         let mut options = RunOptions {
             seed,
             canary: Some(canary),
+            duration_us,
             ..plan.template.clone()
         };
         let report = runner::guarded(run, &options);
@@ -218,6 +240,14 @@ where
         let Some(failure) = report.failure else {
             continue;
         };
+        if !focus.accepts(failure.violation.property) {
+            continue;
+        }
+        // The control run needs faults only up to the time of the failure. A panic of the simulator
+        // has no time.
+        if failure.at_us > 0 {
+            options.duration_us = duration_us.min(failure.at_us);
+        }
         options.canary = None;
         if runner::guarded(run, &options).failure.is_some() {
             hunt.failing_anyway.push(seed);
@@ -225,6 +255,7 @@ where
         }
         hunt.catch = Some(Catch {
             seed,
+            duration_us,
             violation: failure.violation,
             at_us: failure.at_us,
         });
@@ -237,7 +268,6 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::profile::Profile;
     use crate::report::Failure;
 
     fn plan() -> Plan {
@@ -296,6 +326,28 @@ mod tests {
         assert_eq!(caught, [true, false, true]);
         assert_eq!((sought[1].hunts.len(), sought[1].hunts[0].seeds), (1, 50));
         assert_eq!((sought[1].first(), sought[1].median()), (None, None));
+    }
+
+    #[test]
+    fn the_quick_form_counts_only_the_expected_judge() {
+        let plan = Plan {
+            canaries: vec![Canary::WipedNodeTakenBack],
+            seeds_max: 2,
+            ..Plan::quick(1, RunOptions::new(0, Profile::Default))
+        };
+        let fails = |options: &RunOptions| report(options, options.canary.is_some());
+        let sought = run(&plan, &fails, &AtomicBool::new(false), &mut |_, _, _| {});
+        assert_eq!(
+            (sought[0].is_caught(), sought[0].hunts[0].seeds),
+            (false, 2)
+        );
+    }
+
+    #[test]
+    fn a_canary_without_random_runs_has_a_scenario() {
+        for canary in table::WITHOUT_WORLD {
+            assert!(scenarios::ALL.iter().any(|it| it.canary == *canary));
+        }
     }
 
     #[test]

@@ -7,8 +7,7 @@ use buggify::Canary;
 
 use crate::canaries::{Hunt, Sought};
 
-/// Canaries that the world cannot show. The scripts, the random groups and the exhaustive search of Raft
-/// alone notice them (`crates/raft/tests`, `model`).
+/// Canaries that random runs cannot expose. Each has a [scenario](crate::canaries::scenarios).
 ///
 /// - `LateAnswerOfOldSession` needs a member that is removed and comes back under its id within one term.
 ///   The replica never gives an id a second time.
@@ -21,8 +20,12 @@ pub const WITHOUT_WORLD: &[Canary] = &[
     Canary::BaseKeepsOtherTail,
 ];
 
-/// Canaries that take more seeds than a quick look has.
+/// Canaries that need too many seeds for the quick form. It still runs their scenarios.
 pub const SLOW: &[Canary] = &[
+    Canary::VoteOfOldTermCounts,
+    Canary::LowerTermPreVoteIgnored,
+    Canary::CandidateOfOldHalfNoSelfVote,
+    Canary::DeadLearnerPromoted,
     Canary::ReadWithoutRound,
     Canary::ReadByEarlierRound,
     Canary::LateAnswerConfirmsRound,
@@ -34,13 +37,14 @@ pub const SLOW: &[Canary] = &[
     Canary::RefusalOvertakesReplies,
 ];
 
-/// One line as a hunt ends.
+/// Formats the result of one start.
 pub fn line(canary: Canary, start: usize, hunt: &Hunt) -> String {
     let (row, name, seeds) = (canary.row(), canary.name(), hunt.seeds);
     let outcome = match &hunt.catch {
         Some(catch) => format!(
-            "seed {} after {:.1} s: {}",
+            "seed {} (--duration {}) after {:.1} s: {}",
             catch.seed,
+            catch.duration_us as f64 / 1e6,
             catch.at_us as f64 / 1e6,
             catch.violation
         ),
@@ -97,7 +101,7 @@ pub fn markdown(sought: &[Sought]) -> String {
     text + "\n" + &summary(sought) + "\n"
 }
 
-/// How many were caught, of how many rows, and in how many seeds.
+/// Formats the number of canaries caught, and the median number of seeds.
 pub fn summary(sought: &[Sought]) -> String {
     let caught: Vec<&Sought> = sought.iter().filter(|canary| canary.is_caught()).collect();
     let rows: BTreeSet<u32> = caught.iter().map(|canary| canary.canary.row()).collect();
@@ -151,6 +155,7 @@ mod tests {
     fn hunt(seeds: u64, property: Option<&'static str>) -> Hunt {
         let catch = property.map(|property| Catch {
             seed: seeds,
+            duration_us: 20_000_000,
             violation: Violation {
                 property,
                 detail: "n1 and n2".to_owned(),
@@ -199,7 +204,7 @@ mod tests {
     fn a_line_tells_what_was_noticed_and_when() {
         let line = line(Canary::NoPreVote, 0, &hunt(7, Some("liveness")));
         assert!(
-            line.contains("7 seeds  seed 7 after 1.5 s: liveness: n1 and n2"),
+            line.contains("7 seeds  seed 7 (--duration 20) after 1.5 s: liveness: n1 and n2"),
             "{line}"
         );
     }

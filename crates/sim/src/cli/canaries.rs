@@ -18,7 +18,7 @@ pub(crate) struct CanariesArguments {
     /// The canaries to test; `profiles --canaries` lists them [default: all].
     #[arg(value_name = "NAME", value_parser = cli::canary)]
     names: Vec<Canary>,
-    /// Use one start and few seeds, and skip the slow canaries.
+    /// Use one start, only suitable seeds and shorter runs, and skip the slow canaries.
     #[arg(long)]
     quick: bool,
     /// The number of independent searches for each canary [default: 5, or 1 with --quick].

@@ -38,7 +38,7 @@ mod dice;
 mod optimistic;
 pub mod replies;
 pub(crate) mod script;
-mod workload;
+pub(crate) mod workload;
 
 #[cfg(test)]
 mod tests;

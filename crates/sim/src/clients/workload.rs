@@ -158,7 +158,7 @@ pub(crate) struct Workload {
     /// The percentage of operations that only read.
     pub(super) reads_percent: u64,
     /// The percentage of values that are several KB long.
-    pub(super) big_percent: u64,
+    pub(crate) big_percent: u64,
     /// The databases in use.
     pub(super) databases: &'static [u8],
     /// The number of channels.
@@ -170,7 +170,7 @@ pub(crate) struct Workload {
     /// The prefixes of the queues in use.
     pub(super) queues: &'static [u8],
     /// The prefixes of the keys of [`Family::Typed`].
-    pub(super) types: Vec<u8>,
+    pub(crate) types: Vec<u8>,
     /// The cursor that the last scan of each key returned.
     pub(super) cursors: BTreeMap<String, String>,
     /// The ids that consumers got from each stream and nobody has acknowledged.

@@ -237,6 +237,15 @@ pub enum Fact<'a> {
         /// The time for which it could reach that member.
         reachable_us: u64,
     },
+    /// A node has accepted the handshake of a peer that it had met before.
+    Readmitted {
+        node: NodeId,
+        peer: NodeId,
+        /// The id of the peer's data directory at the last meeting; 0 if unknown.
+        known_directory: u64,
+        /// The id of its data directory now.
+        directory: u64,
+    },
     /// A client's operation was answered. The history has it.
     Answered {
         /// Its place in the history.
@@ -266,6 +275,7 @@ impl Fact<'_> {
             | Fact::State { node, .. }
             | Fact::Stepped { node, .. }
             | Fact::History { node, .. }
+            | Fact::Readmitted { node, .. }
             | Fact::ServedFromWrongDirectory { node, .. } => Some(node),
         }
     }

@@ -4,7 +4,9 @@
 //! Such a node has an empty directory, or an old copy from the time when it was alone. It could found a second
 //! cluster, or go on as the only voter of the first one, and acknowledge writes that no other node has. It finds
 //! out by asking the members, and by hearing from those that look for it. Both take a moment, so a member must have
-//! been in reach for [`PATIENCE_US`] before the node is to blame.
+//! been in reach for [`PATIENCE_US`] before an answer counts as a violation.
+//!
+//! A member never accepts a known peer on another data directory, because that peer has forgotten its votes and entries.
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
@@ -41,6 +43,14 @@ impl Judge for OneHistory {
                      asked {member} for {reachable_us} us"
                 )
             }),
+            Fact::Readmitted {
+                node,
+                peer,
+                known_directory,
+                directory,
+            } if known_directory != 0 && directory != known_directory => violation(self, || {
+                format!("{node} accepts {peer}, which has lost its data directory")
+            }),
             _ => Ok(()),
         }
     }
@@ -69,6 +79,22 @@ mod tests {
             made_up.show(&Fact::History { node, history });
         }
         made_up
+    }
+
+    #[test]
+    fn a_known_peer_is_accepted_only_on_its_own_directory() {
+        let readmitted = |directory| {
+            let mut made_up = MadeUp::new(3, OneHistory::default());
+            made_up.show(&Fact::Readmitted {
+                node: NodeId(1),
+                peer: NodeId(2),
+                known_directory: 7,
+                directory,
+            });
+            made_up
+        };
+        readmitted(7).assert_passes();
+        readmitted(8).fired("n1 accepts n2, which has lost");
     }
 
     #[test]

@@ -113,9 +113,9 @@ impl Judges {
             | Fact::SnapshotsRemoved { .. }
             | Fact::SnapshotLost { .. } => self.snapshots.see(fact, shadow),
             Fact::State { .. } => self.state_hash.see(fact, shadow),
-            Fact::History { .. } | Fact::ServedFromWrongDirectory { .. } => {
-                self.one_history.see(fact, shadow)
-            }
+            Fact::History { .. }
+            | Fact::Readmitted { .. }
+            | Fact::ServedFromWrongDirectory { .. } => self.one_history.see(fact, shadow),
             Fact::Damaged { .. } => Ok(()),
         }
     }

@@ -138,6 +138,7 @@ impl Shadow {
             | Fact::Refused { .. }
             | Fact::Answered { .. }
             | Fact::History { .. }
+            | Fact::Readmitted { .. }
             | Fact::ServedFromWrongDirectory { .. }
             | Fact::SnapshotLost { .. }
             | Fact::State { .. } => {}

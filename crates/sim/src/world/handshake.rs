@@ -13,6 +13,7 @@ use replica::{FeatureLevels, PeerInfo};
 use vfs::Crash;
 use wal::PeerRun;
 
+use crate::judges::Fact;
 use crate::world::World;
 use crate::world::node::{CLUSTER, Node};
 
@@ -115,7 +116,16 @@ impl World {
         let (Some(run), Some(process)) = (run, &mut self.nodes[node].process) else {
             return Ok(());
         };
+        let known = process.known_peers.run(run.node);
         let recorded = process.known_peers.record(run);
+        if let Some(known) = known {
+            self.see(&Fact::Readmitted {
+                node: self.nodes[node].id,
+                peer: NodeId(run.node),
+                known_directory: known.directory,
+                directory: run.directory,
+            });
+        }
         if recorded.is_err() && self.nodes[node].vfs.halted_in().is_some() {
             let how = self.power_failure(node);
             self.crash(node, how, "the power failed");

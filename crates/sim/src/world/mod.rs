@@ -11,7 +11,7 @@
 //! | file | what |
 //! |---|---|
 //! | `queue` | the event heap |
-//! | `swarm` | the options of a run |
+//! | `swarm`, `condition` | the options of a run |
 //! | `node`, `process` | disks, clocks, processes, and the disk thread |
 //! | `snapshots`, `transfers` | snapshots of nodes, written, sent and installed |
 //! | `network`, `peers`, `handshake` | packets, connections, and what nodes say when they meet |
@@ -24,6 +24,7 @@
 //! | `phases`, `stable_leader`, `order` | healing, and what must follow |
 //! | `watch` | facts for the judges, and the trace |
 
+pub mod condition;
 mod founding;
 mod gateways;
 mod handshake;

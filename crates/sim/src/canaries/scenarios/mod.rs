@@ -3,7 +3,9 @@
 //! They need the patched build, so the command `canaries` runs them instead of `cargo test`.
 
 mod divergence;
+mod group;
 mod log;
+mod rare_orders;
 mod schedules_of_2015;
 mod search;
 
@@ -39,6 +41,9 @@ macro_rules! scenarios {
 
 pub const ALL: &[Scenario] = scenarios! {
     VoteBeforeDurable: search::vote_is_given_twice;
+    VoteOfOldTermCounts: rare_orders::old_votes_elect_a_leader;
+    LowerTermPreVoteIgnored: rare_orders::no_leader_is_elected;
+    CandidateOfOldHalfNoSelfVote: rare_orders::outgoing_voter_cannot_win;
     ReadBeforeOwnTermCommit: search::read_is_stale;
     ReadWithoutRound: search::read_is_stale_within_eight_steps;
     OldTermCommittedByCount: search::figure_8_loses_an_entry;
@@ -48,6 +53,8 @@ pub const ALL: &[Scenario] = scenarios! {
     AcceptedBeforeDurable: search::entry_on_one_disk_is_committed;
     ChangeBeforeOwnTermCommit: schedules_of_2015::committed_entry_is_lost;
     RemovedLeaderCountsItself: search::demoted_leader_counts_itself;
+    DeadLearnerPromoted: rare_orders::silent_learner_becomes_a_voter;
+    LateAnswerOfOldSession: rare_orders::new_member_inherits_a_match_index;
     BaseNotCarried: log::recovery_reports_a_wrong_base;
     BaseKeepsOtherTail: log::stale_tail_blocks_the_next_append;
     BaseKeepsOtherTail: search::conflicting_log_survives_a_snapshot;

@@ -1,0 +1,178 @@
+//! The runs in which `canaries --quick` looks for each mistake.
+//!
+//! Most seeds cannot expose a given mistake: they have no full disk, say, or no waiting client. The
+//! quick form skips them. It names conditions instead of seeds, because any change of the product
+//! changes the run of a seed.
+
+use buggify::{Canary, Point};
+
+use crate::report::FaultClass as F;
+use crate::world::condition::Condition::{self, *};
+
+/// A selection of runs in which a mistake is likely to show.
+#[derive(Clone, Copy, Debug)]
+pub struct Focus {
+    pub conditions: &'static [Condition],
+    /// The longest time for which faults are injected.
+    pub duration_us: u64,
+    /// The property that must break. `None` accepts any.
+    property: Option<&'static str>,
+}
+
+impl Focus {
+    /// Selects every run, at full length.
+    pub const NONE: Focus = Focus {
+        conditions: &[],
+        duration_us: u64::MAX,
+        property: None,
+    };
+
+    pub fn of(canary: Canary) -> Focus {
+        match canary {
+            Canary::LearnerRefusesVote => Focus::new(
+                30,
+                &[
+                    Nodes(3),
+                    Every(3, F::NodeAdded),
+                    RarePath(Point::ResignUnasked),
+                ],
+            ),
+            Canary::LowerTermLeaderIgnored | Canary::LiveLeaderDeposed => {
+                Focus::new(1, &[Nodes(5), FixedMembers, Without(F::Buggify)])
+            }
+            Canary::TransferBeforeMatch
+            | Canary::ProposeDuringTransfer
+            | Canary::TransferNeverEnds => Focus::new(
+                30,
+                &[
+                    Nodes(3),
+                    RarePath(Point::ResignUnasked),
+                    ManyPackets(F::Loss),
+                ],
+            ),
+            Canary::StoppingNodeTakesOver => Focus::new(
+                30,
+                &[
+                    Nodes(3),
+                    Every(8, F::GracefulStop),
+                    ManyPackets(F::Duplicate),
+                ],
+            )
+            .caught_by("stopping_leaders"),
+            Canary::HungDiskLeads => Focus::new(30, &[Nodes(3), Every(8, F::HungDisk)]),
+            Canary::SilentPeerBlocksOthers | Canary::LostAppendNotRepaired => {
+                Focus::new(10, &[Nodes(3), ManyPackets(F::Loss), Without(F::Buggify)])
+            }
+            Canary::ReadRequestsShareAName
+            | Canary::ReadAtOwnCommit
+            | Canary::ReadBeforeApplied => Focus::new(
+                20,
+                &[
+                    Nodes(3),
+                    ManyPackets(F::Duplicate),
+                    BusyClients,
+                    SlowNetwork,
+                ],
+            ),
+            Canary::WipedNodeTakenBack => {
+                Focus::new(20, &[Nodes(3), FixedMembers, Every(8, F::WipedDisk)])
+                    .caught_by("one_history")
+            }
+            Canary::SecondClusterFounded => Focus::new(
+                30,
+                &[Nodes(3), Every(8, F::Unmounted), Every(2, F::NodeAdded)],
+            )
+            .caught_by("one_history"),
+            Canary::SnapshotProgressStuck => Focus::new(
+                20,
+                &[
+                    With(F::FailedTransfer),
+                    ShortLogs,
+                    Every(3, F::LearnerAdded),
+                    Without(F::Buggify),
+                ],
+            )
+            .caught_by("liveness"),
+            Canary::ChangeBeforeOwnTermCommit
+            | Canary::TwoChangesAtOnce
+            | Canary::RemovedLeaderCountsItself
+            | Canary::PeerDroppedBeforeCommit
+            | Canary::LearnerCounts => Focus::new(
+                20,
+                &[Nodes(5), Every(3, F::TwoAdmins), Every(3, F::LeaderRemoved)],
+            ),
+            Canary::AutoLeaveForgotten => Focus::new(
+                30,
+                &[
+                    With(F::KilledInJoint),
+                    Every(3, F::MemberReplaced),
+                    SlowNetwork,
+                    Nodes(3),
+                    Without(F::Buggify),
+                ],
+            )
+            .caught_by("liveness"),
+            Canary::SnapshotKeepsOldConf => Focus::new(20, &[ShortLogs, Every(3, F::NodeAdded)]),
+            Canary::SnapshotRollsBack => Focus::new(
+                30,
+                &[
+                    Nodes(5),
+                    FixedMembers,
+                    RarePath(Point::SnapshotUnasked),
+                    RarePath(Point::ResignUnasked),
+                    RarePath(Point::SnapshotSentUnneeded),
+                ],
+            ),
+            Canary::DamagedLogBegunAnew
+            | Canary::DamageCutAsTornTail
+            | Canary::ChecksumNotCompared => Focus::new(
+                20,
+                &[Nodes(3), FixedMembers, Every(8, F::BitFlip), LargeValues],
+            ),
+            Canary::LimitForEachTurn => Focus::new(
+                30,
+                &[Nodes(3), RarePath(Point::LongCommandPaused), BusyClients],
+            ),
+            Canary::OrderByHistory => {
+                Focus::new(30, &[Nodes(3), Keys(b'S'), ShortLogs, Every(8, F::Crash)])
+            }
+            Canary::PickByLocalState => Focus::new(20, &[Nodes(3), Keys(b'U'), BusyClients]),
+            Canary::FullDiskIgnored => Focus::new(
+                20,
+                &[
+                    Every(8, F::DiskFull),
+                    RarePath(Point::SegmentFullEarly),
+                    BusyClients,
+                ],
+            ),
+            Canary::CursorSkipsAfterSplit => Focus::new(30, &[Keys(b'S'), BusyClients]),
+            Canary::UnclaimedElementLost => {
+                Focus::new(20, &[Consumers, LeavingClients, SlowNetwork]).caught_by("nothing lost")
+            }
+            Canary::DeliveredElementReturned | Canary::NewestWaitServed | Canary::WaitEndsEarly => {
+                Focus::new(10, &[Consumers])
+            }
+            _ => Focus::NONE,
+        }
+    }
+
+    /// Returns true if a violation of this property counts as a catch.
+    pub fn accepts(&self, property: &str) -> bool {
+        self.property.is_none_or(|expected| expected == property)
+    }
+
+    fn new(seconds: u64, conditions: &'static [Condition]) -> Focus {
+        Focus {
+            conditions,
+            duration_us: seconds * 1_000_000,
+            property: None,
+        }
+    }
+
+    fn caught_by(self, property: &'static str) -> Focus {
+        Focus {
+            property: Some(property),
+            ..self
+        }
+    }
+}

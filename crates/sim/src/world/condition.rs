@@ -1,0 +1,73 @@
+//! Conditions on the options that a seed draws. Testing them takes microseconds, so a search can
+//! skip the seeds that cannot produce the situation it needs.
+
+use buggify::Point;
+
+use crate::clients::workload::Workload;
+use crate::profile::Profile;
+use crate::report::FaultClass;
+use crate::tape::Tape;
+use crate::world::swarm::{NEMESIS_PERIOD_US, Swarm};
+
+#[derive(Clone, Copy, Debug)]
+pub enum Condition {
+    /// The cluster starts with exactly this many nodes.
+    Nodes(usize),
+    /// The members never change.
+    FixedMembers,
+    /// The fault is enabled.
+    With(FaultClass),
+    /// The fault is disabled.
+    Without(FaultClass),
+    /// The mean time between two such faults is at most this many seconds.
+    Every(u64, FaultClass),
+    /// The fault hits at least one packet in twenty.
+    ManyPackets(FaultClass),
+    /// The point may fire.
+    RarePath(Point),
+    /// Packets take at least 5 ms.
+    SlowNetwork,
+    /// Logs are compacted so early that a lagging node needs a snapshot.
+    ShortLogs,
+    /// Clients send at least 40 requests or pipelines a second.
+    BusyClients,
+    /// Clients break their connections often.
+    LeavingClients,
+    /// Several percent of the values have some kilobytes.
+    LargeValues,
+    /// Some clients send blocking commands.
+    Consumers,
+    /// Clients use the keys with this prefix, such as `S` for sets.
+    Keys(u8),
+}
+
+/// Returns true if the run of this seed meets all conditions.
+pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
+    // The world draws its options in the same order.
+    let mut tape = Tape::new(seed);
+    let swarm = Swarm::draw(profile, &mut tape);
+    let workload = Workload::draw(profile, &mut tape);
+    conditions.iter().all(|condition| match *condition {
+        Condition::Nodes(count) => swarm.nodes == count,
+        Condition::FixedMembers => !swarm.churns,
+        Condition::With(class) => swarm.is_on(class),
+        Condition::Without(class) => !swarm.is_on(class),
+        Condition::Every(seconds, class) => {
+            swarm.rates[class as usize] * seconds >= NEMESIS_PERIOD_US
+        }
+        Condition::ManyPackets(class) => {
+            let mut fates = swarm.fates.iter();
+            fates.any(|&(_, fate_class, ppm)| fate_class == class && ppm >= 50_000)
+        }
+        Condition::RarePath(point) => swarm.points.contains(&point),
+        Condition::SlowNetwork => swarm.latency_us >= 5_000,
+        Condition::ShortLogs => {
+            swarm.snapshot_log_bytes.0 <= 4_000 && swarm.log_tail_bytes <= 3_000
+        }
+        Condition::BusyClients => workload.gap_us <= workload.clients as u64 * 1_000_000 / 40,
+        Condition::LeavingClients => workload.cuts_per_million >= 50_000,
+        Condition::LargeValues => workload.big_percent > 1,
+        Condition::Consumers => workload.consumers > 0,
+        Condition::Keys(prefix) => workload.types.contains(&prefix),
+    })
+}
