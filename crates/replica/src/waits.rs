@@ -298,6 +298,11 @@ impl Replica {
             .map(NodeId)
     }
 
+    /// Returns true if a node has a wait that was not dropped.
+    pub fn has_active_waits(&self, node: NodeId) -> bool {
+        self.group.machine.store.waits_of(node.0).next().is_some()
+    }
+
     /// Ends overdue waits, and the waits of earlier runs and of dead nodes.
     pub(crate) fn tick_waits(&mut self) {
         self.node().end_uncertain_waits();

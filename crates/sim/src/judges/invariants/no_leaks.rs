@@ -3,7 +3,7 @@
 //! the commit index. Anything left then would stay for ever (raft pull request 31, hashicorp raft
 //! issue 612).
 
-use raft::Status;
+use raft::{NodeId, Status};
 use replica::{Metrics, Replica};
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
@@ -28,7 +28,12 @@ impl NoLeaks {
 /// gateway resends a batch after its timeout, even if the client is long gone.
 pub fn left_over(replica: &Replica, shadow: &Shadow) -> Option<String> {
     let status = replica.raft().status();
-    if let Some(gateway) = replica.waiting_gateways().next() {
+    // The dropped waits of a member that is down stay until it returns or is removed.
+    let may_stay = |node: NodeId| {
+        let is_member = replica.raft().conf_committed().1.contains(node);
+        is_member && !shadow.node(node).up && !replica.has_active_waits(node)
+    };
+    if let Some(gateway) = replica.waiting_gateways().find(|&node| !may_stay(node)) {
         return Some(format!(
             "waits of clients of {gateway} are left on {}",
             status.id
