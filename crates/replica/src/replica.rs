@@ -329,11 +329,6 @@ impl Replica {
         &self.gateway.config
     }
 
-    /// Returns the number of read indexes that this node's clients have received.
-    pub fn read_rounds(&self) -> u64 {
-        self.gateway.stats.read_rounds
-    }
-
     /// Returns the number of messages that wait for the disk.
     pub fn held_messages(&self) -> usize {
         self.group.held_messages()

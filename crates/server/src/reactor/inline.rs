@@ -1,23 +1,24 @@
 //! Decides when the reactor may write to the log by itself.
 //!
-//! The reactor does nothing else during an inline write. Writes that arrive meanwhile lose nothing,
-//! because they need the next sync anyway. Reads do lose time. So once a read has waited for an
-//! inline write, the disk thread does the writing for a while.
+//! The reactor does nothing else during an inline write. That is best for a lone client, but with
+//! several clients it should read and answer during the sync. So once a request has waited for an
+//! inline write, the disk thread does the writing for a while. A follower's next append does not
+//! count, because it needs the next sync anyway.
 
-use raft::{Message, NodeId, Round};
+use raft::{Heartbeat, HeartbeatResponse, Message, NodeId, Round};
 use replica::PeerMessage;
 
-/// The time without inline writes after one has delayed a read.
+/// The time without inline writes after one has delayed a request.
 const PAUSE_US: u64 = 250_000;
 
 #[derive(Debug, Default)]
 pub(super) struct InlinePolicy {
     state: State,
     paused_until_us: u64,
-    /// The read round of the last heartbeat or append that this node sent or answered.
+    /// The read round of the last heartbeat that this node sent or answered.
     round: Round,
-    /// The number of read indexes that this node's clients had received at the last turn.
-    local_reads: u64,
+    /// The total input of this node's clients at the last turn.
+    client_bytes: u64,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -34,20 +35,21 @@ impl InlinePolicy {
     pub(super) fn allows(
         &mut self,
         now_us: u64,
-        local_reads: u64,
+        client_bytes: u64,
         messages: &[(NodeId, PeerMessage)],
     ) -> bool {
-        let mut has_read = std::mem::replace(&mut self.local_reads, local_reads) != local_reads;
+        let mut has_request =
+            std::mem::replace(&mut self.client_bytes, client_bytes) != client_bytes;
         for (_, message) in messages {
-            has_read |= self.serves_read(message);
+            has_request |= self.serves_request(message);
         }
         if self.state == State::Written {
             self.state = State::Idle;
-            if has_read {
+            if has_request {
                 self.paused_until_us = now_us + PAUSE_US;
             }
         }
-        self.state == State::Idle && !has_read && now_us >= self.paused_until_us
+        self.state == State::Idle && now_us >= self.paused_until_us
     }
 
     pub(super) fn write_began(&mut self) {
@@ -58,23 +60,23 @@ impl InlinePolicy {
         self.state = State::Written;
     }
 
-    fn serves_read(&mut self, message: &PeerMessage) -> bool {
-        let round = match message {
-            PeerMessage::Raft(Message::ReadIndex(_) | Message::ReadIndexResponse(_)) => {
-                return true;
-            }
-            PeerMessage::Raft(Message::AppendEntries(append)) => append.round,
-            PeerMessage::Raft(Message::Heartbeat(heartbeat)) => heartbeat.round,
-            PeerMessage::Raft(Message::HeartbeatResponse(response)) => response.round,
-            _ => return false,
-        };
-        std::mem::replace(&mut self.round, round) != round
+    /// Returns true if the message shows that a client of some node has sent a request.
+    fn serves_request(&mut self, message: &PeerMessage) -> bool {
+        match message {
+            PeerMessage::Raft(Message::AppendEntries(append)) => !append.entries.is_empty(),
+            PeerMessage::Raft(Message::ReadIndexResponse(_)) => true,
+            PeerMessage::Raft(
+                Message::Heartbeat(Heartbeat { round, .. })
+                | Message::HeartbeatResponse(HeartbeatResponse { round, .. }),
+            ) => std::mem::replace(&mut self.round, *round) != *round,
+            _ => false,
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use raft::{HeartbeatResponse, Session, Term};
+    use raft::{Session, Term};
 
     use super::*;
 
@@ -88,22 +90,22 @@ mod tests {
     }
 
     #[test]
-    fn a_delayed_read_pauses_inline_writes() {
-        for (local_reads, round) in [(1, 0), (0, 1)] {
+    fn a_delayed_request_pauses_inline_writes() {
+        for (client_bytes, round) in [(1, 0), (0, 1)] {
             let mut policy = InlinePolicy::default();
             policy.write_ended();
-            assert!(!policy.allows(0, local_reads, &answer(round)));
-            assert!(!policy.allows(PAUSE_US - 1, local_reads, &[]));
-            assert!(policy.allows(PAUSE_US, local_reads, &[]));
+            assert!(!policy.allows(0, client_bytes, &answer(round)));
+            assert!(!policy.allows(PAUSE_US - 1, client_bytes, &[]));
+            assert!(policy.allows(PAUSE_US, client_bytes, &[]));
         }
     }
 
     #[test]
-    fn heartbeats_and_reads_between_writes_pause_nothing() {
+    fn heartbeats_and_requests_between_writes_pause_nothing() {
         let mut policy = InlinePolicy::default();
         policy.write_ended();
         assert!(policy.allows(0, 0, &answer(0)));
-        assert!(!policy.allows(1, 1, &answer(1)));
+        assert!(policy.allows(1, 1, &answer(1)));
         assert!(policy.allows(2, 1, &[]));
     }
 

@@ -421,7 +421,7 @@ impl Reactor {
         }
         if self
             .inline_policy
-            .allows(now.mono_us, replica.read_rounds(), &output.messages)
+            .allows(now.mono_us, clients.received_bytes, &output.messages)
             && self.stop_by_us.is_none()
             && !(replica.has_work() || clients.has_work() || peers.has_work())
             && let Some(write) = disk.submit_inline(&mut output.writes)
