@@ -123,11 +123,31 @@ impl Focus {
                     RarePath(Point::SnapshotSentUnneeded),
                 ],
             ),
-            Canary::DamagedLogBegunAnew
-            | Canary::DamageCutAsTornTail
-            | Canary::ChecksumNotCompared => Focus::new(
+            Canary::DamagedLogBegunAnew => Focus::new(
                 20,
                 &[Nodes(3), FixedMembers, Every(8, F::BitFlip), LargeValues],
+            ),
+            Canary::DamageCutAsTornTail => Focus::new(
+                20,
+                &[
+                    Nodes(3),
+                    FixedMembers,
+                    Every(8, F::BitFlip),
+                    RarePath(Point::ResignUnasked),
+                ],
+            ),
+            Canary::TornTailRefused => {
+                Focus::new(20, &[Every(3, F::CrashInDisk), LargeValues]).caught_by("wal_recovery")
+            }
+            Canary::ChecksumNotCompared => Focus::new(
+                20,
+                &[
+                    Nodes(3),
+                    FixedMembers,
+                    Every(3, F::BitFlip),
+                    LargeValues,
+                    BusyClients,
+                ],
             ),
             Canary::LimitForEachTurn => Focus::new(
                 30,
