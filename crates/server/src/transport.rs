@@ -120,14 +120,6 @@ impl Transport {
         self.socket_mut().deregister(registry)
     }
 
-    /// Asks TCP to acknowledge several small segments at once. If data flows in one direction, Linux
-    /// otherwise sends a packet in every `read`. It forgets the request when the connection is idle.
-    pub(crate) fn delay_acks(&self) {
-        // A failure costs only speed.
-        #[cfg(target_os = "linux")]
-        let _ = socket2::SockRef::from(self.socket()).set_tcp_quickack(false);
-    }
-
     /// Returns true if a short read implies an empty socket.
     pub(crate) fn short_read_is_empty(&self) -> bool {
         matches!(self, Transport::Plain(_))

@@ -17,9 +17,6 @@ const IDLE_CAPACITY_MAX: usize = 1024 * 1024;
 /// The sent prefix of a buffer is dropped once it reaches this size.
 const COMPACT_BYTES: usize = 256 * 1024;
 
-/// The number of reads after which [`Transport::delay_acks`] is renewed.
-const DELAY_ACKS_READS: u32 = 64;
-
 /// A connection with its buffers and readiness flags.
 #[derive(Debug)]
 pub(super) struct Stream {
@@ -34,7 +31,6 @@ pub(super) struct Stream {
     is_writable: bool,
     /// The peer has closed its half. Reading continues to the end of the stream.
     is_read_closed: bool,
-    read_count: u32,
     pub(super) received_bytes: u64,
     pub(super) sent_bytes: u64,
 }
@@ -71,7 +67,6 @@ impl Stream {
             is_readable: false,
             is_writable: false,
             is_read_closed: false,
-            read_count: 0,
             received_bytes: 0,
             sent_bytes: 0,
         }
@@ -111,10 +106,6 @@ impl Stream {
             Ok(0) => Ok(Fill::End),
             Ok(count) => {
                 self.received_bytes += count as u64;
-                self.read_count = self.read_count.wrapping_add(1);
-                if self.read_count.is_multiple_of(DELAY_ACKS_READS) {
-                    self.transport.delay_acks();
-                }
                 self.reader.extend(&scratch[..count]);
                 let is_short = count < scratch.len() && !self.is_read_closed;
                 if is_short && self.transport.short_read_is_empty() {
