@@ -2,7 +2,8 @@
 //!
 //! A leader announces a new commit index with an empty append, which each follower answers. These
 //! *notices* double the messages of a write. While writes follow each other closely, a notice waits
-//! for the next message to its follower, or for [`DELAY_US`]. Raft sees only a network delay.
+//! for the next message to its follower, or for [`DELAY_US`]. A later append replaces it. To Raft,
+//! this is a network that delays or loses a message.
 //!
 //! A notice never waits if it starts a read round, or if its follower forwards writes.
 
@@ -55,13 +56,14 @@ impl CommitNotices {
         for (to, message) in messages {
             let follower = self.followers.entry(to).or_default();
             let may_wait = follower.may_wait(now_us, &message);
+            let is_append = matches!(message, PeerMessage::Raft(Message::AppendEntries(_)));
             match follower.held.take() {
                 None if may_wait => follower.held = Some((message, now_us + DELAY_US)),
-                None => send(to, &message),
-                Some((notice, _)) => {
+                Some((notice, _)) if !is_append => {
                     send(to, &notice);
                     send(to, &message);
                 }
+                _ => send(to, &message),
             }
         }
         for (&to, follower) in &mut self.followers {
@@ -96,7 +98,9 @@ impl Follower {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use raft::{AppendEntries, Entry, EntryId, EntryKind, LogIndex, Session, Term};
+    use raft::{
+        AppendEntries, Entry, EntryId, EntryKind, LogIndex, ReadIndexResponse, Session, Term,
+    };
     use replica::Forward;
 
     use super::*;
@@ -139,13 +143,19 @@ mod tests {
     }
 
     #[test]
-    fn a_notice_leaves_before_the_next_message_or_at_its_deadline() {
+    fn a_notice_waits_for_the_next_message_or_its_deadline() {
         let mut notices = after_close_appends();
-        assert_eq!(sent(&mut notices, 0, &[append(0, 0)]), []);
         assert_eq!(
-            sent(&mut notices, 0, &[append(1, 0)]),
-            [append(0, 0), append(1, 0)]
+            sent(&mut notices, 0, &[append(0, 0), append(1, 0)]),
+            [append(1, 0)]
         );
+        let answer = ReadIndexResponse {
+            term: Term(1),
+            request: 1,
+            index: LogIndex(0),
+        };
+        let messages = [append(0, 0), PeerMessage::Raft(answer.into())];
+        assert_eq!(sent(&mut notices, 0, &messages), messages);
         assert_eq!(sent(&mut notices, 0, &[append(0, 0)]), []);
         assert!(notices.deadlines_us().eq([DELAY_US]));
         assert_eq!(sent(&mut notices, DELAY_US - 1, &[]), []);
