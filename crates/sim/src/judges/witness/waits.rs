@@ -321,7 +321,10 @@ impl Wait<'_> {
             let fields: Vec<u8> = words.iter().flat_map(field).collect();
             record.windows(fields.len()).any(|bytes| bytes == fields)
         };
+        // The name matters: the arguments of `BLPOP q 0` also occur in `BRPOPLPUSH q q 0`.
+        let mut command = vec![self.call.name.as_bytes()];
+        command.extend_from_slice(&self.call.args);
         self.first_element()
-            .is_some_and(|first| holds(&[first]) && holds(&self.call.args))
+            .is_some_and(|first| holds(&[first]) && holds(&command))
     }
 }

@@ -81,12 +81,38 @@ fn an_element_for_a_client_that_left_goes_back_once() {
     story.breaks("nothing lost", "and kept it");
     story.by_snapshot = true;
     story.breaks("nothing lost", "and kept it");
-    let back = WaitNote::Return(b"\x01\0\0\0q\x01\0\0\x000\x01\0\0\0a".to_vec());
+    let back = return_note("BLPOP q 0 a");
     story.note(1, &back);
     story.read(2, "LRANGE q 0 -1", "[a]");
     story.passes();
     story.note(1, &back);
     story.breaks("nothing twice", "returned before");
+}
+
+#[test]
+fn a_returned_element_is_matched_by_its_whole_command() {
+    let mut story = Story::default();
+    let lines = ["BRPOPLPUSH q q 0", "BLPOP q 0"];
+    let waits = lines.map(|line| {
+        let (op, wait) = story.wait(1, line);
+        story.end(op, Outcome::Unknown("gone".into()), None);
+        wait
+    });
+    story.put(2, "RPUSH q a", "1");
+    for wait in waits {
+        story.note(1, &WaitNote::Take(wait));
+    }
+    for line in lines {
+        story.note(1, &return_note(&format!("{line} a")));
+    }
+    story.read(2, "LRANGE q 0 -1", "[a]");
+    story.passes();
+}
+
+/// Builds a note whose record holds these words: a command and its element.
+fn return_note(words: &str) -> WaitNote {
+    let field = |word: &str| [&(word.len() as u32).to_le_bytes()[..], word.as_bytes()].concat();
+    WaitNote::Return(words.split(' ').flat_map(field).collect())
 }
 
 #[test]
