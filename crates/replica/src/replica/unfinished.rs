@@ -49,7 +49,9 @@ impl Replica {
 
     /// Begins a turn: resumes the paused command, then applies the entries after it.
     pub(super) fn go_on(&mut self) {
-        let steps = match buggify::point(Point::LongCommandPaused) {
+        // A simulated run with this point shortens most turns, so that reads meet paused commands.
+        let point = Point::LongCommandPaused;
+        let steps = match buggify::is_active(point) && !buggify::point(point) {
             false => STEPS_PER_TURN,
             true => STEPS_PER_SHORT_TURN,
         };
