@@ -30,7 +30,7 @@ impl Timer {
         Ok(Timer { descriptor })
     }
 
-    /// Makes the descriptor readable after so many nanoseconds, and not readable until then.
+    /// Makes the descriptor readable after this many nanoseconds, and not readable until then.
     pub(crate) fn set(&self, nanoseconds: u64) -> io::Result<()> {
         // Zero would switch the timer off.
         let nanoseconds = nanoseconds.max(1);

@@ -58,7 +58,7 @@ pub(crate) struct Outbox {
     awaits_inherited: bool,
     /// True if `target` has said that it is not the leader. Nothing more is sent to it.
     target_resigned: bool,
-    /// `target` said that its disk is full, and nothing of ours has been applied since.
+    /// `target` said that its disk is full, and none of our batches has been applied since.
     target_disk_full: bool,
     /// The number of refused batches whose clients are not answered yet.
     refused_count: usize,

@@ -17,17 +17,17 @@ pub(crate) struct Settings {
     pub(crate) clients_max: usize,
     /// The most clients that the limit of open files allows.
     pub(crate) clients_possible: usize,
-    /// `busy-reply-threshold`: a command may run for so many milliseconds before others are refused; 0: for as long as
+    /// `busy-reply-threshold`: a command may run for this many milliseconds before others are refused; 0: for as long as
     /// it takes.
     pub(crate) busy_reply_threshold_ms: u64,
-    /// `timeout`: a client that sends nothing for so many seconds is disconnected; 0: none is.
+    /// `timeout`: a client that sends nothing for this many seconds is disconnected; 0: none is.
     pub(crate) idle_seconds_max: u64,
-    /// `slowlog-log-slower-than`: commands that took at least so many microseconds are put into the
+    /// `slowlog-log-slower-than`: commands that took at least this many microseconds are put into the
     /// slow log; negative: none is.
     pub(crate) slowlog_slower_than_us: i64,
     /// `slowlog-max-len`: the most entries of the slow log.
     pub(crate) slowlog_entries_max: usize,
-    /// `latency-monitor-threshold`: commands that took at least so many milliseconds are samples for
+    /// `latency-monitor-threshold`: commands that took at least this many milliseconds are samples for
     /// LATENCY; 0: none is.
     pub(crate) latency_threshold_ms: u64,
     /// `acllog-max-len`: the most entries of ACL LOG.

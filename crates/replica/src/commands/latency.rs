@@ -199,7 +199,7 @@ fn average_ms(event: &LatencyEvent) -> u64 {
     sum / (event.samples.len() as u64).max(1)
 }
 
-/// `LATENCY HISTOGRAM [command …]`: per command, how many calls took at most so many microseconds. A
+/// `LATENCY HISTOGRAM [command …]`: per command, how many calls took at most 1, 2, 4, … microseconds. A
 /// container stands for all its subcommands.
 fn histogram(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let wanted = &args[2..];

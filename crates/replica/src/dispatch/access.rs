@@ -127,7 +127,7 @@ impl Node<'_> {
         }
     }
 
-    /// Holds a request until nothing of its client is in flight, and the users are current or no quorum answers.
+    /// Holds a request until its client has no other in flight, and the users are current or no quorum answers.
     fn await_users(
         &mut self,
         client: ClientId,

@@ -75,7 +75,7 @@ pub enum Transfer {
     Offer(Offer),
     /// The acceptor has part of another file, and waits for a second offer of either file.
     Holds {
-        /// That file's last entry.
+        /// The last entry of that file.
         last: EntryId,
         /// The length of the file.
         bytes: u64,
