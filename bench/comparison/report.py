@@ -167,9 +167,9 @@ def origin(machine, command):
     """The paragraph that says what wrote the figures, and where."""
     versions = ", ".join(f"{name} {version}" for name, version in machine["versions"].items())
     return paragraph(
-        f"`{command}` wrote this part on {machine['date']}, of commit {machine['commit']}, on {machine['cores']} cores "
-        f"({machine['processor']}), {machine['memory_gib']} GiB, Linux {machine['kernel']}, data on {machine['file_system']} "
-        f"({machine['device']}), where `fdatasync` of 4 KiB takes {machine['sync_us']} µs. {versions}; Rust {machine['rust']}. "
+        f"`{command}` measured commit {machine['commit']} on {machine['date']}. The machine had {machine['cores']} cores "
+        f"({machine['processor']}), {machine['memory_gib']} GiB and Linux {machine['kernel']}. The data was on {machine['file_system']} "
+        f"({machine['device']}), where `fdatasync` of 4 KiB took {machine['sync_us']} µs. Versions: {versions}; Rust {machine['rust']}. "
         f"The load average before was {machine['load_average']}."
     )
 
