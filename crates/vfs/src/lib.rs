@@ -20,7 +20,8 @@
 //! - After a failed sync, all writes since the last successful one are in doubt. Another sync
 //!   proves nothing, because Linux marks the failed pages clean (Rebello et al., "Can Applications
 //!   Recover from fsync Failures?", USENIX ATC 2020). [`MemVfs`] does the same.
-//! - Writes may be short, as with `pwrite(2)`. [`File::write_all_at`] loops.
+//! - Writes may be short, as with `pwrite(2)`. [`File::write_all_at`] loops. A write over a whole
+//!   file of at most one sector is never short, because the kernel copies it into a single page.
 //!
 //! Callers hold `Arc<dyn Vfs>` and `Box<dyn File>`, so a process chooses its disk at startup. The
 //! indirect call is negligible beside a system call.

@@ -9,15 +9,15 @@
 //! snapshots/  snapshots
 //! ```
 //!
-//! IDENTITY and PEERS are replaced atomically: write a temporary file, sync it, rename it, and sync
-//! the directory. A crash leaves either the old or the new version.
+//! A crash leaves either the old or the new version of IDENTITY and PEERS. A restart overwrites
+//! their single sector in place, so it needs no free space.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use thiserror::Error;
-use vfs::{Lock, Vfs};
+use vfs::{Lock, SECTOR_BYTES, Vfs};
 
 use crate::{Identity, KnownPeers, OpenError, Options, Recovery, Wal};
 
@@ -161,6 +161,7 @@ impl DataDir {
             let dir = path.join(name);
             vfs::create_dir_durable(vfs.as_ref(), &dir).map_err(failed(&dir))?;
         }
+        known_peers.make_durable()?;
         let identity = IdentityFile {
             cluster,
             node,
@@ -417,7 +418,7 @@ fn log_is_empty(vfs: &dyn Vfs, dir: &Path) -> Result<bool, DataDirError> {
 
 fn write_identity(vfs: &dyn Vfs, dir: &Path, identity: &IdentityFile) -> Result<(), DataDirError> {
     let bytes = encode(identity);
-    replace_file(vfs, dir, IDENTITY_NAME, IDENTITY_NEW_NAME, &bytes)
+    update_file(vfs, dir, IDENTITY_NAME, IDENTITY_NEW_NAME, &bytes)
 }
 
 /// Writes the first IDENTITY of a directory that is built from another node's data.
@@ -427,6 +428,31 @@ pub fn write_new_identity(
     identity: &IdentityFile,
 ) -> Result<(), DataDirError> {
     write_identity(vfs, dir, identity)
+}
+
+/// Like [`replace_file`], but overwrites a file that keeps its length and fits one sector. A disk
+/// writes a sector atomically, and only copy-on-write needs free space for that.
+///
+/// A failed or interrupted call can leave bytes that are visible but not durable. So a starting
+/// node must write the file again before it relies on the content.
+pub(crate) fn update_file(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    name: &str,
+    new_name: &str,
+    bytes: &[u8],
+) -> Result<(), DataDirError> {
+    let path = dir.join(name);
+    if bytes.len() <= SECTOR_BYTES
+        && let Ok(mut file) = vfs.open(&path)
+        && file.len().map_err(failed(&path))? == bytes.len() as u64
+    {
+        file.write_all_at(0, bytes).map_err(failed(&path))?;
+        file.sync_data().map_err(failed(&path))?;
+        // An earlier attempt may have renamed the file without making its name durable.
+        return vfs.sync_dir(dir).map_err(failed(dir));
+    }
+    replace_file(vfs, dir, name, new_name, bytes)
 }
 
 /// Replaces a small file so that a crash leaves the old one or the new one; durable on return.

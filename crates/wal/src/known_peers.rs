@@ -5,15 +5,15 @@
 //! cannot detect this, because an empty directory looks like a first start. Its peers detect it
 //! with this file (see `replica::admission`).
 //!
-//! The file is replaced atomically, and is durable when [`KnownPeers::record`] returns.
+//! The file changes atomically, and is durable when [`KnownPeers::record`] returns.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use vfs::Vfs;
+use vfs::{SECTOR_BYTES, Vfs};
 
-use crate::data_dir::{DataDirError, failed, replace_file};
+use crate::data_dir::{DataDirError, failed, update_file};
 
 const PEERS_NAME: &str = "PEERS";
 const PEERS_NEW_NAME: &str = "PEERS.new";
@@ -77,18 +77,11 @@ impl KnownPeers {
     /// Durably replaces the member's known run.
     ///
     /// On error, the previous record stays in force. A retry is safe even after a failed sync,
-    /// because each attempt writes a new file.
+    /// because each attempt writes all bytes again.
     pub fn record(&mut self, run: PeerRun) -> Result<(), DataDirError> {
         let mut runs = self.runs.clone();
         runs.insert(run.node, run);
-        let bytes = encode(self.cluster, self.node, &runs);
-        replace_file(
-            self.vfs.as_ref(),
-            &self.dir,
-            PEERS_NAME,
-            PEERS_NEW_NAME,
-            &bytes,
-        )?;
+        self.write(&encode(self.cluster, self.node, &runs))?;
         self.runs = runs;
         Ok(())
     }
@@ -96,6 +89,20 @@ impl KnownPeers {
     /// The newest known run of a member.
     pub fn run(&self, node: u64) -> Option<PeerRun> {
         self.runs.get(&node).copied()
+    }
+
+    /// Writes the file again if the previous process may have overwritten it without a sync.
+    pub(crate) fn make_durable(&self) -> Result<(), DataDirError> {
+        let bytes = encode(self.cluster, self.node, &self.runs);
+        if self.runs.is_empty() || bytes.len() > SECTOR_BYTES {
+            return Ok(());
+        }
+        self.write(&bytes)
+    }
+
+    fn write(&self, bytes: &[u8]) -> Result<(), DataDirError> {
+        let vfs = self.vfs.as_ref();
+        update_file(vfs, &self.dir, PEERS_NAME, PEERS_NEW_NAME, bytes)
     }
 
     fn decode(&self, path: &Path, bytes: &[u8]) -> Result<BTreeMap<u64, PeerRun>, DataDirError> {

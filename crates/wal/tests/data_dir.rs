@@ -222,13 +222,17 @@ fn a_disk_that_fails_is_an_error_and_the_next_start_succeeds() {
         OperationKind::SyncDirectory,
     ] {
         let disk = MemVfs::new(1);
-        open(&disk).unwrap();
+        // Only the first start creates a file.
+        let starts = match kind {
+            OperationKind::Create | OperationKind::Rename => 0,
+            _ => open(&disk).unwrap().incarnation(),
+        };
         disk.inject(kind, 1, Fault::Io);
         assert!(
             matches!(open(&disk), Err(DataDirError::Io { .. })),
             "{kind:?}"
         );
         disk.crash(Crash::LoseUnsynced);
-        assert!(open(&disk).unwrap().incarnation() >= 2);
+        assert!(open(&disk).unwrap().incarnation() > starts);
     }
 }

@@ -68,15 +68,25 @@ fn a_run_that_was_not_written_is_not_remembered_and_may_be_tried_again() {
             let disk = MemVfs::new(1);
             let mut memory = known(&disk);
             memory.record(run(1, 4)).unwrap();
+            // Only a new member needs a new file.
+            let node = match kind {
+                OperationKind::Create | OperationKind::Rename => 2,
+                _ => 1,
+            };
             disk.inject(kind, 1, fault);
-            let error = memory.record(run(1, 5)).unwrap_err();
+            let error = memory.record(run(node, 5)).unwrap_err();
             let has_advice = error.to_string().contains("free space");
             assert_eq!(has_advice, fault == Fault::NoSpace, "{error}");
             assert_eq!(memory.run(1), Some(run(1, 4)), "{kind:?} {fault:?}");
-            memory.record(run(1, 5)).unwrap();
+            assert_eq!(memory.run(2), None, "{kind:?} {fault:?}");
+            memory.record(run(node, 5)).unwrap();
             drop(memory);
             disk.crash(Crash::LoseUnsynced);
-            assert_eq!(known(&disk).run(1), Some(run(1, 5)), "{kind:?} {fault:?}");
+            assert_eq!(
+                known(&disk).run(node),
+                Some(run(node, 5)),
+                "{kind:?} {fault:?}"
+            );
         }
     }
 }
@@ -174,4 +184,47 @@ fn replace(disk: &MemVfs, bytes: &[u8]) {
     file.write_all_at(0, bytes).unwrap();
     file.sync_data().unwrap();
     disk.sync_dir(path()).unwrap();
+}
+
+#[test]
+fn a_restart_and_a_known_member_need_no_free_space() {
+    let disk = MemVfs::new(1);
+    known(&disk).record(run(1, 1)).unwrap();
+    disk.set_capacity(Some(disk.used_bytes()));
+    known(&disk).record(run(1, 2)).unwrap();
+    disk.crash(Crash::LoseUnsynced);
+    assert_eq!(known(&disk).run(1), Some(run(1, 2)));
+    assert_eq!(open(&disk).unwrap().incarnation(), 4);
+}
+
+#[test]
+fn a_start_makes_the_runs_that_it_reads_durable() {
+    let disk = MemVfs::new(1);
+    let mut memory = known(&disk);
+    memory.record(run(1, 1)).unwrap();
+    disk.inject(OperationKind::Sync, 1, Fault::Io);
+    memory.record(run(1, 2)).unwrap_err();
+    disk.crash(Crash::Process);
+    let read = known(&disk).run(1);
+    disk.crash(Crash::LoseUnsynced);
+    assert_eq!(known(&disk).run(1), read);
+}
+
+#[test]
+fn a_crash_in_every_operation_of_a_restart_leaves_the_old_or_the_new_run() {
+    for number in 1.. {
+        for seed in 0..8 {
+            let disk = MemVfs::new(seed);
+            known(&disk).record(run(1, 1)).unwrap();
+            disk.halt_at_operation(disk.operations() + number);
+            let restarted = open(&disk).map(|mut dir| dir.take_known_peers().unwrap());
+            if restarted.and_then(|mut it| it.record(run(1, 2))).is_ok() {
+                assert!(number > 1);
+                return;
+            }
+            disk.crash(Crash::Torn);
+            let found = known(&disk).run(1).unwrap();
+            assert!([run(1, 1), run(1, 2)].contains(&found), "{number}");
+        }
+    }
 }

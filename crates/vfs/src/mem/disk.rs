@@ -275,8 +275,11 @@ impl Disk {
         bytes: &[u8],
     ) -> io::Result<usize> {
         let fault = self.begin(OperationKind::Write, path)?;
+        let is_whole_small_file = offset == 0
+            && bytes.len() <= crate::SECTOR_BYTES
+            && self.inode(inode)?.live().len() == bytes.len();
         let mut written = match fault {
-            Some(Fault::Short) => bytes.len().div_ceil(2),
+            Some(Fault::Short) if !is_whole_small_file => bytes.len().div_ceil(2),
             _ => bytes.len(),
         };
         let room = self.room_in(inode, offset);
