@@ -135,6 +135,51 @@ fn a_full_btrfs_allows_a_restart_reads_and_deletions() {
     }
 }
 
+/// Kills all nodes, and lets another program take their reserves and all other space.
+fn take_all_space(small: &mut OnSmallDisks) {
+    for (node, disk) in small.cluster.nodes.iter_mut().zip(&small.disks) {
+        node.kill();
+        let pieces = std::fs::read_dir(node.data_dir().join("reserve"));
+        for piece in pieces.into_iter().flatten() {
+            std::fs::remove_file(piece.expect("listed").path()).expect("removed");
+        }
+        disk.fill_to_the_last_byte();
+    }
+}
+
+#[test]
+fn restarts_need_neither_free_space_nor_the_reserve() {
+    let _alone = alone();
+    let Some(mut small) = on_small_disks(2, tmpfs) else {
+        return;
+    };
+    small.cluster.node(1).connect().call(&["SET", "k", "v"]);
+    for _ in 0..2 {
+        take_all_space(&mut small);
+        restart_all(&mut small.cluster);
+        assert_eq!(text(&small.cluster.ask_all(&["GET", "k"])), "v");
+    }
+}
+
+#[test]
+fn a_start_on_a_full_btrfs_without_a_reserve_does_not_end() {
+    let _alone = alone();
+    let Some(mut small) = on_small_disks(1, SmallDisk::mount_btrfs) else {
+        return;
+    };
+    small.cluster.node(1).connect().call(&["SET", "k", "v"]);
+    take_all_space(&mut small);
+    let node = small.cluster.node_mut(1);
+    node.start();
+    // Btrfs frees some space late, and that may be enough.
+    poll("the start waits or succeeds", || {
+        (node.log().contains("the start waits") || node.is_ready()).then_some(())
+    });
+    small.disks[0].free();
+    small.cluster.await_ready(&[1]);
+    assert_eq!(text(&small.cluster.ask_all(&["GET", "k"])), "v");
+}
+
 #[test]
 fn a_leader_with_a_full_disk_hands_over_and_later_says_that_it_is_behind() {
     let _alone = alone();

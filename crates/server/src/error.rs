@@ -136,11 +136,14 @@ impl ServeError {
         }
     }
 
-    /// Returns true if the same start may succeed later: an address or a certificate is not there yet.
+    /// Returns true if the same start may succeed later: an address, a certificate or the space for a
+    /// new data directory is not there yet.
     pub fn may_pass(&self) -> bool {
         match self {
             ServeError::Bind { source, .. } => source.kind() == io::ErrorKind::AddrNotAvailable,
             ServeError::Tls { path, .. } => matches!(path.try_exists(), Ok(false)),
+            ServeError::DataDir(wal::DataDirError::Io { source, .. }) => vfs::is_no_space(source),
+            ServeError::Log(wal::OpenError::Full { .. }) => true,
             _ => false,
         }
     }

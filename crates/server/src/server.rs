@@ -39,7 +39,7 @@ use crate::peer::handshake::{
 use crate::peer::{PeerSettings, PeerTls, Peers};
 use crate::reactor::{Clients, Parts, Reactor, Stopper};
 use crate::reload::{Loader, Reload};
-use crate::signals::Signals;
+use crate::signals::{ExitOnStop, Signals};
 use crate::snapshots::{SnapshotSettings, Snapshots};
 use crate::status::Observer;
 use crate::supervisor::{self, Loading};
@@ -150,6 +150,8 @@ impl Server {
     pub fn start(config: &Config, mut options: Options) -> Result<Server, ServeError> {
         let started = Instant::now();
         let loading = Loading::begin();
+        let exit_on_stop = options.has_signals.then(ExitOnStop::install).transpose();
+        let exit_on_stop = exit_on_stop.map_err(ServeError::system("handle signals"))?;
         descriptors::raise_limit();
         let bound = Bound::new(config, &mut options)?;
         // Start the admin port first, so liveness probes succeed while a long log is read.
@@ -169,7 +171,8 @@ impl Server {
             .vfs
             .take()
             .unwrap_or_else(|| choose_vfs(config.test_vfs));
-        let vfs = GuardedVfs::new(vfs, &config.data_dir);
+        let report_wait = progress::space_reporter(&published, &config.data_dir);
+        let vfs = GuardedVfs::new(vfs, &config.data_dir, report_wait);
         let identity = Identity::of(config, &vfs)?;
         let cluster = ClusterId(identity.cluster);
         let mut data_dir = DataDir::open(
@@ -249,6 +252,7 @@ impl Server {
             true => Some(install_signals(&poll)?),
             false => None,
         };
+        drop(exit_on_stop);
         let hello = hello(config, &identity, &data_dir, &drawn, client_addr, directory);
         let registry = poll
             .registry()

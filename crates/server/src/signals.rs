@@ -98,3 +98,26 @@ impl Drop for Signals {
         }
     }
 }
+
+/// Ends the process at SIGTERM or SIGINT, until it is dropped. A starting node has nothing to finish.
+///
+/// The default action is not enough: it does not apply to the first process of a container, nor
+/// after [`Signals`] was dropped.
+pub(crate) struct ExitOnStop([SigId; 2]);
+
+impl ExitOnStop {
+    pub(crate) fn install() -> io::Result<ExitOnStop> {
+        let exit_on = |signal| {
+            flag::register_conditional_shutdown(signal, 0, Arc::new(AtomicBool::new(true)))
+        };
+        Ok(ExitOnStop([exit_on(SIGTERM)?, exit_on(SIGINT)?]))
+    }
+}
+
+impl Drop for ExitOnStop {
+    fn drop(&mut self) {
+        for handler in self.0 {
+            low_level::unregister(handler);
+        }
+    }
+}

@@ -57,8 +57,7 @@ impl Ballast {
             let _in_use = lock(&self.in_use);
             if self.vfs.remove(&self.path(piece)).is_ok() {
                 // Some file systems reuse space only after its release is durable.
-                self.vfs.sync_dir(&self.dir)?;
-                result = operation();
+                result = self.vfs.sync_dir(&self.dir).and_then(|()| operation());
             }
         }
         result

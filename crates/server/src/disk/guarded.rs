@@ -5,6 +5,9 @@
 //!
 //! A sync that finds no space may have lost the unsynced bytes, so it is never just repeated. During a start, this
 //! module keeps those bytes and writes them again. Later it only frees ballast, and the caller writes them again.
+//!
+//! A start that has used up the ballast waits for space in the call that failed. Starting over would raise the
+//! incarnation each time, until peers accept an outdated directory.
 
 use std::ffi::OsString;
 use std::io::{self, IoSlice};
@@ -20,6 +23,7 @@ use vfs::{File, Lock, Vfs};
 use wal::data_dir::{SNAPSHOTS_NAME, WAL_NAME};
 use wal::oldest::OLDEST_NEW_NAME;
 
+use super::SPACE_POLL;
 use super::ballast::{Ballast, PIECE_BYTES, PIECES};
 
 /// Pieces of ballast that log records leave for a snapshot, which lets the log be cut.
@@ -30,9 +34,6 @@ const KEPT_BY_SNAPSHOTS: usize = 2;
 
 /// The longest segment that may use the ballast: enough for votes and the first entry of a term.
 const SHORT_SEGMENT_BYTES: u64 = 16 << 10;
-
-/// The most unsynced bytes that are kept for one file. The ballast has no room for more.
-const UNSYNCED_BYTES_MAX: usize = PIECES * PIECE_BYTES;
 
 const OPEN_PAUSE: Duration = Duration::from_millis(20);
 
@@ -50,7 +51,11 @@ struct Guard {
     ballast: Ballast,
     log_dir: PathBuf,
     snapshots_dir: PathBuf,
-    /// False while the node starts or stops: then nothing waits, and any write may use all the ballast.
+    /// True until the node serves. Meanwhile, calls wait for space.
+    is_starting: AtomicBool,
+    /// Called with true when the start begins to wait for space, and with false when it continues.
+    report_wait: Box<dyn Fn(bool) + Send + Sync>,
+    /// False while the node starts or stops. Any write may then use all the ballast.
     is_serving: AtomicBool,
     /// True if this node's next snapshot is small enough for the ballast.
     does_snapshot_fit: AtomicBool,
@@ -60,18 +65,24 @@ struct GuardedFile {
     inner: Box<dyn File>,
     guard: Arc<Guard>,
     pieces_kept: usize,
-    /// The offset and bytes of every write since the file was opened. `None` if they are not all known.
+    /// The offset and bytes of the start's writes since the last sync. `None` if they are not all known.
     unsynced: Option<Vec<(u64, Vec<u8>)>>,
 }
 
 impl GuardedVfs {
     /// Wraps a disk without touching it.
-    pub(crate) fn new(inner: Arc<dyn Vfs>, data_dir: &Path) -> GuardedVfs {
+    pub(crate) fn new(
+        inner: Arc<dyn Vfs>,
+        data_dir: &Path,
+        report_wait: impl Fn(bool) + Send + Sync + 'static,
+    ) -> GuardedVfs {
         GuardedVfs(Arc::new(Guard {
             ballast: Ballast::new(Arc::clone(&inner), data_dir),
             inner,
             log_dir: data_dir.join(WAL_NAME),
             snapshots_dir: data_dir.join(SNAPSHOTS_NAME),
+            is_starting: AtomicBool::new(true),
+            report_wait: Box::new(report_wait),
             is_serving: AtomicBool::new(false),
             does_snapshot_fit: AtomicBool::new(false),
         }))
@@ -82,6 +93,7 @@ impl GuardedVfs {
         if let Err(error) = self.0.ballast.refill() {
             warn!(%error, "the reserve for a full disk is incomplete");
         }
+        self.0.is_starting.store(false, Ordering::Relaxed);
         self.0.is_serving.store(true, Ordering::Relaxed);
     }
 
@@ -155,13 +167,46 @@ impl Guard {
         self.is_serving.load(Ordering::Relaxed)
     }
 
-    fn with_space<T>(
+    fn is_starting(&self) -> bool {
+        self.is_starting.load(Ordering::Relaxed)
+    }
+
+    fn with_ballast<T>(
         &self,
         pieces_kept: usize,
         operation: impl FnMut() -> io::Result<T>,
     ) -> io::Result<T> {
         let pieces_kept = if self.is_serving() { pieces_kept } else { 0 };
         self.ballast.spend_on(pieces_kept, operation)
+    }
+
+    /// Repeats `operation` with space from the ballast. A start then waits until there is space.
+    fn with_space<T>(
+        &self,
+        pieces_kept: usize,
+        mut operation: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
+        let mut result = self.with_ballast(pieces_kept, &mut operation);
+        if result.as_ref().is_err_and(vfs::is_no_space) && self.is_starting() {
+            (self.report_wait)(true);
+            while result.as_ref().is_err_and(vfs::is_no_space) {
+                std::thread::sleep(SPACE_POLL);
+                result = operation();
+            }
+            (self.report_wait)(false);
+        }
+        result
+    }
+
+    /// Finds space for `operation` only during the start. Later, the caller handles a full disk.
+    fn with_space_at_start<T>(
+        &self,
+        mut operation: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
+        match self.is_starting() {
+            true => self.with_space(0, operation),
+            false => operation(),
+        }
     }
 }
 
@@ -193,7 +238,7 @@ impl Vfs for GuardedVfs {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.0.inner.remove(path)
+        self.0.with_space_at_start(|| self.0.inner.remove(path))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<OsString>> {
@@ -201,11 +246,13 @@ impl Vfs for GuardedVfs {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.0.inner.create_dir_all(dir)
+        self.0
+            .with_space_at_start(|| self.0.inner.create_dir_all(dir))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.retry_on_shortage(dir, SYNC_DIR_SHORTAGES, || self.0.inner.sync_dir(dir))
+        let sync = || self.0.with_space_at_start(|| self.0.inner.sync_dir(dir));
+        self.retry_on_shortage(dir, SYNC_DIR_SHORTAGES, sync)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -213,7 +260,7 @@ impl Vfs for GuardedVfs {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
-        self.0.inner.lock(path)
+        self.0.with_space_at_start(|| self.0.inner.lock(path))
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
@@ -222,18 +269,20 @@ impl Vfs for GuardedVfs {
 }
 
 impl GuardedFile {
-    /// Keeps the first `count` bytes of `buffers` while the node starts.
+    /// Keeps the first `count` bytes of `buffers` while the node starts. A start writes at most one segment.
     fn remember(&mut self, offset: u64, buffers: &[IoSlice<'_>], count: usize) {
         let Some(writes) = &mut self.unsynced else {
             return;
         };
-        let kept: usize = writes.iter().map(|(_, bytes)| bytes.len()).sum();
-        if self.guard.is_serving() || kept + count > UNSYNCED_BYTES_MAX {
+        if !self.guard.is_starting() {
             self.unsynced = None;
-        } else {
-            let bytes = buffers.iter().flat_map(|buffer| buffer.iter().copied());
-            writes.push((offset, bytes.take(count).collect()));
+            return;
         }
+        let mut bytes = Vec::with_capacity(count);
+        for buffer in buffers {
+            bytes.extend_from_slice(&buffer[..buffer.len().min(count - bytes.len())]);
+        }
+        writes.push((offset, bytes));
     }
 }
 
@@ -257,16 +306,22 @@ impl File for GuardedFile {
     }
 
     fn sync_data(&mut self) -> io::Result<()> {
-        let unsynced = self.unsynced.take().filter(|writes| !writes.is_empty());
+        let unsynced = self.unsynced.take().filter(|_| self.guard.is_starting());
         let mut is_repeated = false;
-        self.guard.with_space(self.pieces_kept, || {
+        let sync = || {
             if std::mem::replace(&mut is_repeated, true) {
                 for (offset, bytes) in unsynced.as_ref().ok_or(io::ErrorKind::StorageFull)? {
                     self.inner.write_all_at(*offset, bytes)?;
                 }
             }
             self.inner.sync_data()
-        })
+        };
+        match unsynced {
+            Some(_) => self.guard.with_space(self.pieces_kept, sync)?,
+            None => self.guard.with_ballast(self.pieces_kept, sync)?,
+        }
+        self.unsynced = Some(Vec::new());
+        Ok(())
     }
 
     /// The ballast gets free space before a new segment does. So the disk counts as full until both fit.
@@ -310,7 +365,7 @@ mod tests {
         for dir in ["/data/wal", "/data/snapshots"] {
             disk.create_dir_all(dir.as_ref()).expect("room");
         }
-        let guarded = GuardedVfs::new(Arc::new(disk.clone()), "/data".as_ref());
+        let guarded = GuardedVfs::new(Arc::new(disk.clone()), "/data".as_ref(), |_| ());
         guarded.begin_serving();
         disk.set_capacity(Some(disk.used_bytes()));
         (disk, guarded)
@@ -364,9 +419,40 @@ mod tests {
     }
 
     #[test]
+    fn a_start_without_ballast_waits_in_each_kind_of_call() {
+        use OperationKind::*;
+        for kind in [
+            Create,
+            Write,
+            Sync,
+            Rename,
+            Remove,
+            CreateDirectory,
+            SyncDirectory,
+        ] {
+            let (disk, dir) = (MemVfs::new(1), Path::new("/data"));
+            disk.create_dir_all(dir).expect("room");
+            disk.create(&dir.join("IDENTITY.new")).expect("room");
+            let (reports, reported) = std::sync::mpsc::channel();
+            let report = move |is_waiting| reports.send(is_waiting).expect("received");
+            let starting = GuardedVfs::new(Arc::new(disk.clone()), dir, report);
+            disk.inject(kind, 1, Fault::NoSpace);
+            wal::DataDir::open(Arc::new(starting), dir, 1, 1).expect("it waits");
+            assert_eq!(
+                Vec::from_iter(reported.try_iter()),
+                [true, false],
+                "{kind:?}"
+            );
+            disk.crash(Crash::LoseUnsynced);
+            let identity = wal::data_dir::read_identity(&disk, dir).expect("intact");
+            assert_eq!(identity.map(|it| it.incarnation), Some(1), "{kind:?}");
+        }
+    }
+
+    #[test]
     fn a_start_writes_again_after_a_sync_without_space() {
         let (disk, _) = full_disk();
-        let starting = GuardedVfs::new(Arc::new(disk.clone()), "/data".as_ref());
+        let starting = GuardedVfs::new(Arc::new(disk.clone()), "/data".as_ref(), |_| ());
         let path = Path::new("/IDENTITY");
         let mut file = starting.create(path).expect("created");
         disk.inject(OperationKind::Write, 2, Fault::Short);

@@ -23,7 +23,7 @@ fn open(vfs: &MemVfs) -> Log {
     Log {
         wal: opened.expect("a log").0,
         // These disks are smaller than the ballast.
-        vfs: GuardedVfs::new(Arc::new(MemVfs::new(1)), Path::new("/")),
+        vfs: GuardedVfs::new(Arc::new(MemVfs::new(1)), Path::new("/"), |_| ()),
         dir: "/wal".into(),
         group: GroupId(1),
         scrub_bytes_per_second: 0,

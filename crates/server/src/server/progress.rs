@@ -1,13 +1,35 @@
 //! Reports the progress of a slow start, once a second.
 
+use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::metrics::Published;
 use crate::supervisor;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
+
+const WAITING_FOR_SPACE: &str = "the disk is full, and the start waits: free some space on it";
+const READING_LOG: &str = "reading the log";
+
+/// Returns a function that reports the beginning (true) and the end (false) of a wait for disk space.
+pub(super) fn space_reporter(published: &Arc<Published>, dir: &Path) -> impl Fn(bool) + use<> {
+    let (published, dir) = (Arc::clone(published), dir.to_owned());
+    move |is_waiting| {
+        let phase = if is_waiting {
+            warn!(dir = %dir.display(), "{WAITING_FOR_SPACE}");
+            WAITING_FOR_SPACE
+        } else {
+            info!("the start continues");
+            READING_LOG
+        };
+        // The wait has no limit, so it must not block `systemctl start` or a package upgrade.
+        supervisor::ready(phase);
+        *published.start_phase() = phase.to_owned();
+    }
+}
 
 /// Reports the reading of the data directory to the log, the admin port and systemd.
 pub(super) struct LoadProgress<'a> {
@@ -37,17 +59,23 @@ impl<'a> LoadProgress<'a> {
 
     /// Reports that the node has waited another interval for the log.
     pub(super) fn reading_log(&mut self) {
+        if *self.published.start_phase() == WAITING_FOR_SPACE {
+            return;
+        }
         info!(
             seconds = self.started.elapsed().as_secs(),
             "still reading the log"
         );
-        self.publish("reading the log".to_owned());
+        self.publish(READING_LOG.to_owned());
     }
 
     fn publish(&mut self, phase: String) {
         self.reported = Instant::now();
-        supervisor::progress(&phase);
-        *self.published.start_phase() = phase;
+        let mut shown = self.published.start_phase();
+        if *shown != WAITING_FOR_SPACE {
+            supervisor::progress(&phase);
+            *shown = phase;
+        }
     }
 }
 
