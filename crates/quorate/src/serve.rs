@@ -100,7 +100,8 @@ impl Args for ServeArguments {
         let command = command
             .after_help(
                 "Every setting can also come from the environment (QUORATE_NODE_ID) or a TOML \
-                 file\n(node-id = 1). Flags override the environment, which overrides the file.",
+                 file\n(node-id = 1). Flags override the environment, which overrides the file.\n\
+                 With the suffix -file, a setting is read from a file (--node-id-file FILE).",
             )
             .arg(
                 Arg::new("config")
@@ -129,6 +130,11 @@ impl Args for ServeArguments {
                     .help("Stop when standard input ends"),
             );
         let command = JoinArguments::augment_args(command);
+        let file_forms = Config::settings()
+            .iter()
+            .flat_map(|setting| setting.names().skip(1));
+        let command = command
+            .args(file_forms.map(|name| Arg::new(name).long(name).value_name("FILE").hide(true)));
         Config::settings()
             .iter()
             .fold(command, |command, setting| match setting.heading() {
@@ -170,9 +176,8 @@ impl FromArgMatches for ServeArguments {
         self.join = JoinArguments::from_arg_matches(matches)?;
         self.flags = Config::settings()
             .iter()
-            .filter_map(|setting| {
-                Some((setting.key, matches.get_one::<String>(setting.key)?.clone()))
-            })
+            .flat_map(Setting::names)
+            .filter_map(|name| Some((name, matches.get_one::<String>(name)?.clone())))
             .collect();
         Ok(())
     }

@@ -291,26 +291,20 @@ impl Config {
     ) -> Result<Config, Vec<ConfigError>> {
         let mut config = Config::default();
         let mut errors = Vec::new();
-        if let Some(path) = file {
-            for entry in source::read_file(path).map_err(|error| vec![error])? {
-                let set = entry.and_then(|(setting, value, line)| {
-                    let path = path.to_owned();
-                    config.set(setting, &value, Origin::File { path, line })
-                });
-                errors.extend(set.err());
-            }
-        }
-        for setting in Config::settings() {
-            let variable = setting.variable();
-            // A compose file writes `X: ${X:-}`, which makes an empty variable of one that is not set.
-            if let Some(value) = environment(&variable).filter(|value| !value.is_empty()) {
-                let set = config.set(setting, &value, Origin::Environment { variable });
-                errors.extend(set.err());
-            }
-        }
-        for (key, value) in flags {
-            let setting = Setting::by_key(key).expect("flags are made from the table of settings");
-            let set = config.set(setting, value, Origin::Flag { key: setting.key });
+        let of_file = file.map(source::read_file).transpose();
+        let of_file = of_file.map_err(|error| vec![error])?.into_iter().flatten();
+        let overrides = source::read_overrides(environment, flags);
+        let mut earlier = Vec::new();
+        for given in of_file.chain(overrides.into_iter().map(Ok)) {
+            let set = given.and_then(|given| {
+                config.set(
+                    given.setting,
+                    &given.resolve(&earlier)?,
+                    given.origin.clone(),
+                )?;
+                earlier.push(given);
+                Ok(())
+            });
             errors.extend(set.err());
         }
         errors.extend(config.read_password_file().err());
@@ -480,21 +474,12 @@ impl Config {
             }
             .into());
         }
-        let text = std::fs::read_to_string(path).map_err(|error| Problem::PasswordFile {
-            origin: origin.clone(),
+        let password = source::first_line(path).map_err(|reason| Problem::PasswordFile {
+            origin,
             path: path.clone(),
-            reason: error.to_string(),
+            reason,
         })?;
-        let password = text.lines().next().unwrap_or_default();
-        if password.is_empty() {
-            return Err(Problem::PasswordFile {
-                origin,
-                path: path.clone(),
-                reason: "its first line is empty".into(),
-            }
-            .into());
-        }
-        self.requirepass = Some(Secret::new(password));
+        self.requirepass = Some(Secret::new(&password));
         Ok(())
     }
 }

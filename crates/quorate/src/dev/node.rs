@@ -11,7 +11,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process};
-use server::config::{Address, Config};
+use server::config::{Address, Config, Setting};
 
 use super::plan::NodePlan;
 use crate::failure::Failure;
@@ -146,8 +146,8 @@ fn command(plan: &NodePlan, output: File, errors: File) -> Command {
         .stderr(errors)
         .process_group(0)
         .env_remove("QUORATE_CONFIG");
-    for setting in Config::settings() {
-        command.env_remove(setting.variable());
+    for name in Config::settings().iter().flat_map(Setting::names) {
+        command.env_remove(Setting::variable_of(name));
     }
     command
 }

@@ -2,6 +2,7 @@
 
 use std::{
     fmt,
+    mem::discriminant,
     path::{Path, PathBuf},
 };
 
@@ -39,11 +40,84 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A setting of a file, its value as text, and its line.
-type FileValue = (&'static Setting, String, usize);
+/// A value as one source gives it.
+pub(super) struct Given {
+    pub(super) setting: &'static Setting,
+    /// One of [`Setting::names`].
+    pub(super) name: &'static str,
+    pub(super) text: String,
+    pub(super) origin: Origin,
+}
+
+impl Given {
+    /// Returns the value's text, which `KEY-file` takes from the first line of a file. `earlier`
+    /// holds the values that were given before.
+    pub(super) fn resolve(&self, earlier: &[Given]) -> Result<String, ConfigError> {
+        let refuse = |expected: String| Problem::BadValue {
+            key: self.name,
+            value: self.text.clone(),
+            origin: self.origin.clone(),
+            expected,
+        };
+        let rival = earlier.iter().find(|other| {
+            other.setting.key == self.setting.key
+                && other.name != self.name
+                && discriminant(&other.origin) == discriminant(&self.origin)
+        });
+        if let Some(rival) = rival {
+            return Err(refuse(format!("{} is set too: keep one", rival.name)).into());
+        }
+        // `tls-key` already names a file, so `tls-key-file` means the same, as it does in Redis.
+        if self.name == self.setting.key || self.setting.value_name == "FILE" {
+            return Ok(self.text.clone());
+        }
+        Ok(first_line(Path::new(&self.text)).map_err(refuse)?)
+    }
+}
+
+/// Returns the first line of a file, or the reason why it has none.
+pub(super) fn first_line(path: &Path) -> Result<String, String> {
+    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
+    let line = text.lines().next().filter(|line| !line.is_empty());
+    Ok(line.ok_or("its first line is empty")?.to_owned())
+}
+
+/// Returns the values of the environment, and then those of the flags.
+pub(super) fn read_overrides(
+    environment: impl Fn(&str) -> Option<String>,
+    flags: &[(&str, String)],
+) -> Vec<Given> {
+    let mut values = Vec::new();
+    for setting in Config::settings() {
+        for name in setting.names() {
+            let variable = Setting::variable_of(name);
+            // A compose file writes `X: ${X:-}`, which makes an empty variable of one that is not set.
+            if let Some(text) = environment(&variable).filter(|text| !text.is_empty()) {
+                let origin = Origin::Environment { variable };
+                values.push(Given {
+                    setting,
+                    name,
+                    text,
+                    origin,
+                });
+            }
+        }
+    }
+    for (name, text) in flags {
+        let (setting, name) =
+            Setting::by_name(name).expect("flags are made from the table of settings");
+        values.push(Given {
+            setting,
+            name,
+            text: text.clone(),
+            origin: Origin::Flag { key: name },
+        });
+    }
+    values
+}
 
 /// Reads a configuration file. Returns each value or mistake, in the order of the lines.
-pub(super) fn read_file(path: &Path) -> Result<Vec<Result<FileValue, ConfigError>>, ConfigError> {
+pub(super) fn read_file(path: &Path) -> Result<Vec<Result<Given, ConfigError>>, ConfigError> {
     let unreadable = |reason: String| Problem::Unreadable {
         path: path.to_owned(),
         reason,
@@ -59,25 +133,32 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<Result<FileValue, ConfigError
     entries.sort_by_key(|(key, _)| key.span().start);
     let values = entries.into_iter().map(|(key, value)| {
         let line = line_of(&text, key.span().start);
-        let setting = Setting::by_key(key.get_ref()).ok_or_else(|| Problem::UnknownKey {
+        let (setting, name) =
+            Setting::by_name(key.get_ref()).ok_or_else(|| Problem::UnknownKey {
+                path: path.to_owned(),
+                line,
+                key: key.get_ref().to_string(),
+                nearest: nearest(key.get_ref()),
+            })?;
+        let origin = Origin::File {
             path: path.to_owned(),
             line,
-            key: key.get_ref().to_string(),
-            nearest: nearest(key.get_ref()),
-        })?;
+        };
         let text = as_text(value.get_ref()).ok_or_else(|| Problem::BadValue {
             key: setting.key,
             value: String::new(),
-            origin: Origin::File {
-                path: path.to_owned(),
-                line,
-            },
+            origin: origin.clone(),
             expected: format!(
                 "not a value: write {} = {}",
                 setting.key, setting.value_name
             ),
         })?;
-        Ok((setting, text, line))
+        Ok(Given {
+            setting,
+            name,
+            text,
+            origin,
+        })
     });
     Ok(values.collect())
 }

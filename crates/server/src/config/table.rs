@@ -18,6 +18,8 @@ const GROUPS: [(&str, &str); 8] = [
 pub struct Setting {
     /// Name in a file, and of the flag without its dashes: `election-timeout`.
     pub key: &'static str,
+    /// The name with `-file` appended: see [`Setting::names`].
+    pub(super) file_key: &'static str,
     /// The value's placeholder in help, such as `DURATION`.
     pub value_name: &'static str,
     /// The value if no source gives one; empty if the setting is then not set.
@@ -40,10 +42,26 @@ impl Setting {
 
     /// The environment variable that sets it: `QUORATE_ELECTION_TIMEOUT`.
     pub fn variable(&self) -> String {
-        format!(
-            "QUORATE_{}",
-            self.key.replace('-', "_").to_ascii_uppercase()
-        )
+        Setting::variable_of(self.key)
+    }
+
+    /// Returns the environment variable for one of [`Setting::names`].
+    pub fn variable_of(name: &str) -> String {
+        format!("QUORATE_{}", name.replace('-', "_").to_ascii_uppercase())
+    }
+
+    /// Returns the key, and then `KEY-file`, which names a file with the value. That form is
+    /// omitted if the table already has it.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
+        let is_in_table = self.key.ends_with("-file") || Setting::by_key(self.file_key).is_some();
+        std::iter::once(self.key).chain((!is_in_table).then_some(self.file_key))
+    }
+
+    /// Finds a setting by any of its names, and returns that name too.
+    pub(super) fn by_name(name: &str) -> Option<(&'static Setting, &'static str)> {
+        let setting =
+            Setting::by_key(name).or_else(|| Setting::by_key(name.strip_suffix("-file")?))?;
+        Some((setting, setting.names().find(|known| *known == name)?))
     }
 
     /// Returns the heading of the group that begins with this setting, if any.
@@ -108,6 +126,7 @@ macro_rules! settings {
                 const SETTINGS: &[$crate::config::table::Setting] = &[$(
                     $crate::config::table::Setting {
                         key: $key,
+                        file_key: concat!($key, "-file"),
                         value_name: $value_name,
                         default: $default,
                         doc: &[$($doc),+],

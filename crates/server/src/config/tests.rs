@@ -144,6 +144,34 @@ fn a_password_is_never_printed() {
 }
 
 #[test]
+fn any_setting_can_come_from_a_file() {
+    let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
+    writeln!(file, "orders\nignored").expect("written");
+    let path = file.path().to_str().expect("a plain path");
+    let variables = [("QUORATE_CLUSTER_NAME_FILE", path)];
+    for config in [
+        load(Some(&format!("cluster-name-file = {path:?}")), &[], &[]),
+        load(Some("cluster-name = 'other'"), &variables, &[]),
+        with_flags(&[("cluster-name-file", path)]),
+    ] {
+        assert_eq!(config.expect("good").cluster_name, "orders");
+    }
+    let tls = with_flags(&[("tls-cert-file", path), ("tls-key-file", path)]);
+    assert_eq!(tls.expect("good").tls_key, Some(path.into()));
+    assert_eq!(
+        refusal(with_flags(&[
+            ("cluster-name-file", path),
+            ("cluster-name", "x")
+        ])),
+        r#"--cluster-name: cluster-name = "x": cluster-name-file is set too: keep one"#
+    );
+    assert_eq!(
+        refusal(with_flags(&[("bind-file", "/dev/null")])),
+        r#"--bind-file: bind-file = "/dev/null": its first line is empty"#
+    );
+}
+
+#[test]
 fn a_password_can_come_from_a_file() {
     let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
     writeln!(file, "hunter2\nignored").expect("written");
