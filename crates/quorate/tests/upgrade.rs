@@ -11,6 +11,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
+use kv::FEATURE_LEVEL;
 use resp::Value;
 
 use harness::{
@@ -212,7 +213,7 @@ fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
             check_newer(&cluster);
         }
     }
-    await_level(&cluster, &[1, 2, 3], "3");
+    await_level(&cluster, &[1, 2, 3], &FEATURE_LEVEL.to_string());
     check_newer(&cluster);
     let counter = text(&cluster.ask_all(&["GET", "counter"]));
     assert_eq!(counter, increments.to_string());
@@ -230,8 +231,9 @@ fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
     let exit = await_exit(&mut cluster, old);
     assert_eq!(exit.code, Some(2), "{}", exit.stderr);
     let last = exit.stderr.lines().last().unwrap_or_default();
-    let expected =
-        "this cluster runs at feature level 3, this program knows 1: install a newer Quorate";
+    let expected = &format!(
+        "this cluster runs at feature level {FEATURE_LEVEL}, this program knows 1: install a newer Quorate"
+    );
     assert!(last.contains(expected), "{last}");
     make_new(cluster.node_mut(old));
     cluster.node_mut(old).start();
@@ -243,7 +245,7 @@ fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
     make_new(cluster.node_mut(newcomer));
     cluster.node_mut(newcomer).start();
     cluster.await_ready(&[newcomer]);
-    await_level(&cluster, &[newcomer], "3");
+    await_level(&cluster, &[newcomer], &FEATURE_LEVEL.to_string());
 }
 
 #[test]
@@ -257,7 +259,10 @@ fn a_cluster_walks_to_this_release_back_and_forth_while_its_operator_holds_the_l
             walk.send_snapshot(3, 1);
         }
     }
-    await_status(&walk.cluster, "feature-level-max holds it back on node");
+    await_level(&walk.cluster, &[1, 2, 3], &old_level());
+    if old_level() != FEATURE_LEVEL.to_string() {
+        await_status(&walk.cluster, "feature-level-max holds it back on node");
+    }
     for id in 1..=3 {
         walk.install(id, make_old);
     }
