@@ -226,6 +226,12 @@ canaries! {
     UnclaimedElementLost = 73;
     /// An element is delivered to a waiting client and also put back.
     DeliveredElementReturned = 73;
+    /// A restarted node keeps the elements that it popped and never sent.
+    ReceiptIgnored = 73;
+    /// A popped element is sent before the receipt says so.
+    ReplyWithoutReceipt = 73;
+    /// A restarted node returns an element that an earlier run has returned.
+    PopReturnedAgain = 73;
     /// The client that began to wait last is served first.
     NewestWaitServed = 74;
     /// A wait ends with any entry in its last 50 milliseconds.

@@ -19,7 +19,7 @@ use crate::store::Store;
 use crate::task::{Task, steps};
 use crate::tree::Garbage;
 use crate::types::{DataType, NewValue, Replied, Value, typed};
-use crate::waits::{Parcel, Request, WaitEvent, WaitId, WaitingClient};
+use crate::waits::{Parcel, Pop, Request, WaitEvent, WaitId, WaitingClient};
 
 /// The effects of a command other than changed keys.
 pub trait Effects {
@@ -43,6 +43,11 @@ pub trait Effects {
     /// Reports a change in the state of a wait.
     fn wait_event(&mut self, gateway: u64, wait: WaitId, event: WaitEvent) {
         let _ = (gateway, wait, event);
+    }
+
+    /// Reports that a blocking pop or a claim hands out elements.
+    fn popped(&mut self, pop: &Pop<'_>) {
+        let _ = pop;
     }
 }
 
@@ -473,7 +478,12 @@ impl<'a> WriteContext<'a> {
     pub(crate) fn hand_out(&mut self, parcel: Parcel, out: &mut Encoder<'_>) {
         match self.is_serving() {
             true => self.store.waits.parcel = Some(parcel),
-            false => parcel.reply(out),
+            false => {
+                parcel.reply(out);
+                if let Some(pop) = self.store.pop_of(self.database, None, &parcel) {
+                    self.effects.popped(&pop);
+                }
+            }
         }
     }
 

@@ -94,4 +94,6 @@ pub use snapshot::{BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, 
 pub use store::{DATABASE_COUNT, EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Stats, Store};
 pub use table::{CommandTable, DATA_COMMANDS, by_id, lookup, lookup_request, row};
 pub use trace::Trace;
-pub use waits::{ReadWait, UnblockReply, WAIT_NOTE, WaitEvent, WaitId, WaitNote, WaitingClient};
+pub use waits::{
+    Pop, PopId, ReadWait, UnblockReply, WAIT_NOTE, WaitEvent, WaitId, WaitNote, WaitingClient,
+};

@@ -20,6 +20,7 @@
 mod dropped;
 mod note;
 mod parcel;
+mod pop;
 mod read;
 mod record;
 mod serve;
@@ -38,6 +39,7 @@ use crate::types::{StringValue, Variant as _};
 
 pub use note::{UnblockReply, WAIT_NOTE, WaitNote};
 pub(crate) use parcel::Parcel;
+pub use pop::{Pop, PopId};
 pub use read::ReadWait;
 pub(crate) use record::{Fields, push_bytes};
 pub(crate) use timeout::parse_timeout;
@@ -69,7 +71,7 @@ pub enum WaitEvent {
     /// There are elements for the client. [`WaitNote::Take`] hands them out, [`WaitNote::Forget`] gives them back.
     SetAside,
     /// The client was gone when its elements were handed out. [`WaitNote::Return`] gives them back.
-    Unclaimed(Vec<u8>),
+    Unclaimed(Option<PopId>, Vec<u8>),
     /// The wait was ended because the node seemed to be dead. [`WaitNote::Renew`] puts it in its old place again.
     Dropped(Vec<u8>),
 }

@@ -59,7 +59,7 @@ impl Effects for Node {
                 self.answers.push(format!("{client} {reply}"));
             }
             WaitEvent::SetAside => self.set_aside.push(wait),
-            WaitEvent::Unclaimed(record) => self.unclaimed.push(record),
+            WaitEvent::Unclaimed(_, record) => self.unclaimed.push(record),
             WaitEvent::Dropped(record) => self.dropped.push((wait, record)),
         }
     }
@@ -410,7 +410,7 @@ fn elements_that_nobody_has_taken_when_they_were_handed_out_can_be_returned() {
     replica.node.clients.clear();
     replica.note(OWN, WaitNote::Take(wait));
     let record = replica.node.unclaimed.pop().expect("its client is gone");
-    replica.note(OWN, WaitNote::Return(record));
+    replica.note(OWN, WaitNote::Return(None, record));
     assert_eq!(replica.run("LRANGE list 0 -1"), "*2|$1|1|$1|2|");
 }
 
@@ -503,7 +503,7 @@ fn without_confirmation_the_push_answers_the_client() {
     assert_eq!(replica.node.answers, ["a *2|$4|list|$1|1|", "b $1|2|"]);
     assert_eq!(replica.store.waiting_gateways().count(), 0);
     let record = replica.node.unclaimed.pop().expect("its client is gone");
-    replica.note(OWN, WaitNote::Return(record));
+    replica.note(OWN, WaitNote::Return(None, record));
     assert_eq!(replica.run("LRANGE list 0 -1"), "*1|$1|3|");
 }
 
@@ -560,13 +560,13 @@ fn notes_of_any_bytes_do_no_harm() {
     replica.note(OWN, WaitNote::Take(wait));
     let record = replica.node.unclaimed.pop().expect("its client is gone");
     for length in 0..record.len() {
-        replica.note(OWN, WaitNote::Return(record[..length].to_vec()));
+        replica.note(OWN, WaitNote::Return(None, record[..length].to_vec()));
     }
     for at in 0..record.len() {
         for byte in [0, 1, 0x7F, 0xFF] {
             let mut damaged = record.clone();
             damaged[at] = byte;
-            replica.note(OWN, WaitNote::Return(damaged.clone()));
+            replica.note(OWN, WaitNote::Return(None, damaged.clone()));
             replica.note(OWN, WaitNote::Renew(WaitId(at as u64), damaged));
         }
     }

@@ -13,6 +13,9 @@ const WAITING: usize = 1_000;
 /// Jobs of the test under load.
 const JOBS: usize = 3_000;
 
+/// Kills during that test.
+const KILLS: usize = 4;
+
 /// Workers on each node.
 const WORKERS: usize = 8;
 
@@ -82,30 +85,30 @@ fn a_killed_node_with_a_thousand_waiting_workers_swallows_no_job() {
     }
 }
 
-/// Takes jobs until `stop` is set or the node dies. Returns the jobs, and true if the node died.
-fn work(port: u16, stop: &AtomicBool) -> (Vec<String>, bool) {
+/// Takes jobs until `stop` is set or the node dies. Returns the jobs.
+fn work(port: u16, stop: &AtomicBool) -> Vec<String> {
     let mut done = Vec::new();
     let mut connection = Connection::open(port).expect("the node is running");
     while !stop.load(Ordering::Relaxed) {
         match connection.ask(&["BRPOP", "jobs", "0.2"]) {
             Ok(reply) if reply.is_null() => {}
             Ok(reply) => done.push(job_of(&reply)),
-            Err(_) => return (done, true),
+            Err(_) => break,
         }
     }
-    (done, false)
+    done
 }
 
 #[test]
 fn each_job_is_done_once_while_nodes_are_killed() {
     let mut cluster = Cluster::of_three();
     let stop = AtomicBool::new(false);
-    let (mut done, mut unknown_max) = (Vec::new(), 0);
+    let mut done = Vec::new();
     thread::scope(|scope| {
         let stop = &stop;
         let mut workers = Vec::new();
         let mut number = 0;
-        for round in 0..4 {
+        for round in 0..KILLS {
             let leader = cluster.leader();
             let victim = match round % 2 {
                 0 => leader,
@@ -117,8 +120,8 @@ fn each_job_is_done_once_while_nodes_are_killed() {
             }
             let survivor = cluster.others(victim)[0];
             let mut producer = cluster.node(survivor).connect();
-            for turn in 0..JOBS / 4 {
-                if turn == JOBS / 8 {
+            for turn in 0..JOBS / KILLS {
+                if turn == JOBS / KILLS / 2 {
                     cluster.node_mut(victim).kill();
                 }
                 producer.call(&["LPUSH", "jobs", &number.to_string()]);
@@ -126,11 +129,10 @@ fn each_job_is_done_once_while_nodes_are_killed() {
             }
             cluster.node_mut(victim).start();
             cluster.await_ready(&[victim]);
-            // The restarted node's first write ends the waits of its former clients.
-            cluster
-                .node(victim)
-                .connect()
-                .call(&["SET", "restarted", &victim.to_string()]);
+            // The restarted node's first write ends the waits of its former clients. Its second follows the returns.
+            let mut client = cluster.node(victim).connect();
+            client.call(&["INCR", "writes"]);
+            client.call(&["INCR", "writes"]);
         }
         // Jobs set aside for live workers are delivered before the workers stop.
         poll("all jobs are done", || {
@@ -139,18 +141,62 @@ fn each_job_is_done_once_while_nodes_are_killed() {
         });
         stop.store(true, Ordering::Relaxed);
         for worker in workers {
-            let (jobs, is_gone) = worker.join().expect("a worker");
-            done.extend(jobs);
-            unknown_max += usize::from(is_gone);
+            done.extend(worker.join().expect("a worker"));
         }
     });
     let distinct: BTreeSet<&String> = done.iter().collect();
     assert_eq!(distinct.len(), done.len(), "no job is done twice");
-    // The reply to a client of a killed node may have been on its way.
+    // A kill can fall between one receipt and its reply.
     let missing = JOBS - done.len();
-    assert!(
-        missing <= unknown_max,
-        "{missing} jobs are lost, {unknown_max} may be"
-    );
-    println!("{missing} of {JOBS} jobs were in replies of killed nodes, to {unknown_max} clients");
+    assert!(missing <= KILLS, "{missing} jobs are lost");
+    println!("{missing} of {JOBS} jobs were in replies of killed nodes");
+}
+
+#[test]
+fn a_restarted_node_returns_the_jobs_that_it_popped_and_never_sent() {
+    let mut cluster = Cluster::of_three();
+    let leader = cluster.leader();
+    let victim = cluster.others(leader)[0];
+    let mut admin = cluster.node(leader).connect();
+    admin.call(&["CONFIG", "SET", "busy-reply-threshold", "100"]);
+    admin.call(&["CONFIG", "SET", "script-steps-max", "1000000000000"]);
+    admin.call(&["RPUSH", "jobs", "sent", "unsent"]);
+    let mut worker = cluster.node(victim).connect();
+    assert_eq!(job_of(&worker.call(&["BLPOP", "jobs", "0"])), "sent");
+    let _waiting = wait(&cluster, victim, 1, &["BLPOP", "other", "0"]);
+
+    // The script keeps the node from applying the pop and the claim that follow it in the log.
+    let pipeline = [
+        encode(&["RPUSH", "other", "claimed"]),
+        encode(&["EVAL", "while true do end", "0"]),
+        encode(&["BLPOP", "jobs", "0"]),
+    ];
+    worker
+        .send(&pipeline.concat())
+        .expect("the node is running");
+    worker.receive().expect("the reply to the push");
+    poll("the script runs", || {
+        let reply = admin.ask(&["LLEN", "jobs"]).ok()?;
+        reply.as_error()?.starts_with(b"BUSY").then_some(())
+    });
+    cluster.node_mut(victim).kill();
+    admin.call(&["SCRIPT", "KILL"]);
+    poll("the pop takes effect", || {
+        (admin.ask(&["LLEN", "jobs"]).ok()? == Value::Integer(0)).then_some(())
+    });
+
+    for _ in 0..2 {
+        cluster.node_mut(victim).start();
+        cluster.await_ready(&[victim]);
+        // The returns follow the node's first write, and precede its second.
+        let mut client = cluster.node(victim).connect();
+        client.call(&["INCR", "writes"]);
+        client.call(&["INCR", "writes"]);
+        for (key, job) in [("jobs", "unsent"), ("other", "claimed")] {
+            let left = client.call(&["LRANGE", key, "0", "-1"]);
+            let left = left.as_slice().expect("a list").iter().map(text);
+            assert_eq!(Vec::from_iter(left), [job]);
+        }
+        cluster.node_mut(victim).kill();
+    }
 }

@@ -304,6 +304,9 @@ impl Node<'_> {
                 let may_wait = spec.flags.contains(CommandFlags::BLOCKING);
                 let is_started = taken == Taken::Yes && run.target != Target::Undecided;
                 self.session(client).solo |= may_wait && is_started;
+                if may_wait && matches!(kind, Kind::Write) {
+                    self.gateway.waits.pops.expect_pop();
+                }
                 taken
             }
             Kind::Session(SessionCommand {

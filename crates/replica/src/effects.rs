@@ -1,7 +1,9 @@
 //! The effects of commands on the clients of this node: messages, key events, and waits that begin
 //! or end.
 
-use kv::{Effects, KeyEvent, Notifications, Store, WaitEvent, WaitId, WaitNote, WaitingClient};
+use kv::{
+    Effects, KeyEvent, Notifications, Pop, Store, WaitEvent, WaitId, WaitNote, WaitingClient,
+};
 use raft::NodeId;
 use resp::Encoder;
 
@@ -81,6 +83,10 @@ impl Effects for Delivery<'_> {
     fn wait_event(&mut self, gateway: u64, wait: WaitId, event: WaitEvent) {
         self.waits.event(gateway, wait, event);
     }
+
+    fn popped(&mut self, pop: &Pop<'_>) {
+        self.waits.popped(pop);
+    }
 }
 
 /// Notifies subscribers of the keys removed at the start of an entry.
@@ -102,6 +108,7 @@ pub(crate) fn begin_batch(gateway: &mut Gateway, group: &mut Group, header: &Bat
     if header.gateway == gateway.config.node {
         let is_current = header.incarnation == gateway.config.incarnation;
         gateway.waits.set_current(is_current);
+        gateway.waits.pops.begin_batch(header);
     }
 }
 
@@ -127,6 +134,9 @@ pub(crate) fn apply_wait_note(
     let Some(note) = WaitNote::of_args(&command.args) else {
         return out.error("ERR the log holds a note that this version does not know");
     };
+    if let WaitNote::Return(Some(pop), _) = note {
+        gateway.waits.pops.returned(pop);
+    }
     if let WaitNote::Gone(gateway, incarnation) = note {
         let last = group.machine.last_batch(NodeId(gateway));
         if last.map_or(0, |last| last.incarnation) != incarnation {

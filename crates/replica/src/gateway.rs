@@ -145,7 +145,7 @@ impl Gateway {
             outbox: Outbox::new(config.node, config.incarnation, patience_us),
             reads: Reads::default(),
             requests: Vec::new(),
-            waits: LocalWaits::new(config.node),
+            waits: LocalWaits::new(&config),
             read_waits: ReadWaits::default(),
             copies: CopyCounts::default(),
             backups: Backups::default(),

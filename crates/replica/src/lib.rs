@@ -140,4 +140,5 @@ pub use snapshot::{LoadedSnapshot, Retired, Snapshot, SnapshotError, SnapshotLoa
 pub use stats::{ACL_REASONS, Latencies, Traffic};
 pub use storage::StorageError;
 pub use users::sources::UserNews;
+pub use waits::RECEIPT_BYTES_MAX;
 pub use witness::{AFTER_ENTRY, Witness};

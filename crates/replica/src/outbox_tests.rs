@@ -134,7 +134,7 @@ fn batches_are_numbered_when_they_are_handed_over_and_kept_until_applied() {
 fn a_batch_that_fails_loses_its_commands_and_keeps_its_notes() {
     for refusal in [None, Some(Refusal::DiskFull), Some(Refusal::Malformed)] {
         let mut world = World::new();
-        let note = WaitNote::Return(b"element".to_vec());
+        let note = WaitNote::Return(None, b"element".to_vec());
         let args = note.to_args();
         let gathering = world.outbox.gathering();
         push_command(

@@ -31,7 +31,7 @@ use crate::tracking::Mode;
 use self::requests::Waiting;
 use self::unfinished::Unfinished;
 
-/// One replica with its clients; see the [crate](crate) documentation. The shell must follow three
+/// One replica with its clients; see the [crate](crate) documentation. The shell must follow four
 /// rules:
 ///
 /// 1. Call [`tick`](Self::tick) every [`Config::tick_ms`], and pass each input as it arrives.
@@ -40,6 +40,8 @@ use self::unfinished::Unfinished;
 ///    not in the log only if it had no duplicate.
 /// 3. Report a write as [`persisted`](Self::persisted) only when it and all earlier writes are
 ///    durable. Every acknowledgement depends on this.
+/// 4. Call [`receipt_for_output`](Self::receipt_for_output) before writing to a client. Otherwise its popped
+///    elements go back when it disconnects.
 #[derive(Debug)]
 pub struct Replica {
     pub(crate) gateway: Gateway,
@@ -246,6 +248,7 @@ impl Replica {
                 Some(SessionWait::Read) => self.gateway.read_waits.remove(client),
                 None => {}
             }
+            self.gateway.waits.pops.remove_client(client);
             self.gateway.backups.forget(client);
             self.gateway.sleepers.remove(&client);
         }

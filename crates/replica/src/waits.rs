@@ -4,19 +4,25 @@
 //! The node reports on its clients in *notes*, which are commands without a client in its batches.
 //! Each note is applied once: a batch that fails for its clients keeps its notes.
 
+mod pops;
+mod receipt;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use kv::{Store, UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient};
+use kv::{Pop, PopId, Store, UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient};
 use raft::{LogIndex, NodeId};
 use resp::{Encoder, Protocol};
 
-use crate::config::ClientId;
+use crate::config::{ClientId, Config};
 use crate::errors::Failure;
 use crate::gateway::Gateway;
 use crate::node::Node;
 use crate::replica::Replica;
 use crate::session::SessionWait;
 use crate::witness::{AFTER_ENTRY, Witness};
+
+use self::pops::Pops;
+pub use self::receipt::RECEIPT_BYTES_MAX;
 
 /// The interval at which the leader repeats its notes about dead nodes.
 const GONE_AGAIN_US: u64 = 1_000_000;
@@ -41,6 +47,9 @@ pub(crate) struct LocalWaits {
     claims: BTreeSet<WaitId>,
     /// The wait that the last command began, and its deadline.
     began: Option<(WaitId, u64)>,
+    /// The pop that the last command made without waiting, and its record.
+    popped: Option<(PopId, Vec<u8>)>,
+    pub(crate) pops: Pops,
     /// Replies that are due.
     answers: Vec<(LocalWait, Vec<u8>)>,
     /// Notes for the next batch.
@@ -61,9 +70,10 @@ struct LocalWait {
 }
 
 impl LocalWaits {
-    pub(crate) fn new(node: NodeId) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         LocalWaits {
-            gateway: node.0,
+            gateway: config.node.0,
+            pops: Pops::new(config.incarnation),
             ..LocalWaits::default()
         }
     }
@@ -79,7 +89,13 @@ impl LocalWaits {
 
     /// Queues the reply or the note that an event calls for.
     pub(crate) fn event(&mut self, gateway: u64, wait: WaitId, event: WaitEvent) {
-        if gateway != self.gateway || !self.is_current {
+        if gateway != self.gateway {
+            return;
+        }
+        if !self.is_current {
+            if matches!(event, WaitEvent::Began(_)) {
+                self.pops.check_receipt();
+            }
             return;
         }
         match event {
@@ -98,9 +114,12 @@ impl LocalWaits {
                     self.answers.push((local, reply));
                 }
             }
-            WaitEvent::Unclaimed(record) => {
+            WaitEvent::Unclaimed(pop, record) => {
                 self.claims.remove(&wait);
-                self.notes.push(WaitNote::Return(record));
+                match pop {
+                    Some(pop) => self.pops.give_back(pop, record),
+                    None => self.notes.push(WaitNote::Return(None, record)),
+                }
             }
             WaitEvent::Dropped(record) => {
                 self.claims.remove(&wait);
@@ -108,6 +127,22 @@ impl LocalWaits {
                     true => WaitNote::Renew(wait, record),
                     false => WaitNote::Discard(wait),
                 });
+            }
+        }
+    }
+
+    /// Takes charge of popped elements if they are for this node.
+    pub(crate) fn popped(&mut self, pop: &Pop<'_>) {
+        match pop.wait {
+            _ if pop.gateway != self.gateway => {}
+            _ if !self.is_current => self.pops.replay(pop),
+            None => self.popped = Some((pop.id, pop.record())),
+            Some(wait) => {
+                // Without a client, the event `Unclaimed` follows.
+                if let Some(local) = self.clients.get(&wait) {
+                    self.pops
+                        .hold(local.client, local.is_silent, pop.id, pop.record());
+                }
             }
         }
     }
@@ -131,7 +166,7 @@ impl LocalWaits {
 
     /// Returns true if notes are pending.
     pub(crate) fn has_notes(&self) -> bool {
-        !self.notes.is_empty()
+        !self.notes.is_empty() || self.pops.has_notes()
     }
 
     /// Returns true if clients wait or notes are pending.
@@ -167,8 +202,14 @@ impl LocalWaits {
 }
 
 impl Gateway {
-    /// Registers the wait that the last command began, if any. Cancels it if the client has left.
+    /// Registers the wait or the pop of the last command, if any. Undoes it if the client has left.
     pub(crate) fn note_began(&mut self, client: Option<ClientId>, is_silent: bool) {
+        if let Some((pop, record)) = self.waits.popped.take() {
+            match client {
+                Some(client) => self.waits.pops.hold(client, is_silent, pop, record),
+                None => self.waits.pops.give_back(pop, record),
+            }
+        }
         let Some((wait, until_ms)) = self.waits.began.take() else {
             return;
         };
@@ -247,6 +288,8 @@ impl Node<'_> {
     /// Derives the events that an installed snapshot has skipped. `old` is the state that it replaced.
     pub(crate) fn recover_waits(&mut self, old: &Store) {
         let (waits, store) = (&mut self.gateway.waits, &self.group.machine.store);
+        let notes = self.gateway.outbox.notes().chain(&waits.notes);
+        waits.pops.skip_to(store.applied(), notes);
         if !waits.is_current {
             return;
         }
@@ -326,11 +369,13 @@ impl Replica {
         }
     }
 
-    /// Writes a note without effect, because the first batch of a run ends the waits of earlier runs.
+    /// Writes a note without effect, because the first batch of a run ends the waits of earlier runs
+    /// and releases their unsent pops.
     fn end_waits_of_earlier_runs(&mut self) {
         let own = self.gateway.config.node;
         if self.gateway.outbox.unapplied_count() == 0
-            && self.waiting_gateways().any(|node| node == own)
+            && (self.gateway.waits.pops.has_inherited()
+                || self.waiting_gateways().any(|node| node == own))
         {
             self.gateway.waits.notes.push(WaitNote::Forget(WaitId(0)));
         }
@@ -366,7 +411,14 @@ impl Replica {
     /// Moves the pending notes into batches.
     pub(crate) fn write_wait_notes(&mut self) {
         let (gateway, store) = (&mut self.gateway, &self.group.machine.store);
-        for note in gateway.waits.notes.drain(..) {
+        if !gateway.waits.has_notes() {
+            return;
+        }
+        let returns = gateway.waits.pops.take_notes();
+        for note in gateway.waits.notes.drain(..).chain(returns) {
+            if matches!(note, WaitNote::Take(_)) {
+                gateway.waits.pops.expect_pop();
+            }
             if store.keeps_dropped_waits() || !matches!(note, WaitNote::Discard(_)) {
                 gateway
                     .outbox

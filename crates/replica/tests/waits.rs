@@ -1,6 +1,8 @@
 //! Clients that wait for lists, on clusters whose nodes die, get lost and are replaced.
 
 mod common;
+#[path = "waits/receipts.rs"]
+mod receipts;
 
 use common::{Client, Fate, World, show};
 use replica::{FeatureLevels, PeerMessage};
@@ -644,7 +646,7 @@ fn a_claim_without_a_majority_times_out_and_its_element_goes_back() {
 }
 
 #[test]
-fn a_dying_node_loses_an_element_only_if_its_claim_reaches_the_log() {
+fn a_node_that_stays_dead_loses_an_element_only_if_its_claim_reaches_the_log() {
     for (request, fate, expected) in [
         (&["BLPOP", "jobs", "0"][..], Fate::IsLost, "[jobs]"),
         (&["BLPOP", "jobs", "0"], Fate::Arrives, "[]"),

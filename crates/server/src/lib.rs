@@ -40,6 +40,7 @@ mod memory_warning;
 mod metrics;
 mod ownership;
 mod reactor;
+mod receipt;
 mod reload;
 mod server;
 mod signals;

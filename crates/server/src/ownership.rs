@@ -72,6 +72,7 @@ fn data_paths(data_dir: &Path) -> Vec<PathBuf> {
         "IDENTITY",
         "CHARTER",
         "PEERS",
+        crate::receipt::NAME,
         WAL_NAME,
         SNAPSHOTS_NAME,
     ] {

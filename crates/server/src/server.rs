@@ -38,6 +38,7 @@ use crate::peer::handshake::{
 };
 use crate::peer::{PeerSettings, PeerTls, Peers};
 use crate::reactor::{Clients, Parts, Reactor, Stopper};
+use crate::receipt::Receipts;
 use crate::reload::{Loader, Reload};
 use crate::signals::{ExitOnStop, Signals};
 use crate::snapshots::{SnapshotSettings, Snapshots};
@@ -232,6 +233,10 @@ impl Server {
         )?;
         replica.configure_cluster(config.cluster_settings());
         replica.log_recovered(&places);
+        let receipts = match has_real_files {
+            true => Receipts::open(&config.data_dir, directory, &mut replica),
+            false => Receipts::default(),
+        };
 
         let poll = Poll::new().map_err(ServeError::system("create an event queue"))?;
         let waker = Waker::new(poll.registry(), Source::Waker.token())
@@ -298,7 +303,7 @@ impl Server {
             clock,
             serves_clients_from_us,
             replica,
-            clients: Clients::new(output_limits(config), bound.tls.clients.clone()),
+            clients: Clients::new(output_limits(config), bound.tls.clients.clone(), receipts),
             client_listeners,
             peers,
             peer_listeners: register(&poll, bound.peers, |_| Source::PeerListener)?,

@@ -1,7 +1,7 @@
 //! Internal commands that nodes write to the log about waits.
 
 use super::record::Record;
-use super::{Parcel, WaitId};
+use super::{Parcel, PopId, WaitId};
 use crate::command::CommandId;
 
 /// The command id of a note in a batch. No client can send it.
@@ -17,8 +17,9 @@ pub enum WaitNote {
     /// CLIENT UNBLOCK: the client gets the reply to a timeout, or an error. The reply to the note is 1, or 0 if the wait was
     /// over before.
     Unblock(WaitId, UnblockReply),
-    /// Puts back claimed elements whose client has left. Holds the record from [`WaitEvent::Unclaimed`](super::WaitEvent).
-    Return(Vec<u8>),
+    /// Puts back elements that did not reach their client. Holds the record from [`WaitEvent::Unclaimed`](super::WaitEvent) or
+    /// [`Pop::record`](super::Pop::record). The id has no effect on the state: it tells later runs of the node that the pop was returned.
+    Return(Option<PopId>, Vec<u8>),
     /// Resumes a dropped wait. Holds the record from [`WaitEvent::Dropped`](super::WaitEvent).
     Renew(WaitId, Vec<u8>),
     /// Drops the waits of a dead or silent node. The second number is its incarnation; the caller
@@ -42,14 +43,14 @@ pub enum UnblockReply {
 impl WaitNote {
     /// Splits a [`WaitNote::Return`] of several elements into two notes. Applied in order, they restore the elements' order.
     pub fn split(&self) -> Option<[WaitNote; 2]> {
-        let WaitNote::Return(bytes) = self else {
+        let WaitNote::Return(pop, bytes) = self else {
             return None;
         };
         let mut record = Record::decode(bytes)?;
         let rest = record.parcel.as_mut().and_then(Parcel::split_off_half)?;
         let first = record.encode();
         record.parcel = Some(rest);
-        Some([record.encode(), first].map(WaitNote::Return))
+        Some([record.encode(), first].map(|half| WaitNote::Return(*pop, half)))
     }
 
     /// Encodes the note as the arguments of a command.
@@ -59,7 +60,7 @@ impl WaitNote {
             WaitNote::Forget(wait) => (1, wait.0, Vec::new()),
             WaitNote::Unblock(wait, UnblockReply::Timeout) => (2, wait.0, Vec::new()),
             WaitNote::Unblock(wait, UnblockReply::Error) => (3, wait.0, Vec::new()),
-            WaitNote::Return(record) => (4, 0, record.clone()),
+            WaitNote::Return(pop, record) => (4, pop.map_or(0, |pop| pop.0), record.clone()),
             WaitNote::Renew(wait, record) => (5, wait.0, record.clone()),
             WaitNote::Gone(gateway, incarnation) => {
                 (6, *gateway, incarnation.to_le_bytes().to_vec())
@@ -81,7 +82,7 @@ impl WaitNote {
             [1] => WaitNote::Forget(WaitId(number)),
             [2] => WaitNote::Unblock(WaitId(number), UnblockReply::Timeout),
             [3] => WaitNote::Unblock(WaitId(number), UnblockReply::Error),
-            [4] => WaitNote::Return(rest.to_vec()),
+            [4] => WaitNote::Return((number > 0).then_some(PopId(number)), rest.to_vec()),
             [5] => WaitNote::Renew(WaitId(number), rest.to_vec()),
             [6] => WaitNote::Gone(number, u64::from_le_bytes(rest.try_into().ok()?)),
             [7] => WaitNote::Discard(WaitId(number)),
@@ -103,7 +104,8 @@ mod tests {
             WaitNote::Forget(wait),
             WaitNote::Unblock(wait, UnblockReply::Timeout),
             WaitNote::Unblock(wait, UnblockReply::Error),
-            WaitNote::Return(b"record".to_vec()),
+            WaitNote::Return(None, b"record".to_vec()),
+            WaitNote::Return(Some(PopId(7)), b"record".to_vec()),
             WaitNote::Renew(wait, b"record".to_vec()),
             WaitNote::Gone(3, 7),
             WaitNote::Discard(wait),

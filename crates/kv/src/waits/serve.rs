@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use resp::{Encoder, Protocol};
 
 use super::record::Record;
-use super::{PREFIX, UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient, name_of};
+use super::{PREFIX, PopId, UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient, name_of};
 use crate::command::{CommandSpec, Handler};
 use crate::context::{Effects, WriteContext};
 use crate::database::Expiry;
@@ -96,7 +96,7 @@ impl Store {
                 }
                 out.integer(i64::from(is_ended));
             }
-            WaitNote::Return(record) => self.return_parcel(&record, effects),
+            WaitNote::Return(_, record) => self.return_parcel(&record, effects),
             WaitNote::Renew(wait, record) => self.renew(wait, &record),
             WaitNote::Gone(gateway, _) => self.drop_gateway(gateway, effects),
             WaitNote::Discard(wait) => self.discard(self.waits.gateway, wait),
@@ -107,7 +107,7 @@ impl Store {
 
     /// Returns the event that a [`WaitNote::Take`] would cause now, or `None` if no elements are set aside.
     pub fn claim_event(&self, wait: WaitId, client: WaitingClient) -> Option<WaitEvent> {
-        self.with_record(wait, |record| delivery(record, client))?
+        self.with_record(wait, |record| delivery(record, client, None))?
     }
 
     /// Begins a wait, if the command that was just executed has asked for one.
@@ -203,7 +203,7 @@ impl Store {
             return effects.wait_event(record.gateway, wait, WaitEvent::SetAside);
         }
         self.remove_record(wait, &record);
-        let event = delivery(&record, client).unwrap_or(WaitEvent::Answered(reply));
+        let event = delivery(&record, client, None).unwrap_or(WaitEvent::Answered(reply));
         effects.wait_event(record.gateway, wait, event);
     }
 
@@ -234,7 +234,13 @@ impl Store {
             return;
         };
         self.remove_record(wait, &record);
-        if let Some(event) = delivery(&record, effects.waiting_client(gateway, wait)) {
+        let parcel = record.parcel.as_ref();
+        let pop = parcel.and_then(|parcel| self.pop_of(record.database, Some(wait), parcel));
+        if let Some(pop) = &pop {
+            effects.popped(pop);
+        }
+        let id = pop.map(|pop| pop.id);
+        if let Some(event) = delivery(&record, effects.waiting_client(gateway, wait), id) {
             effects.wait_event(gateway, wait, event);
         }
     }
@@ -321,11 +327,11 @@ impl Store {
 }
 
 /// Returns the event that hands a record's elements to this node, if they are meant for it.
-fn delivery(record: &Record<'_>, client: WaitingClient) -> Option<WaitEvent> {
+fn delivery(record: &Record<'_>, client: WaitingClient, pop: Option<PopId>) -> Option<WaitEvent> {
     let parcel = record.parcel.as_ref()?;
     match client {
         WaitingClient::Elsewhere => None,
-        WaitingClient::Gone => Some(WaitEvent::Unclaimed(record.encode())),
+        WaitingClient::Gone => Some(WaitEvent::Unclaimed(pop, record.encode())),
         WaitingClient::Here(protocol) => {
             let mut reply = Vec::new();
             parcel.reply(&mut Encoder::new(&mut reply, protocol));

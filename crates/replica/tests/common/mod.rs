@@ -117,6 +117,8 @@ pub struct Node {
     pub disk_stalled: bool,
     /// Its newest snapshot, which outlives the process.
     pub stored: Option<Stored>,
+    /// Its last receipt, which outlives a kill but not a power loss.
+    pub receipt: Option<Vec<u8>>,
     /// The snapshot being written.
     pub writing: Option<Snapshot>,
     /// No snapshot becomes durable while set.
@@ -131,6 +133,8 @@ pub struct Node {
     pub closed: BTreeSet<ClientId>,
     /// How many bytes a client's socket takes in a turn.
     pub socket_bytes_max: usize,
+    /// Clients whose sockets are not writable.
+    pub full_sockets: BTreeSet<ClientId>,
     /// Clients whose sockets have not taken all of their output.
     unwritten: BTreeSet<ClientId>,
     /// The bytes sent to each client since the process started.
@@ -263,6 +267,9 @@ impl World {
         };
         let places = recovery.groups.get(&GROUP).map(|log| log.places.clone());
         replica.log_recovered(&places.unwrap_or_default());
+        if let Some(receipt) = &node.receipt {
+            replica.receipt_recovered(receipt);
+        }
         node.replica = Some(replica);
         for peer in 1..=count {
             if peer != id && self.node(peer).replica.is_some() {
@@ -298,15 +305,24 @@ impl World {
         self.replica(id).peer_connected(now, NodeId(peer), info);
     }
 
+    /// Like [`World::crash`], but the receipt survives.
+    pub fn kill(&mut self, id: u64) {
+        let receipt = self.node(id).receipt.take();
+        self.crash(id);
+        self.node(id).receipt = receipt;
+    }
+
     /// Simulates a power loss, which discards all unsynced data.
     pub fn crash(&mut self, id: u64) {
         let node = self.node(id);
         node.replica = None;
         node.log = None;
+        node.receipt = None;
         node.pending.clear();
         node.writing = None;
         node.vfs.crash(Crash::LoseUnsynced);
         node.replies.clear();
+        node.full_sockets.clear();
         node.unwritten.clear();
         node.sent.clear();
         node.witnesses.clear();
@@ -469,6 +485,9 @@ impl World {
             return true;
         }
         assert_eq!(output.fatal, None, "node {} cannot go on", node.id);
+        if let Some(receipt) = replica.receipt_for_turn() {
+            node.receipt = Some(receipt.to_vec());
+        }
         let mut busy = !output.messages.is_empty() || !output.writes.is_empty();
         let messages = std::mem::take(&mut output.messages);
         busy |= output.snapshot.is_some() || !output.send_snapshots.is_empty();
@@ -492,6 +511,13 @@ impl World {
         node.witnesses.append(&mut output.witnesses);
         node.unwritten.extend(output.flush.drain(..));
         for client in std::mem::take(&mut node.unwritten) {
+            if node.full_sockets.contains(&client) {
+                node.unwritten.insert(client);
+                continue;
+            }
+            if let Some(receipt) = replica.receipt_for_output(client) {
+                node.receipt = Some(receipt.to_vec());
+            }
             let waiting = replica.client_output(client);
             let bytes = waiting[..waiting.len().min(node.socket_bytes_max)].to_vec();
             if bytes.len() < waiting.len() {
@@ -703,6 +729,7 @@ impl Node {
             pending: VecDeque::new(),
             disk_stalled: false,
             stored: None,
+            receipt: None,
             writing: None,
             snapshots_stalled: false,
             snapshots_taken: 0,
@@ -712,6 +739,7 @@ impl Node {
             replies: BTreeMap::new(),
             closed: BTreeSet::new(),
             socket_bytes_max: usize::MAX,
+            full_sockets: BTreeSet::new(),
             unwritten: BTreeSet::new(),
             sent: BTreeMap::new(),
             witnesses: Vec::new(),

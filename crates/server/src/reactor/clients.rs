@@ -17,6 +17,7 @@ use tracing::{debug, info, warn};
 
 use crate::descriptors;
 use crate::listener::{Origin, set_client_options};
+use crate::receipt::Receipts;
 use crate::tls::TlsFailures;
 use crate::tokens::Source;
 use crate::transport::Transport;
@@ -40,6 +41,7 @@ pub(crate) struct Clients {
     limits: OutputLimits,
     tls: Option<Arc<rustls::ServerConfig>>,
     tls_failures: TlsFailures,
+    pub(crate) receipts: Receipts,
     pub(crate) received_bytes: u64,
     pub(crate) sent_bytes: u64,
 }
@@ -69,7 +71,11 @@ enum Fate {
 }
 
 impl Clients {
-    pub(crate) fn new(limits: OutputLimits, tls: Option<Arc<rustls::ServerConfig>>) -> Clients {
+    pub(crate) fn new(
+        limits: OutputLimits,
+        tls: Option<Arc<rustls::ServerConfig>>,
+        receipts: Receipts,
+    ) -> Clients {
         Clients {
             connections: Vec::new(),
             readable: VecDeque::new(),
@@ -77,6 +83,7 @@ impl Clients {
             limits,
             tls,
             tls_failures: TlsFailures::default(),
+            receipts,
             received_bytes: 0,
             sent_bytes: 0,
         }
@@ -174,11 +181,12 @@ impl Clients {
         id: ClientId,
     ) {
         let limits = self.limits;
-        let Some(connection) = self.find(id) else {
+        let found = self.connections.get_mut(id.slot()).and_then(Option::as_mut);
+        let Some(connection) = found.filter(|connection| connection.id == id) else {
             return;
         };
         let mut sent = 0;
-        let result = connection.write(replica, &mut sent);
+        let result = connection.write(replica, &mut self.receipts, &mut sent);
         let waiting = replica.client_output(id).len();
         let is_done = waiting == 0 && !connection.transport.wants_write();
         let fate = match result {
@@ -382,8 +390,16 @@ impl Clients {
 impl Connection {
     /// Writes until the output is empty or the socket is full. Without TLS that takes one system
     /// call, because a short write means a full socket.
-    fn write(&mut self, replica: &mut Replica, sent: &mut u64) -> io::Result<()> {
+    fn write(
+        &mut self,
+        replica: &mut Replica,
+        receipts: &mut Receipts,
+        sent: &mut u64,
+    ) -> io::Result<()> {
         while self.is_writable {
+            if let Some(receipt) = replica.receipt_for_output(self.id) {
+                receipts.store(receipt)?;
+            }
             let output = replica.client_output(self.id);
             let result = match output {
                 [] => self.transport.flush().map(|()| 0),

@@ -415,6 +415,10 @@ impl Reactor {
                 OnFailure::Report => return Err(ServeError::Replicated(reason)),
             }
         }
+        if let Some(receipt) = replica.receipt_for_turn() {
+            // After a failure, this turn's batches show the next run that the old receipt is outdated.
+            let _ = clients.receipts.store(receipt);
+        }
         let membership = output.membership.take();
         if let Some(membership) = &membership {
             peers.set_membership(membership);

@@ -9,6 +9,16 @@ use buggify::{Canary, Point};
 use crate::report::FaultClass as F;
 use crate::world::condition::Condition::{self, *};
 
+/// Runs in which nodes are killed during blocking pops, and replay those pops afterwards.
+const KILLED_CONSUMERS: &[Condition] = &[
+    Consumers,
+    BusyClients,
+    SlowNetwork,
+    LongLogs,
+    Every(3, F::Crash),
+    Without(F::CrashAll),
+];
+
 /// A selection of runs in which a mistake is likely to show.
 #[derive(Clone, Copy, Debug)]
 pub struct Focus {
@@ -168,6 +178,10 @@ impl Focus {
             Canary::CursorSkipsAfterSplit => Focus::new(30, &[Keys(b'S'), BusyClients]),
             Canary::UnclaimedElementLost => {
                 Focus::new(20, &[Consumers, LeavingClients, SlowNetwork]).caught_by("nothing lost")
+            }
+            Canary::ReceiptIgnored => Focus::new(20, KILLED_CONSUMERS).caught_by("nothing lost"),
+            Canary::ReplyWithoutReceipt | Canary::PopReturnedAgain => {
+                Focus::new(20, KILLED_CONSUMERS).caught_by("nothing twice")
             }
             Canary::DeliveredElementReturned | Canary::NewestWaitServed | Canary::WaitEndsEarly => {
                 Focus::new(10, &[Consumers])

@@ -29,6 +29,8 @@ pub enum Condition {
     SlowNetwork,
     /// Logs are compacted so early that a lagging node needs a snapshot.
     ShortLogs,
+    /// Logs never grow enough to be compacted.
+    LongLogs,
     /// Clients send at least 40 requests or pipelines a second.
     BusyClients,
     /// Clients break their connections often.
@@ -64,6 +66,7 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Condition::ShortLogs => {
             swarm.snapshot_log_bytes.0 <= 4_000 && swarm.log_tail_bytes <= 3_000
         }
+        Condition::LongLogs => swarm.snapshot_log_bytes.0 >= 1 << 20,
         Condition::BusyClients => workload.gap_us <= workload.clients as u64 * 1_000_000 / 40,
         Condition::LeavingClients => workload.cuts_per_million >= 50_000,
         Condition::LargeValues => workload.big_percent > 1,

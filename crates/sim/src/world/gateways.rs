@@ -253,6 +253,7 @@ impl World {
                 .push(reads_from_us, Event::ClientReads { client, epoch });
             return;
         }
+        self.nodes[node].store_receipt(Some(session));
         let Some(process) = &mut self.nodes[node].process else {
             return;
         };
@@ -264,6 +265,7 @@ impl World {
                 return self.end_session(client);
             }
             let witnesses = std::mem::take(&mut self.connections[client].witnesses);
+            self.excuses.note_written(self.nodes[node].id, &witnesses);
             self.note(client as u64, bytes.len() as u64);
             self.note_bytes(&bytes);
             let at_us = self.arrives_at_client_us(client);

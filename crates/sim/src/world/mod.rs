@@ -50,6 +50,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::clients::{Action, Clients, Scene};
 use crate::history::History;
+use crate::judges::witness::Excuses;
 use crate::judges::{Judges, Shadow, Violation};
 use crate::report::{Failure, FaultClass, RunOptions, RunReport, TraceEvent};
 use crate::tape::{Site, SiteKind, Tape};
@@ -80,6 +81,7 @@ struct World {
     connections: Vec<Connection>,
     history: History,
     shadow: Shadow,
+    excuses: Excuses,
     judges: Judges,
     report: RunReport,
     trace: Vec<TraceEvent>,
@@ -188,6 +190,7 @@ impl World {
             step: 0,
             history: History::default(),
             shadow: Shadow::default(),
+            excuses: Excuses::default(),
             judges: Judges::default(),
             trace: Vec::new(),
             faults: Vec::new(),

@@ -615,11 +615,11 @@ impl World {
             return;
         }
         let how = self.power_failure(node);
-        let place = &self.nodes[node];
+        let place = &mut self.nodes[node];
         if place.process.is_some() {
             self.kill(node, how);
         } else if place.down == Down::Restarts {
-            place.vfs.crash(how);
+            place.crash_disk(how);
             let id = place.id;
             self.show(|| TraceKind::Ended {
                 node: id,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use raft::{ClusterId, EntryId, GroupId, LogIndex, NodeId, ReadEntries, Role, Term};
 use replica::founding::{Founding, LISTEN_US, must_listen};
 use replica::{ClientId, Config, Membership, Now, Output, Replica, Write, storage};
-use vfs::MemVfs;
+use vfs::{Crash, MemVfs};
 use wal::data_dir::DataDir;
 use wal::known_peers::PeerRun;
 use wal::{DataDirError, KnownPeers, OpenError, Options, Record, Space, Wal, WalError};
@@ -79,6 +79,8 @@ pub(super) enum Down {
 pub(super) struct Node {
     pub(super) id: NodeId,
     pub(super) vfs: MemVfs,
+    /// The last receipt, with the id of its directory. It outlives a kill, but not a power failure.
+    pub(super) receipt: Option<(u64, Vec<u8>)>,
     pub(super) clock: Clock,
     pub(super) process: Option<Process>,
     /// Counts the runs of its process.
@@ -188,6 +190,7 @@ impl Node {
         Node {
             id: NodeId(index as u64 + 1),
             vfs: MemVfs::new(seed),
+            receipt: None,
             clock: Clock::default(),
             process: None,
             life: 0,
@@ -275,6 +278,11 @@ impl Node {
         let snapshot = loaded.as_ref().map(|loaded| loaded.meta.last);
         let mut replica = Replica::new(config, recovered, loaded, now).map_err(refused)?;
         replica.log_recovered(group.map_or(&[], |group| &group.places));
+        self.receipt
+            .take_if(|(directory, _)| *directory != run.directory);
+        if let Some((_, receipt)) = &self.receipt {
+            replica.receipt_recovered(receipt);
+        }
         let disk_is_low = wal.space() == Space::Low;
         replica.disk_space(now, disk_is_low);
         let is_listening = must_listen(replica.raft().conf(), id, true);
@@ -311,6 +319,28 @@ impl Node {
             snapshot,
             state,
         })
+    }
+
+    /// Applies a crash to the data that is not synced.
+    pub(super) fn crash_disk(&mut self, how: Crash) {
+        self.vfs.crash(how);
+        if how != Crash::Process {
+            self.receipt = None;
+        }
+    }
+
+    /// Stores the receipt for a client's output, or for the turn if there is no client.
+    pub(super) fn store_receipt(&mut self, client: Option<ClientId>) {
+        let Some(process) = &mut self.process else {
+            return;
+        };
+        let receipt = match client {
+            Some(client) => process.replica.receipt_for_output(client),
+            None => process.replica.receipt_for_turn(),
+        };
+        if let Some(receipt) = receipt {
+            self.receipt = Some((process.run.directory, receipt.to_vec()));
+        }
     }
 
     /// Returns the id of the process. It differs from the node's id if the node was started under

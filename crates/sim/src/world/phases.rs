@@ -91,6 +91,7 @@ impl World {
         self.demand(SETTLE_US, World::missing_answers);
         self.demand_equality(patience_us, &core);
         self.demand(resend_us, |world| world.missing_quiet(&core));
+        self.note_settled(&core);
         self.demand_service();
         self.demand_stability(&core);
         self.demand_equality(patience_us, &core);
@@ -104,6 +105,17 @@ impl World {
                 .collect();
             if let Err(violation) = self.judges.finish(&replicas, &self.shadow) {
                 self.fail(violation);
+            }
+        }
+    }
+
+    /// Records that these nodes have had the time to return their unsent pops.
+    fn note_settled(&mut self, core: &[usize]) {
+        for node in core.iter().map(|&node| &self.nodes[node]) {
+            if let Some(process) = &node.process {
+                let applied = process.replica.raft().applied_index();
+                self.excuses
+                    .note_settled(node.id, process.run.incarnation, applied.0);
             }
         }
     }
@@ -364,7 +376,7 @@ impl World {
 
     fn history_verdict(&mut self) -> Result<(), Violation> {
         judges::queues::check(&self.history)?;
-        judges::witness::check(&mut self.history, &self.shadow)?;
+        judges::witness::check(&mut self.history, &self.shadow, &self.excuses)?;
         judges::deliveries::check(&self.history)?;
         judges::list_append::check(&self.history)?;
         let limits = Limits {

@@ -114,6 +114,12 @@ impl World {
         };
         let (id, life) = (self.nodes[node].id, self.nodes[node].life);
         let incarnation = process.run.incarnation;
+        if self.nodes[node].receipt.is_none() {
+            self.excuses.note_start_without_receipt(id, incarnation);
+        }
+        if let Some(last) = found.snapshot {
+            self.excuses.note_snapshot(id, incarnation, last.index.0);
+        }
         let view = View::of(&process.replica);
         self.see(&Fact::Started {
             node: id,
@@ -296,6 +302,7 @@ impl World {
 
     fn carry_out(&mut self, node: usize, output: &mut Output) {
         let id = self.nodes[node].id;
+        self.nodes[node].store_receipt(None);
         let membership = output.membership.take();
         if let Some(membership) = &membership {
             self.on_membership(node, membership);
@@ -350,7 +357,10 @@ impl World {
         match &mut self.nodes[node].crash_at_output {
             None => false,
             Some(0) => {
+                // Losing the unsynced log but not the receipt tests both at once.
+                let receipt = self.nodes[node].receipt.take();
                 self.crash(node, Crash::LoseUnsynced, "killed between two outputs");
+                self.nodes[node].receipt = receipt;
                 self.restart_later(node);
                 true
             }
@@ -557,14 +567,14 @@ impl World {
         let place = &mut self.nodes[node];
         if place.asking.take().is_some() {
             place.life += 1;
-            place.vfs.crash(how);
+            place.crash_disk(how);
             return;
         }
         if place.process.take().is_none() {
             return;
         }
         place.life += 1;
-        place.vfs.crash(how);
+        place.crash_disk(how);
         place.down = Down::Restarts;
         place.paused_until_us = 0;
         let id = place.id;

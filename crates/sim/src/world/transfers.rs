@@ -302,6 +302,10 @@ impl World {
     /// Replaces the receiver's state with the file's.
     fn install(&mut self, to: usize, loaded: LoadedSnapshot) -> Result<Stage, String> {
         let last = loaded.meta.last;
+        if let Some(process) = &self.nodes[to].process {
+            let (id, run) = (self.nodes[to].id, process.run.incarnation);
+            self.excuses.note_snapshot(id, run, last.index.0);
+        }
         let mut hash = None;
         self.input(to, |replica, now| {
             let before = replica.raft().applied_index();

@@ -97,7 +97,7 @@ impl World {
         self.damaged(node);
         self.crash(node, Crash::Process, class.label());
         self.nodes[node].vfs = disk;
-        self.nodes[node].vfs.crash(Crash::LoseUnsynced);
+        self.nodes[node].crash_disk(Crash::LoseUnsynced);
         self.restart_later(node);
     }
 

@@ -11,12 +11,13 @@
 //! |---|---|
 //! | every reply is the model's; a WATCH decides as versions say | `replay` |
 //! | what is answered before something else is asked stands before it; a client's operations are in order | `order` |
-//! | waiting clients: nothing lost, nothing twice, first come first served, no early time-out | `waits` |
+//! | waiting clients: nothing lost, nothing twice, first come first served, no early time-out | `waits`, `excuses` |
 //! | a scan misses no member that stays | `scans` |
 //! | listeners hear every message of the log, in its order | `deliveries` |
 //! | acknowledged: in the log, at its place; failed: not in it; unknown: at most once; no increment lost or doubled | `presence`, `replay` |
 
 mod deliveries;
+mod excuses;
 mod keyspace;
 mod ledger;
 mod operations;
@@ -34,6 +35,8 @@ use raft::{EntryKind, LogIndex, NodeId};
 use crate::history::{History, Position};
 use crate::judges::witness::ledger::Raw;
 use crate::judges::{Shadow, Violation};
+
+pub use self::excuses::Excuses;
 
 /// Statistics of the check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,7 +57,11 @@ pub struct WitnessStats {
 ///
 /// # Errors
 /// If a property is broken.
-pub fn check(history: &mut History, shadow: &Shadow) -> Result<WitnessStats, Violation> {
+pub fn check(
+    history: &mut History,
+    shadow: &Shadow,
+    excuses: &Excuses,
+) -> Result<WitnessStats, Violation> {
     let committed = shadow.ledger().entries().iter();
     let log = committed.map(|committed| Raw {
         is_batch: committed.held.kind() == Some(EntryKind::Batch),
@@ -62,7 +69,7 @@ pub fn check(history: &mut History, shadow: &Shadow) -> Result<WitnessStats, Vio
         payload: &committed.held.payload,
     });
     let skipped = |node, index| shadow.has_skipped(node, LogIndex(index));
-    let Checked { stats, found } = check_log(history, log, &skipped)?;
+    let Checked { stats, found } = check_log(history, log, &skipped, excuses)?;
     for (op, position) in found {
         history.operations[op].position = Some(position);
     }
@@ -81,6 +88,7 @@ fn check_log<'a>(
     history: &History,
     log: impl IntoIterator<Item = Raw<'a>>,
     skipped: &dyn Fn(NodeId, u64) -> bool,
+    excuses: &Excuses,
 ) -> Result<Checked, Violation> {
     let entries = ledger::read(log)?;
     let asked = operations::read(history);
@@ -92,7 +100,8 @@ fn check_log<'a>(
     order::connection(&asked)?;
     let replayed = replay::replay(&asked, &entries, skipped, &mut stats)?;
     let found = presence::unwitnessed(&asked, &entries, &replayed.unwitnessed)?;
-    replayed.waits.nothing_lost(&asked, &entries)?;
+    replayed.waits.nothing_lost(&asked, &entries, skipped)?;
+    replayed.waits.unsent_pops_returned(excuses)?;
     stats.deliveries = deliveries::check(history, &replayed.published)?;
     Ok(Checked { stats, found })
 }

@@ -159,12 +159,12 @@ impl<'a, 'b> Replay<'a, 'b> {
             let Some(expected) = self.run(call, Clock::Log, None) else {
                 return Err(unknown_command(call, &format!("in entry {}", moment.index)));
             };
-            if expected.admits(&Reply::Null)
+            if let Expected::Exactly(reply) = expected
                 && let Some((command, gateway)) = record.blocking().zip(entry.gateway)
             {
                 self.found
                     .waits
-                    .begin(moment, gateway, call, command, &self.model);
+                    .begin(moment, gateway, call, command, reply, &self.model);
             }
         }
         Ok(())

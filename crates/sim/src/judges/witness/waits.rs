@@ -14,7 +14,7 @@ use crate::judges::model::typed::{Typed, flatten};
 use crate::judges::witness::keyspace::{Call, Keyspace, show};
 use crate::judges::witness::ledger::Entry;
 use crate::judges::witness::operations::{Asked, Moment};
-use crate::judges::witness::violation;
+use crate::judges::witness::{Excuses, violation};
 use crate::judges::{Violation, queues};
 
 /// All waits of a log, by their ids.
@@ -38,6 +38,8 @@ pub(super) struct Waits<'a> {
 struct Wait<'a> {
     began: Moment,
     gateway: NodeId,
+    /// The run of that node.
+    incarnation: u64,
     call: Call<'a>,
     command: Blocking<'a>,
     until_ms: u64,
@@ -45,6 +47,10 @@ struct Wait<'a> {
     reply: Reply,
     /// The node has said that the client left without its reply.
     is_abandoned: bool,
+    /// False if the command found its elements at once.
+    has_waited: bool,
+    /// The version of the claim, or of the command if it did not wait.
+    handed_out: Option<u64>,
 }
 
 impl<'a> Waits<'a> {
@@ -63,29 +69,38 @@ impl<'a> Waits<'a> {
         }
     }
 
-    /// Adds a command that has just found nothing.
+    /// Adds a command that no client saw answered at once. `reply` is null if it found nothing.
     pub(super) fn begin(
         &mut self,
         began: Moment,
         gateway: NodeId,
         call: &Call<'a>,
         command: Blocking<'a>,
+        reply: Reply,
         keyspace: &Keyspace,
     ) {
         let until_ms = match command.timeout_ms {
             0 => u64::MAX,
             timeout_ms => keyspace.time_ms() + timeout_ms,
         };
+        let (id, has_waited) = (keyspace.current_version(), reply == Reply::Null);
         let wait = Wait {
             began,
             gateway,
+            incarnation: self.incarnations[&gateway],
             call: call.clone(),
             command,
             until_ms,
-            reply: Reply::Null,
+            reply,
             is_abandoned: false,
+            has_waited,
+            handed_out: (!has_waited).then_some(id),
         };
-        self.open.insert(keyspace.current_version(), wait);
+        if has_waited {
+            self.open.insert(id, wait);
+        } else {
+            self.ended.insert(id, (self.index, wait));
+        }
     }
 
     /// Serves all waits that can be served, the oldest first.
@@ -94,7 +109,7 @@ impl<'a> Waits<'a> {
             let mut waiting = self.open.iter_mut().filter(|(_, wait)| wait.is_waiting());
             let served = waiting.find_map(|(id, wait)| {
                 wait.reply = keyspace.take(wait.call.db, &wait.command);
-                (!wait.is_waiting()).then(|| (*id, wait.has_parcel()))
+                (!wait.is_waiting()).then(|| (*id, wait.has_parcel() && !keyspace.skips_claims))
             });
             match served {
                 None => return,
@@ -115,7 +130,10 @@ impl<'a> Waits<'a> {
             |property, what: &str| Err(violation(property, format!("entry {index} {what}")));
         match note {
             WaitNote::Take(id) => {
-                if self.open.get(&id.0).is_some_and(Wait::has_parcel) {
+                if let Some(wait) = self.open.get_mut(&id.0)
+                    && wait.has_parcel()
+                {
+                    wait.handed_out = Some(keyspace.current_version());
                     self.end(id.0);
                 }
             }
@@ -126,11 +144,15 @@ impl<'a> Waits<'a> {
                     wait.is_abandoned = true;
                 }
             }
-            WaitNote::Return(record) => {
+            WaitNote::Return(pop, record) => {
+                let is_named = |wait: &Wait<'a>| match pop {
+                    Some(pop) => wait.handed_out == Some(pop.0) && wait.holds_pop(),
+                    None => wait.has_waited && wait.is_in(record),
+                };
                 let returned = self
                     .ended
                     .values_mut()
-                    .filter(|(_, wait)| Some(wait.gateway) == self.gateway && wait.is_in(record));
+                    .filter(|(_, wait)| Some(wait.gateway) == self.gateway && is_named(wait));
                 let Some((_, wait)) =
                     returned.max_by_key(|(index, wait)| (wait.is_abandoned, *index))
                 else {
@@ -177,8 +199,9 @@ impl<'a> Waits<'a> {
         skipped: &dyn Fn(NodeId, u64) -> bool,
     ) -> Result<Moment, Violation> {
         let told = flatten(told);
-        let is_its =
-            |wait: &Wait<'a>| wait.gateway.0 == this.operation.node && wait.call == this.calls[0];
+        let is_its = |wait: &Wait<'a>| {
+            wait.has_waited && wait.gateway.0 == this.operation.node && wait.call == this.calls[0]
+        };
         let ended_here = || {
             self.ended.iter().filter(|(_, (index, wait))| {
                 let is_hidden = || {
@@ -215,15 +238,17 @@ impl<'a> Waits<'a> {
 
     /// Checks that nodes have returned the elements that they took for clients who had left.
     ///
-    /// A node cannot do so if it dies first.
+    /// A node cannot do so if it dies first, or skips a push that needed no claim.
     pub(super) fn nothing_lost(
         &self,
         asked: &[Asked<'_>],
         entries: &[Entry<'_>],
+        skipped: &dyn Fn(NodeId, u64) -> bool,
     ) -> Result<(), Violation> {
         let incarnation = |index: u64| entries[index as usize - 1].incarnation;
         for (index, wait) in self.ended.values() {
-            if !wait.is_abandoned || !wait.has_parcel() {
+            let is_hidden = wait.handed_out.is_none() && skipped(wait.gateway, *index);
+            if !wait.is_abandoned || !wait.has_parcel() || is_hidden {
                 continue;
             }
             let later = || {
@@ -241,7 +266,7 @@ impl<'a> Waits<'a> {
             let has_lived_on = later().any(|(operation, moment)| {
                 Some(operation.invoked_us) > applied_us
                     && moment.is_write
-                    && incarnation(moment.index) == incarnation(*index)
+                    && incarnation(moment.index) == wait.incarnation
             });
             if has_lived_on {
                 let (gateway, elements) = (wait.gateway, show(&wait.reply));
@@ -249,6 +274,26 @@ impl<'a> Waits<'a> {
                     "nothing lost",
                     format!(
                         "{gateway} took {elements} in entry {index} for a client that had left, and kept it"
+                    ),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that every popped element was written to a socket or returned, even if its node was killed.
+    pub(super) fn unsent_pops_returned(&self, excuses: &Excuses) -> Result<(), Violation> {
+        for (index, wait) in self.ended.values() {
+            let order = match wait.has_waited {
+                true => Moment::AFTER_ENTRY,
+                false => wait.began.order,
+            };
+            if wait.holds_pop() && !excuses.cover(wait.gateway, wait.incarnation, *index, order) {
+                let (gateway, elements) = (wait.gateway, show(&wait.reply));
+                return Err(violation(
+                    "nothing lost",
+                    format!(
+                        "{gateway} took {elements} in entry {index}, and neither sent nor returned it"
                     ),
                 ));
             }
@@ -284,6 +329,11 @@ impl<'a> Waits<'a> {
 impl Wait<'_> {
     fn is_waiting(&self) -> bool {
         self.reply == Reply::Null
+    }
+
+    /// Returns true if a batch of its own node has taken its elements out of the state.
+    fn holds_pop(&self) -> bool {
+        self.handed_out.is_some() && self.has_parcel() && self.command.destination.is_none()
     }
 
     fn has_parcel(&self) -> bool {

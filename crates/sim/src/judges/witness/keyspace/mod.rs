@@ -91,6 +91,8 @@ pub(super) struct Keyspace {
     operation: u64,
     /// The value of `script-steps-max`, once a client has set it.
     script_steps_max: Option<u64>,
+    /// True while `confirm-blocking-pops` is `no`.
+    pub(super) skips_claims: bool,
 }
 
 /// A key's value.
@@ -142,6 +144,9 @@ impl Keyspace {
         let (db, args) = (call.db, &call.args[..]);
         if let ("QUORATE", [_, b"script-steps-max", steps]) = (call.name, args) {
             self.script_steps_max = Some(u64::try_from(integer(steps)?).ok()?);
+        }
+        if let ("QUORATE", [_, b"confirm-blocking-pops", value]) = (call.name, args) {
+            self.skips_claims = matches!(*value, b"no");
         }
         // Only a node knows how many listeners it has.
         if matches!(call.name, "PUBLISH" | "SPUBLISH") || call.is_of_scripts() {

@@ -12,7 +12,7 @@ use crate::history::{Delivery, History, Outcome, Position, Reply};
 use crate::judges::Violation;
 use crate::judges::witness::ledger::Raw;
 use crate::judges::witness::operations::Moment;
-use crate::judges::witness::{Checked, check_log};
+use crate::judges::witness::{Checked, Excuses, check_log};
 
 type Command = Vec<Vec<u8>>;
 
@@ -21,6 +21,7 @@ type Command = Vec<Vec<u8>>;
 struct Story {
     /// True if the nodes have installed snapshots instead of applying the entries.
     by_snapshot: bool,
+    excuses: Excuses,
     history: History,
     /// Time and payload of each entry.
     log: Vec<(u64, Bytes)>,
@@ -122,7 +123,7 @@ impl Story {
             time_ms: *time_ms,
             payload,
         });
-        check_log(&self.history, log, &|_, _| self.by_snapshot)
+        check_log(&self.history, log, &|_, _| self.by_snapshot, &self.excuses)
     }
 
     fn passes(&self) {

@@ -1,6 +1,6 @@
 //! Made-up runs with waiting clients, scans and scripts.
 
-use kv::{WAIT_NOTE, WaitId, WaitNote};
+use kv::{PopId, WAIT_NOTE, WaitId, WaitNote};
 
 use super::*;
 use crate::clients::script;
@@ -109,10 +109,36 @@ fn a_returned_element_is_matched_by_its_whole_command() {
     story.passes();
 }
 
+#[test]
+fn an_unsent_pop_goes_back_once_unless_its_node_cannot_know_of_it() {
+    let (mut story, node) = (Story::default(), NodeId(1));
+    story.put(2, "RPUSH q a", "1");
+    let (op, id) = story.wait(1, "BLPOP q 0");
+    story.end(op, Outcome::Unknown("killed".into()), None);
+    story.passes();
+    story.excuses.note_settled(node, 2, 9);
+    story.excuses.note_start_without_receipt(node, 1);
+    story.excuses.note_snapshot(node, 2, 1);
+    story.breaks("nothing lost", "neither sent nor returned");
+
+    let (mut rebooted, mut skipped) = (story.clone(), story.clone());
+    rebooted.excuses.note_start_without_receipt(node, 2);
+    rebooted.passes();
+    skipped.excuses.note_snapshot(node, 2, 9);
+    skipped.passes();
+
+    let back = WaitNote::Return(Some(PopId(id.0)), Vec::new());
+    story.note(1, &back);
+    story.read(2, "LRANGE q 0 -1", "[a]");
+    story.passes();
+    story.note(1, &back);
+    story.breaks("nothing twice", "returned before");
+}
+
 /// Builds a note whose record holds these words: a command and its element.
 fn return_note(words: &str) -> WaitNote {
     let field = |word: &str| [&(word.len() as u32).to_le_bytes()[..], word.as_bytes()].concat();
-    WaitNote::Return(words.split(' ').flat_map(field).collect())
+    WaitNote::Return(None, words.split(' ').flat_map(field).collect())
 }
 
 #[test]
