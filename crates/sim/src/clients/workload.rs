@@ -167,6 +167,8 @@ pub(crate) struct Workload {
     pub(super) weights: [u64; FAMILIES.len()],
     /// The number of further clients, which send blocking commands.
     pub(crate) consumers: usize,
+    /// True if consumers switch `confirm-blocking-pops` off and on.
+    pub(crate) switches_claims: bool,
     /// The prefixes of the queues in use.
     pub(super) queues: &'static [u8],
     /// The prefixes of the keys of [`Family::Typed`].
@@ -203,6 +205,7 @@ impl Workload {
             weights[Family::Produce as usize] = dice.between(1, 8);
             workload.consumers = dice.between(2, 6) as usize;
             workload.queues = dice.pick(&QUEUES);
+            workload.switches_claims = dice.percent(20);
         }
         workload
     }
@@ -270,6 +273,7 @@ impl Workload {
             channels,
             weights,
             consumers: 0,
+            switches_claims: false,
             queues: &[],
             types: Vec::new(),
             cursors: BTreeMap::new(),
