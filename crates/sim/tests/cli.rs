@@ -133,3 +133,13 @@ fn every_canary_has_a_patch() {
         assert!(patch.contains("MISTAKE"), "{path} has no switch");
     }
 }
+
+#[test]
+fn a_closed_pipe_is_no_error() {
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-sim"));
+    let output = command.arg("profiles").stdout(writer).output().unwrap();
+    assert_eq!(text(&output.stderr), "");
+    assert_eq!(output.status.code(), Some(0));
+}

@@ -55,7 +55,7 @@ pub(crate) fn run(arguments: &CanariesArguments) -> Result<Exit, UsageError> {
     let sought = canaries::run(&plan, &cli::world, &stop, &mut |canary, start, hunt| {
         eprintln!("{}", table::line(canary, start, hunt));
     });
-    print!("{}", table::text(&sought));
+    say!("{}", table::text(&sought).trim_end());
     if let Some(path) = &arguments.markdown {
         files::write_text(path, &table::markdown(&sought))?;
     }
@@ -72,7 +72,7 @@ fn run_scenarios(names: &[Canary]) -> bool {
             let failure = scenario.run().err().map(|error| format!("FAILED: {error}"));
             all_pass &= failure.is_none();
             let outcome = failure.as_deref().unwrap_or("ok");
-            println!("{row:>3} {canary:<28} {}: {outcome}", scenario.name);
+            say!("{row:>3} {canary:<28} {}: {outcome}", scenario.name);
         }
     }
     all_pass

@@ -27,11 +27,11 @@ pub(crate) fn explain(
 ) -> Result<RunReport, UsageError> {
     let commit = commit_or_version();
     let report = with_trace(options);
-    println!("{}", describe(options, failure, &report, &commit));
+    say!("{}", describe(options, failure, &report, &commit));
     if failure.violation.property == DETERMINISM {
-        println!("{}", first_difference(options));
+        say!("{}", first_difference(options));
     } else if report.failure.is_none() {
-        println!("the seed passed when it was repeated: the run is not deterministic");
+        say!("the seed passed when it was repeated: the run is not deterministic");
     } else if !shrink_for.is_zero() {
         let path = PathBuf::from(format!("failing-{}.tape", options.seed));
         shrink_to(&path, options, shrink_for, jobs, false, &commit)?;
@@ -133,15 +133,15 @@ pub(crate) fn shrink_to(
         true => "no single choice can be left out",
         false => "out of time",
     };
-    println!("before    {}", size(&shrunk.before));
-    println!("after     {}", size(&shrunk.after));
-    println!(
+    say!("before    {}", size(&shrunk.before));
+    say!("after     {}", size(&shrunk.after));
+    say!(
         "          {} runs in {:.1} s; {rest}",
         count(shrunk.tried),
         started.elapsed().as_secs_f64()
     );
-    println!("tape      {}", path.display());
-    println!(
+    say!("tape      {}", path.display());
+    say!(
         "replay    {} replay {}",
         program(&shrunk.options),
         path.display()

@@ -1,5 +1,12 @@
 //! The subcommands, with their arguments and output.
 
+/// Like `println!`, but tolerates a reader that has left, such as `head`.
+macro_rules! say {
+    ($($argument:tt)+) => {
+        $crate::cli::print_line(format_args!($($argument)+))
+    };
+}
+
 pub(crate) mod canaries;
 pub(crate) mod check;
 pub(crate) mod failing;
@@ -12,6 +19,7 @@ pub(crate) mod shrink;
 pub(crate) mod totals;
 
 use std::fmt;
+use std::io::{self, Write as _};
 use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::Duration;
@@ -106,6 +114,15 @@ pub(crate) fn require_canaries() -> Result<(), UsageError> {
     Err(UsageError(format!(
         "this build has no canaries: pass the same arguments to {PATCHED_PROGRAM}"
     )))
+}
+
+/// Prints a line. A failure does not end the program, so the exit code still gives the result.
+fn print_line(line: fmt::Arguments<'_>) {
+    if let Err(error) = writeln!(io::stdout(), "{line}")
+        && error.kind() != io::ErrorKind::BrokenPipe
+    {
+        eprintln!("quorate-sim: cannot write the result: {error}");
+    }
 }
 
 /// Returns the command that starts a simulator for these options.

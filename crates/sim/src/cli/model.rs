@@ -35,7 +35,7 @@ fn scope(name: &str) -> Result<Scope, String> {
 pub(crate) fn run(arguments: &ModelArguments) -> Result<Exit, UsageError> {
     if arguments.list {
         for scope in Scope::ALL {
-            println!("{:<16}{}", scope.name, scope.about);
+            say!("{:<16}{}", scope.name, scope.about);
         }
         return Ok(Exit::Fine);
     }

@@ -19,15 +19,15 @@ pub(crate) fn run(arguments: &ProfilesArguments) -> Exit {
     if arguments.canaries {
         for canary in Canary::ALL {
             let (row, name) = (canary.row(), canary.name());
-            println!("{row:>3}  {name:<36}{}", canary.summary());
+            say!("{row:>3}  {name:<36}{}", canary.summary());
         }
         return Exit::Fine;
     }
-    println!("profiles");
+    say!("profiles");
     for profile in Profile::ALL {
-        println!("  {:<10}{}", profile.name(), summary(*profile));
+        say!("  {:<10}{}", profile.name(), summary(*profile));
     }
-    println!("\nclasses of faults, and the profiles besides default and ruin that have them");
+    say!("\nclasses of faults, and the profiles besides default and ruin that have them");
     for class in FaultClass::ALL {
         let profiles: Vec<&str> = Profile::ALL
             .iter()
@@ -35,7 +35,7 @@ pub(crate) fn run(arguments: &ProfilesArguments) -> Exit {
             .filter(|profile| profile.allows(*class))
             .map(|profile| profile.name())
             .collect();
-        println!("  {:<28}{}", class.label(), profiles.join(" "));
+        say!("  {:<28}{}", class.label(), profiles.join(" "));
     }
     Exit::Fine
 }

@@ -31,7 +31,7 @@ pub(crate) fn run(arguments: &ReplayArguments) -> Result<Exit, UsageError> {
     let (trace, history) = (arguments.trace.as_deref(), arguments.history.as_deref());
     files::write_artifacts(&options, &report, trace, history)?;
     let Some(failure) = &report.failure else {
-        println!(
+        say!(
             "no property broke: {} events, {} s, {} operations answered",
             totals::count(report.events),
             report.simulated_us as f64 / 1e6,
@@ -44,7 +44,7 @@ pub(crate) fn run(arguments: &ReplayArguments) -> Result<Exit, UsageError> {
     };
     let commit = commit_or_version();
     let text = failing::describe(&options, failure, &report, &commit);
-    println!("{text}\nFAILING: {}", failure.violation);
+    say!("{text}\nFAILING: {}", failure.violation);
     Ok(Exit::Broke)
 }
 

@@ -80,7 +80,7 @@ pub(crate) fn run(arguments: &RunArguments) -> Result<Exit, UsageError> {
     }
     let plan = plan(arguments);
     let stop = stop_flag()?;
-    println!("{}", headline(arguments, &plan));
+    say!("{}", headline(arguments, &plan));
     let clear = if stderr().is_terminal() {
         "\r\x1b[K"
     } else {
@@ -94,7 +94,7 @@ pub(crate) fn run(arguments: &RunArguments) -> Result<Exit, UsageError> {
         News::Failing(failing) => {
             eprint!("{clear}");
             let seed = failing.options.seed;
-            println!("FAILING SEED {seed}: {}", failing.failure.violation);
+            say!("FAILING SEED {seed}: {}", failing.failure.violation);
         }
     });
     eprint!("{clear}");
@@ -166,7 +166,7 @@ fn finish(arguments: &RunArguments, plan: &Plan, summary: &Summary) -> Result<Ex
             continue;
         }
         explained.push(property);
-        println!();
+        say!("");
         let shrink_for = Duration::from_secs(arguments.shrink);
         let report = failing::explain(&seed.options, &seed.failure, shrink_for, plan.jobs)?;
         shown.get_or_insert((seed.options.clone(), report));
@@ -183,12 +183,12 @@ fn finish(arguments: &RunArguments, plan: &Plan, summary: &Summary) -> Result<Ex
         let (trace, history) = (arguments.trace.as_deref(), arguments.history.as_deref());
         files::write_artifacts(&options, &report, trace, history)?;
     }
-    println!("\n{}", totals::table(&summary.totals).trim_end());
+    say!("\n{}", totals::table(&summary.totals).trim_end());
     if summary.is_interrupted {
-        println!("stopped by Ctrl-C");
+        say!("stopped by Ctrl-C");
     }
     for failing in &summary.failing {
-        println!(
+        say!(
             "FAILING SEED {}: {}: {}",
             failing.options.seed,
             failing.failure.violation.property,
