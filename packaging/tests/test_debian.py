@@ -75,6 +75,7 @@ class Debian(Case):
 
     def test_install_upgrade_remove_and_purge(self):
         machine = Machine(self, "single")
+        machine.sh("mount --mkdir -t tmpfs -o mode=755 disk /var/lib/quorate")
         machine.install("old")
         machine.wait_for_status("node 1 leads")
         machine.sh(f"systemctl is-enabled quorate; quorate cli set greeting hello; echo '# edited' >>{CONFIG}")
