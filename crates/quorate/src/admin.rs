@@ -25,6 +25,9 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The delay between attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// The error if nodes answer but none leads. It explains more than a failure to reach the others.
+const NO_LEADER: &str = "no leader answers: a majority of the voters must run; `quorate status` names the missing nodes";
+
 /// A client for administrative commands.
 pub(crate) struct Admin {
     /// Known client addresses, with the likely leader first.
@@ -128,6 +131,7 @@ impl Admin {
     pub(crate) fn ask(&mut self, args: &[&str], is_repeatable: bool) -> Result<Value, Failure> {
         let started = Instant::now();
         let mut at = 0;
+        let mut last_refusal = None;
         loop {
             let address = self.addresses[at % self.addresses.len()].clone();
             let problem = match self.call(&address, args) {
@@ -137,14 +141,14 @@ impl Admin {
                         return Ok(value);
                     }
                     Some(Refusal::Never(text)) => return Err(Failure::running(text)),
-                    Some(Refusal::NotNow(text)) => text,
+                    Some(Refusal::NotNow(text)) => last_refusal.insert(text).clone(),
                     Some(Refusal::Elsewhere(leader)) => {
                         at += 1;
                         if let Some(leader) = leader {
                             self.prefer(leader);
                             at = 0;
                         }
-                        "no leader answers".to_owned()
+                        last_refusal.insert(NO_LEADER.to_owned()).clone()
                     }
                 },
                 Err(CallError::BeforeSent(error)) => {
@@ -165,7 +169,7 @@ impl Admin {
                 }
             };
             if started.elapsed() > PATIENCE {
-                return Err(Failure::running(problem));
+                return Err(Failure::running(last_refusal.unwrap_or(problem)));
             }
             thread::sleep(PAUSE);
         }
@@ -175,11 +179,13 @@ impl Admin {
     pub(crate) fn members(&mut self) -> Result<Members, Failure> {
         let started = Instant::now();
         loop {
-            let mut problem = "no leader answers".to_owned();
+            let mut problem = NO_LEADER.to_owned();
+            let mut has_answer = false;
             for address in self.addresses.clone() {
                 match self.call(&address, &["QUORATE", "MEMBERS"]) {
                     Ok(value) => {
                         if let Some(members) = Members::parse(&value) {
+                            has_answer = true;
                             self.learn(&members);
                             if members.node == members.leader {
                                 self.prefer(address);
@@ -198,7 +204,11 @@ impl Admin {
                 }
             }
             if started.elapsed() > PATIENCE {
-                return Err(Failure::running(problem));
+                return Err(Failure::running(if has_answer {
+                    NO_LEADER
+                } else {
+                    &problem
+                }));
             }
             thread::sleep(PAUSE);
         }
