@@ -96,6 +96,12 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
     let cluster = Cluster::new(arguments.to.clone(), arguments.login.login()?);
     let mut target = Target::new(cluster, existing, patience, arguments.rate);
     let started = match (&arguments.file, &arguments.from) {
+        // The error omits the URL, because it may hold a password.
+        (Some(path), _) if path.to_string_lossy().contains("://") && !path.exists() => {
+            return Err(Failure::usage(
+                "a URL is not an RDB file: put --from before it",
+            ));
+        }
         (Some(path), _) => from_file(path, &mut target)?,
         (None, Some(url)) => from_redis(url, patience, &mut target)?,
         (None, None) => return Err(Failure::usage("name an RDB file, or a Redis by --from")),

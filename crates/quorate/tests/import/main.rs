@@ -764,3 +764,30 @@ fn a_key_that_an_uncertain_set_has_made_is_not_taken_for_one_that_existed() {
         ["a 1 NX", "b 2 NX", "c 3 NX", "b 2 NX GET", "c 3 NX GET"]
     );
 }
+
+#[test]
+fn json_counts_the_keys_of_a_file_and_of_a_url_after_from() {
+    let Some(redis) = Redis::start(&[]) else {
+        return;
+    };
+    redis.connect().call(&["MSET", "a", "1", "b", "2"]);
+    redis.save();
+    let cluster = Cluster::start(&Plan::of(1));
+    let counts = |output: Output| {
+        let json: serde_json::Value = serde_json::from_str(&output.stdout).expect("only JSON");
+        ["imported", "skipped", "failed"].map(|name| json[name].as_u64().expect("a count"))
+    };
+    assert_eq!(
+        counts(import_file(&redis.file(), &["--json"], &cluster)),
+        [2, 0, 0]
+    );
+    redis.connect().call(&["SET", "c", "3"]);
+    let url = format!("redis://127.0.0.1:{}", redis.port);
+    assert_eq!(
+        counts(import(&["--from", &url, "--keep", "--json"], &cluster)),
+        [1, 2, 0]
+    );
+    let refused = import(&[&url], &cluster);
+    assert_eq!(refused.code, 2);
+    assert!(refused.stderr.contains("--from"), "{refused:?}");
+}
