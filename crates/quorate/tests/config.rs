@@ -203,3 +203,39 @@ fn help_names_every_setting_but_those_of_tests() {
     assert!(!output.stdout.contains("test-vfs"));
     assert!(!output.stdout.contains("exit-with-parent"));
 }
+
+#[test]
+fn values_are_read_as_people_type_them() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    std::fs::write(directory.path().join("count"), "77\n").expect("written");
+    for (flag, value, line) in [
+        ("--log-tail-size", "64mb", r#"log-tail-size = "64MiB""#),
+        ("--log-tail-size", "512Mi", r#"log-tail-size = "512MiB""#),
+        (
+            "--shutdown-timeout",
+            "0.5s",
+            r#"shutdown-timeout = "500ms""#,
+        ),
+        ("--log-level", "WARN", r#"log-level = "warn""#),
+        ("--max-clients-file", "count", "max-clients = 77"),
+    ] {
+        let output = serve(directory.path(), &[], &[flag, value, "--print-config"]);
+        assert!(output.stdout.contains(line), "{output:?}");
+    }
+}
+
+#[test]
+fn a_file_in_utf_16_is_named_as_such() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    std::fs::write(directory.path().join("node.toml"), b"\xff\xfe#\0").expect("written");
+    let output = serve(directory.path(), &[], &["--config", "node.toml"]);
+    assert!(output.stderr.contains("UTF-16"), "{output:?}");
+}
+
+#[test]
+fn a_mistyped_command_line_gets_a_suggestion() {
+    for line in ["sreve", "serve --port 7000"] {
+        let output = harness::output(quorate().args(line.split(' ')));
+        assert!(output.stderr.contains("did you mean"), "{output:?}");
+    }
+}

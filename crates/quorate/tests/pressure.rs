@@ -290,3 +290,32 @@ fn a_value_above_the_usual_limit_reaches_all_nodes() {
         Value::Integer(BYTES as i64)
     );
 }
+
+#[test]
+fn a_request_is_refused_by_its_announced_length() {
+    let _alone = alone();
+    let cluster = Cluster::start(&Plan::of(1));
+    let mut connection = cluster.node(1).connect();
+    let head = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$400000000\r\n";
+    connection.send(head).expect("sent");
+    let reply = text(&connection.receive().expect("an answer before the value"));
+    assert!(reply.contains("more than max-entry-size"), "{reply}");
+}
+
+#[test]
+fn a_memory_limit_refuses_writes_on_every_node_and_allows_deletions() {
+    let _alone = alone();
+    let cluster = Cluster::start(&Plan::of(2));
+    let mut connection = cluster.node(1).connect();
+    assert!(grow(&mut connection, "k"));
+    poll("the feature level allows a limit", || {
+        let reply = connection.ask(&["CONFIG", "SET", "maxmemory", "20kb"]);
+        reply.expect("an answer").is_ok().then_some(())
+    });
+    for node in &cluster.nodes {
+        let reply = text(&node.ask(&["SET", "more", "v"]));
+        assert!(reply.starts_with("OOM "), "{reply}");
+    }
+    assert_eq!(connection.call(&["DEL", "k"]), Value::Integer(1));
+    connection.call(&["SET", "more", "v"]);
+}

@@ -334,3 +334,23 @@ fn the_authority_changes_in_three_steps_and_an_expired_certificate_is_not_taken(
     );
     hang_up(cluster.node(1), "node: has expired", 1);
 }
+
+#[test]
+fn a_failed_handshake_is_logged_at_the_default_level() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (cert, key) = self_signed(directory.path());
+    let address = format!("127.0.0.1:{}", harness::free_ports(1)[0]);
+    let mut command = quorate();
+    command
+        .current_dir(directory.path())
+        .args(["serve", "--bind", &address]);
+    command
+        .arg("--tls-cert")
+        .arg(cert)
+        .arg("--tls-key")
+        .arg(key);
+    let mut node = Running::start(&mut command);
+    node.wait_for("started");
+    output(quorate().args(["cli", "--cluster", &address, "ping"]));
+    node.wait_for("no TLS connection with a client");
+}
