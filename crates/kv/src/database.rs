@@ -241,7 +241,7 @@ impl Database {
         time_ms: u64,
         count_max: usize,
     ) -> Option<ExpiredFirst> {
-        let (_, key) = self.expiries.first().filter(|(at, _)| *at <= time_ms)?;
+        let key = self.first_expired(time_ms)?;
         let place = self.keys.find(key);
         let place = place
             .unwrap_or_else(|_| panic!("{key:?} is in the expiry index but not in the keyspace"));
@@ -351,6 +351,12 @@ impl Database {
     /// The keys that have a time to live, in the order of expiry.
     pub(crate) fn volatile(&self) -> &BTreeSet<(u64, Key)> {
         &self.expiries.volatile
+    }
+
+    /// Returns the key with the earliest expiry, if that is due.
+    pub(crate) fn first_expired(&self, time_ms: u64) -> Option<&Key> {
+        let (_, key) = self.expiries.first().filter(|(at, _)| *at <= time_ms)?;
+        Some(key)
     }
 
     pub(crate) fn next_expiry(&self) -> Option<u64> {

@@ -33,6 +33,7 @@
 //! Crate `replica` declares and executes the commands about connections, nodes and the cluster. It
 //! adds their rows with [`CommandTable::extended`]. This crate does no I/O.
 
+mod bulk;
 mod command;
 mod commands;
 pub mod compression;
@@ -72,6 +73,7 @@ pub mod number;
 pub mod tree;
 pub mod users;
 
+pub use bulk::{BulkWrite, PARTS_KEPT_MS};
 pub use command::{
     AclCategories, ArgumentsLevel, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
     Handler, ReadHandler, WriteHandler,

@@ -77,14 +77,22 @@ impl Store {
     /// Returns the size of the data as `maxmemory` counts it. It is equal on all replicas.
     pub fn data_bytes(&self) -> u64 {
         let databases = (0..=SYSTEM_DATABASE).map(|number| self.database(number));
-        databases.map(|database| database.keys().data_bytes()).sum()
+        let bytes: u64 = databases.map(|database| database.keys().data_bytes()).sum();
+        bytes - self.parts_bytes()
     }
 
-    /// Returns true if the data exceeds `maxmemory`.
+    /// Returns true if the data is known to exceed `maxmemory`.
     #[inline]
     pub fn is_full(&self) -> bool {
         let limit = self.setting(&MAXMEMORY);
-        limit != 0 && self.data_bytes() > limit
+        limit != 0 && self.pending().is_none() && self.data_bytes() > limit
+    }
+
+    /// Returns true if the data exceeds `maxmemory`. All replicas agree on this, even during a bulk write.
+    #[inline]
+    pub fn check_full(&mut self) -> bool {
+        self.force_near_limit();
+        self.is_full()
     }
 
     /// Returns true if the next entry will evict keys. An idle leader must then append one.
@@ -98,7 +106,7 @@ impl Store {
         if self.memory.is_in_unit {
             return true;
         }
-        self.memory.was_full = self.is_full();
+        self.memory.was_full = self.check_full();
         let is_refused = self.memory.was_full && spec.flags.contains(CommandFlags::DENYOOM);
         self.memory.is_in_unit = !is_refused;
         !is_refused
@@ -136,7 +144,7 @@ impl Store {
 
     /// Ends the unit that is under way, if there is one.
     pub(crate) fn evict_after_unit(&mut self, effects: &mut dyn Effects) {
-        if std::mem::take(&mut self.memory.is_in_unit) && self.is_full() {
+        if std::mem::take(&mut self.memory.is_in_unit) && self.check_full() {
             while let Some((database, key)) = self.evict_one() {
                 effects.key_event(KeyEvent::Evicted, database, &key);
             }
@@ -155,7 +163,7 @@ impl Store {
     }
 
     fn evict_one(&mut self) -> Option<(u8, Key)> {
-        if self.memory.evictions_left == 0 || !self.is_full() {
+        if self.memory.evictions_left == 0 || !self.check_full() {
             return None;
         }
         let (number, key) = self.choose_victim()?;

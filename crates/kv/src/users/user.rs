@@ -187,6 +187,12 @@ impl User {
         self.root.is_unrestricted()
     }
 
+    /// Returns true if the rules outside of parentheses allow a request. If they allow each key of
+    /// a command, they allow all of it.
+    pub(crate) fn root_allows(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
+        self.is_unrestricted() || self.root.lack(spec, args).is_none()
+    }
+
     /// Checks the command, the keys and the channels of a request.
     ///
     /// # Errors
