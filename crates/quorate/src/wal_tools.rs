@@ -144,6 +144,7 @@ fn batch_meaning(preview: &[u8]) -> Option<String> {
     let first = match first.map(|id| replica::COMMANDS.by_id(id).ok_or(id.0)) {
         None => "a transaction".to_owned(),
         Some(Ok(spec)) => spec.full_name().replace('|', " ").to_ascii_uppercase(),
+        Some(Err(id)) if id == replica::inspect::PART.0 => "a part of a bulk write".to_owned(),
         Some(Err(id)) => format!("command {id}, which this release does not know"),
     };
     Some(format!(

@@ -49,6 +49,9 @@ impl BatchHeader {
     }
 }
 
+/// The database, name and version of each watched key.
+pub(crate) type Watches<'a> = Vec<(u8, &'a [u8], u64)>;
+
 /// The next record of a batch.
 #[derive(Debug)]
 pub(crate) enum Record<'a> {
@@ -56,8 +59,7 @@ pub(crate) enum Record<'a> {
     Command(Command<'a>),
     /// An EXEC, whose commands run only if no watched key has changed.
     Transaction {
-        /// The database, name and version of each watched key.
-        watches: Vec<(u8, &'a [u8], u64)>,
+        watches: Watches<'a>,
         /// The number of following commands that belong to the transaction.
         writes: u32,
     },
@@ -114,10 +116,20 @@ impl<'a> BatchReader<'a> {
         if self.reader.is_at_end() {
             return Ok(None);
         }
+        Ok(Some(match self.next_head()? {
+            None => Record::Command(self.reader.command()?),
+            Some((watches, writes)) => Record::Transaction { watches, writes },
+        }))
+    }
+
+    /// Reads the next record up to its first command. For a transaction, returns the watched keys
+    /// and the number of writes.
+    #[inline]
+    pub(crate) fn next_head(&mut self) -> Result<Option<(Watches<'a>, u32)>, MalformedCommand> {
         self.read_caller()?;
         let mut peek = self.reader.clone();
         if peek.u16()? != TRANSACTION {
-            return Ok(Some(Record::Command(self.reader.command()?)));
+            return Ok(None);
         }
         self.reader = peek;
         let watch_count = self.reader.u32()?;
@@ -127,8 +139,7 @@ impl<'a> BatchReader<'a> {
             let key = self.reader.prefixed()?;
             watches.push((db, key, self.reader.u64()?));
         }
-        let writes = self.reader.u32()?;
-        Ok(Some(Record::Transaction { watches, writes }))
+        Ok(Some((watches, self.reader.u32()?)))
     }
 
     /// Reads only the id of the next record's command. Returns `None` for a transaction.

@@ -5,12 +5,14 @@
 //! - A write may follow writes in flight, because batches are applied in order.
 //! - Any other command may join a run that has a write, and executes when that run is applied.
 //!   Otherwise it waits until the connection has nothing in flight.
-//! - A command that changes the session, such as HELLO, SELECT or SUBSCRIBE, runs alone.
+//! - A command that changes the session, such as HELLO, SELECT or SUBSCRIBE, runs alone. Nothing
+//!   follows a blocking command or a bulk write until it is answered.
 //!
 //! A waiting request stays in the input buffer, which serves as the queue. The socket is not read
 //! while that buffer is full.
 
 mod access;
+mod bulk;
 mod levels;
 mod limits;
 mod local;
@@ -433,6 +435,13 @@ impl Node<'_> {
             return taken;
         }
         let db = self.session(client).db;
+        if self.is_bulk(bulk::key_count(spec, args), bytes) {
+            self.start_bulk(client, run, bytes, |record, plan| {
+                plan.write(client);
+                push_command(record, spec.id, db, args.iter().copied());
+            });
+            return Taken::Yes;
+        }
         self.target_log(run);
         self.gateway.name_caller(client);
         let gathering = self.gateway.outbox.gathering();
@@ -462,9 +471,10 @@ impl Node<'_> {
         }
         let now_us = self.gateway.now.mono_us;
         let timeout_us = self.gateway.config.request_timeout_ms * 1000;
-        let full = self.gateway.outbox.unapplied_bytes() + bytes
+        let (outbox, upload_bytes) = (&self.gateway.outbox, self.gateway.uploads.bytes());
+        let full = outbox.unapplied_bytes() + upload_bytes + bytes
             > self.gateway.config.unapplied_bytes_max
-            && self.gateway.outbox.unapplied_count() > 0;
+            && (outbox.unapplied_count() > 0 || upload_bytes > 0);
         if full {
             return Some(self.wait_for_room(client, run));
         }

@@ -10,6 +10,7 @@ use raft::NodeId;
 use resp::Encoder;
 
 use crate::backup::Backups;
+use crate::bulk::Uploads;
 use crate::cluster_settings::ClusterSetting;
 use crate::commands::Link;
 use crate::commands::quorate::Request;
@@ -63,6 +64,8 @@ pub(crate) struct Gateway {
 
     /// Writes on their way into the log.
     pub(crate) outbox: Outbox,
+    /// Bulk writes, which enter the outbox part by part.
+    pub(crate) uploads: Uploads,
     /// Reads that wait for a read index.
     pub(crate) reads: Reads,
     /// Other requests for the group.
@@ -143,6 +146,7 @@ impl Gateway {
             cluster_settings: Vec::new(),
             links: BTreeMap::new(),
             outbox: Outbox::new(config.node, config.incarnation, patience_us),
+            uploads: Uploads::default(),
             reads: Reads::default(),
             requests: Vec::new(),
             waits: LocalWaits::new(&config),
@@ -220,7 +224,7 @@ impl Gateway {
         }
     }
 
-    /// Counts a command that ran for a client, and keeps it in the slow log if it was slow.
+    /// Shows a command that ran for a client to those who watch, and counts it.
     pub(crate) fn note_call(
         &mut self,
         client: ClientId,
@@ -232,6 +236,19 @@ impl Gateway {
         if self.watchers.is_in_use() {
             self.watch_call(client, id, args);
         }
+        self.count_call(client, id, args, reply, duration_us);
+    }
+
+    /// Counts a command, and keeps it in the slow log if it was slow.
+    #[inline]
+    pub(crate) fn count_call(
+        &mut self,
+        client: ClientId,
+        id: CommandId,
+        args: &[&[u8]],
+        reply: &[u8],
+        duration_us: u64,
+    ) {
         let (settings, wall_ms) = (&self.settings, self.now.wall_ms);
         self.stats
             .count_call(id, reply, reply.first() == Some(&b'-'));

@@ -8,6 +8,8 @@ use crate::batch::{BatchHeader, BatchReader, HEADER_LENGTH, Record, push_transac
 use crate::encoding::{Command, MalformedCommand, push_command};
 use crate::session::Watch;
 
+pub use crate::bulk::{PART, Part};
+
 /// The writes of one gateway that entered the log together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch<'a> {

@@ -63,6 +63,7 @@ pub mod storage;
 mod backup;
 mod batch;
 mod bootstrap;
+mod bulk;
 mod cluster_settings;
 mod commands;
 mod compaction;

@@ -153,6 +153,8 @@ pub(crate) struct Multi {
     /// A command was refused while queueing: EXEC answers EXECABORT.
     pub(crate) aborted: bool,
     pub(crate) write_count: u32,
+    /// The approximate number of keys that the writes change.
+    pub(crate) written_key_count: usize,
     /// At least one reads the keyspace.
     pub(crate) has_read: bool,
     /// At least one concerns the connection, the node or the cluster.

@@ -77,8 +77,8 @@ pub(crate) fn refused_exec(refusal: &[u8]) -> Vec<u8> {
 }
 
 /// Returns true if `maxmemory` refuses the transaction whose `writes` come next in the batch.
-pub(crate) fn exceeds_memory(group: &Group, batch: &mut BatchReader<'_>, writes: u32) -> bool {
-    if !group.machine.store.is_full() {
+pub(crate) fn exceeds_memory(group: &mut Group, batch: &mut BatchReader<'_>, writes: u32) -> bool {
+    if !group.machine.store.check_full() {
         return false;
     }
     let start = batch.position();

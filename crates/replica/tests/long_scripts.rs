@@ -495,14 +495,14 @@ fn a_long_native_write_pauses_and_is_seen_whole() {
     let mut world = World::ready(3);
     let node = world.follower();
     let (writer, reader) = (world.client(node), world.client(node));
-    world.send(writer, &[&words(&with_numbers("MSET"))]);
+    world.send(writer, &[&words(&with_numbers("MSETNX"))]);
     await_pause(&mut world, node);
     world.send(reader, &[&["PING"], &["DBSIZE"]]);
     world.settle_once();
     assert!(paused(&mut world, node));
     assert_eq!(world.replies(reader), ["PONG"]);
     assert_eq!(rest(&mut world, reader, 1), ["15000"]);
-    assert_eq!(rest(&mut world, writer, 1), ["OK"]);
+    assert_eq!(rest(&mut world, writer, 1), ["1"]);
 }
 
 #[test]

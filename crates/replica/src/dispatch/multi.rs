@@ -8,6 +8,7 @@ use crate::encoding::{encoded_length, push_command};
 use crate::errors;
 use crate::kinds::Kind;
 use crate::node::Node;
+use crate::plan::Plan;
 use crate::session::{Multi, Session};
 use crate::transaction;
 
@@ -170,13 +171,20 @@ impl Node<'_> {
             }
             None => {}
         }
-        self.target_log(run);
         let watches = std::mem::take(&mut self.session(client).watches);
-        self.gateway.name_caller(client);
-        let gathering = self.gateway.outbox.gathering();
-        gathering.plan.logged_exec(client, multi.count);
-        transaction::push_steps(&mut gathering.plan, client, &multi);
-        transaction::push_writes(gathering.records(), &multi, &watches);
+        let encode = |records: &mut Vec<u8>, plan: &mut Plan| {
+            plan.logged_exec(client, multi.count);
+            transaction::push_steps(plan, client, &multi);
+            transaction::push_writes(records, &multi, &watches);
+        };
+        if self.is_bulk(multi.written_key_count, bytes) {
+            self.start_bulk(client, run, bytes, encode);
+        } else {
+            self.target_log(run);
+            self.gateway.name_caller(client);
+            let (records, plan) = self.gateway.outbox.gathering().records_and_plan();
+            encode(records, plan);
+        }
         Taken::Yes
     }
 }
@@ -193,7 +201,10 @@ impl Session {
         let db = multi.db.unwrap_or(connection_db);
         push_command(&mut multi.commands, spec.id, db, args.iter().copied());
         multi.count += 1;
-        multi.write_count += u32::from(spec.is_write());
+        if spec.is_write() {
+            multi.write_count += 1;
+            multi.written_key_count += super::bulk::key_count(spec, args);
+        }
         multi.has_read |= matches!(kind, Kind::Read);
         if let Kind::Session(command) = kind {
             multi.has_session = true;

@@ -76,12 +76,15 @@ impl<'a> Runner<'a> {
             seed: self.gateway.random.next_u64(),
         };
         let mut out = Encoder::new(&mut self.out, self.protocol);
-        let store = &self.group.machine.store;
+        let store = &mut self.group.machine.store;
         self.gateway.before_command(self.client, store);
-        let mut outcome = store.read(spec, command.db, &command.args, &env, &mut out);
+        let mut outcome = match store.force_for(spec, &command.args) {
+            true => store.read(spec, command.db, &command.args, &env, &mut out),
+            false => ReadOutcome::Paused,
+        };
         if outcome == ReadOutcome::Paused && self.is_early() {
             // Only one command can be paused. This one starts again later.
-            store.give_up_read();
+            self.group.machine.store.give_up_read();
             outcome = ReadOutcome::DueByClock;
         }
         match outcome {
@@ -120,6 +123,12 @@ impl<'a> Runner<'a> {
         }
         if !self.may_run(&command) {
             return false;
+        }
+        if matches!(kind(command.id), Kind::Watch) {
+            let store = &mut self.group.machine.store;
+            command.args[1..]
+                .iter()
+                .for_each(|key| store.force_key(key));
         }
         let length = self.out.len();
         let mut out = Encoder::new(&mut self.out, self.protocol);

@@ -98,6 +98,7 @@ impl Replica {
     fn has_waiting_clients(&self) -> bool {
         !self.gateway.reads.is_empty()
             || self.gateway.outbox.has_waiting_clients()
+            || self.gateway.uploads.bytes() > 0
             || self.is_busy_for_client()
             || self.gateway.waits.is_in_use()
     }

@@ -7,6 +7,7 @@ use raft::{Entry, EntryKind};
 
 use crate::batch::BatchReader;
 use crate::bootstrap::Bootstrap;
+use crate::bulk::Part;
 use crate::config::{ClientId, Now};
 use crate::effects;
 use crate::execute::{self, PausedBatch, PausedPlan};
@@ -55,7 +56,10 @@ impl Replica {
             let gateway = &mut self.gateway;
             let may_resend =
                 self.group.raft.has_applied_current_term() && gateway.outbox.inherited_applied();
-            let has_more = may_resend || gateway.waits.has_notes() || !gateway.requests.is_empty();
+            let has_more = may_resend
+                || gateway.waits.has_notes()
+                || !gateway.requests.is_empty()
+                || gateway.uploads.can_send(&self.group.machine.store);
             if gateway.runnable.is_empty() && self.deferred.is_empty() && !has_more {
                 break;
             }
@@ -106,6 +110,7 @@ impl Replica {
             || self.gateway.reads.has_resumable_run()
             || (self.is_busy() && !self.awaits_verdict())
             || self.is_resting
+            || self.has_bulk_work()
     }
 
     fn run_runnable(&mut self) {
@@ -130,6 +135,12 @@ impl Replica {
         self.write_wait_notes();
         let (now, time_ms) = (self.gateway.now, self.group.stamp_ms());
         let timeout_us = self.gateway.config.request_timeout_ms * 1000;
+        let gateway = &mut self.gateway;
+        if gateway.uploads.can_send(&self.group.machine.store) {
+            gateway
+                .uploads
+                .send(&mut gateway.outbox, &gateway.config, now.mono_us);
+        }
         self.gateway.outbox.close_batch(now.mono_us, timeout_us);
         let resent = self.gateway.outbox.hand_over(
             &mut self.group.raft,
@@ -180,6 +191,7 @@ impl Replica {
     pub(super) fn apply_entries(&mut self) {
         while self.unfinished.is_none()
             && !self.is_resting
+            && !self.entry_awaits_bulk()
             && let Some(entry) = self.unapplied.pop_front()
         {
             self.apply(&entry);
@@ -236,18 +248,33 @@ impl Replica {
             Admission::Seen => {}
             Admission::Gap if is_own => self.gateway.outbox.gap(),
             Admission::Gap => {}
-            Admission::Apply if is_own => {
-                self.gateway.stats.batches_applied += 1;
-                match self
-                    .gateway
-                    .outbox
-                    .applied(header.sequence, self.gateway.now.mono_us)
-                {
-                    OwnBatch::Next(Some(plan)) => self.apply_own(entry, plan, None),
-                    OwnBatch::Next(None) | OwnBatch::Unknown => self.apply_silently(entry, None),
+            Admission::Apply => {
+                let plan = is_own.then(|| self.take_plan(header.sequence)).flatten();
+                match Part::of(&entry.payload) {
+                    None => self.apply_records(entry, plan),
+                    Some(part) => self.apply_part(entry, &header, part, plan),
                 }
             }
-            Admission::Apply => self.apply_silently(entry, None),
+        }
+    }
+
+    /// Removes an applied batch from the outbox. Returns its plan if its clients still wait.
+    fn take_plan(&mut self, sequence: u64) -> Option<Plan> {
+        self.gateway.stats.batches_applied += 1;
+        match self
+            .gateway
+            .outbox
+            .applied(sequence, self.gateway.now.mono_us)
+        {
+            OwnBatch::Next(plan) => plan,
+            OwnBatch::Unknown => None,
+        }
+    }
+
+    pub(super) fn apply_records(&mut self, entry: &Entry, plan: Option<Plan>) {
+        match plan {
+            Some(plan) => self.apply_own(entry, plan, None),
+            None => self.apply_silently(entry, None),
         }
     }
 
@@ -300,8 +327,9 @@ impl Replica {
 
     fn run_reads(&mut self) {
         while !self.is_busy()
-            && let Some(plan) = self.gateway.reads.take_ready(self.group.consensus.applied)
+            && let Some(mut plan) = self.gateway.reads.take_ready(self.group.consensus.applied)
         {
+            self.hold_reads_for_bulk(&mut plan);
             self.serve(plan, None);
         }
     }

@@ -46,7 +46,7 @@ impl StateHash {
     /// # Errors
     /// If two that have applied the same entries differ.
     pub fn finish(&mut self, replicas: &[&Replica]) -> Result<(), Violation> {
-        for replica in replicas.iter().filter(|replica| !replica.is_busy()) {
+        for replica in replicas.iter().filter(|replica| !replica.is_within_entry()) {
             let status = replica.raft().status();
             self.compare(status.id, status.applied, replica.state_hash())?;
         }
@@ -74,7 +74,7 @@ impl Judge for StateHash {
             .before
             .map_or(LogIndex(0), |before| before.applied);
         // In the middle of a command, the state matches no entry.
-        if view.applied == before || replica.is_busy() {
+        if view.applied == before || replica.is_within_entry() {
             return Ok(());
         }
         let is_due = view.applied.0 / INTERVAL != before.0 / INTERVAL;

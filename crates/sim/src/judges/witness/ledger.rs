@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kv::{WAIT_NOTE, WaitNote};
+use kv::{PARTS_KEPT_MS, WAIT_NOTE, WaitNote};
 use raft::NodeId;
-use replica::inspect::{Batch, BatchRecord, LoggedCommand};
+use replica::inspect::{Batch, BatchRecord, LoggedCommand, Part};
 
 use crate::clients::script;
 use crate::judges::Violation;
@@ -49,16 +49,65 @@ pub(super) struct Record<'a> {
     pub(super) note: Option<WaitNote>,
 }
 
-/// Reads the log from its first entry on.
-///
-/// The checker deduplicates batches independently. It remembers each gateway's last effective
-/// batch. Only the next one, or the first of a later incarnation, takes effect.
+/// Each gateway's last effective batch. The checker deduplicates batches independently.
+#[derive(Default)]
+struct Admitted(BTreeMap<NodeId, (u64, u64)>);
+
+impl Admitted {
+    /// Returns true for a gateway's next batch, or the first of a later incarnation.
+    fn admit(&mut self, batch: &Batch<'_>) -> bool {
+        let this = (batch.incarnation, batch.sequence);
+        let is_next = match self.0.get(&batch.gateway) {
+            Some(&(incarnation, sequence)) if incarnation == this.0 => this.1 == sequence + 1,
+            Some(&(incarnation, _)) if incarnation > this.0 => false,
+            _ => this.1 == 1,
+        };
+        if is_next {
+            self.0.insert(batch.gateway, this);
+        }
+        is_next
+    }
+}
+
+/// Returns the batches that parts of bulk writes stand for, by their place in the log. A last part
+/// stands for the whole write, and any other for an empty batch.
+pub(super) fn join_parts(log: &[Raw<'_>]) -> BTreeMap<usize, Vec<u8>> {
+    let mut admitted = Admitted::default();
+    let mut parts: BTreeMap<NodeId, (Vec<u8>, u64)> = BTreeMap::new();
+    let (mut joined, mut time_ms) = (BTreeMap::new(), 0);
+    for (place, raw) in log.iter().enumerate() {
+        time_ms = raw.time_ms.max(time_ms);
+        if raw.is_batch
+            && let Ok(mut batch) = Batch::decode(raw.payload)
+            && admitted.admit(&batch)
+            && let Some(part) = Part::of(raw.payload)
+        {
+            batch.records.clear();
+            let payload = joined.entry(place).or_insert(batch.encode());
+            let (bytes, expiry_ms) = parts.entry(batch.gateway).or_default();
+            if part.offset == 0 || *expiry_ms <= time_ms {
+                bytes.clear();
+            }
+            if part.offset == bytes.len() {
+                bytes.extend_from_slice(part.bytes);
+                *expiry_ms = time_ms + PARTS_KEPT_MS;
+                if part.is_last() {
+                    payload.append(bytes);
+                }
+            }
+        }
+    }
+    joined
+}
+
+/// Reads the log from its first entry on. `joined` comes from [`join_parts`].
 pub(super) fn read<'a>(
-    raw: impl IntoIterator<Item = Raw<'a>>,
+    log: &[Raw<'a>],
+    joined: &'a BTreeMap<usize, Vec<u8>>,
 ) -> Result<Vec<Entry<'a>>, Violation> {
-    let mut last: BTreeMap<NodeId, (u64, u64)> = BTreeMap::new();
+    let mut admitted = Admitted::default();
     let mut entries = Vec::new();
-    for raw in raw {
+    for (place, raw) in log.iter().enumerate() {
         let mut entry = Entry {
             time_ms: raw.time_ms,
             gateway: None,
@@ -66,21 +115,15 @@ pub(super) fn read<'a>(
             records: Vec::new(),
         };
         if raw.is_batch {
-            let batch = Batch::decode(raw.payload).map_err(|error| {
+            let payload = joined.get(&place).map_or(raw.payload, Vec::as_slice);
+            let batch = Batch::decode(payload).map_err(|error| {
                 let index = entries.len() + 1;
                 violation(
                     "log",
                     format!("entry {index} is committed but is not a valid batch: {error}"),
                 )
             })?;
-            let this = (batch.incarnation, batch.sequence);
-            let is_next = match last.get(&batch.gateway) {
-                Some(&(incarnation, sequence)) if incarnation == this.0 => this.1 == sequence + 1,
-                Some(&(incarnation, _)) if incarnation > this.0 => false,
-                _ => this.1 == 1,
-            };
-            if is_next {
-                last.insert(batch.gateway, this);
+            if admitted.admit(&batch) {
                 entry.gateway = Some(batch.gateway);
                 entry.incarnation = batch.incarnation;
                 entry.records = batch.records.iter().map(record).collect();

@@ -90,7 +90,9 @@ fn check_log<'a>(
     skipped: &dyn Fn(NodeId, u64) -> bool,
     excuses: &Excuses,
 ) -> Result<Checked, Violation> {
-    let entries = ledger::read(log)?;
+    let log: Vec<Raw> = log.into_iter().collect();
+    let joined = ledger::join_parts(&log);
+    let entries = ledger::read(&log, &joined)?;
     let asked = operations::read(history);
     let mut stats = WitnessStats {
         operations: asked.len() as u64,
