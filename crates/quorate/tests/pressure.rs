@@ -1,5 +1,6 @@
 //! Nodes that run out of disk space or descriptors, and clients that send too much.
 
+use std::hash::{BuildHasher, RandomState};
 use std::net::TcpStream;
 
 use harness::{Cluster, Connection, Node, Plan, SmallDisk, alone, poll, text};
@@ -17,7 +18,6 @@ struct OnSmallDisks {
 
 fn small_segments(nodes: usize) -> Plan {
     Plan::of(nodes)
-        .set("snapshot-compression", "no")
         .set("wal-segment-size", "1MiB")
         .set("max-entry-size", "64KiB")
         .set("max-batch-size", "64KiB")
@@ -55,10 +55,17 @@ fn restart_all(cluster: &mut Cluster) {
     cluster.await_ready(&cluster.ids());
 }
 
+/// Returns a random value, which takes its full size in a snapshot.
+fn incompressible() -> String {
+    let random = RandomState::new();
+    let words = (0..VALUE_BYTES / 8).map(|at| random.hash_one(at) & 0x7f7f_7f7f_7f7f_7f7f);
+    String::from_utf8(words.flat_map(u64::to_le_bytes).collect()).expect("ASCII")
+}
+
 /// Appends to a value. Returns false if a full disk refuses it.
 fn grow(connection: &mut Connection, key: &str) -> bool {
     let reply = connection
-        .ask(&["APPEND", key, &"x".repeat(VALUE_BYTES)])
+        .ask(&["APPEND", key, &incompressible()])
         .expect("an answer");
     let is_refused = reply.as_error().is_some();
     assert!(
