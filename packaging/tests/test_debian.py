@@ -136,7 +136,10 @@ class Debian(Case):
         first.sh("quorate cli -h db1 --cacert secrets/ca.crt -a $(cat secrets/password) acl setuser blind on '>x'")
         self.assertIn("ACL SETUSER NAME +info", first.sh("quorate status --user blind -a x", code=1))
 
+        killed = first.process()
+        self.assertIn("3 of 3 voters answer", first.sh(*guide("Rehearse a failure")))
         old = first.process()
+        self.assertNotEqual(old, killed)
         self.assertIn("STILL RUNS THE OLD PROGRAM", first.install("new"))
         self.assertEqual(first.process(), old)
         second.wait_for_status("1 of 3 nodes still run the old program: node 1")
