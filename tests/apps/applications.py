@@ -4,7 +4,7 @@ import dataclasses
 import pathlib
 from collections.abc import Callable
 
-from cluster import Failure
+from cluster import Failure, ask
 
 HERE = pathlib.Path(__file__).resolve().parent
 
@@ -15,13 +15,24 @@ class Application:
     client: list
     # Takes jobs from the queue.
     worker: list | None = None
-    # The jobs that a worker can hold or be fetching, if the library does not soon deliver them again after a lost connection.
-    drops_max: int = 0
+    # The keys that hold waiting and unacknowledged jobs, separated by spaces.
+    queue_keys: str = ""
+    # The waiting worker is killed together with its node. A busy worker always outlives its node.
+    dies_with_node: bool = False
+    # The worker exits when it loses its node, and is started again.
+    is_supervised: bool = False
+    # The library delivers an unacknowledged job again.
+    redelivers: bool = False
+    # The library drops the job that it has just received if its node dies. The worker records each receipt.
+    drops_received_job: bool = False
     # The worker calls a script instead of a blocking command.
     polls: bool = False
     # The client has the roles `prepare` and `verify`.
     has_data: bool = False
     judge: Callable | None = None
+
+    def is_drained(self, node):
+        return not self.queue_keys or ask(node, f"EXISTS {self.queue_keys}").startswith(":0")
 
 
 def one_holder_at_a_time(events, _job_count):
@@ -45,8 +56,11 @@ def node(name):
     return ["node", HERE / f"node/{name}.js"]
 
 
-CELERY = "python -m celery -A celery_jobs worker -c 2 --prefetch-multiplier 1 --without-mingle"
-DRAMATIQ = "python -m dramatiq dramatiq_jobs -p 1 -t 2"
+def celery_worker(module, pool):
+    options = "-c 2 --prefetch-multiplier 1 --without-mingle --without-gossip --without-heartbeat"
+    return f"python -m celery -A {module} worker --pool {pool} {options}".split()
+
+
 SIDEKIQ = HERE / "ruby/sidekiq_jobs.rb"
 
 APPLICATIONS = {
@@ -55,18 +69,54 @@ APPLICATIONS = {
     "redlock": Application(node("redlock"), judge=one_holder_at_a_time),
     "limits": Application(python("rate_limits"), judge=half_are_granted),
     "rate-limiter-flexible": Application(node("rate-limiter"), judge=half_are_granted),
-    "bullmq": Application(node("bullmq"), [*node("bullmq"), "worker"]),
+    "bullmq": Application(
+        node("bullmq"),
+        [*node("bullmq"), "worker"],
+        queue_keys="bull:jobs:wait bull:jobs:prioritized bull:jobs:delayed bull:jobs:active",
+        redelivers=True,
+    ),
     "same-as-redis": Application(node("same-as-redis")),
-    "celery": Application(python("celery_jobs"), CELERY.split(), drops_max=3),
-    "rq": Application(python("rq_jobs"), [*python("rq_jobs"), "worker"], drops_max=1),
-    "sidekiq": Application(["ruby", SIDEKIQ], ["sidekiq", "-c", "3", "-r", SIDEKIQ], drops_max=3),
-    "dramatiq": Application(python("dramatiq_jobs"), DRAMATIQ.split(), drops_max=4, polls=True),
-    "huey": Application(python("huey_jobs"), "python -m huey.bin.huey_consumer huey_jobs.huey -w 2".split(), drops_max=2),
+    "celery": Application(
+        python("celery_jobs"), celery_worker("celery_jobs", "threads"), queue_keys="celery", dies_with_node=True
+    ),
+    "celery-acks-late": Application(
+        python("celery_acks_late"),
+        celery_worker("celery_acks_late", "prefork"),
+        queue_keys="celery unacked",
+        dies_with_node=True,
+        redelivers=True,
+        drops_received_job=True,
+    ),
+    "rq": Application(
+        python("rq_jobs"),
+        [*python("rq_jobs"), "worker"],
+        queue_keys="rq:queue:default rq:queue:default:intermediate rq:wip:default",
+        dies_with_node=True,
+        redelivers=True,
+    ),
+    "sidekiq": Application(
+        ["ruby", SIDEKIQ], ["sidekiq", "-c", "3", "-r", SIDEKIQ], queue_keys="queue:default", dies_with_node=True
+    ),
+    "dramatiq": Application(
+        python("dramatiq_jobs"),
+        "env dramatiq_worker_timeout=100 python -m dramatiq dramatiq_jobs -p 1 -t 2".split(),
+        queue_keys="dramatiq:default.msgs",
+        dies_with_node=True,
+        is_supervised=True,
+        redelivers=True,
+        polls=True,
+    ),
+    "huey": Application(
+        python("huey_jobs"),
+        "python -m huey.bin.huey_consumer huey_jobs.huey -w 2".split(),
+        queue_keys="huey.redis.huey",
+        dies_with_node=True,
+    ),
     "socket.io": Application(node("socket-io"), has_data=True),
     "node-redis-cache": Application(node("client-cache")),
     "django-redis": Application(python("django_cache"), has_data=True),
     "leaderboard": Application(python("leaderboard"), has_data=True),
     "stream-groups": Application(
-        python("stream_groups"), [*python("stream_groups"), "worker"], has_data=True
+        python("stream_groups"), [*python("stream_groups"), "worker"], redelivers=True, has_data=True
     ),
 }

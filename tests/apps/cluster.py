@@ -74,6 +74,9 @@ class Cluster:
         process.wait()
         self.kills += 1
 
+    def wait_for_leader(self):
+        wait_until("a leader", lambda: any(info(node, "raft").get("raft_role") == "leader" for node in self.processes))
+
     def elect(self, wanted):
         """Makes a node the leader."""
 

@@ -1,6 +1,6 @@
 """Feeds jobs to an application while nodes die, and judges its journal."""
 
-import collections
+import concurrent.futures
 import contextlib
 import os
 import re
@@ -9,29 +9,33 @@ import subprocess
 import time
 
 from cluster import NODES, Cluster, Failure, info, wait_until
+from journal import Journal
 
 # Jobs arrive at this pace, so that a kill finds some at every stage.
 JOB_INTERVAL_SECONDS = 0.004
-# A job counts as dropped when no job has ended for this long. A slow job can only make that count too high.
-DROPPED_AFTER_SECONDS = 5
 ERROR_LINE = re.compile(r"(?m)^.*(Error|ERROR|Exception|Traceback).*$")
-
-Event = collections.namedtuple("Event", "kind job node")
 
 
 class Program:
     """A client or worker process that is connected to one node."""
 
     def __init__(self, command, node, log):
+        self.command = command
         self.node = node
         self.log = log
         # True once its node was killed under it. Connection errors are expected from then on.
         self.was_cut_off = False
-        environment = os.environ | {"PORT": str(node), "REDIS_URL": f"redis://127.0.0.1:{node}"}
-        with open(log, "wb") as output:
+        self.start()
+
+    def start(self):
+        environment = os.environ | {"PORT": str(self.node), "REDIS_URL": f"redis://127.0.0.1:{self.node}"}
+        with open(self.log, "ab") as output:
             self.process = subprocess.Popen(
-                command, env=environment, stdin=subprocess.PIPE, stdout=output, stderr=output, start_new_session=True
+                self.command, env=environment, stdin=subprocess.PIPE, stdout=output, stderr=output, start_new_session=True
             )
+
+    def has_exited(self):
+        return self.process.poll() is not None
 
     def send(self, job):
         self.check()
@@ -40,7 +44,7 @@ class Program:
 
     def finish(self):
         self.process.stdin.close()
-        wait_until(f"{self.log.stem} to exit", lambda: self.process.poll() is not None)
+        wait_until(f"{self.log.stem} to exit", self.has_exited)
         self.check()
 
     def kill(self):
@@ -57,18 +61,18 @@ class Program:
 
 
 class Scenario:
-    def __init__(self, application, folder):
+    def __init__(self, application, folder, kills_busy_workers):
         self.application = application
         self.folder = folder
-        self.journal = folder / "journal"
-        self.journal.touch()
+        self.kills_busy_workers = kills_busy_workers
+        self.journal = Journal(folder)
         self.cluster = Cluster(folder)
         self.clients = []
         self.workers = {}
         # The node that was killed during each job's round.
         self.victims = {}
-        # Jobs that a worker dropped with its connection, and that a client submitted again.
-        self.resubmitted = set()
+        # Kills after which jobs were left of a batch that the node's worker had been working on.
+        self.busy_kills = 0
 
     def run(self, job_count, round_count):
         """Returns a summary, or raises a Failure."""
@@ -81,55 +85,74 @@ class Scenario:
             for program in [self.start("verify", node) for node in NODES]:
                 program.finish()
         self.cluster.check()
-        runs = collections.Counter((event.kind, event.job) for event in self.events("begin", "end"))
-        repeated = {job for (_, job), count in runs.items() if count > 1}
-        cut_off = {event.job for event in self.events("begin") if event.node == self.victims[event.job]}
-        if unexplained := repeated - cut_off - self.resubmitted:
-            raise Failure(f"jobs {sorted(unexplained)} ran twice")
+        return self.judge(job_count)
+
+    def judge(self, job_count):
+        repeated = self.journal.repeated()
+        for job, nodes in repeated.items():
+            if not self.application.redelivers or sum(node != self.victims[job] for node in nodes) > 1:
+                raise Failure(f"job {job} ran more than once, at nodes {nodes}")
         if self.application.judge:
-            self.application.judge(self.events("begin", "end", "granted"), job_count)
-        summary = f"{job_count} jobs, {self.cluster.kills} kills"
+            self.application.judge(self.journal.events("begin", "end", "granted"), job_count)
+        dropped = self.journal.missing(range(job_count))
+        summary = f"{job_count - len(dropped)} of {job_count} jobs done, {self.cluster.kills} kills"
         if self.application.worker:
-            summary += f"; workers of killed nodes ran {len(cut_off)}, dropped {len(self.resubmitted)}, repeated {len(repeated)}"
+            self.journal.check_no_overlap()
+            summary += f" ({self.busy_kills} under a busy worker), {len(repeated)} repeated"
+        if dropped:
+            summary += f"; the library received and dropped jobs {sorted(dropped)}"
         return summary
 
     def round(self, victim, jobs):
         """Kills the victim twice as the leader: while its worker waits, and while it works."""
         self.victims |= dict.fromkeys(jobs, victim)
-        ready = len(self.events("ready"))
+        ready = len(self.journal.events("ready"))
         self.clients = [self.start("client", node) for node in NODES if node != victim]
         self.start_workers()
-        self.wait("the clients to start", lambda: len(self.events("ready")) == ready + len(self.clients))
+        self.wait("the clients to start", lambda: len(self.journal.events("ready")) == ready + len(self.clients))
         third = len(jobs) // 3
+        self.kill_while_waiting(victim, jobs[:third])
+        if self.kills_busy_workers:
+            self.kill_while_busy(victim, jobs[third:])
+        else:
+            self.kill_while_waiting(victim, jobs[third:])
+        self.wait_for_jobs(jobs)
+        if self.application.dies_with_node:
+            # The next round starts a new worker, which must log no error.
+            self.kill_worker(victim)
+        for client in self.clients:
+            client.finish()
 
+    def kill_while_waiting(self, victim, jobs):
         self.cluster.elect(victim)
         self.kill(victim)
-        if self.application.drops_max:
-            self.workers.pop(victim).kill()
-        self.feed(jobs[:third])
-        if self.application.drops_max:
-            self.wait_for_jobs(jobs[:third])
+        if self.application.dies_with_node:
+            self.kill_worker(victim)
+        self.feed(jobs)
+        if self.application.dies_with_node:
+            self.wait_for_jobs(jobs)
         self.cluster.start(victim)
         if self.application.worker:
             self.start_workers()
             self.wait_for_worker(victim)
 
+    def kill_while_busy(self, victim, jobs):
+        def has_begun():
+            return any(event.node == victim and event.job in jobs for event in self.journal.events("begin"))
+
         self.cluster.elect(victim)
-        self.feed(jobs[third : 2 * third])
-        if self.application.worker:
-            self.wait_until_busy(victim, jobs[third : 2 * third])
-        self.kill(victim)
-        # This worker may reconnect or exit. The next round starts a new one.
-        cut_off = self.workers.pop(victim) if self.application.drops_max else None
-        self.feed(jobs[2 * third :])
+        half = len(jobs) // 2
+        self.feed(jobs[:half])
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            feeding = pool.submit(self.feed, jobs[half:])
+            if self.application.worker:
+                self.wait(f"a job at node {victim}", lambda: has_begun() or not self.journal.missing(jobs))
+            self.kill(victim)
+            self.busy_kills += bool(has_begun() and self.journal.missing(jobs))
+            feeding.result()
+        self.cluster.wait_for_leader()
+        self.journal.record("node-restarts", victim)
         self.cluster.start(victim)
-        if cut_off:
-            self.resubmit_dropped(jobs[third : 2 * third])
-        self.wait_for_jobs(jobs)
-        if cut_off:
-            cut_off.kill()
-        for client in self.clients:
-            client.finish()
 
     def kill(self, victim):
         if worker := self.workers.get(victim):
@@ -137,28 +160,9 @@ class Scenario:
             worker.was_cut_off = True
         self.cluster.kill(victim)
 
-    def wait_until_busy(self, node, jobs):
-        """Waits until the node's worker has begun one of the jobs, unless the other workers take them all."""
-
-        def has_begun():
-            return any(event.node == node and event.job in jobs for event in self.events("begin"))
-
-        self.wait(f"a job at node {node}", lambda: has_begun() or not self.missing(jobs))
-
-    def resubmit_dropped(self, jobs):
-        """Submits the jobs again that the victim's worker had in hand. Fails if more are missing than it can hold."""
-        limit = self.application.drops_max
-        first_seen = {}
-
-        def is_settled():
-            since = first_seen.setdefault(len(self.events("end")), time.monotonic())
-            is_quiet = time.monotonic() > since + DROPPED_AFTER_SECONDS
-            return len(self.missing(jobs)) <= (limit if is_quiet else 0)
-
-        self.wait(f"all but {limit} jobs to be done", is_settled)
-        dropped = self.missing(jobs)
-        self.resubmitted |= dropped
-        self.feed(dropped)
+    def kill_worker(self, node):
+        self.workers.pop(node).kill()
+        self.journal.record("worker-gone", node)
 
     def start(self, role, node):
         command = self.application.worker if role == "worker" else [*self.application.client, role]
@@ -184,19 +188,25 @@ class Scenario:
             time.sleep(JOB_INTERVAL_SECONDS)
 
     def wait_for_jobs(self, jobs):
-        self.wait("every job to be done", lambda: not self.missing(jobs))
+        """Waits for an empty queue too, so that the journal has the runs that the library repeats."""
 
-    def missing(self, jobs):
-        return set(jobs) - {event.job for event in self.events("end")}
+        def owed():
+            excused = self.journal.held_at_kills() if self.application.drops_received_job else set()
+            return self.journal.missing(jobs) - excused
+
+        try:
+            self.wait("every job to be done", lambda: self.application.is_drained(self.clients[0].node) and not owed())
+        except Failure as failure:
+            raise Failure(f"{failure}; {len(owed())} jobs are missing: {sorted(owed())[:10]}") from None
 
     def wait(self, what, condition):
         def checked():
             for program in [*self.clients, *self.workers.values()]:
-                program.check()
+                if not (program.was_cut_off and self.application.is_supervised):
+                    program.check()
+                elif program.has_exited():
+                    self.kill_worker(program.node)
+                    self.workers[program.node] = self.start("worker", program.node)
             return condition()
 
         wait_until(what, checked)
-
-    def events(self, *kinds):
-        lines = map(str.split, self.journal.read_text().split("\n")[:-1])
-        return [Event(kind, int(job), int(node)) for kind, job, node in lines if kind in kinds]

@@ -6,6 +6,8 @@ import sys
 import time
 
 import redis
+from redis.backoff import ConstantBackoff
+from redis.retry import Retry
 
 URL = os.environ["REDIS_URL"]
 JOBS = int(os.environ["JOBS"])
@@ -13,6 +15,16 @@ JOBS = int(os.environ["JOBS"])
 
 def connect(**options):
     return redis.Redis.from_url(URL, socket_timeout=600, **options)
+
+
+def connect_with_retries():
+    """Repeats a command until the node is back. Logs each error, so that a retry hides none on a living node."""
+
+    def log(error):
+        print(repr(error), flush=True)
+        return True
+
+    return connect(retry=Retry(ConstantBackoff(0.2), -1, is_retryable=log))
 
 
 def record(kind, job):

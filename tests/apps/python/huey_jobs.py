@@ -2,9 +2,10 @@
 
 from huey import RedisHuey
 
-from driver import checks_result, connect, perform
+from driver import checks_result, connect_with_retries, perform
 
-huey = RedisHuey(connection_pool=connect().connection_pool)
+# Between taking a job and running it, Huey asks whether it was revoked. A connection error there would drop the job.
+huey = RedisHuey(connection_pool=connect_with_retries().connection_pool)
 task = huey.task()(perform)
 
 
