@@ -271,6 +271,16 @@ impl Replica {
         session.input.wants_more()
     }
 
+    /// Returns the most that the shell should read from a client in one turn. A request or
+    /// transaction of many small pieces takes far longer to parse than its size suggests.
+    pub fn client_input_bytes_max(&self, client: ClientId) -> usize {
+        let session = self.gateway.sessions.find(client);
+        session.map_or(usize::MAX, |session| {
+            let queued_count = session.multi.as_ref().map_or(0, |multi| multi.count);
+            session.input.read_bytes_max(queued_count as usize)
+        })
+    }
+
     /// Returns true if all of a client's requests are answered and the replies are written. The
     /// shell may then close a half-closed connection.
     pub fn client_is_idle(&self, client: ClientId) -> bool {

@@ -22,7 +22,7 @@ use super::Replica;
 
 /// The keys that a turn changes in the background. Another client's write takes several turns on
 /// each node, so they must be much shorter than the delay that it tolerates.
-const KEYS_PER_TURN: usize = 128;
+const KEYS_PER_TURN: usize = 64;
 
 /// The requests of this node that wait for the end of the store's bulk write.
 #[derive(Debug, Default)]
@@ -102,7 +102,7 @@ impl Replica {
 
     /// Returns true if the bulk write needs another turn at once. A simulated one waits for other
     /// events, so that they meet it.
-    pub(super) fn has_bulk_work(&self) -> bool {
+    pub fn has_bulk_work(&self) -> bool {
         self.group.machine.store.has_bulk()
             && (!buggify::is_active(Point::WriteInParts) || self.entry_awaits_bulk())
     }

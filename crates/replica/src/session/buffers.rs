@@ -11,6 +11,9 @@ const BUFFER_RETAINED_MAX: usize = 64 << 10;
 const LARGE_REQUEST_BYTES: usize = 4 << 20;
 /// The most that is allocated ahead: the upper limit of `max-entry-size`.
 const AHEAD_BYTES_MAX: usize = 512 << 20;
+/// The number of arguments or queued commands from which a client is read in small portions.
+const MANY_PIECES: usize = 1_024;
+const PORTION_BYTES: usize = 16 << 10;
 
 /// Received bytes whose requests have not started.
 #[derive(Debug, Default)]
@@ -86,6 +89,14 @@ impl InputBuffer {
     /// Returns true, once, when a stopped socket may be read again.
     pub(crate) fn resume(&mut self) -> bool {
         !self.is_full() && std::mem::take(&mut self.is_stopped)
+    }
+
+    /// Returns the size of the next read, given the number of commands queued since MULTI.
+    pub(crate) fn read_bytes_max(&self, queued_count: usize) -> usize {
+        match self.parser.args().len() + queued_count >= MANY_PIECES {
+            true => PORTION_BYTES.saturating_add(self.parser.bytes_needed()),
+            false => usize::MAX,
+        }
     }
 
     pub(crate) fn pending(&self) -> &[u8] {

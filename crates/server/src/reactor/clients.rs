@@ -330,6 +330,10 @@ impl Clients {
         if connection.close_by_us.is_some() || !replica.client_wants_input(connection.id) {
             return Fate::Stays;
         }
+        let length = scratch
+            .len()
+            .min(replica.client_input_bytes_max(connection.id));
+        let scratch = &mut scratch[..length];
         match connection.transport.read(scratch) {
             Ok(0) => {
                 connection.is_readable = false;

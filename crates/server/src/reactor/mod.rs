@@ -216,6 +216,11 @@ impl Reactor {
             true => Duration::ZERO,
             false => Duration::from_micros(until.saturating_sub(now_us)),
         };
+        if parts.replica.has_bulk_work() {
+            // Turns now follow each other without a sleep. A thread that shares this core, such as
+            // the disk thread, would otherwise wait for a whole time slice at each step of a request.
+            std::thread::yield_now();
+        }
         let polled = parts.poll.poll(events, Some(timeout));
         parts.disk.after_sleep();
         match polled {
