@@ -96,6 +96,8 @@ impl World {
         self.demand_stability(&core);
         self.demand_equality(patience_us, &core);
         self.demand_rejoin(patience_us, &core);
+        // That election may have delayed a request. It has leaked only if it does not drain.
+        self.wait_for(patience_us, |world| world.missing_quiet(&core).is_none());
         self.demand_room(&core);
         if self.failure.is_none() {
             let replicas: Vec<&Replica> = core
