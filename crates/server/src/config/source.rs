@@ -71,7 +71,8 @@ impl Given {
         if self.name == self.setting.key || self.setting.value_name == "FILE" {
             return Ok(self.text.clone());
         }
-        Ok(first_line(Path::new(&self.text)).map_err(refuse)?)
+        let line = first_line(Path::new(&self.text)).map_err(refuse)?;
+        Ok(line.trim_start_matches('\u{feff}').to_owned())
     }
 }
 

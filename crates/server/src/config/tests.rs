@@ -146,7 +146,7 @@ fn a_password_is_never_printed() {
 #[test]
 fn any_setting_can_come_from_a_file() {
     let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
-    writeln!(file, "orders\nignored").expect("written");
+    writeln!(file, "\u{feff}orders\r\nignored").expect("written");
     let path = file.path().to_str().expect("a plain path");
     let variables = [("QUORATE_CLUSTER_NAME_FILE", path)];
     for config in [
