@@ -47,6 +47,8 @@ pub struct RequestParser {
     quoted: bool,
     /// Bytes still to drop of the current argument, while a request is discarded.
     discarding: Option<usize>,
+    /// The number of arguments after the last [split](Self::split_after), or 0 without one.
+    rest_count: usize,
 }
 
 /// The parser's position within a request.
@@ -114,6 +116,39 @@ impl RequestParser {
     /// read size. The client controls it, so never allocate by it alone.
     pub fn bytes_needed(&self) -> usize {
         self.bytes_needed
+    }
+
+    /// Returns the number of arguments that an incomplete multibulk request still lacks.
+    pub fn args_left(&self) -> usize {
+        self.args_left
+    }
+
+    /// Drops the first `count` [`args`](Self::args) of an incomplete multibulk request, and returns
+    /// the bytes that the caller takes away now. The parser then returns only the request's *rest*.
+    ///
+    /// # Panics
+    /// If `count` is 0, or more than the request has so far.
+    pub fn split_after(&mut self, count: usize) -> usize {
+        let bytes = self.args[count - 1].end + 2;
+        self.rest_count = self.args.len() - count + self.args_left;
+        self.rewind();
+        bytes
+    }
+
+    /// Returns true if the current or last request was [split](Self::split_after).
+    pub fn is_rest(&self) -> bool {
+        self.rest_count > 0
+    }
+
+    /// Goes back to the start of the current or last request, or of its rest, to parse it again.
+    pub fn rewind(&mut self) {
+        let rest_count = self.rest_count;
+        self.reset();
+        (self.rest_count, self.args_left) = (rest_count, rest_count);
+        self.stage = match rest_count {
+            0 => Stage::Start,
+            _ => Stage::ArgumentLength,
+        };
     }
 
     /// Returns the lengths of an incomplete request's arguments, as far as they are announced.
@@ -209,6 +244,7 @@ impl RequestParser {
         }
         self.position = 0;
         self.args_left = 0;
+        self.rest_count = 0;
         self.bytes_needed = 1;
     }
 
@@ -346,6 +382,7 @@ impl RequestParser {
         let Some(name) = self
             .args
             .first()
+            .filter(|_| !self.is_rest())
             .and_then(|range| self.source(input).get(range.clone()))
         else {
             return Ok(());
