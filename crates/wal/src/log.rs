@@ -231,10 +231,10 @@ impl Wal {
     }
 
     /// Does one step of preallocating segments and filling them with zeros. Call this when idle
-    /// until it is done. A busy caller keeps up with one call per 512 KiB appended.
+    /// until it is done. A busy caller keeps up with one call per 128 KiB appended.
     ///
-    /// A step writes and syncs at most 512 KiB, or creates or renames one file, so it takes a few
-    /// milliseconds. It affects only speed: [`Wal::append`] creates segments itself if needed.
+    /// A step writes and syncs at most 128 KiB, or creates or renames one file, so it takes about
+    /// a millisecond. It affects only speed: [`Wal::append`] creates segments itself if needed.
     pub fn prepare_next(&mut self) -> Result<Preparation, WalError> {
         self.check_latch()?;
         if buggify::point(Point::PreparationSkipped) {

@@ -17,7 +17,7 @@ const GATHER_BODY_BYTES: usize = 32 << 10;
 
 /// Zeros are written ahead in pieces of this size, and synced piece by piece, so that a batch that
 /// arrives meanwhile waits for one piece at most.
-pub(crate) const ZERO_PIECE_BYTES: u64 = 512 << 10;
+pub(crate) const ZERO_PIECE_BYTES: u64 = 128 << 10;
 
 /// The segment that records are added to.
 pub(crate) struct Writer {
