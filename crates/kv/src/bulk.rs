@@ -89,9 +89,9 @@ impl Store {
         may_be_lazy
     }
 
-    /// Continues the bulk write for about `keys_max` keys, and passes on the replies of the commands
-    /// that this completes.
-    pub fn advance_bulk(&mut self, keys_max: usize, mut take_reply: impl FnMut(&[u8])) {
+    /// Continues the bulk write for about `keys_max` keys, and passes on the commands that this
+    /// completes: the offset of each one's end in the source, and its reply.
+    pub fn advance_bulk(&mut self, keys_max: usize, mut take_reply: impl FnMut(usize, &[u8])) {
         let Some(mut bulk) = self.bulk.take() else {
             return;
         };
@@ -262,7 +262,7 @@ impl Pending {
     }
 
     /// Passes on a command's reply at its last step. The steps of DEL each count their key.
-    fn take_reply(&mut self, number: usize, take: &mut impl FnMut(&[u8])) {
+    fn take_reply(&mut self, number: usize, take: &mut impl FnMut(usize, &[u8])) {
         let step = &self.write.steps[number];
         let reply = &self.replies[step.reply.start as usize..step.reply.end as usize];
         self.sum += i64::from(reply == b":1\r\n");
@@ -270,9 +270,10 @@ impl Pending {
         if next.is_some_and(|next| next.command == step.command) {
             return;
         }
+        let end = step.place.end as usize;
         match std::mem::take(&mut self.sum) {
-            0 => take(reply),
-            sum => take(format!(":{sum}\r\n").as_bytes()),
+            0 => take(end, reply),
+            sum => take(end, format!(":{sum}\r\n").as_bytes()),
         }
     }
 }

@@ -33,7 +33,7 @@ use crate::batch::HEADER_LENGTH;
 use crate::cluster_settings::QUORATE_SET;
 use crate::commands::{self, Schedule, SessionCommand};
 use crate::config::ClientId;
-use crate::encoding::{encoded_length, push_command};
+use crate::encoding::push_command;
 use crate::errors::{self, Failure};
 use crate::kinds::{Kind, kind};
 use crate::node::Node;
@@ -166,13 +166,13 @@ impl Node<'_> {
                     if self.protocol_error(client, &mut run, &error) {
                         at = input.len();
                     } else {
-                        *parser = RequestParser::new();
+                        parser.rewind();
                     }
                     break true;
                 }
             };
             if self.start_parsed(client, &mut run, parser, &input[at..]) == Taken::No {
-                *parser = RequestParser::new();
+                parser.rewind();
                 break true;
             }
             at += length;
@@ -196,7 +196,10 @@ impl Node<'_> {
             self.skip_nothing(client, run);
             return Taken::Yes;
         }
-        self.start(client, run, &request)
+        match parser.is_rest() {
+            false => self.start(client, run, &request),
+            true => self.start_rest(client, run, &request),
+        }
     }
 
     /// Counts an empty request as the one that CLIENT REPLY SKIP skips, as Redis does.
@@ -430,15 +433,16 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> Taken {
-        let bytes = encoded_length(args.iter().copied());
+        let (key_count, bytes) = bulk::size(&self.session(client).input, spec, args);
         if let Some(taken) = self.refuse_write(client, run, Some(spec), bytes) {
             return taken;
         }
-        let db = self.session(client).db;
-        if self.is_bulk(bulk::key_count(spec, args), bytes) {
-            self.start_bulk(client, run, bytes, |record, plan| {
+        let session = self.session(client);
+        let (db, earlier) = (session.db, session.input.earlier.take());
+        if self.is_bulk(key_count, bytes) {
+            self.start_bulk(client, run, |record, plan| {
                 plan.write(client);
-                push_command(record, spec.id, db, args.iter().copied());
+                record.append(bulk::encode(earlier, spec, db, args));
             });
             return Taken::Yes;
         }
@@ -448,7 +452,10 @@ impl Node<'_> {
         gathering.plan.write(client);
         // Reserve first, so that an option after a large value does not double the buffer.
         gathering.records().reserve(bytes);
-        push_command(gathering.records(), spec.id, db, args.iter().copied());
+        match earlier {
+            None => push_command(gathering.records(), spec.id, db, args.iter().copied()),
+            earlier => bulk::encode(earlier, spec, db, args).copy_to(gathering.records()),
+        }
         Taken::Yes
     }
 

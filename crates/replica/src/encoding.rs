@@ -44,15 +44,26 @@ pub(crate) fn push_command<'a>(
     db: u8,
     args: impl ExactSizeIterator<Item = &'a [u8]>,
 ) {
+    push_head(out, id, db, args.len());
+    for arg in args {
+        push_argument(out, arg);
+    }
+}
+
+/// Appends a command up to its first argument.
+#[inline]
+pub(crate) fn push_head(out: &mut Vec<u8>, id: CommandId, db: u8, argument_count: usize) {
     out.extend_from_slice(&id.0.to_le_bytes());
     out.push(db);
-    out.extend_from_slice(&(args.len() as u32).to_le_bytes());
-    for arg in args {
-        out.extend_from_slice(&(arg.len() as u32).to_le_bytes());
-        // The margin keeps an option after a huge value from moving that value.
-        out.reserve(arg.len() + arg.len() / 1024);
-        out.extend_from_slice(arg);
-    }
+    out.extend_from_slice(&(argument_count as u32).to_le_bytes());
+}
+
+#[inline]
+pub(crate) fn push_argument(out: &mut Vec<u8>, arg: &[u8]) {
+    out.extend_from_slice(&(arg.len() as u32).to_le_bytes());
+    // The margin keeps an option after a huge value from moving that value.
+    out.reserve(arg.len() + arg.len() / 1024);
+    out.extend_from_slice(arg);
 }
 
 /// Reads little-endian fields and length-prefixed bytes, checking every length.
@@ -116,10 +127,14 @@ impl<'a> Reader<'a> {
         self.take(length)
     }
 
+    /// Reads a command up to its first argument. Returns its id, database and argument count.
+    #[inline]
+    pub(crate) fn head(&mut self) -> Result<(CommandId, u8, usize), MalformedCommand> {
+        Ok((CommandId(self.u16()?), self.u8()?, self.u32()? as usize))
+    }
+
     pub(crate) fn command(&mut self) -> Result<Command<'a>, MalformedCommand> {
-        let id = CommandId(self.u16()?);
-        let db = self.u8()?;
-        let count = self.u32()? as usize;
+        let (id, db, count) = self.head()?;
         let mut rest = &self.bytes[self.at..];
         // Each argument takes at least four bytes, which bounds the allocation.
         let mut args = Args::with_capacity(count.min(rest.len() / 4));

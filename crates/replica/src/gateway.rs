@@ -66,6 +66,8 @@ pub(crate) struct Gateway {
     pub(crate) outbox: Outbox,
     /// Bulk writes, which enter the outbox part by part.
     pub(crate) uploads: Uploads,
+    /// The last time at which this node received or applied some of a bulk write.
+    pub(crate) bulk_us: Option<u64>,
     /// Reads that wait for a read index.
     pub(crate) reads: Reads,
     /// Other requests for the group.
@@ -147,6 +149,7 @@ impl Gateway {
             links: BTreeMap::new(),
             outbox: Outbox::new(config.node, config.incarnation, patience_us),
             uploads: Uploads::default(),
+            bulk_us: None,
             reads: Reads::default(),
             requests: Vec::new(),
             waits: LocalWaits::new(&config),
@@ -261,6 +264,10 @@ impl Gateway {
             self.slowlog
                 .record(settings, session, wall_ms, duration_us, args);
         }
+    }
+
+    pub(crate) fn note_bulk(&mut self) {
+        self.bulk_us = Some(self.now.mono_us);
     }
 
     /// Records the script that is paused at the end of a turn.

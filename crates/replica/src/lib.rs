@@ -105,6 +105,7 @@ mod session;
 mod settings;
 mod slowlog;
 mod snapshot;
+mod spool;
 mod stats;
 mod subscriber_counts;
 mod tracking;

@@ -12,10 +12,12 @@ use resp::Protocol;
 use crate::config::{ClientId, ClientInfo};
 use crate::copies::Wait;
 use crate::plan::Plan;
+use crate::spool::Spool;
 use crate::tracking::Tracker;
 use crate::users::login::Login;
 
-use self::buffers::{InputBuffer, OutputBuffer};
+use self::buffers::OutputBuffer;
+pub(crate) use self::buffers::{EarlierKeys, InputBuffer, MANY_PIECES};
 
 /// The state of one client's connection on its gateway. None of it is replicated.
 #[derive(Debug)]
@@ -148,7 +150,7 @@ impl ReplyMode {
 #[derive(Debug, Default)]
 pub(crate) struct Multi {
     /// The queued commands, encoded one after the other (see [`crate::encoding`]).
-    pub(crate) commands: Vec<u8>,
+    pub(crate) commands: Spool,
     pub(crate) count: u32,
     /// A command was refused while queueing: EXEC answers EXECABORT.
     pub(crate) aborted: bool,

@@ -13,7 +13,7 @@ use crate::session::Session;
 use crate::settings::Settings;
 
 /// The most arguments kept of a command; Redis's SLOWLOG_ENTRY_MAX_ARGC.
-const ARGUMENTS_MAX: usize = 32;
+pub(crate) const ARGUMENTS_MAX: usize = 32;
 
 /// The most bytes kept of an argument; Redis's SLOWLOG_ENTRY_MAX_STRING.
 const ARGUMENT_BYTES_MAX: usize = 128;
@@ -88,6 +88,11 @@ impl Slowlog {
     }
 }
 
+/// Returns the argument that stands for the last `count` of a long command.
+pub(crate) fn omission(count: usize) -> String {
+    format!("... ({count} more arguments)")
+}
+
 /// Shortens a command to 32 arguments of 128 bytes, and notes how much was omitted.
 fn shortened(args: &[&[u8]]) -> Vec<Bytes> {
     let secrets = secret_arguments(args);
@@ -105,8 +110,7 @@ fn shortened(args: &[&[u8]]) -> Vec<Bytes> {
         })
         .collect();
     if kept < args.len() {
-        let more = format!("... ({} more arguments)", args.len() - kept);
-        shortened.push(Bytes::from(more));
+        shortened.push(omission(args.len() - kept).into());
     }
     shortened
 }

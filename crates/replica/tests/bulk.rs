@@ -11,11 +11,24 @@ fn for_each_key(pattern: &str) -> impl Iterator<Item = String> {
     (0..KEYS).map(move |number| pattern.replace('#', &number.to_string()))
 }
 
-/// Sends `name`, with the arguments in `pattern` for each key.
-fn send_bulk(world: &mut World, client: Client, name: &str, pattern: &str) {
+/// Returns a request of `name`, with the arguments in `pattern` for each key.
+fn bulk_request(name: &str, pattern: &str) -> Vec<u8> {
     let pieces: Vec<String> = for_each_key(pattern).collect();
     let args = pieces.iter().flat_map(|piece| piece.split(' '));
-    world.send(client, &[&Vec::from_iter([name].into_iter().chain(args))]);
+    let mut request = Vec::new();
+    resp::encode_request(&mut request, &Vec::from_iter(name.split(' ').chain(args)));
+    request
+}
+
+/// Sends bytes in portions, as a socket delivers them.
+fn stream(world: &mut World, client: Client, bytes: &[u8]) {
+    for portion in bytes.chunks(20_011) {
+        world.receive(client, portion);
+    }
+}
+
+fn send_bulk(world: &mut World, client: Client, name: &str, pattern: &str) {
+    stream(world, client, &bulk_request(name, pattern));
 }
 
 fn send(world: &mut World, client: Client, lines: &str) {
@@ -119,6 +132,98 @@ fn a_pipeline_keeps_its_order_around_bulk_writes() {
 }
 
 #[test]
+fn a_request_of_many_keys_is_encoded_while_it_arrives() {
+    let mut world = World::ready(3);
+    let [writer, other] = [2, 2].map(|node| world.client(node));
+    call(&mut world, other, "CONFIG SET slowlog-log-slower-than 0");
+    assert_eq!(world.replica(2).last_bulk_us(), None);
+    let request = bulk_request("mSet", "key:# post");
+    let (start, end) = request.split_at(request.len() - 1);
+    stream(&mut world, writer, start);
+    let list = call(&mut world, other, "CLIENT LIST");
+    let field = |name: &str| -> usize {
+        let (_, rest) = list.split_once(name).expect("a field");
+        rest.split(' ').next().unwrap().parse().unwrap()
+    };
+    assert!(
+        field(" qbuf=") < 20_011 && field(" argv-mem=") > 200_000,
+        "{list}"
+    );
+    assert!(world.replica(2).last_bulk_us().is_some());
+
+    world.receive(writer, end);
+    assert_eq!(rest(&mut world, writer, 1), "OK");
+    let slow = call(&mut world, other, "SLOWLOG GET 1");
+    assert!(slow.contains("[mSet key:0 post key:1 post"), "{slow}");
+    assert!(
+        slow.contains("key:14 post ... (23970 more arguments)]"),
+        "{slow}"
+    );
+    assert!(world.replica(3).last_bulk_us().is_some());
+    assert_keys_everywhere(&mut world, KEYS);
+}
+
+/// The expected replies are those of requests that arrive whole.
+#[test]
+fn portions_change_no_reply_and_no_state() {
+    let mset = bulk_request("MSET", "key:# #");
+    let restricted = "ACL SETUSER u on nopass +@all ~key:? ~key:?? ~key:??? ~key:????\nAUTH u any";
+    let multi = format!("{restricted}\nMULTI");
+    for (before, request, after) in [
+        ("SELECT 3", &mset, "GET key:5\nSELECT 0\nDBSIZE"),
+        ("MULTI\nSELECT 3", &mset, "INCR key:5\nEXEC"),
+        ("MULTI\nDEL key:5", &mset, "GET key:5\nEXEC"),
+        ("MULTI", &mset, "DISCARD\nDBSIZE"),
+        ("GET key:5", &mset, "GET key:5"),
+        ("CLIENT PAUSE 200 WRITE", &mset, "GET key:5"),
+        ("SUBSCRIBE news", &mset, "UNSUBSCRIBE\nSET a b"),
+        (restricted, &mset, "SET key:1 b"),
+        (&multi, &mset, "EXEC"),
+        ("PING", &bulk_request("MSET odd", "key:# #"), "DBSIZE"),
+        ("SET key:7 x", &bulk_request("UNLINK", "key:#"), "DBSIZE"),
+        ("SET key:7 x", &bulk_request("EXISTS", "key:#"), "DBSIZE"),
+    ] {
+        let outcomes = [World::receive, stream].map(|deliver| {
+            let mut world = World::ready(1);
+            let client = world.client(1);
+            let lines = |text: &str| format!("{text}\n").into_bytes();
+            deliver(
+                &mut world,
+                client,
+                &[lines(before), request.clone(), lines(after)].concat(),
+            );
+            let replies = rest(
+                &mut world,
+                client,
+                before.lines().count() + 1 + after.lines().count(),
+            );
+            let other = world.client(1);
+            (replies, call(&mut world, other, "DEBUG DIGEST"))
+        });
+        assert_eq!(outcomes[0], outcomes[1], "{before} ... {after}");
+    }
+}
+
+#[test]
+fn the_earlier_keys_count_towards_the_size_limit() {
+    let mut world = World::ready_with(1, |config| config.entry_bytes_max = 200_000);
+    let client = world.client(1);
+    // The larger request is refused before its end.
+    for value_bytes in [1, 2_000] {
+        let request = bulk_request("MSET", &format!("key:# {}", "v".repeat(value_bytes)));
+        let (start, end) = request.split_at(request.len() - 100);
+        stream(&mut world, client, start);
+        world.settle();
+        let early = world.replies(client);
+        world.receive(client, end);
+        let reply = early.concat() + &rest(&mut world, client, 1 - early.len());
+        assert!(reply.contains("max-entry-size"), "{reply}");
+        assert_eq!(early.len(), usize::from(value_bytes > 1));
+        assert_eq!(call(&mut world, client, "MSET a b\nDBSIZE"), "OK 1");
+    }
+}
+
+#[test]
 fn a_transaction_gets_its_replies_in_order_and_obeys_watch() {
     let mut world = World::ready(3);
     let [client, other] = [2, 2].map(|node| world.client(node));
@@ -156,20 +261,26 @@ fn a_subscriber_hears_of_every_key_in_order() {
 
 #[test]
 fn rights_are_checked_for_every_key_at_the_last_part() {
-    for (rules, change, expected) in [
-        ("~key:*", "PING", "OK"),
-        ("~key:? ~key:?? ~key:??? ~key:????", "PING", "-NOPERM"),
-        ("~key:*", "ACL SETUSER loader -mset", "-NOPERM"),
+    let most_keys = "ACL SETUSER loader resetkeys ~key:? ~key:?? ~key:??? ~key:????";
+    for (change, precedes_parts, expected) in [
+        ("PING", false, "OK"),
+        (most_keys, true, "-NOPERM"),
+        ("ACL SETUSER loader -mset", false, "-NOPERM"),
     ] {
         let mut world = World::ready(3);
         let [admin, writer] = [1, 1].map(|node| world.client(node));
-        let lines = format!("ACL SETUSER loader on nopass +@all {rules}\nMULTI\n{change}");
+        let lines = format!("ACL SETUSER loader on nopass +@all ~key:*\nMULTI\n{change}");
         assert_eq!(call(&mut world, admin, &lines), "OK OK QUEUED");
         call(&mut world, writer, "AUTH loader any");
         send_bulk(&mut world, writer, "MSET", "key:# #");
-        world.settle_once();
+        if !precedes_parts {
+            world.settle_once();
+        }
         send(&mut world, admin, "EXEC");
-        assert!(rest(&mut world, writer, 1).starts_with(expected), "{rules}");
+        assert!(
+            rest(&mut world, writer, 1).starts_with(expected),
+            "{change}"
+        );
         assert_keys_everywhere(&mut world, if expected == "OK" { KEYS } else { 0 });
     }
 }

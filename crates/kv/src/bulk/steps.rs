@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::bounds::Bounds;
@@ -10,7 +11,7 @@ use crate::command::CommandSpec;
 use crate::footprint::hash;
 use crate::store::{DATABASE_COUNT, Store, VERSION_OPERATION_BITS};
 use crate::users::{User, UserId};
-use crate::waits::{Fields, push_bytes};
+use crate::waits::Fields;
 
 /// The most steps of a write. This bounds the turn in which a script forces them all, and keeps
 /// their versions within one entry.
@@ -28,8 +29,8 @@ pub struct BulkWrite {
     pub(super) steps: Vec<Step>,
     /// Bounds the effects of the steps that have not run.
     pub(super) bounds: Bounds,
-    /// The length-prefixed arguments of all steps.
-    arguments: Vec<u8>,
+    /// The caller's bytes, which hold the length-prefixed arguments of all steps.
+    source: Bytes,
     /// By hash of the key: the number of the last step plus one, and the count of arguments.
     /// Invariant: the steps of a bucket run in order.
     buckets: Vec<(u32, u32)>,
@@ -51,8 +52,8 @@ pub(super) struct Step {
     pub(super) is_done: bool,
     /// Its place among the replies, once it is done.
     pub(super) reply: Range<u32>,
-    /// The offset of its arguments.
-    start: u32,
+    /// The place of its arguments in the source, without the command's name.
+    pub(super) place: Range<u32>,
     /// The number of the bucket's previous step plus one.
     previous: u32,
 }
@@ -70,7 +71,7 @@ impl BulkWrite {
         Some(BulkWrite {
             steps: Vec::with_capacity(steps),
             bounds: Bounds::NONE,
-            arguments: Vec::with_capacity(2 * bytes),
+            source: Bytes::new(),
             buckets: vec![(0, 0); (steps / 4).next_power_of_two()],
             command_count: 0,
             caller: caller.to_vec(),
@@ -90,8 +91,17 @@ impl BulkWrite {
 
     /// Adds a step to the current command: all of it, or its name with the
     /// [arguments of one key](Self::arguments_per_key). Returns false if the write cannot run lazily.
+    ///
+    /// The [source](Self::set_source) must hold the arguments after the name at `place`, each
+    /// behind its length as a little-endian `u32`.
     #[must_use]
-    pub fn push(&mut self, spec: &'static CommandSpec, database: u8, args: &[&[u8]]) -> bool {
+    pub fn push(
+        &mut self,
+        spec: &'static CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        place: Range<usize>,
+    ) -> bool {
         let is_valid = database < DATABASE_COUNT
             && self.steps.len() < STEPS_MAX
             && spec.accepts_argument_count(args.len())
@@ -110,20 +120,22 @@ impl BulkWrite {
             growth_bytes: bounds.growth_bytes as u32,
             is_done: false,
             reply: 0..0,
-            start: self.arguments.len() as u32,
+            place: place.start as u32..place.end as u32,
             previous: *last,
         });
         *last = self.steps.len() as u32;
         *argument_count += args.len() as u32;
-        for arg in args {
-            push_bytes(&mut self.arguments, arg);
-        }
         *argument_count <= BUCKET_ARGUMENTS_MAX
     }
 
     /// Ends the current command, which must have a step.
     pub fn end_command(&mut self) {
         self.command_count += 1;
+    }
+
+    /// Supplies the arguments, after the last step is added.
+    pub fn set_source(&mut self, source: Bytes) {
+        self.source = source;
     }
 
     /// Returns the number of steps.
@@ -161,14 +173,15 @@ impl BulkWrite {
         let steps = &self.steps[first..];
         let steps = &steps[..steps.len().min(keys_max)];
         let bytes_max = keys_max.saturating_mul(BYTES_PER_KEY);
-        first + steps.partition_point(|step| ((step.start - steps[0].start) as usize) < bytes_max)
+        let bytes_before = |step: &Step| (step.place.start - steps[0].place.start) as usize;
+        first + steps.partition_point(|step| bytes_before(step) < bytes_max)
     }
 
     pub(super) fn args(&self, step: usize) -> SmallVec<[&[u8]; 8]> {
-        let next = self.steps.get(step + 1);
-        let end = next.map_or(self.arguments.len(), |next| next.start as usize);
-        let mut fields = Fields(&self.arguments[self.steps[step].start as usize..end]);
-        std::iter::from_fn(|| fields.bytes()).collect()
+        let Step { spec, place, .. } = &self.steps[step];
+        let mut fields = Fields(&self.source[place.start as usize..place.end as usize]);
+        let name = std::iter::once(spec.name.as_bytes());
+        name.chain(std::iter::from_fn(|| fields.bytes())).collect()
     }
 
     /// Iterates over the steps in a key's bucket that have not run, the last first.

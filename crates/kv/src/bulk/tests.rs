@@ -4,6 +4,7 @@ use resp::{Encoder, Protocol};
 
 use super::{BulkWrite, PARTS_KEPT_MS, Unobserved};
 use crate::types::collection::Random;
+use crate::waits::push_bytes;
 use crate::{ReadEnv, ReadOutcome, Store, WriteOutcome, lookup_request};
 
 /// Commands that can be steps. `K` is a key, `N` a number, and `T` a time in the near future.
@@ -64,16 +65,22 @@ fn execute_transaction(store: &mut Store, lines: &[String]) -> Vec<String> {
 
 fn begin_lazily(store: &mut Store, lines: &[String]) -> bool {
     let mut write = BulkWrite::new(store, b"", 0).expect("the default user");
+    let mut source = Vec::new();
     for line in lines {
         let args = words(line);
         let spec = lookup_request(&args).expect("a command");
         let width = BulkWrite::arguments_per_key(spec).unwrap_or(args.len());
-        let push = |rest| write.push(spec, 0, &[&args[..1], rest].concat());
+        let push = |rest: &[&[u8]]| {
+            let start = source.len();
+            rest.iter().for_each(|arg| push_bytes(&mut source, arg));
+            write.push(spec, 0, &[&args[..1], rest].concat(), start..source.len())
+        };
         if !args[1..].chunks(width).all(push) {
             return false;
         }
         write.end_command();
     }
+    write.set_source(source.into());
     store.begin_bulk(write, Some(Protocol::Resp2))
 }
 
@@ -135,7 +142,7 @@ impl Pair {
             };
             let line = self.draw(templates);
             self.run(&line);
-            self.lazy.advance_bulk(self.random.below(2), |reply| {
+            self.lazy.advance_bulk(self.random.below(2), |_, reply| {
                 replies.push(reply.escape_ascii().to_string());
             });
         }
@@ -189,7 +196,7 @@ fn a_collection_that_changes_its_encoding_stays_within_the_bound() {
             let mut lines: Vec<String> = (0..count).map(line).collect();
             lines.push(format!("{command} {}{end}", long.repeat(5)));
             assert!(begin_lazily(&mut store, &lines));
-            store.advance_bulk(usize::MAX, |reply| assert_eq!(reply[0], b':'));
+            store.advance_bulk(usize::MAX, |_, reply| assert_eq!(reply[0], b':'));
             assert!(!store.has_bulk());
         }
     }

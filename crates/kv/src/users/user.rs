@@ -189,7 +189,7 @@ impl User {
 
     /// Returns true if the rules outside of parentheses allow a request. If they allow each key of
     /// a command, they allow all of it.
-    pub(crate) fn root_allows(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    pub fn root_allows(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
         self.is_unrestricted() || self.root.lack(spec, args).is_none()
     }
 

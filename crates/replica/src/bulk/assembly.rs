@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kv::{BulkWrite, CommandId, CommandSpec, Store};
+use kv::{BulkWrite, CommandSpec, Store};
 use raft::NodeId;
 
 use super::Part;
@@ -83,11 +83,15 @@ impl Assemblies {
         }
         store.remove_parts(gateway.0);
         let Assembly { batch, scan } = assembly;
+        let batch = Bytes::from(batch);
         let write = match scan {
-            Scan::Commands(it) if it.commands_left == 0 && it.at == batch.len() => Some(it.write),
+            Scan::Commands(mut it) if it.commands_left == 0 && it.at == batch.len() => {
+                it.write.set_source(batch.clone());
+                Some(it.write)
+            }
             _ => None,
         };
-        Joined::Whole(batch.into(), write)
+        Joined::Whole(batch, write)
     }
 
     /// Frees the copies of parts that have expired.
@@ -145,12 +149,15 @@ impl Scanner {
         let Some(mut current) = current else {
             return Ok(false);
         };
+        let start = reader.position();
         let mut args = Args::from_slice(&[current.spec.name.as_bytes()]);
         for _ in 0..current.arguments_per_step {
             args.push(reader.prefixed()?);
         }
-        let is_lazy = self.write.push(current.spec, current.db, &args);
         self.at = reader.position();
+        let is_lazy = self
+            .write
+            .push(current.spec, current.db, &args, start..self.at);
         current.arguments_left -= current.arguments_per_step;
         self.current = (current.arguments_left > 0).then_some(current);
         if self.current.is_none() {
@@ -165,8 +172,8 @@ impl Current {
     /// Reads a command up to its name. Returns `None` if it does not divide into short steps.
     fn read(reader: &mut Reader<'_>) -> Result<Option<Self>, MalformedCommand> {
         const ARGUMENTS_PER_STEP_MAX: usize = 4_096;
-        let (id, db) = (CommandId(reader.u16()?), reader.u8()?);
-        let arguments_left = (reader.u32()? as usize).saturating_sub(1);
+        let (id, db, count) = reader.head()?;
+        let arguments_left = count.saturating_sub(1);
         reader.prefixed()?;
         let Some(spec) = COMMANDS.by_id(id).filter(|_| arguments_left > 0) else {
             return Ok(None);

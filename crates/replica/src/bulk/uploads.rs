@@ -10,6 +10,7 @@ use crate::errors::Failure;
 use crate::outbox::Outbox;
 use crate::plan::Plan;
 use crate::session::Sessions;
+use crate::spool::Spool;
 
 /// The usual size of a part. Storing and indexing it takes a fraction of a millisecond.
 const PART_BYTES: usize = 64 << 10;
@@ -29,7 +30,8 @@ pub(crate) struct Uploads {
 #[derive(Debug)]
 struct Upload {
     client: ClientId,
-    record: Vec<u8>,
+    /// The bytes of the record that are not sent.
+    rest: Spool,
     /// The number of bytes given to the outbox.
     sent: usize,
     /// The steps that answer the client. They go with the last part.
@@ -37,11 +39,11 @@ struct Upload {
 }
 
 impl Uploads {
-    pub(crate) fn push(&mut self, client: ClientId, record: Vec<u8>, plan: Plan) {
+    pub(crate) fn push(&mut self, client: ClientId, record: Spool, plan: Plan) {
         self.bytes += record.len();
         self.queue.push_back(Upload {
             client,
-            record,
+            rest: record,
             sent: 0,
             plan,
         });
@@ -54,7 +56,12 @@ impl Uploads {
         };
         let timeout_us = config.request_timeout_ms * 1000;
         outbox.close_batch(now_us, timeout_us);
-        let (batch, part) = (outbox.gathering(), upload.next_part());
+        let (batch, total) = (outbox.gathering(), upload.total());
+        let part = Part {
+            offset: upload.sent,
+            total,
+            bytes: &upload.rest.take(upload.part_bytes()),
+        };
         part.push(batch.records());
         if part.is_last() {
             self.bytes -= part.total;
@@ -91,7 +98,7 @@ impl Uploads {
             let session = sessions.find(upload.client);
             let fails = upload.sent > 0 || session.is_none_or(|it| it.runs_in_flight == 1);
             if fails {
-                self.bytes -= upload.record.len();
+                self.bytes -= upload.total();
                 failed.push((std::mem::take(&mut upload.plan), failure));
             }
             !fails
@@ -103,7 +110,7 @@ impl Uploads {
     /// write, because it would hold up the log until that one ends.
     #[inline]
     pub(crate) fn can_send(&self, store: &kv::Store) -> bool {
-        let is_ready = |upload: &Upload| !(store.has_bulk() && upload.next_part().is_last());
+        let is_ready = |upload: &Upload| !(store.has_bulk() && upload.is_at_last_part());
         !self.is_part_in_flight && self.queue.front().is_some_and(is_ready)
     }
 
@@ -113,16 +120,18 @@ impl Uploads {
 }
 
 impl Upload {
-    fn next_part(&self) -> Part<'_> {
-        let total = self.record.len();
-        let length = match buggify::is_active(Point::WriteInParts) {
-            true => total / 3 + 1,
-            false => total.div_ceil(PARTS_MAX).max(PART_BYTES),
-        };
-        Part {
-            offset: self.sent,
-            total,
-            bytes: &self.record[self.sent..total.min(self.sent + length)],
+    fn total(&self) -> usize {
+        self.sent + self.rest.len()
+    }
+
+    fn part_bytes(&self) -> usize {
+        match buggify::is_active(Point::WriteInParts) {
+            true => self.total() / 3 + 1,
+            false => self.total().div_ceil(PARTS_MAX).max(PART_BYTES),
         }
+    }
+
+    fn is_at_last_part(&self) -> bool {
+        self.rest.len() <= self.part_bytes()
     }
 }

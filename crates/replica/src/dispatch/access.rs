@@ -75,13 +75,9 @@ impl Node<'_> {
             // The caller answers NOAUTH.
             return Continue(None);
         }
-        let checked = match session.multi {
-            None => super::bulk::checked_early(spec, args),
-            Some(_) => args,
-        };
         let denial = users
             .by_id(session.login.user)
-            .and_then(|user| user.check(spec, checked).err());
+            .and_then(|user| user.check(spec, args).err());
         let (round, connected_us) = (session.login.round, session.connected_us);
         let is_local = matches!(spec.handler, Handler::Session);
         // A wait here would add to the deadline of the reads and writes behind it. PING reveals

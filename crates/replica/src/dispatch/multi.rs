@@ -2,9 +2,10 @@
 
 use kv::{CommandFlags, CommandSpec, error_text};
 
+use crate::batch::push_transaction;
 use crate::commands::Schedule;
 use crate::config::ClientId;
-use crate::encoding::{encoded_length, push_command};
+use crate::encoding::push_command;
 use crate::errors;
 use crate::kinds::Kind;
 use crate::node::Node;
@@ -12,7 +13,10 @@ use crate::plan::Plan;
 use crate::session::{Multi, Session};
 use crate::transaction;
 
-use super::{Run, Taken, Target};
+use super::{Run, Taken, Target, bulk};
+
+/// The size from which a queue counts as the start of a bulk write.
+const MANY_QUEUED_BYTES: usize = 64 << 10;
 
 impl Node<'_> {
     /// Marks the open transaction as failed after a refused command, or ends it if that command is
@@ -55,8 +59,11 @@ impl Node<'_> {
         kind: Kind,
         args: &[&[u8]],
     ) -> Taken {
-        let bytes = encoded_length(args.iter().copied());
+        let (key_count, bytes) = bulk::size(&self.session(client).input, spec, args);
         let queued = self.session(client).queued_bytes();
+        if queued >= MANY_QUEUED_BYTES {
+            self.gateway.note_bulk();
+        }
         let limit = self.gateway.config.entry_bytes_max;
         let refused = match kind {
             Kind::Watch => Some(transaction::WATCH_INSIDE_MULTI.to_owned()),
@@ -83,7 +90,7 @@ impl Node<'_> {
         }
         let taken = self.reply_literal(client, run, b"+QUEUED\r\n");
         if taken == Taken::Yes {
-            self.session(client).enqueue(spec, kind, args);
+            self.session(client).enqueue(spec, kind, args, key_count);
         }
         taken
     }
@@ -172,18 +179,23 @@ impl Node<'_> {
             None => {}
         }
         let watches = std::mem::take(&mut self.session(client).watches);
-        let encode = |records: &mut Vec<u8>, plan: &mut Plan| {
+        let is_bulk = self.is_bulk(multi.written_key_count, bytes);
+        let begin = |records: &mut Vec<u8>, plan: &mut Plan| {
             plan.logged_exec(client, multi.count);
             transaction::push_steps(plan, client, &multi);
-            transaction::push_writes(records, &multi, &watches);
+            push_transaction(records, &watches, multi.write_count);
+            transaction::into_writes(multi)
         };
-        if self.is_bulk(multi.written_key_count, bytes) {
-            self.start_bulk(client, run, bytes, encode);
+        if is_bulk {
+            self.start_bulk(client, run, |record, plan| {
+                let writes = begin(record.end(), plan);
+                record.append(writes);
+            });
         } else {
             self.target_log(run);
             self.gateway.name_caller(client);
             let (records, plan) = self.gateway.outbox.gathering().records_and_plan();
-            encode(records, plan);
+            begin(records, plan).copy_to(records);
         }
         Taken::Yes
     }
@@ -195,15 +207,18 @@ impl Session {
         self.multi.as_ref().map_or(0, |multi| multi.commands.len())
     }
 
-    fn enqueue(&mut self, spec: &CommandSpec, kind: Kind, args: &[&[u8]]) {
+    fn enqueue(&mut self, spec: &CommandSpec, kind: Kind, args: &[&[u8]], key_count: usize) {
         let connection_db = self.db;
         let Some(multi) = &mut self.multi else { return };
         let db = multi.db.unwrap_or(connection_db);
-        push_command(&mut multi.commands, spec.id, db, args.iter().copied());
+        match self.input.earlier.take() {
+            None => push_command(multi.commands.end(), spec.id, db, args.iter().copied()),
+            earlier => multi.commands.append(bulk::encode(earlier, spec, db, args)),
+        }
         multi.count += 1;
         if spec.is_write() {
             multi.write_count += 1;
-            multi.written_key_count += super::bulk::key_count(spec, args);
+            multi.written_key_count += key_count;
         }
         multi.has_read |= matches!(kind, Kind::Read);
         if let Kind::Session(command) = kind {

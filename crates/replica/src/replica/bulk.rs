@@ -10,12 +10,14 @@ use crate::COMMANDS;
 use crate::batch::{BatchHeader, BatchReader};
 use crate::bulk::{Joined, Part};
 use crate::config::ClientId;
-use crate::encoding::Reader;
+use crate::encoding::{Args, Reader};
 use crate::errors::Failure;
 use crate::execute::{self, watches_hold};
 use crate::gateway::Gateway;
+use crate::output::Write;
 use crate::plan::{Plan, Step};
 use crate::pubsub::Topic;
+use crate::slowlog;
 use crate::witness::Witness;
 
 use super::Replica;
@@ -23,6 +25,9 @@ use super::Replica;
 /// The keys that a turn changes in the background. Another client's write takes several turns on
 /// each node, so they must be much shorter than the delay that it tolerates.
 const KEYS_PER_TURN: usize = 64;
+
+/// The keys of a turn while the log waits for the end of the write.
+const KEYS_PER_URGENT_TURN: usize = 4_096;
 
 /// The requests of this node that wait for the end of the store's bulk write.
 #[derive(Debug, Default)]
@@ -38,8 +43,9 @@ struct Writer {
     client: ClientId,
     plan: Plan,
     index: LogIndex,
-    /// The encoded commands that have no reply yet.
-    commands: Bytes,
+    batch: Bytes,
+    /// The offset of the first command that has no reply yet.
+    at: usize,
     reply: Vec<u8>,
 }
 
@@ -79,16 +85,26 @@ impl Replica {
         }
     }
 
+    /// Notices the parts among this turn's writes to the log, ahead of the turns that apply them.
+    pub(super) fn note_parts(&mut self, writes: &[Write]) {
+        let mut records = writes.iter().flat_map(|write| &write.records);
+        if records.any(|record| Part::of(&record.body).is_some()) {
+            self.gateway.note_bulk();
+        }
+    }
+
     /// Continues the store's bulk write for one turn.
     pub(super) fn advance_bulk(&mut self) {
         let keys_max = match buggify::is_active(Point::WriteInParts) {
             true => usize::from(!buggify::point(Point::WriteInParts)),
+            false if self.entry_awaits_bulk() => KEYS_PER_URGENT_TURN,
             false => KEYS_PER_TURN,
         };
+        self.gateway.note_bulk();
         let store = &mut self.group.machine.store;
-        store.advance_bulk(keys_max, |reply| {
+        store.advance_bulk(keys_max, |end, reply| {
             if let Some(writer) = &mut self.bulk_waiters.writer {
-                writer.add_reply(&mut self.gateway, reply);
+                writer.add_reply(&mut self.gateway, end, reply);
             }
         });
         if store.has_bulk() {
@@ -105,6 +121,12 @@ impl Replica {
     pub fn has_bulk_work(&self) -> bool {
         self.group.machine.store.has_bulk()
             && (!buggify::is_active(Point::WriteInParts) || self.entry_awaits_bulk())
+    }
+
+    /// Returns the last time at which this node received or applied some of a bulk write. Its memory
+    /// grows fast then.
+    pub fn last_bulk_us(&self) -> Option<u64> {
+        self.gateway.bulk_us
     }
 
     /// Returns true if the next committed entry must wait for the end of the store's bulk write.
@@ -188,7 +210,8 @@ impl Replica {
                 client,
                 plan,
                 index: entry.id.index,
-                commands: entry.payload.slice(batch.position()..),
+                batch: entry.payload.clone(),
+                at: batch.position(),
                 reply,
             });
         }
@@ -208,17 +231,25 @@ impl Replica {
 }
 
 impl Writer {
-    /// Adds the reply of the next command, and counts that command.
-    fn add_reply(&mut self, gateway: &mut Gateway, reply: &[u8]) {
+    /// Adds the reply of the next command, which ends at offset `end`, and counts that command.
+    fn add_reply(&mut self, gateway: &mut Gateway, end: usize, reply: &[u8]) {
         self.reply.extend_from_slice(reply);
-        let mut reader = Reader::new(&self.commands);
-        if let Ok(command) = reader.command() {
-            let now_us = gateway.now.mono_us;
-            let duration_us = now_us.saturating_sub(self.plan.arrived_us.unwrap_or(now_us));
-            gateway.count_call(self.client, command.id, &command.args, reply, duration_us);
+        let mut reader = Reader::new(&self.batch[std::mem::replace(&mut self.at, end)..end]);
+        let Ok((id, _, count)) = reader.head() else {
+            return;
+        };
+        // Read only the arguments that the slow log shows.
+        let omission;
+        let all = std::iter::from_fn(|| reader.prefixed().ok());
+        let mut args = Args::from_iter(all.take(slowlog::ARGUMENTS_MAX));
+        if count > args.len() {
+            args.pop();
+            omission = slowlog::omission(count - args.len());
+            args.push(omission.as_bytes());
         }
-        let length = reader.position();
-        bytes::Buf::advance(&mut self.commands, length);
+        let now_us = gateway.now.mono_us;
+        let duration_us = now_us.saturating_sub(self.plan.arrived_us.unwrap_or(now_us));
+        gateway.count_call(self.client, id, &args, reply, duration_us);
     }
 
     fn answer(self, gateway: &mut Gateway) {

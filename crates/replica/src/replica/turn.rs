@@ -64,6 +64,7 @@ impl Replica {
                 break;
             }
         }
+        self.note_parts(&output.writes);
         self.end_busy_turn();
         if !self.is_busy() {
             self.gateway.send_invalidations();
