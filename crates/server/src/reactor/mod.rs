@@ -14,6 +14,7 @@
 
 mod clients;
 mod commit_notices;
+mod huge_pages;
 mod inline;
 mod snapshots;
 mod standby;
@@ -31,6 +32,7 @@ use tracing::{error, info, warn};
 
 pub(crate) use self::clients::Clients;
 use self::commit_notices::CommitNotices;
+use self::huge_pages::HugePages;
 use self::inline::InlinePolicy;
 use self::snapshots::SnapshotState;
 use crate::clock::Clock;
@@ -131,6 +133,7 @@ pub(crate) struct Reactor {
     completions: Vec<Completion>,
     snapshot_state: SnapshotState,
     commit_notices: CommitNotices,
+    huge_pages: HugePages,
     inline_policy: InlinePolicy,
     /// The write that follows this turn.
     inline_write: Option<InlineWrite>,
@@ -171,6 +174,7 @@ impl Reactor {
             completions: Vec::new(),
             snapshot_state: SnapshotState::default(),
             commit_notices: CommitNotices::default(),
+            huge_pages: HugePages::new(),
             inline_policy: InlinePolicy::default(),
             inline_write: None,
             next_tick_us: 0,
@@ -241,6 +245,8 @@ impl Reactor {
         self.complete(now)?;
         self.tick(now);
         self.carry_out(now)?;
+        self.huge_pages
+            .update(now.mono_us, self.parts.replica.last_bulk_us());
         self.publish(now);
         Ok(self.poll_stop(now))
     }
