@@ -131,6 +131,11 @@ fn a_script_that_writes_without_end_is_stopped_before_the_memory_is() {
             "allocated more than",
         ),
         (
+            "redis.call('setrange', 'k', 8e6, 'x') local t = {} for i = 1, 7000 do t[i] = 'k' end \
+             pcall(redis.call, 'mget', unpack(t))",
+            "allocated more than",
+        ),
+        (
             "local s = string.rep('x', 1e7) while true do redis.call('rpush', 'l', s) end",
             "wrote more than",
         ),

@@ -242,6 +242,8 @@ pub struct HostStats {
     pub cpu_sys_us: u64,
     /// Memory of the machine, in bytes.
     pub system_memory_bytes: u64,
+    /// The memory that the process may use: the machine's, or its cgroup's limit. 0 if unknown.
+    pub usable_memory_bytes: u64,
     /// Bytes the log holds on disk.
     pub log_bytes: u64,
     /// Bytes that snapshots take on disk, including partial files.

@@ -74,6 +74,18 @@ impl Failure {
 
 const PARTS_EXPIRED: &str = "NOQUORUM this node was cut off while it sent the command to the leader, nothing was written; send it again";
 
+/// The reply that replaces one for which this node lacks memory.
+pub(crate) fn reply_too_large(has_written: bool) -> &'static str {
+    match has_written {
+        false => {
+            "OOM the reply is too large for this node's memory, nothing was written; ask for less at a time"
+        }
+        true => {
+            "ERR the command took effect, but its reply is too large for this node's memory; ask for less at a time"
+        }
+    }
+}
+
 /// The reply while a script runs for longer than busy-reply-threshold.
 pub(crate) const BUSY_SCRIPT: &str =
     "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";

@@ -112,6 +112,8 @@ struct Runner<'a> {
     out: Vec<u8>,
     /// The length of the output before the client's steps began.
     out_start: usize,
+    /// The length of the output before the current reply, or before its part of this turn.
+    reply_start: usize,
     /// CLIENT REPLY silences the client now.
     is_silent: bool,
     /// The arrival time of the plan's commands.
@@ -146,6 +148,7 @@ impl<'a> Runner<'a> {
             protocol: Protocol::Resp2,
             out: Vec::new(),
             out_start: 0,
+            reply_start: 0,
             is_silent: false,
             arrived_us,
             records: 0,
@@ -209,12 +212,13 @@ impl<'a> Runner<'a> {
 
     /// Produces or continues a reply. Returns false if it needs another turn.
     fn make_reply(&mut self, begun: Begun, deferred: Option<&mut Plan>) -> bool {
+        self.reply_start = begun.length;
         let outcome = self.unit(self.plan.steps[begun.step]);
         if outcome == ReadOutcome::Paused {
             return false;
         }
-        if !self.partial.bytes.is_empty() {
-            self.complete_reply(begun.length);
+        if !self.partial.bytes.is_empty() || self.partial.is_cut {
+            self.complete_reply(begun);
         }
         match (outcome, deferred) {
             (ReadOutcome::DueByClock, Some(deferred)) => {
@@ -442,14 +446,15 @@ impl<'a> Runner<'a> {
     }
 
     fn run_write(&mut self, command: &Command<'_>) -> WriteOutcome {
-        let length = self.out.len();
+        let (length, bytes_max) = (self.out.len(), self.out_bytes_max());
         let mut out = match self.client {
-            Some(_) => Encoder::new(&mut self.out, self.protocol),
+            Some(_) => Encoder::limited(&mut self.out, self.protocol, bytes_max),
             None => Encoder::discard(self.protocol),
         };
         self.gateway
             .before_command(self.client, &self.group.machine.store);
         let outcome = write(self.gateway, self.group, command, &mut out);
+        self.partial.is_cut |= out.is_cut();
         if outcome == WriteOutcome::Done {
             self.gateway.note_began(self.client, self.is_silent);
             self.count(command, length);

@@ -20,7 +20,7 @@ use crate::deferred::Deferred;
 use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
 use crate::outbox::Outbox;
 use crate::output::{Output, Shutdown};
-use crate::output_limits::OutputLimits;
+use crate::output_limits::{OutputLimits, one_reply_bytes_max};
 use crate::pubsub::PubSub;
 use crate::random::Random;
 use crate::read_waits::ReadWaits;
@@ -49,6 +49,8 @@ pub(crate) struct Gateway {
     /// The parameters that CONFIG SET changes on this node.
     pub(crate) settings: Settings,
     pub(crate) output_limits: OutputLimits,
+    /// The size above which one reply is given up. It follows the host's free memory.
+    pub(crate) reply_bytes_max: usize,
     /// The time of the input that is being handled.
     pub(crate) now: Now,
     pub(crate) started: Now,
@@ -150,6 +152,7 @@ impl Gateway {
             outbox: Outbox::new(config.node, config.incarnation, patience_us),
             uploads: Uploads::default(),
             bulk_us: None,
+            reply_bytes_max: one_reply_bytes_max(&HostStats::default(), 0),
             reads: Reads::default(),
             requests: Vec::new(),
             waits: LocalWaits::new(&config),

@@ -1,5 +1,9 @@
 //! The limits on a client's unread output. The replica and the shell both ask here.
 
+use std::ops::Range;
+
+use crate::config::HostStats;
+
 /// Unread bytes that a client may have before it authenticates.
 const UNAUTHENTICATED_BYTES_MAX: usize = 1 << 10;
 
@@ -10,6 +14,22 @@ const READ_BYTES_AT_ONCE: usize = 1 << 20;
 /// Replies may exceed the configured limit by this factor, because clients often write a whole
 /// pipeline before they read.
 const REPLY_FACTOR: usize = 8;
+
+/// The size that one reply may always reach, and may reach without regard to the size of the data.
+const ONE_REPLY_BYTES: Range<u64> = 16 << 20..1 << 30;
+
+/// Returns the size above which one reply is given up.
+///
+/// Only a request that repeats itself gets many times the data. A buffer that doubles needs up to
+/// three times its bytes, so a reply may fill a quarter of the free memory.
+pub(crate) fn one_reply_bytes_max(host: &HostStats, data_bytes: u64) -> usize {
+    let free_bytes = match host.usable_memory_bytes {
+        0 => u64::MAX,
+        usable => usable.saturating_sub(host.rss_bytes),
+    };
+    let useful_bytes = ONE_REPLY_BYTES.end + 8 * data_bytes;
+    (free_bytes / 4).clamp(ONE_REPLY_BYTES.start, useful_bytes) as usize
+}
 
 /// Decides when unread output stops a client's requests or ends its connection.
 #[derive(Clone, Copy, Debug)]

@@ -24,6 +24,7 @@ use crate::group::{Group, StartError};
 use crate::message::PeerMessage;
 use crate::metrics::Metrics;
 use crate::node::Node;
+use crate::output_limits::one_reply_bytes_max;
 use crate::plan::Plan;
 use crate::session::{Session, SessionWait};
 use crate::snapshot::LoadedSnapshot;
@@ -306,8 +307,10 @@ impl Replica {
         self.gateway.links.entry(peer).or_default().queued_bytes = bytes;
     }
 
-    /// Takes figures about the host, for INFO.
+    /// Takes figures about the host, for INFO and for the limit on a reply.
     pub fn set_host_stats(&mut self, host: HostStats) {
+        let data_bytes = self.group.machine.store.data_bytes();
+        self.gateway.reply_bytes_max = one_reply_bytes_max(&host, data_bytes);
         self.gateway.host = host;
     }
 

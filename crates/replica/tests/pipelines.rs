@@ -194,3 +194,43 @@ fn a_client_that_has_left_may_follow_one_with_unread_replies_in_a_batch() {
     assert_eq!(show(&world.pipeline_rest(slow, 2)[1]), "1");
     assert_eq!(world.show(slow, &["GET", "k"]), "2");
 }
+
+#[test]
+fn a_reply_that_exceeds_the_free_memory_becomes_an_error() {
+    let mut world = World::ready(1);
+    world.replica(1).set_host_stats(replica::HostStats {
+        usable_memory_bytes: 1 << 20,
+        ..Default::default()
+    });
+    let client = world.client(1);
+    world.call(client, &["SETRANGE", "large", "999999", "x"]);
+    world.call(client, &["SET", "small", &"x".repeat(1_000)]);
+    world.call(client, &["SADD", "set", &"x".repeat(1_000)]);
+    let mut check = |requests: &[&[&str]], expected: &str| {
+        let pipeline = [&[&["PING"][..]], requests, &[&["PING"]]].concat();
+        let replies = Vec::from_iter(world.pipeline(client, &pipeline).iter().map(show));
+        let [first, .., reply, last] = &replies[..] else {
+            panic!("{replies:?}");
+        };
+        assert!(reply.starts_with(expected), "{:.100}", reply);
+        assert_eq!([first, last], ["PONG", "PONG"]);
+    };
+    let mget = |key, count| [vec!["MGET"], vec![key; count]].concat();
+    let (refused, applied) = (
+        "-OOM the reply is too large",
+        "-ERR the command took effect",
+    );
+    check(&[&mget("large", 15)], "[");
+    check(&[&mget("large", 100_000)], refused);
+    // These replies grow over many turns.
+    check(&[&mget("small", 100_000)], refused);
+    check(&[&["SRANDMEMBER", "set", "-100000"]], refused);
+    let reads = vec![&["GET", "large"][..]; 1_000];
+    check(
+        &[&[&["MULTI"][..]], &reads[..], &[&["EXEC"]]].concat(),
+        refused,
+    );
+    let end: [&[&str]; 2] = [&["INCR", "n"], &["EXEC"]];
+    check(&[&[&["MULTI"][..]], &reads[..], &end].concat(), applied);
+    check(&[&["GET", "n"]], "1");
+}

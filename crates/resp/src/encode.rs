@@ -37,6 +37,9 @@ pub struct Encoder<'a> {
     /// `None` if the reply is discarded.
     out: Option<&'a mut Vec<u8>>,
     protocol: Protocol,
+    /// See [`Encoder::limited`].
+    bytes_max: Option<usize>,
+    is_cut: bool,
 }
 
 impl<'a> Encoder<'a> {
@@ -45,6 +48,18 @@ impl<'a> Encoder<'a> {
         Encoder {
             out: Some(out),
             protocol,
+            bytes_max: None,
+            is_cut: false,
+        }
+    }
+
+    /// Creates an encoder that [cuts](Self::is_cut) its reply if there is no memory for it, or if `out`
+    /// must grow although it holds more than `bytes_max`. A short request can name a large value
+    /// thousands of times.
+    pub fn limited(out: &'a mut Vec<u8>, protocol: Protocol, bytes_max: usize) -> Encoder<'a> {
+        Encoder {
+            bytes_max: Some(bytes_max),
+            ..Encoder::new(out, protocol)
         }
     }
 
@@ -54,6 +69,8 @@ impl<'a> Encoder<'a> {
         Encoder {
             out: None,
             protocol,
+            bytes_max: None,
+            is_cut: false,
         }
     }
 
@@ -65,8 +82,7 @@ impl<'a> Encoder<'a> {
 
     #[inline]
     pub(crate) fn simple_bytes(&mut self, text: &[u8]) {
-        if let Some(out) = &mut self.out {
-            out.reserve(text.len() + 3);
+        if let Some(out) = self.room(text.len() + 3) {
             out.push(b'+');
             push_line(out, text);
         }
@@ -85,7 +101,7 @@ impl<'a> Encoder<'a> {
     /// clients (CVE-2025-67733).
     #[cold]
     pub fn error(&mut self, text: impl AsRef<[u8]>) {
-        if let Some(out) = &mut self.out {
+        if let Some(out) = self.room(text.as_ref().len() + 3) {
             out.push(b'-');
             push_line(out, trim_line_breaks(text.as_ref()));
         }
@@ -107,7 +123,7 @@ impl<'a> Encoder<'a> {
     /// Writes a binary-safe string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        if let Some(out) = &mut self.out {
+        if let Some(out) = self.room(bytes.len() + FRAME_BYTES_MAX) {
             push_bulk(out, bytes);
         }
     }
@@ -116,9 +132,7 @@ impl<'a> Encoder<'a> {
     /// must follow.
     pub fn begin_bulk(&mut self, length: usize) {
         self.count(b'$', length);
-        if let Some(out) = &mut self.out {
-            out.reserve(length + 2);
-        }
+        self.room(length + 2);
     }
 
     /// Ends the bulk string that [`begin_bulk`](Self::begin_bulk) started.
@@ -190,15 +204,8 @@ impl<'a> Encoder<'a> {
 
     /// A floating point number, in the text of [`format_double`](crate::format_double).
     pub fn double(&mut self, value: f64) {
-        let Some(out) = &mut self.out else { return };
-        let text = DoubleText::new(value);
-        match self.protocol {
-            Protocol::Resp2 => push_bulk(out, text.as_bytes()),
-            Protocol::Resp3 => {
-                out.push(b',');
-                out.extend_from_slice(text.as_bytes());
-                out.extend_from_slice(b"\r\n");
-            }
+        if self.out.is_some() {
+            self.number(b',', DoubleText::new(value).as_bytes());
         }
     }
 
@@ -214,13 +221,20 @@ impl<'a> Encoder<'a> {
 
     /// An integer of any size, given as its decimal digits.
     pub fn big_number(&mut self, digits: impl AsRef<[u8]>) {
-        let digits = digits.as_ref();
-        let Some(out) = &mut self.out else { return };
-        match self.protocol {
-            Protocol::Resp2 => push_bulk(out, digits),
+        self.number(b'(', digits.as_ref());
+    }
+
+    /// Writes a number that RESP2 knows only as a string.
+    fn number(&mut self, kind: u8, text: &[u8]) {
+        let protocol = self.protocol;
+        let Some(out) = self.room(text.len() + FRAME_BYTES_MAX) else {
+            return;
+        };
+        match protocol {
+            Protocol::Resp2 => push_bulk(out, text),
             Protocol::Resp3 => {
-                out.push(b'(');
-                push_line(out, digits);
+                out.push(kind);
+                push_line(out, text);
             }
         }
     }
@@ -236,8 +250,11 @@ impl<'a> Encoder<'a> {
     }
 
     pub(crate) fn verbatim_bytes(&mut self, format: [u8; 3], text: &[u8]) {
-        let Some(out) = &mut self.out else { return };
-        match self.protocol {
+        let protocol = self.protocol;
+        let Some(out) = self.room(text.len() + 4 + FRAME_BYTES_MAX) else {
+            return;
+        };
+        match protocol {
             Protocol::Resp2 => push_bulk(out, text),
             Protocol::Resp3 => {
                 push_head(out, b'=', text.len() as i64 + 4);
@@ -252,7 +269,7 @@ impl<'a> Encoder<'a> {
     /// Appends bytes that are already encoded.
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
-        if let Some(out) = &mut self.out {
+        if let Some(out) = self.room(bytes.len()) {
             out.extend_from_slice(bytes);
         }
     }
@@ -268,6 +285,13 @@ impl<'a> Encoder<'a> {
         self.out.is_none()
     }
 
+    /// Returns true if a [limited](Self::limited) encoder has dropped output. The buffer then ends
+    /// in an incomplete reply, which must not be sent.
+    #[inline]
+    pub fn is_cut(&self) -> bool {
+        self.is_cut
+    }
+
     #[inline]
     fn count(&mut self, kind: u8, count: usize) {
         self.head(kind, count as i64);
@@ -275,8 +299,29 @@ impl<'a> Encoder<'a> {
 
     #[inline]
     fn head(&mut self, kind: u8, number: i64) {
-        if let Some(out) = &mut self.out {
+        if let Some(out) = self.room(HEAD_BYTES_MAX) {
             push_head(out, kind, number);
+        }
+    }
+
+    /// Returns the buffer with room for `bytes` more, or `None` if the output is dropped.
+    #[inline]
+    fn room(&mut self, bytes: usize) -> Option<&mut Vec<u8>> {
+        let out = self.out.as_deref()?;
+        if out.capacity() - out.len() < bytes {
+            self.grow(bytes);
+        }
+        self.out.as_deref_mut()
+    }
+
+    #[cold]
+    fn grow(&mut self, bytes: usize) {
+        let Some(out) = &mut self.out else { return };
+        let Some(bytes_max) = self.bytes_max else {
+            return out.reserve(bytes);
+        };
+        if out.len() > bytes_max || out.try_reserve(bytes).is_err() {
+            (self.out, self.is_cut) = (None, true);
         }
     }
 }
@@ -291,12 +336,16 @@ impl<'a> Encoder<'a> {
 pub fn encode_request(out: &mut Vec<u8>, args: &[impl AsRef<[u8]>]) {
     push_head(out, b'*', args.len() as i64);
     for arg in args {
+        out.reserve(arg.as_ref().len() + FRAME_BYTES_MAX);
         push_bulk(out, arg.as_ref());
     }
 }
 
 /// The longest head: a kind, twenty characters of a number, CR LF.
 const HEAD_BYTES_MAX: usize = 1 + 20 + 2;
+
+/// The most that a bulk string adds to its bytes.
+const FRAME_BYTES_MAX: usize = HEAD_BYTES_MAX + 2;
 
 #[inline]
 fn push_head(out: &mut Vec<u8>, kind: u8, number: i64) {
@@ -306,7 +355,6 @@ fn push_head(out: &mut Vec<u8>, kind: u8, number: i64) {
     }
     let mut buffer = itoa::Buffer::new();
     let digits = buffer.format(number);
-    out.reserve(HEAD_BYTES_MAX);
     out.push(kind);
     out.extend_from_slice(digits.as_bytes());
     out.extend_from_slice(b"\r\n");
@@ -314,7 +362,6 @@ fn push_head(out: &mut Vec<u8>, kind: u8, number: i64) {
 
 #[inline]
 fn push_bulk(out: &mut Vec<u8>, bytes: &[u8]) {
-    out.reserve(bytes.len() + HEAD_BYTES_MAX + 2);
     push_head(out, b'$', bytes.len() as i64);
     out.extend_from_slice(bytes);
     out.extend_from_slice(b"\r\n");

@@ -178,3 +178,28 @@ fn requests_are_arrays_of_bulk_strings() {
         b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$0\r\n\r\n*1\r\n$12\r\nxxxxxxxxxxxx\r\n"
     );
 }
+
+#[test]
+fn a_limited_encoder_cuts_every_form_of_reply() {
+    for (write, ..) in TABLE {
+        for protocol in [Protocol::Resp2, Protocol::Resp3] {
+            let whole = encode(protocol, *write).repeat(1_000);
+            for (bytes_max, is_cut) in [(whole.len(), false), (whole.len() / 4, true)] {
+                let mut out = Vec::new();
+                let mut encoder = Encoder::limited(&mut out, protocol, bytes_max);
+                (0..1_000).for_each(|_| write(&mut encoder));
+                assert_eq!(encoder.is_cut(), is_cut);
+                assert!(whole.starts_with(&out) && (is_cut || out == whole));
+                assert!(!is_cut || out.len() > bytes_max);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_limited_encoder_cuts_a_reply_that_gets_no_memory() {
+    let mut out = Vec::new();
+    let mut encoder = Encoder::limited(&mut out, Protocol::Resp2, usize::MAX);
+    encoder.begin_bulk(1 << 62);
+    assert!(encoder.is_cut());
+}

@@ -1,12 +1,14 @@
 //! Commands that a script calls.
 
+use std::alloc::{Layout, handle_alloc_error};
+
 use resp::{Encoder, Protocol};
 use script::{Host, Stop};
 
-use super::WRITTEN_BYTES_MAX;
 use super::cost::Cost;
 use super::guard;
 use super::kill::Gate;
+use super::{MEMORY_MAX, WRITTEN_BYTES_MAX};
 use crate::command::{CommandFlags, CommandSpec, Handler};
 use crate::context::{Effects, ReadContext, ReadEnv, WriteContext};
 use crate::events::KeyEvent;
@@ -137,7 +139,8 @@ impl<T: Target> Commands<T> {
             3 => Protocol::Resp3,
             _ => Protocol::Resp2,
         };
-        let out = &mut Encoder::new(reply, protocol);
+        // The engine stops a script whose reply is above its memory limit, without reading it.
+        let out = &mut Encoder::limited(reply, protocol, MEMORY_MAX);
         let spec = match self.find(args) {
             Ok(spec) => spec,
             Err(error) => {
@@ -165,6 +168,10 @@ impl<T: Target> Commands<T> {
             Handler::Session => self.session(spec, args, out),
         });
         self.is_executing = false;
+        if out.is_cut() && reply.len() <= MEMORY_MAX {
+            // This node lacks memory that the others may have, and it must not differ from them.
+            handle_alloc_error(Layout::for_value(&reply[..]));
+        }
         if self.target.store().work().has_task() {
             if spec.is_write() {
                 // SCRIPT KILL must see that the script has begun to write.

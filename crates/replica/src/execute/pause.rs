@@ -2,6 +2,8 @@
 
 use crate::batch::BatchReader;
 use crate::config::ClientId;
+use crate::errors;
+use crate::plan::Step;
 
 use super::transaction::Transaction;
 use super::{Begun, Point, Runner};
@@ -28,14 +30,32 @@ pub(super) struct PartialReply {
     pub(super) bytes: Vec<u8>,
     /// The number of bytes at its end that the paused command wrote. Those before belong to its transaction.
     pub(super) command_bytes: usize,
+    /// True if the reply is too large. An error replaces it when its commands have run.
+    pub(super) is_cut: bool,
+}
+
+impl PartialReply {
+    /// Takes the bytes of `out` from `start` on. Frees all bytes if the reply is too large.
+    fn append(&mut self, out: &mut Vec<u8>, start: usize) {
+        self.is_cut = self.is_cut || self.bytes.try_reserve(out.len() - start).is_err();
+        match self.is_cut {
+            false => self.bytes.extend(out.drain(start..)),
+            true => {
+                (self.bytes, self.command_bytes) = (Vec::new(), 0);
+                out.truncate(start);
+                out.shrink_to_fit();
+            }
+        }
+    }
 }
 
 impl Runner<'_> {
     /// Saves the position for the next turn. The client gets the complete replies.
     pub(super) fn pause(mut self, begun: Begun) -> PausedPlan {
+        self.partial.is_cut |= self.out.len() > self.out_bytes_max();
         let mut reply = std::mem::take(&mut self.partial);
         let start = begun.length.min(self.out.len());
-        reply.bytes.extend(self.out.drain(start..));
+        reply.append(&mut self.out, start);
         let paused = PausedPlan {
             step: self.step,
             byte: self.byte,
@@ -84,14 +104,38 @@ impl Runner<'_> {
         }
     }
 
-    /// Puts the parts of earlier turns in front of the last part, which begins at `start`.
-    pub(super) fn complete_reply(&mut self, start: usize) {
-        let mut reply = std::mem::take(&mut self.partial).bytes;
-        reply.extend(self.out.drain(start..));
-        if self.out.is_empty() {
-            self.out = reply;
+    /// Puts the parts of earlier turns in front of the last part, or replaces a reply that is too large.
+    pub(super) fn complete_reply(&mut self, begun: Begun) {
+        let mut reply = std::mem::take(&mut self.partial);
+        reply.append(&mut self.out, begun.length);
+        if !reply.is_cut && self.out.is_empty() {
+            self.out = reply.bytes;
+        } else if !reply.is_cut && self.out.try_reserve(reply.bytes.len()).is_ok() {
+            self.out.append(&mut reply.bytes);
         } else {
-            self.out.append(&mut reply);
+            let has_written = matches!(
+                self.plan.steps[begun.step],
+                Step::Write | Step::LoggedExec { .. }
+            );
+            let error = match self.point {
+                Point::Failed(failure) if has_written => failure.of_write(),
+                _ => errors::reply_too_large(has_written).to_owned(),
+            };
+            self.gateway.stats.count_error(error.as_bytes());
+            self.encoder().error(error);
+            self.silence(begun.length);
+        }
+    }
+
+    /// Returns the length of `out` above which the current reply is too large.
+    #[inline]
+    pub(super) fn out_bytes_max(&self) -> usize {
+        match self.partial.is_cut {
+            false => {
+                let bytes_max = self.gateway.reply_bytes_max;
+                self.reply_start + bytes_max.saturating_sub(self.partial.bytes.len())
+            }
+            true => 0,
         }
     }
 }

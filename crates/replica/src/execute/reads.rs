@@ -75,13 +75,15 @@ impl<'a> Runner<'a> {
             wall_ms,
             seed: self.gateway.random.next_u64(),
         };
-        let mut out = Encoder::new(&mut self.out, self.protocol);
+        let bytes_max = self.out_bytes_max();
+        let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);
         let store = &mut self.group.machine.store;
         self.gateway.before_command(self.client, store);
         let mut outcome = match store.force_for(spec, &command.args) {
             true => store.read(spec, command.db, &command.args, &env, &mut out),
             false => ReadOutcome::Paused,
         };
+        self.partial.is_cut |= out.is_cut();
         if outcome == ReadOutcome::Paused && self.is_early() {
             // Only one command can be paused. This one starts again later.
             self.group.machine.store.give_up_read();
@@ -130,14 +132,15 @@ impl<'a> Runner<'a> {
                 .iter()
                 .for_each(|key| store.force_key(key));
         }
-        let length = self.out.len();
-        let mut out = Encoder::new(&mut self.out, self.protocol);
+        let (length, bytes_max) = (self.out.len(), self.out_bytes_max());
+        let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);
         run_session_command(
             &mut Node::new(self.gateway, self.group),
             client,
             &command,
             &mut out,
         );
+        self.partial.is_cut |= out.is_cut();
         self.count(&command, length);
         if let Some(session) = self.gateway.sessions.find(client) {
             self.protocol = session.protocol;

@@ -10,7 +10,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::{gauge, seconds};
 use crate::clock::wall_ms;
-use crate::{host, memory_warning};
+use crate::host;
 
 #[derive(Debug)]
 pub(super) struct ProcessCollector {
@@ -35,7 +35,7 @@ impl Collector for ProcessCollector {
         let open = fs::read_dir("/proc/self/fd")
             .ok()
             .map(|files| files.count() as u64);
-        let cgroup = memory_warning::cgroup_bytes().unwrap_or(u64::MAX);
+        let cgroup = host::cgroup_bytes().unwrap_or(u64::MAX);
         for (name, help, value) in [
             (
                 "process_resident_memory_bytes",

@@ -184,6 +184,7 @@ impl Reactor {
             replay: ReplayProgress::default(),
             host: HostStats {
                 system_memory_bytes: host::system_memory_bytes(),
+                usable_memory_bytes: host::usable_memory_bytes(),
                 ..HostStats::default()
             },
             turns: 0,
@@ -494,6 +495,7 @@ impl Reactor {
             self.next_host_us = now.mono_us + HOST_STATS_INTERVAL_US;
             self.host = HostStats {
                 system_memory_bytes: self.host.system_memory_bytes,
+                usable_memory_bytes: self.host.usable_memory_bytes,
                 log_bytes: self.parts.disk.log_bytes(),
                 snapshot_bytes: self.parts.snapshots.statistics().disk_bytes,
                 net_input_bytes: self.parts.clients.received_bytes,
