@@ -114,6 +114,13 @@ fn full_disks_are_survived_and_left_by_flushall(mut small: OnSmallDisks) {
         );
     }
 
+    for request in [
+        &["ACL", "SETUSER", "loader", "off"][..],
+        &["CONFIG", "SET", "maxmemory", "1gb"],
+    ] {
+        assert_eq!(text(&cluster.node(1).ask(request)), "OK");
+    }
+
     cluster.node(1).connect().call(&["FLUSHALL"]);
     for node in &cluster.nodes {
         poll("the node has freed its disk", || {

@@ -1,10 +1,12 @@
 //! Requests that are refused for their size, or for lack of disk space.
 
 use kv::CommandSpec;
+use kv::users::CHANGE;
 use resp::{Limits, RequestParser};
 use wal::format::record_bytes;
 
 use crate::batch::HEADER_LENGTH;
+use crate::cluster_settings::QUORATE_SET;
 use crate::config::ClientId;
 use crate::encoding::length_of_arguments;
 use crate::errors;
@@ -105,9 +107,11 @@ impl Node<'_> {
         if !group.has_full_disk() {
             return false;
         }
-        let left_bytes = match command.map(|spec| spec.name) {
-            Some("flushall" | "flushdb") => 0,
-            Some("del" | "unlink") => FLUSH_ROOM_BYTES,
+        let left_bytes = match command.map(|spec| (spec.name, spec.id)) {
+            Some(("flushall" | "flushdb", _)) => 0,
+            Some(("del" | "unlink", _)) => FLUSH_ROOM_BYTES,
+            // An operator must be able to stop the client that fills the disks.
+            Some((_, id)) if id == CHANGE.id || id == QUORATE_SET => FLUSH_ROOM_BYTES,
             _ if group.lacks_space() => return true,
             _ => FLUSH_ROOM_BYTES,
         };
