@@ -74,8 +74,7 @@ impl Status {
     }
 
     fn unreachable_nodes(&self) -> Vec<Problem> {
-        let is_down = |row: &&Row| matches!(row.node, Err(Absence::Unreachable(_)));
-        let down = self.rows.iter().filter(is_down).filter_map(|row| row.id);
+        let down = self.ids_down().into_iter();
         let voters_down = down.clone().filter(|id| self.voters().contains(id));
         if self.voters().len().saturating_sub(voters_down.count()) < self.quorum() {
             let problem = node_list(down).map(|nodes| {
@@ -96,6 +95,24 @@ impl Status {
             )
         })
         .collect()
+    }
+
+    /// Returns the ids of the nodes that do not answer, in order.
+    fn ids_down(&self) -> Vec<u64> {
+        let is_down = |row: &&Row| matches!(row.node, Err(Absence::Unreachable(_)));
+        let down = self.rows.iter().filter(is_down);
+        let mut ids: BTreeSet<u64> = down.filter_map(|row| row.id).collect();
+        // A restarted node does not know its peers' client addresses, so their rows have no ids.
+        // They are down, unless such a row only refuses our login.
+        if self
+            .rows
+            .iter()
+            .all(|row| row.id.is_some() || is_down(&row))
+        {
+            let has_row = |id: &u64| self.rows.iter().any(|row| row.id == Some(*id));
+            ids.extend(self.voters().iter().filter(|id| !has_row(id)));
+        }
+        ids.into_iter().collect()
     }
 
     fn certificate(&self, node: &NodeInfo) -> Option<Problem> {

@@ -175,6 +175,28 @@ fn the_worst_problem_comes_first() {
 }
 
 #[test]
+fn voters_that_match_no_address_are_missing() {
+    let with_two = |absence: Absence| {
+        let nameless = Row {
+            id: None,
+            node: Err(absence),
+            ..node(2, "")
+        };
+        Status::new(vec![node(1, ""), nameless.clone(), nameless]).to_text()
+    };
+    let text = with_two(Absence::Unreachable("refused".into()));
+    assert!(
+        text.contains("ALARM: no quorum without nodes 2, 3"),
+        "{text}"
+    );
+    let text = with_two(Absence::Unwilling {
+        wish: "wants a password",
+        advice: "give it",
+    });
+    assert!(!text.contains("ALARM"), "{text}");
+}
+
+#[test]
 fn an_older_report_is_no_lag() {
     let behind = "raft_commit_index:7\nraft_applied_index:7";
     for (leader, lag) in [
