@@ -89,6 +89,8 @@ pub struct Metrics {
     pub data_bytes: u64,
     /// `maxmemory`; 0 means no limit.
     pub max_memory_bytes: u64,
+    /// `maxmemory-policy` allows eviction, and a volatile policy has keys to choose from.
+    pub can_evict: bool,
     /// The node has caught up, and the cluster settings of its configuration are in the log.
     pub has_current_settings: bool,
     /// Reads that found their key.
@@ -117,6 +119,10 @@ impl Metrics {
         let (store, stats) = (&group.machine.store, &gateway.stats);
         let keyspace = store.stats();
         let databases = 0..kv::DATABASE_COUNT;
+        let keys_with_expiry = databases
+            .clone()
+            .map(|db| store.expires_count(db) as u64)
+            .sum();
         let last = group.compaction.last();
         Metrics {
             term: group.consensus.term.0,
@@ -159,12 +165,16 @@ impl Metrics {
             reads_waiting: replica.gateway.reads.waiting_count() as u64,
             no_quorum: stats.no_quorum,
             uncertain: stats.uncertain,
-            keys: databases.clone().map(|db| store.key_count(db) as u64).sum(),
-            keys_with_expiry: databases.map(|db| store.expires_count(db) as u64).sum(),
+            keys: databases.map(|db| store.key_count(db) as u64).sum(),
+            keys_with_expiry,
             keys_expired: keyspace.expired_keys,
             keys_evicted: keyspace.evicted_keys,
             data_bytes: store.data_bytes(),
             max_memory_bytes: store.setting(&kv::MAXMEMORY),
+            can_evict: match store.setting_text(&kv::MAXMEMORY_POLICY).as_str() {
+                "noeviction" => false,
+                policy => policy.starts_with("allkeys") || keys_with_expiry > 0,
+            },
             has_current_settings: replica.has_current_settings(),
             keyspace_hits: keyspace.keyspace_hits,
             keyspace_misses: keyspace.keyspace_misses,

@@ -302,6 +302,39 @@ fn the_admin_port_tells_health_readiness_and_figures() {
 }
 
 #[test]
+fn the_memory_warning_returns_when_a_node_can_evict_no_more() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = config(dir.path(), &[("admin-bind", "127.0.0.1:0")]);
+    let node = Node::start(&config, options());
+    let admin = node.admin_addr.expect("an admin port");
+    let mut client = node.client();
+    let mut call = |line: &str| {
+        let words = Vec::from_iter(line.split(' '));
+        client.call_until(&words, |reply| reply.as_error().is_none());
+    };
+    let await_warning = |is_wanted: bool| {
+        wait_until("the warning follows the policy", || {
+            let (_, status) = http_get(admin, "/status.json");
+            status.contains("the data takes") == is_wanted
+        });
+    };
+    call("CONFIG SET maxmemory 100000 maxmemory-policy volatile-ttl");
+    call("SETRANGE kept 88000 v");
+    call(&format!("SETEX evicted 1000 {}", "v".repeat(20_000)));
+    wait_until("a key is evicted", || {
+        let (_, metrics) = http_get(admin, "/metrics");
+        metrics.contains("quorate_evicted_keys_total 1\n")
+    });
+    await_warning(true);
+    call("SETEX candidate 1000 v");
+    await_warning(false);
+    call("CONFIG SET maxmemory-policy noeviction");
+    await_warning(true);
+    call("CONFIG SET maxmemory-policy allkeys-random");
+    await_warning(false);
+}
+
+#[test]
 fn a_node_alone_of_three_is_not_ready_and_says_why() {
     let dir = tempfile::tempdir().expect("a directory");
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");

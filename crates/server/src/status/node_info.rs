@@ -55,7 +55,8 @@ pub struct NodeInfo {
     pub(super) memory_bytes: Option<u64>,
     pub(super) data_bytes: Option<u64>,
     pub(super) max_memory_bytes: Option<u64>,
-    pub(super) keys_evicted: u64,
+    /// True if it has evicted keys and can evict more. Older releases report only the first.
+    pub(super) is_evicting: bool,
     /// The earliest expiry of its certificates, in seconds since 1970.
     pub(super) certificate_expiry_seconds: Option<u64>,
     /// True if its executable was replaced after its start, as by a package upgrade.
@@ -129,7 +130,8 @@ impl NodeInfo {
             memory_bytes: number("node_memory_bytes"),
             data_bytes: number("node_data_bytes"),
             max_memory_bytes: number("node_max_memory_bytes").filter(|bytes| *bytes != 0),
-            keys_evicted: number("node_keys_evicted").unwrap_or(0),
+            is_evicting: number("node_keys_evicted").unwrap_or(0) > 0
+                && text("node_can_evict") != "0",
             certificate_expiry_seconds: number("node_certificate_expiry"),
             is_program_replaced: text("node_program_replaced") == "1",
             events: numbered("event_")

@@ -139,6 +139,7 @@ impl Observer {
             ("node_data_bytes", Some(metrics.data_bytes)),
             ("node_max_memory_bytes", Some(metrics.max_memory_bytes)),
             ("node_keys_evicted", Some(metrics.keys_evicted)),
+            ("node_can_evict", Some(metrics.can_evict.into())),
             ("node_certificate_expiry", self.certificates.first_expiry()),
             ("node_last_backup", self.last_backup_seconds),
             ("node_program_replaced", is_replaced.map(u64::from)),

@@ -226,7 +226,7 @@ fn clock(node: &NodeInfo) -> Option<Problem> {
 fn memory(node: &NodeInfo) -> Option<Problem> {
     let (data, limit) = (node.data_bytes?, node.max_memory_bytes?);
     // A cache that evicts stays near its limit by design.
-    if node.keys_evicted > 0 && data <= limit {
+    if node.is_evicting && data <= limit {
         return None;
     }
     let severity = if data > limit {
