@@ -71,7 +71,7 @@ pub(crate) fn read_users(path: &Path) -> Result<UsersFile, String> {
 }
 
 fn parse_users(path: &Path, contents: Contents) -> Result<UsersFile, String> {
-    let text = contents.map_err(|kind| kind.to_string());
+    let text = without_mark(contents).map_err(|error| error.to_string());
     let users = text.and_then(|text| {
         UsersFile::parse(&replica::COMMANDS, &text).map_err(|error| error.to_string())
     });
@@ -121,7 +121,7 @@ impl Watch {
         let Some(file) = &mut self.password else {
             return;
         };
-        match file.changed().map(first_line) {
+        match file.changed().map(|contents| first_line(contents?)) {
             Some(Ok(password)) => self.tell(UserNews::Requirepass(password)),
             Some(Err(error)) => error!(
                 "cannot read the password from {}: {error}; the old one stays",
@@ -136,13 +136,15 @@ impl Watch {
             return;
         };
         let path = &self.reset.path;
-        let reset = first_line(contents).and_then(|password| {
-            let mut token = [0; 16];
-            getrandom::fill(&mut token).map_err(|error| io::Error::other(error.to_string()))?;
-            // A file that stays would reset the user again at each start.
-            fs::remove_file(path)?;
-            Ok(UserNews::Reset { token, password })
-        });
+        let reset = without_mark(contents)
+            .and_then(first_line)
+            .and_then(|password| {
+                let mut token = [0; 16];
+                getrandom::fill(&mut token).map_err(|error| io::Error::other(error.to_string()))?;
+                // A file that stays would reset the user again at each start.
+                fs::remove_file(path)?;
+                Ok(UserNews::Reset { token, password })
+            });
         match reset {
             Ok(reset) => {
                 info!(
@@ -208,8 +210,19 @@ fn read(path: &Path) -> Contents {
     }
 }
 
-fn first_line(contents: Contents) -> io::Result<Vec<u8>> {
-    let text = String::from_utf8(contents?).map_err(|_| io::Error::other("it is not UTF-8"))?;
+/// Removes the byte order mark that some editors write, and refuses UTF-16. `requirepass-file` keeps
+/// its mark, because that is part of an existing password.
+fn without_mark(contents: Contents) -> io::Result<Vec<u8>> {
+    match &contents?[..] {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] => {
+            Err(io::Error::other("the file is in UTF-16: save it in UTF-8"))
+        }
+        [0xef, 0xbb, 0xbf, text @ ..] | text => Ok(text.to_vec()),
+    }
+}
+
+fn first_line(bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+    let text = String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8"))?;
     let line = text.lines().next().filter(|line| !line.is_empty());
     line.map(Vec::from)
         .ok_or_else(|| io::Error::other("its first line is empty"))

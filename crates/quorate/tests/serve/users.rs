@@ -43,14 +43,16 @@ fn users_follow_their_file_and_the_owner_gets_back_in() {
     assert!(cli(here, "ping").starts_with("NOAUTH"));
     write("users.acl", "nonsense");
     assert!(cli(here, "--user ann -a hunter1 acl load").contains("line 1 must begin"));
-    write("users.acl", "user ann on >hunter1 +acl +ping\n");
+    write("users.acl", "u\0s\0e\0r\0");
+    assert!(cli(here, "--user ann -a hunter1 acl load").contains("is in UTF-16"));
+    write("users.acl", "\u{feff}user ann on +acl +ping >hunter1\r\n");
     assert_eq!(cli(here, "--user ann -a hunter1 acl load"), "OK\n");
     assert_eq!(cli(here, "--user ann -a hunter1 ping"), "PONG\n");
     write("users.acl", "user ann on >hunter2 +ping\n");
     await_reply(here, "--user ann -a hunter2 ping", "PONG\n");
     node.wait_for("no user may run ACL SETUSER");
 
-    write("quorate-data/RESET-PASSWORD", "hunter3\n");
+    write("quorate-data/RESET-PASSWORD", "\u{feff}hunter3\r\n");
     node.wait_for("the default user was reset");
     assert!(cli(here, "-a hunter3 acl setuser bob hunter4").contains("Syntax error"));
     for line in [
