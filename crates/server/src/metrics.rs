@@ -51,6 +51,10 @@ pub(crate) struct Snapshot {
     pub(crate) turns: u64,
     /// True while the node stops, so that load balancers avoid it.
     pub(crate) is_stopping: bool,
+    /// True while `acl-file` or `requirepass-file` cannot be used.
+    pub(crate) has_bad_users: bool,
+    /// True if the last reload of the settings found a mistake.
+    pub(crate) has_bad_settings: bool,
     pub(crate) traffic: Traffic,
     /// This node's description of itself.
     pub(crate) own: Option<NodeInfo>,
@@ -129,6 +133,10 @@ impl CertificateMetrics {
         let since_1970 = ends_at.duration_since(SystemTime::UNIX_EPOCH);
         let seconds = since_1970.map_or(0, |duration| duration.as_secs() as i64);
         self.expiry.get_or_create(&[("port", port)]).set(seconds);
+    }
+
+    pub(crate) fn has_renewal_failed(&self) -> bool {
+        self.renewal_failed.get() != 0
     }
 
     /// Returns the earliest expiry in seconds since 1970.

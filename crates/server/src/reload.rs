@@ -4,6 +4,8 @@
 //! The contents of certificate and password files are watched elsewhere.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
@@ -20,22 +22,29 @@ pub type Loader = Box<dyn Fn() -> Result<Config, Vec<ConfigError>> + Send>;
 pub(crate) struct Reload {
     asks: Sender<()>,
     reloaded: Receiver<Config>,
+    has_failed: Arc<AtomicBool>,
 }
 
 impl Reload {
     pub(crate) fn start(mut config: Config, load: Loader) -> io::Result<Reload> {
         let (asks, asked) = channel();
         let (sender, reloaded) = channel();
+        let has_failed = Arc::new(AtomicBool::new(false));
+        let outcome = Arc::clone(&has_failed);
         thread::Builder::new()
             .name("reload".into())
             .spawn(move || {
                 for () in asked {
-                    reload(&mut config, &load);
+                    outcome.store(!reload(&mut config, &load), Ordering::Relaxed);
                     // The loop ends if the reactor is gone.
                     let _ = sender.send(config.clone());
                 }
             })?;
-        Ok(Reload { asks, reloaded })
+        Ok(Reload {
+            asks,
+            reloaded,
+            has_failed,
+        })
     }
 
     /// Asks the thread to read the configuration now.
@@ -48,17 +57,22 @@ impl Reload {
     pub(crate) fn take(&self) -> Option<Config> {
         self.reloaded.try_recv().ok()
     }
+
+    /// Returns true if the last reload found a mistake.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
 }
 
-/// Takes over the settings that need no restart.
-fn reload(config: &mut Config, load: &Loader) {
+/// Takes over the settings that need no restart. Returns false if the configuration has a mistake.
+fn reload(config: &mut Config, load: &Loader) -> bool {
     let new = match load() {
         Ok(new) => new,
         Err(errors) => {
             for error in errors {
                 error!("the old settings stay in force: {error}");
             }
-            return;
+            return false;
         }
     };
     let old = config.clone();
@@ -72,4 +86,5 @@ fn reload(config: &mut Config, load: &Loader) {
     }
     let changed = config.differences(&old);
     info!(?changed, "the settings were read again");
+    true
 }

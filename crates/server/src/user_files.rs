@@ -5,6 +5,8 @@
 
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use std::{fs, thread};
@@ -27,6 +29,8 @@ pub(crate) struct UserFiles {
     requests: Sender<u64>,
     news: Receiver<UserNews>,
     last_request: u64,
+    is_acl_file_bad: bool,
+    is_password_file_bad: Arc<AtomicBool>,
 }
 
 impl UserFiles {
@@ -38,12 +42,15 @@ impl UserFiles {
             password: config.requirepass_file.clone().map(Watched::new),
             reset: Watched::new(config.data_dir.join(RESET_NAME)),
             news: sender,
+            is_password_file_bad: Arc::default(),
         };
         watch.load_users(0);
         let mut files = UserFiles {
             requests,
             news,
             last_request: 0,
+            is_acl_file_bad: false,
+            is_password_file_bad: Arc::clone(&watch.is_password_file_bad),
         };
         files.tick(replica);
         thread::Builder::new()
@@ -60,8 +67,16 @@ impl UserFiles {
             let _ = self.requests.send(request);
         }
         for news in self.news.try_iter() {
+            if let UserNews::File { file, .. } = &news {
+                self.is_acl_file_bad = file.is_err();
+            }
             replica.user_news(news);
         }
+    }
+
+    /// Returns true while `acl-file` or `requirepass-file` cannot be used.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.is_acl_file_bad || self.is_password_file_bad.load(Ordering::Relaxed)
     }
 }
 
@@ -84,6 +99,7 @@ struct Watch {
     password: Option<Watched>,
     reset: Watched,
     news: Sender<UserNews>,
+    is_password_file_bad: Arc<AtomicBool>,
 }
 
 impl Watch {
@@ -121,13 +137,17 @@ impl Watch {
         let Some(file) = &mut self.password else {
             return;
         };
-        match file.changed().map(|contents| first_line(contents?)) {
-            Some(Ok(password)) => self.tell(UserNews::Requirepass(password)),
-            Some(Err(error)) => error!(
+        let Some(password) = file.changed().map(|contents| first_line(contents?)) else {
+            return;
+        };
+        self.is_password_file_bad
+            .store(password.is_err(), Ordering::Relaxed);
+        match password {
+            Ok(password) => self.tell(UserNews::Requirepass(password)),
+            Err(error) => error!(
                 "cannot read the password from {}: {error}; the old one stays",
                 file.path.display()
             ),
-            None => {}
         }
     }
 

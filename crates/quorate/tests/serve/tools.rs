@@ -87,11 +87,7 @@ fn a_reload_turns_scrubbing_on() {
         fs::write(here.join("node.toml"), text).expect("written");
     };
     let count_idle_scrubs = || {
-        let mut stream = TcpStream::connect(("127.0.0.1", admin)).expect("the admin port");
-        stream
-            .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
-            .expect("sent");
-        let metrics = std::io::read_to_string(stream).expect("text");
+        let metrics = metrics(admin);
         let counters = metrics.lines().filter(|line| line.contains("_scrubbed_"));
         counters.filter(|line| line.ends_with(" 0")).count()
     };
@@ -107,4 +103,70 @@ fn a_reload_turns_scrubbing_on() {
     wait_until("the log and the snapshot are read", || {
         count_idle_scrubs() == 0
     });
+}
+
+#[test]
+fn failed_reloads_and_snapshots_are_problems_until_they_succeed() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (here, port, admin) = (directory.path(), free_port(), free_port());
+    let write = |name: &str, text: &str| fs::write(here.join(name), text).expect("written");
+    let settings = format!(
+        "bind = '127.0.0.1:{port}'\nadmin-bind = '127.0.0.1:{admin}'\nacl-file = 'users'\n\
+         requirepass-file = 'password'\ntls-cert = 'node.crt'\ntls-key = 'node.key'"
+    );
+    result(here, "cert --dir .");
+    write("node.toml", &settings);
+    write("users", "user ann on\n");
+    write("password", "secret\n");
+    let node = Running::start(&mut serve(here, port, &["--config", "node.toml"]));
+    // Files of users need no signal. With one, their mistakes would also fail the settings.
+    let reload = |kind: &str| {
+        if kind != "users" {
+            kill_process(Pid::from_child(&node.child), Signal::HUP).expect("our child");
+        }
+    };
+    let login = format!("--cluster 127.0.0.1:{port} --cacert ca.crt -a secret");
+    let tool =
+        |name: &str, rest: &str| run(here, format!("{name} {login} {rest}").trim_end()).stdout;
+    let await_problems = |count: usize, part: &str| {
+        wait_until(part, || {
+            let status = tool("status", "");
+            status.contains(part) && status.matches("WARNING").count() == count
+        });
+    };
+    wait_until("the node serves", || tool("cli", "set k v") == "OK\n");
+
+    let snapshots = here.join("quorate-data/snapshots");
+    fs::rename(&snapshots, here.join("aside")).expect("moved");
+    fs::write(&snapshots, "").expect("written");
+    assert!(tool("cli", "save").starts_with("ERR"));
+    await_problems(1, "the last snapshot of node 1 failed");
+    fs::remove_file(&snapshots).expect("removed");
+    fs::rename(here.join("aside"), &snapshots).expect("moved");
+    assert_eq!(tool("cli", "save"), "OK\n");
+
+    for (name, kind) in [
+        ("node.key", "certificates"),
+        ("node.toml", "settings"),
+        ("users", "users"),
+        ("password", "users"),
+    ] {
+        let good = fs::read_to_string(here.join(name)).expect("read");
+        write(name, "\nuser x +nope");
+        reload(kind);
+        await_problems(1, &format!("node 1 cannot use its new {kind}"));
+        let series = format!("quorate_reload_failed{{kind=\"{kind}\"}} 1");
+        wait_until(&series, || metrics(admin).contains(&series));
+        write(name, &good);
+        reload(kind);
+        await_problems(0, "Serving");
+    }
+}
+
+fn metrics(admin: u16) -> String {
+    let mut stream = TcpStream::connect(("127.0.0.1", admin)).expect("the admin port");
+    stream
+        .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
+        .expect("sent");
+    std::io::read_to_string(stream).expect("text")
 }

@@ -43,6 +43,14 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -
             help,
             own.last_backup_seconds.unwrap_or(0),
         )?;
+        let help = "1 while new certificates, users or settings cannot be used and the old ones stay in force";
+        let mut family =
+            encoder.encode_descriptor("reload_failed", help, None, MetricType::Gauge)?;
+        for (kind, has_failed) in own.failed_reloads {
+            family
+                .encode_family(&[("kind", kind)])?
+                .encode_gauge(&i64::from(has_failed))?;
+        }
     }
     let [voters, connected, spare] = status.voter_counts();
     gauge(encoder, "voters", "Members that vote", voters)?;

@@ -520,6 +520,8 @@ impl Reactor {
             host: self.host,
             turns: self.turns,
             is_stopping: self.stop_by_us.is_some(),
+            has_bad_users: self.parts.user_files.has_failed(),
+            has_bad_settings: self.parts.reload.iter().any(Reload::has_failed),
             ..Snapshot::default()
         };
         let parts = &mut self.parts;

@@ -31,6 +31,8 @@ pub struct NodeInfo {
     pub(crate) disk_free_bytes: Option<u64>,
     /// The time when a client last fetched a whole backup from this process.
     pub(crate) last_backup_seconds: Option<u64>,
+    /// Each kind of file that it reloads, with true while the new files cannot be used.
+    pub(crate) failed_reloads: [(&'static str, bool); 3],
     pub(super) commit: u64,
     pub(super) applied: u64,
     pub(super) uptime_seconds: u64,
@@ -51,6 +53,7 @@ pub struct NodeInfo {
     pub(super) state: Option<String>,
     pub(super) admin_address: Option<Address>,
     pub(super) is_disk_full: bool,
+    pub(super) has_snapshot_failed: bool,
     pub(super) damage_count: u64,
     pub(super) memory_bytes: Option<u64>,
     pub(super) data_bytes: Option<u64>,
@@ -110,6 +113,8 @@ impl NodeInfo {
             started_ms: number("started_ms").unwrap_or(0),
             disk_free_bytes: number("node_disk_free_bytes"),
             last_backup_seconds: number("node_last_backup"),
+            failed_reloads: ["certificates", "users", "settings"]
+                .map(|kind| (kind, text(&format!("node_reload_failed_{kind}")) == "1")),
             commit: number("raft_commit_index")?,
             applied: number("raft_applied_index")?,
             uptime_seconds: number("uptime_in_seconds").unwrap_or(0),
@@ -126,6 +131,7 @@ impl NodeInfo {
             state: fields.get("node_state").map(|state| (*state).to_owned()),
             admin_address: text("node_admin_address").parse().ok(),
             is_disk_full: text("node_disk_full") == "1",
+            has_snapshot_failed: text("node_snapshot_failed") == "1",
             damage_count: number("node_damage_found").unwrap_or(0),
             memory_bytes: number("node_memory_bytes"),
             data_bytes: number("node_data_bytes"),

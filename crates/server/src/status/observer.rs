@@ -134,6 +134,19 @@ impl Observer {
                 disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
             ),
             ("node_disk_full", Some(metrics.disk_full.into())),
+            ("node_snapshot_failed", Some(metrics.snapshot_failed.into())),
+            (
+                "node_reload_failed_certificates",
+                Some(self.certificates.has_renewal_failed().into()),
+            ),
+            (
+                "node_reload_failed_users",
+                Some(snapshot.has_bad_users.into()),
+            ),
+            (
+                "node_reload_failed_settings",
+                Some(snapshot.has_bad_settings.into()),
+            ),
             ("node_damage_found", Some(snapshot.snapshots.damage_found)),
             ("node_memory_bytes", Some(snapshot.host.rss_bytes)),
             ("node_data_bytes", Some(metrics.data_bytes)),

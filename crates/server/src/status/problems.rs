@@ -64,6 +64,8 @@ impl Status {
             problems.extend(differences(node));
             problems.extend(full_disk(node).or_else(|| low_disk(node)));
             problems.extend(damage(node));
+            problems.extend(failed_snapshot(node));
+            problems.extend(failed_reloads(node));
             problems.extend(self.certificate(node));
             problems.extend(clock(node));
         }
@@ -203,6 +205,43 @@ fn damage(node: &NodeInfo) -> Option<Problem> {
             format!("node {} has found damaged files on its disk", node.id),
             "Replace the disk, then the node",
             format!("quorate replace-node {}", node.id),
+        )
+    })
+}
+
+fn failed_snapshot(node: &NodeInfo) -> Option<Problem> {
+    // A full disk is a problem of its own, and explains this one.
+    (node.has_snapshot_failed && !node.is_disk_full).then(|| {
+        Severity::Warning.problem(
+            format!(
+                "the last snapshot of node {} failed, so its log keeps growing",
+                node.id
+            ),
+            "Check its disk. To try again and see the reason, on its machine",
+            "quorate cli save",
+        )
+    })
+}
+
+fn failed_reloads(node: &NodeInfo) -> impl Iterator<Item = Problem> {
+    let failed = node
+        .failed_reloads
+        .iter()
+        .filter(|(_, has_failed)| *has_failed);
+    failed.map(|(kind, _)| {
+        let advice = match *kind {
+            "settings" => "Correct them and send SIGHUP. To find the mistake, on its machine",
+            _ => {
+                "Correct the files; the node reads them again. To find the mistake, on its machine"
+            }
+        };
+        Severity::Warning.problem(
+            format!(
+                "node {} cannot use its new {kind}, and keeps the old ones",
+                node.id
+            ),
+            advice,
+            "quorate serve --check --config FILE",
         )
     })
 }

@@ -121,7 +121,10 @@ fn each_fault_is_one_problem() {
             "node_disk_free_bytes:0",
             "WARNING: the disk of node 1 is nearly full",
         ),
-        ("node_disk_full:1", "ALARM: the disk of node 1 is full"),
+        (
+            "node_disk_full:1\nnode_snapshot_failed:1",
+            "ALARM: the disk of node 1 is full",
+        ),
         (
             "node_damage_found:1",
             "ALARM: node 1 has found damaged files",
