@@ -63,7 +63,8 @@ class Metrics(Case):
         for file in ("alerts.yaml", "dashboard.json"):
             used = names_in((PACKAGING / "monitoring" / file).read_text())
             self.assertEqual(used - (existing - DEPRECATED), set(), file)
-        text = node.get("/metrics", accept="text/plain")
+        self.assertIn("# TYPE quorate_commands counter", node.get("/metrics", accept="application/openmetrics-text"))
+        text = node.get("/metrics")
         documented = names_in((DOCS / "monitoring.md").read_text())
         self.assertLessEqual(DEPRECATED, documented)
         self.assertEqual(documented - names_in(text), set())

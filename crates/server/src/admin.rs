@@ -1,7 +1,7 @@
 //! The admin port: an HTTP server for monitoring, on its own thread.
 //!
 //! - `/` and `/status.json`: the state of the cluster as this node sees it.
-//! - `/metrics`: metrics in the Prometheus (OpenMetrics) text format.
+//! - `/metrics`: metrics in Prometheus's text format, or in OpenMetrics on request.
 //! - `/healthz`: 200 while the process runs. Use it as a liveness probe.
 //! - `/readyz`: 200 while this node can serve reads, otherwise 503 with the reason.
 //!
@@ -209,7 +209,7 @@ fn wants_plain_text(request: &Request<Incoming>) -> bool {
         .headers()
         .get(ACCEPT)
         .and_then(|value| value.to_str().ok());
-    accepted.is_some_and(|types| types.contains("text/plain") && !types.contains("openmetrics"))
+    !accepted.is_some_and(|types| types.contains("openmetrics"))
 }
 
 /// Converts OpenMetrics to the older text format, in which a counter's name includes `_total`.

@@ -295,6 +295,7 @@ fn the_admin_port_tells_health_readiness_and_figures() {
         "quorate_raft_role{role=\"leader\"} 1\n",
         "quorate_ready 1\n",
         "# TYPE quorate_wal_sync_duration_seconds histogram\n",
+        "# TYPE quorate_commands_total counter\n",
         "# EOF\n",
     ] {
         assert!(text.contains(line), "{line:?} is not in\n{text}");
