@@ -4,6 +4,7 @@
 //! comes from a node passes through [`escape`].
 
 use super::load::SAMPLE_SECONDS;
+use super::problems::TROUBLESHOOTING_URL;
 use super::text::{COLUMNS, clock_text, duration_text};
 use super::{Absence, Row, Status};
 
@@ -38,8 +39,12 @@ pub(crate) fn render(status: &Status, own: Option<u64>) -> String {
         .map(|note| format!("<p>{}</p>", escape(&note)))
         .collect();
     let span = duration_text(status.load().commands.len() as u64 * SAMPLE_SECONDS);
+    let help = match status.problems().is_empty() {
+        true => String::new(),
+        false => format!("<p>See <a href=\"{TROUBLESHOOTING_URL}\">Troubleshooting</a>.</p>"),
+    };
     let sections = [
-        section("Problems", "ul", &problems(status)),
+        section("Problems", "ul", &problems(status)) + &help,
         section("Nodes", "table", &nodes(status)) + &notes,
         section(&format!("Load in the last {span}"), "div", &charts(status)),
         section("Recent events", "ol", &events(status)),

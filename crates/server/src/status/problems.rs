@@ -15,6 +15,12 @@ const DISK_FREE_BYTES_MIN: u64 = 16 << 20;
 
 const CLOCK_OFF_MS_MAX: u64 = 1_000;
 
+/// The page of the manual that explains each problem.
+pub(super) const TROUBLESHOOTING_URL: &str = concat!(
+    env!("CARGO_PKG_REPOSITORY"),
+    "/blob/main/docs/troubleshooting.md#the-status-reports-a-problem"
+);
+
 /// The urgency of a problem, worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Severity {

@@ -171,6 +171,20 @@ fn each_fault_is_one_problem() {
 }
 
 #[test]
+fn only_a_problem_points_to_the_troubleshooting_page() {
+    for (fields, count) in [("", 0), ("node_disk_full:1", 1)] {
+        let status = three(fields, "");
+        for face in [status.to_text(), page::render(&status, None)] {
+            assert_eq!(
+                face.matches("docs/troubleshooting.md").count(),
+                count,
+                "{face}"
+            );
+        }
+    }
+}
+
+#[test]
 fn the_worst_problem_comes_first() {
     let problems = Status::new(vec![node(1, ""), down(2), node(3, "node_disk_full:1")]).problems();
     let commands: Vec<&str> = problems.iter().map(|it| it.command.as_str()).collect();

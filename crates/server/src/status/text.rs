@@ -1,6 +1,7 @@
 //! The status for a terminal, and the table cells that the page shares with it.
 
 use super::events::Event;
+use super::problems::TROUBLESHOOTING_URL;
 use super::{NodeInfo, Row, Status};
 
 pub(super) const COLUMNS: [&str; 13] = [
@@ -37,10 +38,14 @@ impl Status {
         }
         let mut lines = vec![self.sentence()];
         lines.extend(self.notes());
-        for problem in self.problems() {
+        let problems = self.problems();
+        for problem in &problems {
             lines.push(problem.headline());
             lines.push(format!("  {}: {}", problem.advice, problem.command));
         }
+        lines.extend(
+            (!problems.is_empty()).then(|| format!("Troubleshooting: {TROUBLESHOOTING_URL}")),
+        );
         let load = self.load();
         let load: Vec<String> = load
             .series()
