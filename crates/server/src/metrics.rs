@@ -719,3 +719,6 @@ fn peers(encoder: &mut DescriptorEncoder<'_>, peers: &[PeerStatistics]) -> Resul
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

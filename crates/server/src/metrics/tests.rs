@@ -1,0 +1,61 @@
+use super::*;
+
+/// Returns the metrics of a node with a certificate, a peer and a command, so that none is left out.
+fn scrape() -> String {
+    let info = "raft_node_id:1\nraft_role:leader\nraft_term:1\nraft_commit_index:1\n\
+                raft_applied_index:1\nnode_disk_free_bytes:1";
+    let mut snapshot = Snapshot {
+        own: NodeInfo::parse(info),
+        peers: vec![PeerStatistics::default()],
+        ..Snapshot::default()
+    };
+    snapshot.traffic.commands.push(("get".into(), 1, 1));
+    let (published, certificates) = (Published::new(""), CertificateMetrics::default());
+    published.publish(snapshot);
+    certificates.set_expiry("clients", SystemTime::UNIX_EPOCH);
+    let mut text = String::new();
+    let registry = registry(&published, &DiskMetrics::new(), &certificates);
+    prometheus_client::encoding::text::encode(&mut text, &registry).expect("encoded");
+    text
+}
+
+/// Makes a row of the manual from the lines of one metric, which begin after `# HELP`.
+fn row(family: &str) -> String {
+    let mut lines = family.lines();
+    let (name, help) = lines
+        .next()
+        .and_then(|line| line.split_once(' '))
+        .expect("a name");
+    let kind = lines
+        .next()
+        .and_then(|line| line.rsplit(' ').next())
+        .expect("a type");
+    let suffix = if kind == "counter" { "_total" } else { "" };
+    let sample = lines.find(|line| !line.starts_with('#')).expect("a sample");
+    let labels = sample
+        .split(['{', ','])
+        .filter_map(|part| part.split_once('='));
+    let labels = Vec::from_iter(labels.map(|(label, _)| format!("`{label}`"))).join(", ");
+    format!(
+        "| `{name}{suffix}` | {kind} | {labels} | {} |\n",
+        help.trim_end_matches('.')
+    )
+}
+
+#[test]
+fn the_page_of_metrics_is_current() {
+    const MARK: &str = "<!-- generated: QUORATE_REWRITE=1 cargo test -p quorate-server --lib the_page_of_metrics -->\n";
+    let mut rows = Vec::from_iter(scrape().split("# HELP ").skip(1).map(row));
+    rows.sort();
+    let table = format!(
+        "\n| Metric | Type | Labels | Meaning |\n|---|---|---|---|\n{}",
+        rows.concat()
+    );
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring.md");
+    let page = std::fs::read_to_string(path).expect("the page");
+    let (prose, written) = page.split_once(MARK).expect("the mark");
+    match std::env::var_os("QUORATE_REWRITE") {
+        Some(_) => std::fs::write(path, [prose, MARK, &table].concat()).expect("written"),
+        None => assert_eq!(written, table, "QUORATE_REWRITE=1 writes it anew"),
+    }
+}
