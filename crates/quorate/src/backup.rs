@@ -92,8 +92,8 @@ pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
     }
     let (addresses, login) = arguments.cluster.resolve()?;
     let mut cluster = Cluster::new(addresses, login);
-    let connection = cluster.connect(PATIENCE).map_err(Failure::running)?;
-    let offer = obtain(connection)?;
+    let offer = obtain_from_any(&mut cluster)?;
+    let connection = cluster.connection().expect("the node of the offer");
     let file = match is_directory {
         true => to.join(finished_name(offer.index, offer.term)),
         false => to.to_owned(),
@@ -161,6 +161,27 @@ fn check_name(file: &Path) -> Result<(), Failure> {
         ));
     }
     Ok(())
+}
+
+/// Asks each node once until one offers a snapshot. Returns the first failure if none does.
+fn obtain_from_any(cluster: &mut Cluster) -> Result<Offer, Failure> {
+    let (mut left, mut failures) = (Vec::new(), Vec::new());
+    loop {
+        match obtain(cluster.connect(PATIENCE).map_err(Failure::running)?) {
+            Ok(offer) => {
+                for failure in failures {
+                    if let Failure::Running(line) = failure {
+                        eprintln!("quorate: using {}, because {line}", cluster.address());
+                    }
+                }
+                return Ok(offer);
+            }
+            Err(failure) => failures.push(failure),
+        }
+        if !cluster.switch(&mut left) {
+            return Err(failures.swap_remove(0));
+        }
+    }
 }
 
 /// Obtains a snapshot that includes every write acknowledged so far.

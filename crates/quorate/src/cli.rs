@@ -43,7 +43,12 @@ pub(crate) fn run(arguments: &CliArguments) -> Result<ExitCode, Failure> {
     }
     arguments.check()?;
     let reply_timeout = Some(arguments.pipe_timeout).filter(|timeout| !timeout.is_zero());
-    let session = &mut Session::new(arguments.cluster()?, arguments.style(), reply_timeout);
+    let session = &mut Session::new(
+        arguments.cluster()?,
+        arguments.names_one_node(),
+        arguments.style(),
+        reply_timeout,
+    );
     let command = arguments.command()?;
     let keys = Scan::new(arguments.pattern()?, arguments.count);
     let interval = |seconds| arguments.interval.unwrap_or(Duration::from_secs(seconds));

@@ -73,6 +73,21 @@ impl Cluster {
         Ok(self.connection.insert(connection))
     }
 
+    /// Leaves a node that refuses requests, and adds it to `left`. Returns false, and keeps the
+    /// connection, if no node outside of `left` answers.
+    pub(crate) fn switch(&mut self, left: &mut Vec<Address>) -> bool {
+        left.push(self.address().clone());
+        if self.addresses.iter().all(|address| left.contains(address)) {
+            return false;
+        }
+        let Ok((connection, named)) = self.try_all(left) else {
+            return false;
+        };
+        self.add_addresses(named);
+        self.connection = Some(connection);
+        true
+    }
+
     /// The connection, if there is one.
     pub(crate) fn connection(&mut self) -> Option<&mut Connection> {
         self.connection.as_mut()
@@ -118,7 +133,7 @@ impl Cluster {
             false => patience.min(self.connect_timeout),
         };
         loop {
-            match self.try_all() {
+            match self.try_all(&[]) {
                 Ok((connection, named)) => {
                     self.was_reached = true;
                     self.add_addresses(named);
@@ -133,10 +148,11 @@ impl Cluster {
     }
 
     /// Returns the first node in order that answers, or the first failure. Silent nodes share one deadline.
-    fn try_all(&mut self) -> Greeting {
+    fn try_all(&mut self, skipped: &[Address]) -> Greeting {
         let (started, within) = (Instant::now(), self.connect_timeout);
         let order: Vec<usize> = (self.last..self.addresses.len())
             .chain(0..self.last)
+            .filter(|position| !skipped.contains(&self.addresses[*position]))
             .collect();
         let (mut attempts, mut first_failure) = (Vec::new(), None);
         for (step, &position) in order.iter().enumerate() {
@@ -155,9 +171,10 @@ impl Cluster {
                 Err(error) if !error.is_of_the_login() => {
                     first_failure = first_failure.or(Some(error))
                 }
-                greeting => {
+                Err(error) => return Err(error),
+                Ok(greeting) => {
                     self.last = position;
-                    return greeting;
+                    return Ok(greeting);
                 }
             }
         }

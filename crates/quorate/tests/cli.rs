@@ -315,6 +315,54 @@ fn a_transaction_is_not_carried_to_another_node() {
     assert_eq!(second.requests_named("set").len(), 0);
 }
 
+/// A server that refuses GET, SET and EXEC, and names a node at `other`.
+fn full(other: u16) -> FakeServer {
+    FakeServer::start(move |words| match words[0].as_str() {
+        "CLUSTER" => Reply::text(&nodes_reply(&[other])),
+        "get" | "set" | "exec" => {
+            Reply::text("-DISKFULL this node is full, nothing was written\r\n")
+        }
+        "eval" => Reply::text("-DISKFULL says a script\r\n"),
+        _ => Reply::text("+OK\r\n"),
+    })
+}
+
+#[test]
+fn refused_commands_go_to_another_node_unless_state_or_order_would_be_lost() {
+    for (input, resent) in [
+        ("set a 1\nping\nget a\n", "set ping get"),
+        ("set a 1\ndel a\nset b 1\n", "set"),
+        ("set a 1\nselect 1\nget a\n", "SELECT get"),
+        ("multi\nset a 1\n", ""),
+        ("multi\nset a 1\nexec\n", ""),
+        ("watch a\nget a\n", ""),
+        ("client tracking on\nget a\n", ""),
+        ("eval script 0\n", ""),
+    ] {
+        let second = store();
+        output_with_input(&mut cli(&[&full(second.port)], &[]), input);
+        let requests = second.requests.lock().expect("not poisoned");
+        let names = requests.iter().map(|words| words[0].as_str());
+        let names = Vec::from_iter(names.filter(|name| *name != "CLUSTER"));
+        assert_eq!(names.join(" "), resent, "{input}");
+    }
+}
+
+#[test]
+fn a_refusal_is_printed_if_all_nodes_refuse_or_one_was_named() {
+    let second = full(0);
+    let first = full(second.port);
+    let named = output(quorate().args(["cli", "-p", &first.port.to_string(), "set", "a", "1"]));
+    for run in [named, one_shot(&first, &["set", "a", "1"])] {
+        assert!(
+            run.code == 1 && run.stdout.starts_with("DISKFULL"),
+            "{run:?}"
+        );
+    }
+    let counts = [first, second].map(|server| server.requests_named("set").len());
+    assert_eq!(counts, [2, 1]);
+}
+
 /// A mock node that answers INFO and lists all nodes.
 fn node(id: u64, role: &'static str, leader: u64, ports: &'static Mutex<Vec<u16>>) -> FakeServer {
     FakeServer::start(move |words| {

@@ -280,7 +280,7 @@ impl Terminal<'_> {
     /// Waits until each newly started server answers a read.
     fn await_servers(&mut self) {
         for address in std::mem::take(&mut self.starting) {
-            self.await_success(&format!("quorate cli --cluster {address} exists greeting"));
+            self.await_success(&format!("quorate cli -u redis://{address} exists greeting"));
         }
     }
 

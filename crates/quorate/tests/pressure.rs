@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::net::TcpStream;
 
-use harness::{Cluster, Connection, Node, Plan, SmallDisk, alone, poll, text};
+use harness::{Cluster, Connection, Node, Plan, SmallDisk, alone, output, poll, quorate, text};
 use resp::Value;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
@@ -216,6 +216,18 @@ fn a_leader_with_a_full_disk_hands_over_and_later_says_that_it_is_behind() {
             .starts_with("DISKFULL ")
             .then_some(())
     });
+    let (seed, directory) = (
+        format!("127.0.0.1:{}", cluster.node(full).port),
+        cluster.directory(),
+    );
+    for [tool, rest] in [["backup", "copy"], ["cli", "incr visits"]] {
+        let mut command = quorate();
+        command
+            .current_dir(directory)
+            .args([tool, "--cluster", &seed]);
+        let run = output(command.args(rest.split(' ')));
+        assert!(run.code == 0 && run.stderr.contains("DISKFULL"), "{run:?}");
+    }
     small.disks[full - 1].free();
     cluster.await_ready(&[full]);
     assert_eq!(

@@ -268,6 +268,11 @@ impl CliArguments {
         Ok(cluster)
     }
 
+    /// Returns true if the options name one node, as those of redis-cli do.
+    pub(super) fn names_one_node(&self) -> bool {
+        self.host.is_some() || self.port.is_some() || self.socket.is_some() || self.uri.is_some()
+    }
+
     /// Returns the nodes to try. Only the local node gets the password from its settings.
     fn addresses(
         &self,

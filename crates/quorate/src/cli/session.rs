@@ -5,6 +5,9 @@
 //! - A command that changes nothing is sent again through another node.
 //! - An open transaction is lost with the connection.
 //! - Any other command is reported as having an unknown outcome. Resending could apply it twice.
+//!
+//! A node may also refuse a command without effect, because it is full, behind or cut off. Each other
+//! node is then tried once, unless that would lose the connection's state or reorder commands.
 
 use std::{
     io::Write,
@@ -17,6 +20,7 @@ use std::{
 
 use kv::CommandFlags;
 use resp::{Value, encode_request};
+use server::config::Address;
 use signal_hook::{consts::SIGINT, flag};
 
 use super::{
@@ -51,8 +55,13 @@ const HARMLESS: &[&str] = &[
     "readwrite",
 ];
 
+/// The codes of errors that another node may not give.
+const NODE_ERRORS: [&str; 3] = ["DISKFULL ", "NOQUORUM ", "LOADING "];
+
 pub(super) struct Session {
     cluster: Cluster,
+    /// True if the user named one node, and so wants that node's refusals.
+    is_for_one_node: bool,
     style: Style,
     /// The time to wait for the reply of a command that does not wait itself. A node answers within its
     /// `request-timeout`, unless it is stopped or cut off.
@@ -67,6 +76,8 @@ pub(super) struct Session {
     patience: Duration,
     /// True between MULTI and EXEC or DISCARD on the current connection.
     is_in_transaction: bool,
+    /// True if the current connection may have state that a login does not restore, as after WATCH.
+    has_state: bool,
     /// Set by Ctrl-C inside `interruptible`. Elsewhere Ctrl-C ends the process.
     interrupted: Arc<AtomicBool>,
     dies_of_interrupt: Arc<AtomicBool>,
@@ -83,7 +94,12 @@ pub(super) enum Answer {
 
 impl Session {
     /// Creates a session without connecting.
-    pub(super) fn new(cluster: Cluster, style: Style, reply_timeout: Option<Duration>) -> Self {
+    pub(super) fn new(
+        cluster: Cluster,
+        is_for_one_node: bool,
+        style: Style,
+        reply_timeout: Option<Duration>,
+    ) -> Self {
         let interrupted = Arc::new(AtomicBool::new(false));
         let dies_of_interrupt = Arc::new(AtomicBool::new(true));
         // If registration fails, Ctrl-C simply always ends the process.
@@ -91,6 +107,7 @@ impl Session {
         let _ = flag::register(SIGINT, Arc::clone(&interrupted));
         Self {
             cluster,
+            is_for_one_node,
             style,
             reply_timeout,
             was_interrupted: false,
@@ -98,6 +115,7 @@ impl Session {
             was_connected: false,
             patience: Duration::ZERO,
             is_in_transaction: false,
+            has_state: false,
             interrupted,
             dies_of_interrupt,
             fruitless_exchanges: 0,
@@ -158,6 +176,7 @@ impl Session {
         if self.was_connected && !was_open {
             self.notice(&format!("connected to {now}"));
         }
+        self.has_state &= was_open;
         self.was_connected = true;
         self.patience = PATIENCE;
         Ok(())
@@ -203,8 +222,10 @@ impl Session {
         let mut answers: Vec<Option<Answer>> = Vec::new();
         answers.resize_with(commands.len(), || None);
         self.was_interrupted = false;
+        let mut left = Vec::new();
         while answers.iter().any(Option::is_none) {
             self.exchange(commands, &mut answers);
+            self.reopen_refused(commands, &mut answers, &mut left);
         }
         if self.was_interrupted
             && let Some(last) = answers.last_mut()
@@ -222,10 +243,11 @@ impl Session {
         let started = Instant::now();
         let mut answers: Vec<Option<Answer>> = Vec::new();
         answers.resize_with(commands.len(), || None);
-        let mut written = 0;
+        let (mut written, mut left) = (0, Vec::new());
         while written < commands.len() {
             // Never resend a command whose answer has been printed.
             self.exchange(&commands[written..], &mut answers[written..]);
+            self.reopen_refused(&commands[written..], &mut answers[written..], &mut left);
             while let Some(Some(answer)) = answers.get_mut(written).map(Option::take) {
                 self.print(&commands[written], answer)?;
                 written += 1;
@@ -295,6 +317,31 @@ impl Session {
         }
     }
 
+    /// Moves to a node outside of `left` if this one refused the last commands, and clears their
+    /// answers so that they are sent again.
+    fn reopen_refused(
+        &mut self,
+        commands: &[Command],
+        answers: &mut [Option<Answer>],
+        left: &mut Vec<Address>,
+    ) {
+        let must_stay = self.is_for_one_node || self.is_in_transaction || self.has_state;
+        if must_stay || !self.cluster.is_connected() {
+            return;
+        }
+        let Some((first, reason)) = refused_tail(commands, answers) else {
+            return;
+        };
+        let before = self.cluster.address().clone();
+        if self.cluster.switch(left) {
+            let now = self.cluster.address();
+            self.notice(&format!(
+                "connected to {now}, because {before} answered {reason}"
+            ));
+            answers[first..].fill_with(|| None);
+        }
+    }
+
     /// Waits for the reply of a command, writing pushed messages that come before it.
     fn receive(&mut self, command: &Command) -> Result<Value, ClientError> {
         let timeout = self.reply_timeout.filter(|_| !is_blocking(command));
@@ -334,6 +381,7 @@ impl Session {
         match name_of(command).as_str() {
             "multi" => self.is_in_transaction = true,
             "exec" | "discard" => self.is_in_transaction = false,
+            "watch" | "client" => self.has_state = true,
             "select" => {
                 login.database = argument(1)
                     .and_then(|number| number.parse().ok())
@@ -347,6 +395,9 @@ impl Session {
                 if let Some(version) = argument(1) {
                     login.is_resp3 = version == "3";
                 }
+                self.has_state |= command
+                    .iter()
+                    .any(|arg| arg.eq_ignore_ascii_case(b"setname"));
                 let is_auth = |arg: &Vec<u8>| arg.eq_ignore_ascii_case(b"auth");
                 if let Some(at) = command.iter().position(is_auth) {
                     login.user = command.get(at + 1).cloned();
@@ -354,7 +405,7 @@ impl Session {
                 }
             }
             "reset" => {
-                self.is_in_transaction = false;
+                (self.is_in_transaction, self.has_state) = (false, false);
                 login.is_resp3 = false;
                 login.database = 0;
             }
@@ -450,6 +501,35 @@ fn unanswered(command: &Command, in_transaction: &mut bool, error: &ClientError)
     )))
 }
 
+/// Finds the first refused command from which all can be sent again in order. Returns its position
+/// and the error's code.
+fn refused_tail(commands: &[Command], answers: &[Option<Answer>]) -> Option<(usize, &'static str)> {
+    let mut first = None;
+    for (at, (command, answer)) in commands.iter().zip(answers).enumerate().rev() {
+        match (name_of(command).as_str(), answer.as_ref().and_then(refusal)) {
+            // EXEC needs its transaction. The others change the login of the commands before them.
+            ("exec" | "select" | "auth" | "hello", _) => break,
+            (_, Some(code)) => first = Some((at, code)),
+            _ if is_repeatable(command) => {}
+            _ => break,
+        }
+    }
+    first
+}
+
+/// Returns the code of an error by which a node says that it did nothing.
+fn refusal(answer: &Answer) -> Option<&'static str> {
+    let Answer::Reply(Value::Error(text)) = answer else {
+        return None;
+    };
+    let text = String::from_utf8_lossy(text);
+    let code = NODE_ERRORS
+        .into_iter()
+        .find(|code| text.starts_with(code))?;
+    // The code alone is not enough, because a script can return any code after it has written.
+    text.contains(", nothing was ").then(|| code.trim_end())
+}
+
 /// Returns true if the command is safe to send twice.
 fn is_repeatable(command: &Command) -> bool {
     let name = name_of(command);
@@ -501,8 +581,6 @@ fn name_of(command: &Command) -> String {
 
 #[cfg(test)]
 mod tests {
-    use server::config::Address;
-
     use super::*;
 
     fn command(line: &str) -> Command {
