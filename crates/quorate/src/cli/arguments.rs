@@ -87,7 +87,7 @@ pub(crate) struct CliArguments {
     #[arg(short = 'x', conflicts_with = "input_tag")]
     input_last: bool,
     /// Replace the argument TAG by standard input.
-    #[arg(short = 'X', value_name = "TAG")]
+    #[arg(short = 'X', value_name = "TAG", allow_hyphen_values = true)]
     input_tag: Option<String>,
     /// Read each argument as a quoted string.
     #[arg(long)]
@@ -112,10 +112,10 @@ pub(crate) struct CliArguments {
     #[arg(long)]
     quoted_json: bool,
     /// Text between the elements of a raw reply [default: a line feed].
-    #[arg(short = 'd', value_name = "TEXT")]
+    #[arg(short = 'd', value_name = "TEXT", allow_hyphen_values = true)]
     element_delimiter: Option<String>,
     /// Text after a raw reply [default: a line feed].
-    #[arg(short = 'D', value_name = "TEXT")]
+    #[arg(short = 'D', value_name = "TEXT", allow_hyphen_values = true)]
     reply_delimiter: Option<String>,
     /// Write the messages that RESP3 pushes between replies [default: yes].
     #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
@@ -134,10 +134,15 @@ pub(crate) struct CliArguments {
     #[arg(long, value_name = "COUNT", conflicts_with = "command")]
     pub(super) memkeys_samples: Option<u32>,
     /// Keys that --scan, --bigkeys and --memkeys look at.
-    #[arg(long, value_name = "GLOB", default_value = "*")]
+    #[arg(
+        long,
+        value_name = "GLOB",
+        default_value = "*",
+        allow_hyphen_values = true
+    )]
     pattern: OsString,
     /// Like --pattern, but read as a quoted string.
-    #[arg(long, value_name = "GLOB")]
+    #[arg(long, value_name = "GLOB", allow_hyphen_values = true)]
     quoted_pattern: Option<String>,
     /// Keys in one page of SCAN.
     #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
@@ -193,6 +198,12 @@ struct ForeignArguments {
     ldb: bool,
     #[arg(long, hide = true)]
     insecure: bool,
+    #[arg(long, hide = true)]
+    lru_test: Option<OsString>,
+    #[arg(long, hide = true)]
+    latency_dist: bool,
+    #[arg(long, hide = true)]
+    intrinsic_latency: Option<OsString>,
 }
 
 impl CliArguments {
@@ -204,6 +215,9 @@ impl CliArguments {
             hotkeys,
             ldb,
             insecure,
+            lru_test,
+            latency_dist,
+            intrinsic_latency,
             ..
         } = &self.foreign;
         let advice = [
@@ -226,6 +240,18 @@ impl CliArguments {
             (
                 *ldb,
                 "--ldb: scripts cannot be debugged here; nothing was run",
+            ),
+            (
+                lru_test.is_some(),
+                "--lru-test: there is no LRU policy to test; nothing was written",
+            ),
+            (
+                *latency_dist,
+                "--latency-dist: there is no such chart; try --latency-history",
+            ),
+            (
+                intrinsic_latency.is_some(),
+                "--intrinsic-latency: it needs no server, so use redis-cli; or try --latency",
             ),
         ];
         let refused = advice.into_iter().find(|(is_given, _)| *is_given);
@@ -400,6 +426,8 @@ fn node(text: &str) -> Result<Address, String> {
         "create" => "serve --cluster",
         "check" | "info" => "status",
         "del-node" => "remove-node",
+        "call" => "cli -h HOST -p PORT COMMAND",
+        "set-timeout" => "serve --election-timeout",
         "add-node" | "import" | "backup" | "help" => text,
         "reshard" | "rebalance" | "fix" => {
             return Err("every node holds all keys, so there are no slots to move".into());

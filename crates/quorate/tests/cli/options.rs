@@ -59,6 +59,9 @@ fn output_is_that_of_redis_cli() {
         "--csv --raw -d ; -D ! array",
         "-c -e -2 --no-auth-warning -r 3 -i 0.001 ping",
         "--scan --pattern *",
+        "--scan --pattern -*",
+        "--scan --quoted-pattern -*",
+        "-d -- -D -end array",
     ] {
         assert_eq!(
             one_shot(&server, &words(line)).stdout,
@@ -95,6 +98,8 @@ fn a_wrong_option_is_one_line_and_nothing_is_sent() {
         ("-t 1e300 ping", "write seconds"),
         ("--rdb dump.rdb", "quorate backup"),
         ("--cluster check", "quorate status"),
+        ("--cluster call 127.0.0.1:1 ping", "quorate cli -h HOST"),
+        ("--lru-test 100", "no LRU policy"),
         ("-X tag set k v", "no argument"),
     ] {
         let run = one_shot(&server, &words(line));
