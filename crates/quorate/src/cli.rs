@@ -50,7 +50,7 @@ pub(crate) fn run(arguments: &CliArguments) -> Result<ExitCode, Failure> {
         reply_timeout,
     );
     let command = arguments.command()?;
-    let keys = Scan::new(arguments.pattern()?, arguments.count);
+    let keys = Scan::new(arguments.pattern()?, arguments.page_keys());
     let interval = |seconds| arguments.interval.unwrap_or(Duration::from_secs(seconds));
     if !command.is_empty() {
         repeat(

@@ -144,9 +144,9 @@ pub(crate) struct CliArguments {
     /// Like --pattern, but read as a quoted string.
     #[arg(long, value_name = "GLOB", allow_hyphen_values = true)]
     quoted_pattern: Option<String>,
-    /// Keys in one page of SCAN.
-    #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
-    pub(super) count: u32,
+    /// Keys in one page of SCAN [default: 1000, or 10 with -i].
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    count: Option<u32>,
     /// Print the node's statistics every second.
     #[arg(long, group = "tool")]
     pub(super) stat: bool,
@@ -383,6 +383,12 @@ impl CliArguments {
             Some(quoted) => unquote(quoted.as_bytes()),
             None => Ok(self.pattern.clone().into_vec()),
         }
+    }
+
+    /// Returns the size of a page of SCAN. With pauses it is redis-cli's, so that `-i` sets the same pace.
+    pub(super) fn page_keys(&self) -> u32 {
+        let has_pauses = self.interval.is_some_and(|pause| !pause.is_zero());
+        self.count.unwrap_or(if has_pauses { 10 } else { 1000 })
     }
 
     pub(super) fn style(&self) -> Style {

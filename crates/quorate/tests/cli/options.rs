@@ -110,6 +110,20 @@ fn a_wrong_option_is_one_line_and_nothing_is_sent() {
 }
 
 #[test]
+fn a_scan_with_pauses_takes_pages_as_small_as_those_of_redis_cli() {
+    for (line, count) in [
+        ("--bigkeys", "1000"),
+        ("--bigkeys -i 0.001", "10"),
+        ("--scan -i 0.001", "10"),
+        ("--scan -i 0.001 --count 50", "50"),
+    ] {
+        let server = shapes();
+        one_shot(&server, &words(line));
+        assert_eq!(server.requests_named("scan")[0][5], count, "{line}");
+    }
+}
+
+#[test]
 fn a_uri_or_the_environment_names_the_node() {
     let server = store();
     let uri = format!("redis://ann:p%40ss@127.0.0.1:{}/3", server.port);
