@@ -108,7 +108,7 @@ struct Unapplied {
     created_us: u64,
     /// The number of times it was sent. A refusal is certain only if that is 1.
     hands: u32,
-    /// The reason for a certain refusal. The clients' commands have been removed from the payload.
+    /// The reply to a batch that was refused for good. The clients' commands have been removed from the payload.
     refused: Option<Failure>,
 }
 
@@ -428,7 +428,7 @@ impl Outbox {
     }
 
     /// Handles the leader's refusal of a batch.
-    pub(crate) fn refused(&mut self, from: NodeId, refusal: &ForwardRefused) {
+    pub(crate) fn refused(&mut self, from: NodeId, refusal: &ForwardRefused, now_us: u64) {
         let in_force = self.target == Some((from, refusal.term));
         if refusal.incarnation != self.incarnation || !in_force {
             return;
@@ -455,12 +455,14 @@ impl Outbox {
             Refusal::Malformed => Some(Failure::TooLarge),
         };
         self.rewind = Some(self.rewind.map_or(sequence, |first| first.min(sequence)));
-        if batch.hands == 1 && batch.refused.is_none() {
-            batch.refused = failure;
-        }
-        if batch.hands > 1 || batch.refused.is_none() {
-            return;
-        }
+        let waited_ms = (now_us - batch.created_us) / 1000;
+        batch.refused = match failure {
+            _ if batch.refused.is_some() => return,
+            Some(failure) if batch.hands == 1 => Some(failure),
+            // Another copy may be in a log. But this leader takes none, and later batches must go on.
+            Some(Failure::TooLarge) => Some(Failure::Uncertain { waited_ms }),
+            _ => return,
+        };
         if batch.refused == Some(Failure::TooLarge)
             && let [note] = &batch.notes[..]
             && encoded_length(note.to_args().iter().map(Vec::as_slice)) > NOTE_BYTES_MAX

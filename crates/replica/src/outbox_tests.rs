@@ -79,7 +79,7 @@ impl World {
             reason,
             leader: None,
         };
-        self.outbox.refused(NodeId(2), &refusal);
+        self.outbox.refused(NodeId(2), &refusal, self.now.mono_us);
     }
 
     fn tick_after(&mut self, us: u64) -> Vec<(String, Failure)> {
@@ -222,20 +222,23 @@ fn nothing_is_handed_to_a_node_that_does_not_lead_until_another_term() {
 
 #[test]
 fn a_refusal_is_certain_only_of_what_was_handed_over_once() {
-    for reason in [Refusal::DiskFull, Refusal::Malformed] {
+    // A full disk may get space, but a batch that is too large would block all later ones.
+    let uncertain = ("a".into(), Failure::Uncertain { waited_ms: 0 });
+    for (reason, failed, resent) in [
+        (Refusal::DiskFull, None, "n2<-1a"),
+        (Refusal::Malformed, Some(uncertain), "n2<-1"),
+    ] {
         let mut world = World::new();
         world.write("a");
         world.hand_over();
         world.outbox.connection_restored(NodeId(2));
         world.hand_over();
         world.refuse(1, reason);
-        assert_eq!(
-            world.take_refused(),
-            None,
-            "the other copy may be in the log"
-        );
+        world.refuse(1, reason);
+        assert_eq!(world.take_refused(), failed, "a copy may be in the log");
+        assert_eq!(world.take_refused(), None);
         world.tick_after(10_000);
-        assert_eq!(world.hand_over(), ["n2<-1a"]);
+        assert_eq!(world.hand_over(), [resent]);
     }
 }
 
@@ -287,7 +290,7 @@ fn refusals_of_others_terms_and_incarnations_are_ignored() {
         reason: Refusal::DiskFull,
         leader: None,
     };
-    world.outbox.refused(NodeId(3), &refusal);
+    world.outbox.refused(NodeId(3), &refusal, 0);
     for wrong in [
         ForwardRefused {
             term: Term(6),
@@ -306,7 +309,7 @@ fn refusals_of_others_terms_and_incarnations_are_ignored() {
             ..refusal
         },
     ] {
-        world.outbox.refused(NodeId(2), &wrong);
+        world.outbox.refused(NodeId(2), &wrong, 0);
     }
     assert_eq!(world.take_refused(), None);
     assert!(!world.outbox.target_disk_full());

@@ -190,7 +190,9 @@ impl Replica {
             PeerMessage::ClockRequest(request) => self.group.on_clock_request(from, request),
             PeerMessage::ClockResponse(response) => self.group.on_clock_response(from, response),
             PeerMessage::ForwardRefused(refusal) => {
-                self.gateway.outbox.refused(from, &refusal);
+                self.gateway
+                    .outbox
+                    .refused(from, &refusal, self.gateway.now.mono_us);
                 self.answer_refused();
             }
         }
