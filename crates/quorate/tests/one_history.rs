@@ -224,3 +224,27 @@ fn a_copy_from_the_middle_of_the_last_run_is_found_out() {
     assert_eq!(code, Some(2), "{line}");
     assert!(line.contains("it has acknowledged entry"), "{line}");
 }
+
+#[test]
+fn an_added_node_that_lists_all_members_enters_their_cluster() {
+    let _alone = alone();
+    let ports = free_ports(3);
+    let [first, second] = [0, 1].map(|at| format!("127.0.0.1:{}", ports[at]));
+    let cluster = Cluster::start(&Plan::of(1).set("peer-bind", &first));
+    cluster.node(1).ask(&["SET", "key", "value"]);
+    let seed = format!("127.0.0.1:{}", cluster.node(1).port);
+    let (is_added, advice) = quorate(&["add-node", &second, "--no-wait", "--cluster", &seed]);
+    assert!(is_added, "{advice}");
+    let list = format!("1={first},2={second}");
+    let settings = vec![("node-id", "2".to_owned()), ("cluster", list)];
+    let mut added = harness::Node::new(2, ports[2], cluster.directory(), settings);
+    for _ in 0..2 {
+        added.start();
+        poll("it serves", || {
+            assert!(!added.log().contains("cluster founded"), "{}", added.log());
+            added.is_ready().then_some(())
+        });
+        assert_eq!(text(&added.ask(&["GET", "key"])), "value");
+        added.kill();
+    }
+}

@@ -20,7 +20,7 @@
 //! | a founder does not answer | waits for it, because it may hold data |
 //! | there is a cluster, and a member has met this node | stops: its data is missing |
 //! | there is a cluster, and no member has met this node | starts as a member |
-//! | there is a cluster, and this not ade is no member | joins it if it was told to, or stops |
+//! | there is a cluster, and this node is no member | joins it if it was told to, or stops |
 //!
 //! A node with data asks nobody: the handshake compares what the nodes remember
 //! ([`crate::admission`]). A sole voter also listens for [`LISTEN_US`] before it serves clients:
@@ -54,6 +54,8 @@ const ANSWER_AGE_MAX_US: u64 = 1_000_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     pub node: NodeId,
+    /// The id of the cluster that this node would found.
+    pub cluster: ClusterId,
     /// Clusters with other names are ignored.
     pub cluster_name: String,
     /// The first members and their peer addresses. A cluster of one has this node alone.

@@ -163,6 +163,7 @@ fn plan(config: &Config, options: StartOptions) -> Plan {
     };
     Plan {
         node: NodeId(config.node_id),
+        cluster: ClusterId(config.cluster_id()),
         cluster_name: config.cluster_name.clone(),
         founders,
         peer_addr: config.reached_at().to_string(),

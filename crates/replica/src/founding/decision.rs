@@ -141,7 +141,9 @@ impl Founding {
         let has_answered = |id: &NodeId| answers.iter().any(|answer| answer.node == *id);
         let ids = members.keys().filter(|id| !is_here(id));
         let silent: Vec<NodeId> = ids.filter(|id| !has_answered(id)).copied().collect();
-        if silent.is_empty() && node == own && members == self.plan.founders {
+        // A list that was extended along with the members would found another cluster.
+        let is_founder = node == own && newest.id == self.plan.cluster;
+        if silent.is_empty() && is_founder && members == self.plan.founders {
             // The members are still the founders. This node starts as a voter, in case the node
             // that founded the cluster dies before it replicates the configuration.
             return Ok(Decision::Found);

@@ -10,6 +10,7 @@ fn addresses(ids: &[u64]) -> BTreeMap<NodeId, String> {
 fn plan(node: u64, founders: &[u64]) -> Plan {
     Plan {
         node: NodeId(node),
+        cluster: ClusterId(9),
         cluster_name: "orders".into(),
         founders: addresses(founders),
         peer_addr: format!("h{node}:1"),

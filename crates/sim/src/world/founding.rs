@@ -54,6 +54,7 @@ impl Node {
         };
         Plan {
             node,
+            cluster: ClusterId(CLUSTER),
             cluster_name: CLUSTER_NAME.to_owned(),
             founders,
             peer_addr: self.peer_addr.clone(),
