@@ -224,7 +224,11 @@ impl Admin {
             .map_err(CallError::BeforeSent)?;
         connection
             .call(args, ANSWER_TIMEOUT)
-            .map_err(CallError::AfterSent)
+            // A TLS port refuses a plaintext request unread.
+            .map_err(|error| match error.is_of_the_login() {
+                true => CallError::BeforeSent(error),
+                false => CallError::AfterSent(error),
+            })
     }
 
     fn prefer(&mut self, address: Address) {
@@ -249,7 +253,7 @@ impl Admin {
 
 /// A connection failure before or after a request was sent.
 enum CallError {
-    /// Nothing was sent.
+    /// The node has read no request.
     BeforeSent(ClientError),
     /// It may have arrived.
     AfterSent(ClientError),

@@ -106,6 +106,10 @@ fn the_tools_speak_tls_and_trust_only_the_authority_they_are_given() {
     assert_eq!((clear.code, clear.stdout.as_str()), (1, ""), "{clear:?}");
     let advice = format!("{address} speaks TLS: add --tls --cacert FILE");
     assert_eq!(clear.stderr, format!("quorate: {advice}\n"), "{clear:?}");
+    for command in ["replace-node", "promote"] {
+        let run = output(quorate().args([command, "1", "--cluster", &address]));
+        assert_eq!((run.code, &run.stderr), (2, &clear.stderr));
+    }
     let status = output(quorate().args(["status", "--cluster", &address]));
     assert_eq!(status.code, 1, "{status:?}");
     assert!(

@@ -125,11 +125,10 @@ impl Founding {
         if let Some((witness, cluster)) = witness {
             return Ok(Decision::Stop(format!(
                 "node {node} has run before, says node {witness}, and its data directory is empty now: mount or \
-                 restore the data; if it is lost for good, run `quorate replace-node {node} --cluster {at}` and \
-                 start this node again",
+                 restore the data; if it is lost for good, {advice} and start this node again",
                 node = node.0,
                 witness = witness.0,
-                at = cluster.client_addr
+                advice = replace_node_advice(node, cluster)
             )));
         }
         let members: BTreeMap<NodeId, String> = newest
@@ -160,11 +159,10 @@ impl Founding {
         }
         Err(Some(format!(
             "waiting for {}: node {} has an empty data directory, and starts when all members have said that they \
-             never met it; if its data was lost, run `quorate replace-node {} --cluster {}`",
+             never met it; if its data was lost, {}",
             self.describe(&silent, &members),
             node.0,
-            node.0,
-            newest.client_addr
+            replace_node_advice(node, newest)
         )))
     }
 
@@ -180,4 +178,13 @@ impl Founding {
         });
         nodes.collect::<Vec<_>>().join(" and ")
     }
+}
+
+/// Leaves `--cluster` out of the command, because it turns off the local password and certificates.
+fn replace_node_advice(node: NodeId, cluster: &KnownCluster) -> String {
+    format!(
+        "run `quorate replace-node {} --no-wait` on a running member (without its settings file, \
+         add --cluster {} and your login flags)",
+        node.0, cluster.client_addr
+    )
 }

@@ -143,7 +143,7 @@ fn a_member_that_looks_for_this_node_is_asked() {
         "{line}"
     );
     assert!(
-        line.contains("quorate replace-node 1 --cluster c2:6379"),
+        line.contains("`quorate replace-node 1 --no-wait`") && line.contains("--cluster c2:6379"),
         "{line}"
     );
 
