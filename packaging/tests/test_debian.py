@@ -121,8 +121,10 @@ class Debian(Case):
 
     def test_the_guide_leads_to_three_nodes_and_keeps_them(self):
         machines = first, second, third = [Machine(self, f"db{number}") for number in (1, 2, 3)]
-        for machine in machines:
-            (machine.root / "etc/hosts").write_text("".join(f"{it.host.address} {it.name}\n" for it in machines))
+        fourth = Machine(self, "db4")
+        hosts = "".join(f"{it.host.address} {it.name}\n" for it in [*machines, fourth])
+        for machine in [*machines, fourth]:
+            (machine.root / "etc/hosts").write_text(hosts)
             machine.install("new")
         first.sh(*guide("1. Make certificates and a password"))
         for machine in (second, third):
@@ -154,3 +156,8 @@ class Debian(Case):
         login = "quorate cli -h db3 --tls --cacert /etc/quorate/ca.crt --user shop"
         replies = attempt(*first.enter, f"REDISCLI_AUTH=$(cat secrets/shop) {login}", input="get shop:greeting\nget other\n")
         self.assertRegex(replies.stdout, "(?s)hello.*NOPERM")
+
+        self.assertIn("node-id = 5", first.sh(*guide("Add a machine")))
+        shutil.copytree(first.root / "run/home/secrets", fourth.root / "run/home/secrets")
+        fourth.sh(configure.replace("id=1", "id=5").replace("3=db3:7379", "3=db3:7379,5=db4:7379"))
+        fourth.wait_for_status("4 of 4 voters answer")

@@ -113,7 +113,9 @@ pub(crate) fn add(arguments: &AddArguments) -> Result<ExitCode, Failure> {
         request.push("LEARNER");
     }
     let id = number(&admin.ask(&request, false)?)?;
-    let line = await_node(&mut admin, id, &address, arguments.no_wait)?;
+    let settings =
+        format!("node-id = {id} and {id}={address} added to the members' `cluster` list");
+    let line = await_node(&mut admin, id, &address, &settings, arguments.no_wait)?;
     report(&mut admin, id, &line, arguments.format)
 }
 
@@ -134,7 +136,8 @@ pub(crate) fn replace(arguments: &ReplaceArguments) -> Result<ExitCode, Failure>
         }
     };
     let id = number(&admin.ask(&["QUORATE", "REPLACE", &old, &address], false)?)?;
-    let line = await_node(&mut admin, id, &address, arguments.no_wait)?;
+    let settings = "the replaced node's command line";
+    let line = await_node(&mut admin, id, &address, settings, arguments.no_wait)?;
     report(&mut admin, id, &line, arguments.format)
 }
 
@@ -149,9 +152,15 @@ fn number(reply: &resp::Value) -> Result<u64, Failure> {
 }
 
 /// Prints the command that starts the new node, then reports its progress.
-fn await_node(admin: &mut Admin, id: u64, address: &str, no_wait: bool) -> Result<String, Failure> {
+fn await_node(
+    admin: &mut Admin,
+    id: u64,
+    address: &str,
+    settings: &str,
+    no_wait: bool,
+) -> Result<String, Failure> {
     eprintln!(
-        "node {id} is expected at {address}; start it there with the replaced node's command line, or with\n  \
+        "node {id} is expected at {address}; start it there with {settings}, or with\n  \
          quorate serve --join {} --peer-bind {address} --data-dir DIR",
         admin.seed()
     );

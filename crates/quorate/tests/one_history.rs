@@ -234,7 +234,7 @@ fn an_added_node_that_lists_all_members_enters_their_cluster() {
     cluster.node(1).ask(&["SET", "key", "value"]);
     let seed = format!("127.0.0.1:{}", cluster.node(1).port);
     let (is_added, advice) = quorate(&["add-node", &second, "--no-wait", "--cluster", &seed]);
-    assert!(is_added, "{advice}");
+    assert!(is_added && advice.contains("node-id = 2"), "{advice}");
     let list = format!("1={first},2={second}");
     let settings = vec![("node-id", "2".to_owned()), ("cluster", list)];
     let mut added = harness::Node::new(2, ports[2], cluster.directory(), settings);

@@ -113,8 +113,8 @@ impl Founding {
                 )),
                 false => Decision::Stop(format!(
                     "node {} is not a member of the existing cluster {:?}: start it with --join \
-                     {} to add it",
-                    own.0, self.plan.cluster_name, newest.client_addr
+                     {} to add it, or first run `quorate add-node {} --no-wait` on a member",
+                    own.0, self.plan.cluster_name, newest.client_addr, self.plan.peer_addr
                 )),
             });
         };
