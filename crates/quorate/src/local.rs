@@ -17,17 +17,15 @@ use crate::{
 /// The configuration file of the Debian package.
 const PACKAGE_CONFIG: &str = "/etc/quorate/quorate.toml";
 
+/// Stands in for `--cluster`. It is read here because clap takes an empty variable for a value.
+const ADDRESSES_VARIABLE: &str = "QUORATE_CLUSTER_ADDRESSES";
+
 /// The flags that name a cluster and log in to it.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArguments {
-    /// Nodes to connect to; the others are discovered [default: the node of --config, else
-    /// 127.0.0.1:6379]
-    #[arg(
-        long,
-        value_name = "HOST:PORT,...",
-        value_delimiter = ',',
-        env = "QUORATE_CLUSTER_ADDRESSES"
-    )]
+    /// Nodes to connect to; the others are discovered [default: QUORATE_CLUSTER_ADDRESSES, else the
+    /// node of --config, else 127.0.0.1:6379]
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     cluster: Vec<Address>,
     /// Without --cluster: take address, password and certificates from a node's settings [default:
     /// QUORATE_CONFIG, else /etc/quorate/quorate.toml]
@@ -44,6 +42,12 @@ impl ClusterArguments {
         let mut login = self.login.login()?;
         if !self.cluster.is_empty() {
             return Ok((self.cluster.clone(), login));
+        }
+        if let Some(listed) = variable(ADDRESSES_VARIABLE) {
+            let addresses = listed.split(',').map(|one| one.trim().parse());
+            let addresses: Result<_, String> = addresses.collect();
+            let refuse = |error| Failure::usage(format!("{ADDRESSES_VARIABLE}: {error}"));
+            return Ok((addresses.map_err(refuse)?, login));
         }
         Ok((vec![node(self.config.as_deref(), &mut login)?], login))
     }
@@ -69,7 +73,6 @@ pub(crate) fn node(file: Option<&Path>, login: &mut Login) -> Result<Address, Fa
 /// Loads the local node's settings from a file and the environment. The package's file is skipped
 /// if this user cannot read it.
 pub(crate) fn config(file: Option<&Path>) -> Result<Config, Failure> {
-    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let file = file
         .map(Path::to_owned)
         .or_else(|| variable("QUORATE_CONFIG").map(PathBuf::from))
@@ -81,4 +84,9 @@ pub(crate) fn config(file: Option<&Path>) -> Result<Config, Failure> {
     // The node may have its password from a flag, which tools cannot see.
     let flags = [("protected-mode", "no".to_owned())];
     Config::load_any(file.as_deref(), variable, &flags).map_err(Failure::usage)
+}
+
+/// Reads an environment variable. An empty one counts as not set.
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
 }

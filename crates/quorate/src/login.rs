@@ -73,7 +73,7 @@ impl LoginArguments {
         is_tls: bool,
         password: Option<Vec<u8>>,
     ) -> Result<Login, Failure> {
-        let of_environment = || std::env::var("REDISCLI_AUTH").ok().map(String::into_bytes);
+        let of_environment = || password_variable("REDISCLI_AUTH", self.user.is_some());
         let of_file = self.pass_file.as_deref().map(read_password).transpose()?;
         let of_flag = self.pass.clone().or(of_file).map(String::into_bytes);
         let wants_tls = is_tls || self.tls || self.cacert.is_some();
@@ -100,6 +100,13 @@ impl LoginArguments {
         };
         transport::client_tls(&cacert, self.cert.as_deref().zip(self.key.as_deref()))
     }
+}
+
+/// Reads a password from the environment. An empty one counts only for a named user, who would
+/// otherwise become the default user unawares.
+pub(crate) fn password_variable(name: &str, has_user: bool) -> Option<Vec<u8>> {
+    let password = std::env::var(name).ok()?;
+    (has_user || !password.is_empty()).then(|| password.into_bytes())
 }
 
 fn read_password(path: &Path) -> Result<String, Failure> {

@@ -78,8 +78,8 @@ impl ServeArguments {
     }
 
     fn config_file(&self) -> Option<PathBuf> {
-        let of_environment = || std::env::var_os("QUORATE_CONFIG").map(PathBuf::from);
-        self.config.clone().or_else(of_environment)
+        let of_environment = std::env::var_os("QUORATE_CONFIG").filter(|path| !path.is_empty());
+        self.config.clone().or(of_environment.map(PathBuf::from))
     }
 
     /// Converts the arguments back to a command line.

@@ -239,3 +239,14 @@ fn a_mistyped_command_line_gets_a_suggestion() {
         assert!(output.stderr.contains("did you mean"), "{output:?}");
     }
 }
+
+#[test]
+fn an_empty_variable_names_no_file() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let output = serve(
+        directory.path(),
+        &[("QUORATE_CONFIG", "")],
+        &["--print-config"],
+    );
+    assert_eq!(output.code, 0, "{output:?}");
+}

@@ -27,7 +27,7 @@ use super::{
 use crate::{
     client::{ClientError, Connection},
     failure::Failure,
-    login::Login,
+    login::{Login, password_variable},
 };
 
 /// Keys that one step of SCAN looks at.
@@ -406,10 +406,8 @@ const GONE: &str = "it was deleted before it could be read";
 const CHANGED_TYPE: &str = "its type changed while it was read";
 
 fn open(url: &RedisUrl, database: u32) -> Result<Connection, ClientError> {
-    let password = url.password.clone().or_else(|| {
-        let password = std::env::var("QUORATE_FROM_PASSWORD").ok();
-        password.map(String::into_bytes)
-    });
+    let of_environment = || password_variable("QUORATE_FROM_PASSWORD", url.user.is_some());
+    let password = url.password.clone().or_else(of_environment);
     let login = Login {
         user: url.user.clone(),
         password,

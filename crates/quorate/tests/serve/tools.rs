@@ -11,6 +11,8 @@ use crate::{free_port, serve, stop};
 fn run(directory: &Path, line: &str) -> Output {
     let mut command = quorate();
     command.current_dir(directory).args(line.split(' '));
+    // Empty variables count as not set.
+    command.envs([("QUORATE_CLUSTER_ADDRESSES", ""), ("REDISCLI_AUTH", "")]);
     output(command.env("QUORATE_CONFIG", "node.toml"))
 }
 
