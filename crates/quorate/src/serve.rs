@@ -72,7 +72,7 @@ impl ServeArguments {
     }
 
     /// Reads all sources, and returns every mistake in them.
-    fn load_all(&self) -> Result<Config, Vec<ConfigError>> {
+    fn load_all(&self) -> (Config, Vec<ConfigError>) {
         let variable = |name: &str| std::env::var(name).ok();
         Config::load_all(self.config_file().as_deref(), variable, &self.flags)
     }
@@ -206,7 +206,11 @@ pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
         let deadline = config.shutdown_timeout + ORPHAN_GRACE;
         std::thread::spawn(move || stop_when_input_ends(deadline));
     }
-    match server::serve(&config, Box::new(move || arguments.load_all())) {
+    let reload = move || match arguments.load_all() {
+        (config, errors) if errors.is_empty() => Ok(config),
+        (_, errors) => Err(errors),
+    };
+    match server::serve(&config, Box::new(reload)) {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(error) => Err(Failure::of_node(&error, &config)),
     }
@@ -214,12 +218,20 @@ pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
 
 /// Names each mistake in a line of its own, and starts nothing.
 fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
-    fn all(errors: Vec<impl ToString>) -> Failure {
-        let lines: Vec<_> = errors.iter().map(ToString::to_string).collect();
-        Failure::Usage(lines.join("\nquorate: "))
+    let (config, errors) = arguments.load_all();
+    let mut lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    // With mistakes in the settings, the ports and the directory may not be the intended ones.
+    let errors = match lines.is_empty() {
+        true => server::check(&arguments.load_for_serving()?),
+        false => server::check_certificate_files(&config),
+    };
+    lines.extend(errors.iter().map(ToString::to_string));
+    if !lines.is_empty() {
+        return Err(Failure::Usage(lines.join("\nquorate: ")));
     }
-    arguments.load_all().map_err(all)?;
-    server::check(&arguments.load_for_serving()?).map_err(all)?;
+    if server::is_running(&config) {
+        eprintln!("quorate: a node runs on this data directory, so the ports were not tried");
+    }
     println!("the configuration is good");
     Ok(ExitCode::SUCCESS)
 }

@@ -106,6 +106,36 @@ fn a_check_names_a_mistake_and_starts_nothing() {
 }
 
 #[test]
+fn a_check_names_all_mistakes_at_once() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let flags = "--check --tick 5s --max-clients 0 --max-batch-size 1gb --tls-cert no --tls-key no";
+    for (more, count) in [("", 4), (" --log-level loud", 5)] {
+        let flags = format!("{flags}{more}");
+        let flags: Vec<&str> = flags.split(' ').collect();
+        let run = output(&mut serve(directory.path(), 0, &flags));
+        assert_eq!(
+            (run.code, run.stderr.lines().count()),
+            (2, count),
+            "{run:?}"
+        );
+    }
+}
+
+#[test]
+fn a_check_skips_the_ports_only_while_its_node_runs() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let port = free_port();
+    let check = |port| output(&mut serve(directory.path(), port, &["--check"]));
+    let node = start(directory.path(), port);
+    let run = check(port);
+    assert!(run.code == 0 && run.stderr.contains("not tried"), "{run:?}");
+    stop(node);
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let port = taken.local_addr().expect("bound").port();
+    assert_refused(&check(port), "quorate: cannot listen on ");
+}
+
+#[test]
 fn a_directory_in_use_by_another_process_is_refused() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let node = start(directory.path(), free_port());

@@ -277,22 +277,26 @@ impl Config {
         environment: impl Fn(&str) -> Option<String>,
         flags: &[(&str, String)],
     ) -> Result<Config, ConfigError> {
-        Config::load_all(file, environment, flags).map_err(|mut errors| errors.swap_remove(0))
+        let (config, errors) = Config::load_all(file, environment, flags);
+        errors.into_iter().next().map_or(Ok(config), Err)
     }
 
-    /// Like [`Config::load_any`], but continues after a mistake.
+    /// Like [`Config::load_any`], but continues after a mistake. No node may run with the
+    /// configuration unless the list of mistakes is empty.
     ///
-    /// # Errors
-    /// Every value that cannot be read. If all can be read, the contradictions between them.
+    /// The list has every value that is unreadable or out of range. If all can be read, it also has
+    /// the contradictions between them.
     pub fn load_all(
         file: Option<&Path>,
         environment: impl Fn(&str) -> Option<String>,
         flags: &[(&str, String)],
-    ) -> Result<Config, Vec<ConfigError>> {
+    ) -> (Config, Vec<ConfigError>) {
         let mut config = Config::default();
         let mut errors = Vec::new();
-        let of_file = file.map(source::read_file).transpose();
-        let of_file = of_file.map_err(|error| vec![error])?.into_iter().flatten();
+        let of_file = match file.map(source::read_file).transpose() {
+            Ok(values) => values.into_iter().flatten(),
+            Err(error) => return (config, vec![error]),
+        };
         let overrides = source::read_overrides(environment, flags);
         let mut earlier = Vec::new();
         for given in of_file.chain(overrides.into_iter().map(Ok)) {
@@ -311,12 +315,10 @@ impl Config {
         if errors.is_empty() {
             derive::fit_large_entries(&mut config);
             errors = check::check(&config);
-        }
-        if errors.is_empty() {
-            Ok(config)
         } else {
-            Err(errors)
+            errors.extend(check::check_ranges(&config));
         }
+        (config, errors)
     }
 
     /// Returns the names of the settings whose values differ from those of `other`.

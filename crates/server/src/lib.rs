@@ -60,7 +60,7 @@ pub use identity::{begin_charter, read_charter, write_charter};
 pub use ownership::check_ownership;
 pub use reactor::Stopper;
 pub use reload::Loader;
-pub use server::{Options, Server, check};
+pub use server::{Options, Server, check, check_certificate_files, is_running};
 pub use snapshots::SnapshotStartError;
 pub use tls::server_verifier;
 

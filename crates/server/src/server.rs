@@ -7,11 +7,12 @@
 //! 4. Start the threads and the reactor. It first applies the committed entries, while clients may
 //!    already connect and wait.
 
+mod check;
 mod progress;
 mod recover;
 
 use std::net::{SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,7 +20,6 @@ use mio::{Interest, Poll, Waker};
 use raft::{ClusterId, ConfState, GroupId, NodeId};
 use replica::founding::{LISTEN_US, must_listen};
 use replica::{NodeInfo, OutputLimits, Replica};
-use rustix::fs::{Access, access};
 use tracing::{error, info, warn};
 use vfs::Vfs;
 use wal::{DataDir, KnownPeers};
@@ -44,11 +44,12 @@ use crate::signals::{ExitOnStop, Signals};
 use crate::snapshots::{SnapshotSettings, Snapshots};
 use crate::status::Observer;
 use crate::supervisor::{self, Loading};
-use crate::tls::{self, NodeTls, Renewal};
+use crate::tls::{NodeTls, Renewal};
 use crate::tokens::Source;
 use crate::user_files::UserFiles;
 use crate::{descriptors, host, ownership};
 
+pub use self::check::{check, check_certificate_files, is_running};
 pub(crate) use self::progress::ReplayProgress;
 use self::recover::{Storage, choose_vfs, open_storage};
 
@@ -710,41 +711,6 @@ fn conf_found(
 /// Binds and releases the node's ports, to report a conflict before anything is changed.
 pub(crate) fn check_ports(config: &Config) -> Result<(), ServeError> {
     Bound::new(config, &mut Options::default()).map(drop)
-}
-
-/// Checks the certificates, the ports, and the permissions and owner of the data directory, without
-/// starting the node.
-///
-/// # Errors
-/// Every reason that was found.
-pub fn check(config: &Config) -> Result<(), Vec<ServeError>> {
-    let checks = [
-        tls::client_port(config).map(drop),
-        tls::peer_port(config).map(drop),
-        Bound::with_tls(config, &mut Options::default(), NodeTls::default()).map(drop),
-        check_data_dir(config),
-    ];
-    let errors: Vec<_> = checks.into_iter().filter_map(Result::err).collect();
-    if errors.is_empty() {
-        Ok(())
-    } else {
-        Err(errors)
-    }
-}
-
-fn check_data_dir(config: &Config) -> Result<(), ServeError> {
-    ownership::check_ownership(&config.data_dir)?;
-    Identity::of(config, &vfs::StdVfs)?;
-    let existing = config.data_dir.ancestors().find(|path| path.exists());
-    let directory = existing.filter(|path| !path.as_os_str().is_empty());
-    access(
-        directory.unwrap_or(Path::new(".")),
-        Access::WRITE_OK | Access::EXEC_OK,
-    )
-    .map_err(|errno| ServeError::System {
-        what: "write into the data directory",
-        source: errno.into(),
-    })
 }
 
 /// Refuses a node that has peers but no peer port.

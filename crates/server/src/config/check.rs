@@ -15,25 +15,24 @@ pub(super) const ENTRY_SIZE_MAX: ByteSize = ByteSize(512 << 20);
 
 /// Returns the ways in which a configuration contradicts itself.
 pub(super) fn check(config: &Config) -> Vec<ConfigError> {
+    let mut errors = check_ranges(config);
+    if errors.is_empty() {
+        errors = check_order(config);
+    }
     let checks = [
-        check_ranges(config).and_then(|()| check_order(config)),
-        within(
-            config,
-            "retry-exit-code",
-            config.retry_exit_code,
-            1,
-            125,
-            u32::to_string,
-        ),
         check_cluster(config),
         check_addresses(config),
         check_tls(config),
-        check_protection(config),
+        check_client_protection(config),
+        check_peer_protection(config),
     ];
-    checks.into_iter().filter_map(Result::err).collect()
+    errors.extend(checks.into_iter().filter_map(Result::err));
+    errors
 }
 
-fn check_ranges(config: &Config) -> Result<(), ConfigError> {
+/// Returns the values that are out of range. No other setting matters for that.
+pub(super) fn check_ranges(config: &Config) -> Vec<ConfigError> {
+    let mut errors = Vec::new();
     let millis = Duration::from_millis;
     let hour = Duration::from_secs(3600);
     for (key, value, minimum, maximum) in [
@@ -59,9 +58,8 @@ fn check_ranges(config: &Config) -> Result<(), ConfigError> {
             hour,
         ),
     ] {
-        within(config, key, value, minimum, maximum, |value| {
-            duration_text(*value)
-        })?;
+        let text = |value: &Duration| duration_text(*value);
+        errors.extend(within(config, key, value, minimum, maximum, text).err());
     }
     let kib = |count: u64| ByteSize(count << 10);
     let mib = |count: u64| ByteSize(count << 20);
@@ -124,24 +122,16 @@ fn check_ranges(config: &Config) -> Result<(), ConfigError> {
             mib(1 << 20),
         ),
     ] {
-        within(config, key, value, minimum, maximum, ByteSize::to_string)?;
+        errors.extend(within(config, key, value, minimum, maximum, ByteSize::to_string).err());
     }
-    within(
-        config,
-        "snapshot-log-percent",
-        config.snapshot_log_percent,
-        1,
-        10_000,
-        u32::to_string,
-    )?;
-    within(
-        config,
-        "max-clients",
-        config.max_clients,
-        1,
-        1_000_000,
-        u32::to_string,
-    )
+    for (key, value, maximum) in [
+        ("snapshot-log-percent", config.snapshot_log_percent, 10_000),
+        ("max-clients", config.max_clients, 1_000_000),
+        ("retry-exit-code", config.retry_exit_code, 125),
+    ] {
+        errors.extend(within(config, key, value, 1, maximum, u32::to_string).err());
+    }
+    errors
 }
 
 fn within<T: PartialOrd>(
@@ -165,7 +155,8 @@ fn within<T: PartialOrd>(
     .into())
 }
 
-fn check_order(config: &Config) -> Result<(), ConfigError> {
+fn check_order(config: &Config) -> Vec<ConfigError> {
+    let mut errors = Vec::new();
     let elections = config.heartbeat_interval * HEARTBEATS_PER_ELECTION_MIN;
     for (key, value, other, other_value, least) in [
         (
@@ -192,7 +183,7 @@ fn check_order(config: &Config) -> Result<(), ConfigError> {
     ] {
         if value < least {
             let [value, other_value, least] = [value, other_value, least].map(duration_text);
-            return Err(too_small(config, key, value, other, other_value, least));
+            errors.push(too_small(config, key, value, other, other_value, least));
         }
     }
     let record = ByteSize(config.max_entry_size.0 + RECORD_OVERHEAD);
@@ -227,10 +218,10 @@ fn check_order(config: &Config) -> Result<(), ConfigError> {
         ),
     ] {
         if value < least {
-            return Err(too_small(config, key, value, other, other_value, least));
+            errors.push(too_small(config, key, value, other, other_value, least));
         }
     }
-    Ok(())
+    errors
 }
 
 fn too_small<T: Display>(
@@ -395,7 +386,7 @@ fn check_tls(config: &Config) -> Result<(), ConfigError> {
     }
 }
 
-fn check_protection(config: &Config) -> Result<(), ConfigError> {
+fn check_client_protection(config: &Config) -> Result<(), ConfigError> {
     let users = config
         .acl_file
         .as_deref()
@@ -418,8 +409,16 @@ fn check_protection(config: &Config) -> Result<(), ConfigError> {
         }
         .into());
     }
+    Ok(())
+}
+
+fn check_peer_protection(config: &Config) -> Result<(), ConfigError> {
     let peer = config.peer_address();
-    if config.serves_peers() && !peer.is_loopback() && !config.has_peer_tls() {
+    if config.protected_mode
+        && config.serves_peers()
+        && !peer.is_loopback()
+        && !config.has_peer_tls()
+    {
         let key = if config.peer_bind.is_some() {
             "peer-bind"
         } else {

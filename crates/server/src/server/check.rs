@@ -1,0 +1,67 @@
+//! `quorate serve --check`: finds the reasons not to start, without starting.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use rustix::fs::{Access, access, major, minor};
+
+use super::{Bound, Options};
+use crate::config::Config;
+use crate::error::ServeError;
+use crate::identity::Identity;
+use crate::ownership;
+use crate::tls::{self, NodeTls};
+
+/// Returns the faults of the certificates, the ports and the data directory. Skips the ports if
+/// this node [runs](is_running).
+pub fn check(config: &Config) -> Vec<ServeError> {
+    let mut errors = check_certificate_files(config);
+    if !is_running(config) {
+        errors.extend(Bound::with_tls(config, &mut Options::default(), NodeTls::default()).err());
+    }
+    errors.extend(check_data_dir(config).err());
+    errors
+}
+
+/// Returns the reasons why certificates and keys cannot be loaded.
+pub fn check_certificate_files(config: &Config) -> Vec<ServeError> {
+    let errors = [tls::client_port(config).err(), tls::peer_port(config).err()];
+    errors.into_iter().flatten().collect()
+}
+
+/// Returns true if a process holds the data directory's lock. Reads the kernel's list of locks,
+/// because taking the lock even briefly could make a starting node fail.
+pub fn is_running(config: &Config) -> bool {
+    let Ok(file) = fs::metadata(config.data_dir.join("LOCK")) else {
+        return false;
+    };
+    let inode = format!(":{}", file.ino());
+    let device = format!("{:02x}:{:02x}", major(file.dev()), minor(file.dev()));
+    let program = |process: &str| fs::read(format!("/proc/{process}/comm")).ok();
+    let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
+    locks.lines().any(|line| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let [_, "FLOCK", _, _, process, locked, ..] = fields[..] else {
+            return false;
+        };
+        // Btrfs gives `stat` another device number, so the holder's name counts too.
+        let listed = locked.strip_suffix(&inode);
+        listed.is_some_and(|listed| listed == device || program(process) == program("self"))
+    })
+}
+
+fn check_data_dir(config: &Config) -> Result<(), ServeError> {
+    ownership::check_ownership(&config.data_dir)?;
+    Identity::of(config, &vfs::StdVfs)?;
+    let existing = config.data_dir.ancestors().find(|path| path.exists());
+    let directory = existing.filter(|path| !path.as_os_str().is_empty());
+    access(
+        directory.unwrap_or(Path::new(".")),
+        Access::WRITE_OK | Access::EXEC_OK,
+    )
+    .map_err(|errno| ServeError::System {
+        what: "write into the data directory",
+        source: errno.into(),
+    })
+}
