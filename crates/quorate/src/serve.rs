@@ -219,6 +219,9 @@ pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
 /// Names each mistake in a line of its own, and starts nothing.
 fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     let (config, errors) = arguments.load_all();
+    if let Some(warning) = config.password_warning() {
+        eprintln!("quorate: warning: {warning}");
+    }
     let mut lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
     // With mistakes in the settings, the ports and the directory may not be the intended ones.
     let errors = match lines.is_empty() {

@@ -372,3 +372,20 @@ fn sighup_takes_new_settings_names_those_that_need_a_restart_and_ignores_a_bad_f
     node.wait_for("tick has changed and needs a restart");
     node.wait_for("the settings were read again");
 }
+
+#[test]
+fn a_byte_order_mark_stays_in_the_password_with_a_warning() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    std::fs::write(directory.path().join("password"), "\u{feff}secret\n").expect("written");
+    let port = free_port();
+    let command = || serve(directory.path(), port, &["--requirepass-file", "password"]);
+    let run = output(command().arg("--check"));
+    assert!(
+        run.code == 0 && run.stderr.contains("byte order mark"),
+        "{run:?}"
+    );
+    let mut node = Running::start(&mut command());
+    node.wait_for("byte order mark");
+    node.wait_for("started");
+    assert_eq!(ask(port, &["-a", "\u{feff}secret", "ping"]), "PONG\n");
+}

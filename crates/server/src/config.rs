@@ -433,6 +433,19 @@ impl Config {
             && self.client_address().is_loopback()
     }
 
+    /// Returns a warning if the password file begins with a byte order mark. The mark stays in the
+    /// password, because existing passwords must not change.
+    pub fn password_warning(&self) -> Option<String> {
+        let (path, password) = (self.requirepass_file.as_ref()?, self.requirepass.as_ref()?);
+        password.expose().starts_with('\u{feff}').then(|| {
+            format!(
+                "requirepass-file: {}: begins with a byte order mark, which clients must send as \
+                 part of the password: to drop it, save the file as UTF-8 without BOM",
+                path.display()
+            )
+        })
+    }
+
     pub fn has_client_tls(&self) -> bool {
         self.tls_cert.is_some()
     }

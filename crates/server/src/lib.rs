@@ -73,6 +73,9 @@ pub use tls::server_verifier;
 /// If the node cannot start or continue. Print the error and exit with [`ServeError::exit_code`].
 pub fn serve(config: &Config, loader: Loader) -> Result<(), ServeError> {
     logging::init(config);
+    if let Some(warning) = config.password_warning() {
+        tracing::warn!("{warning}");
+    }
     signals::survive_sighup().map_err(ServeError::system("handle signals"))?;
     let options = Options {
         loader: Some(loader),
