@@ -389,3 +389,31 @@ fn a_byte_order_mark_stays_in_the_password_with_a_warning() {
     node.wait_for("started");
     assert_eq!(ask(port, &["-a", "\u{feff}secret", "ping"]), "PONG\n");
 }
+
+#[test]
+fn config_get_shows_the_settings_of_the_node() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let users = "user default on nopass ~* &* +@all\n";
+    std::fs::write(directory.path().join("users"), users).expect("written");
+    let flags = "--unixsocket q.sock --unixsocketperm 770 --protected-mode no --acl-file users \
+                 --log-level warn --client-output-soft-limit 1MiB --redis-mode standalone";
+    let (port, flags) = (free_port(), flags.split(' ').collect::<Vec<_>>());
+    let _node = Running::start(&mut serve(directory.path(), port, &flags));
+    let get = |name| ask(port, &["config", "get", name]);
+    wait_until("the mode is in the log", || {
+        get("redis-mode").contains("standalone")
+    });
+    let limits = "normal 0 1048576 60 slave 0 0 0 pubsub 67108864 1048576 60";
+    for (name, value) in [
+        ("unixsocket", "q.sock"),
+        ("unixsocketperm", "770"),
+        ("protected-mode", "no"),
+        ("aclfile", "users"),
+        ("loglevel", "warning"),
+        ("cluster-enabled", "no"),
+        ("tls-auth-clients", "no"),
+        ("client-output-buffer-limit", limits),
+    ] {
+        assert_eq!(get(name), format!("{name}\n{value}\n"));
+    }
+}

@@ -171,6 +171,8 @@ pub struct NodeInfo {
     /// True if the node listens on all addresses and no setting names its host.
     pub lacks_client_host: bool,
     pub cluster_name: String,
+    /// Values for CONFIG GET that only the shell knows, by Redis's names.
+    pub parameters: BTreeMap<&'static str, String>,
 }
 
 /// The addresses and transport of a client's connection.

@@ -17,6 +17,7 @@ mod cluster;
 mod derive;
 mod error;
 mod print;
+mod redis;
 mod source;
 mod table;
 pub mod value;

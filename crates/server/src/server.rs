@@ -584,6 +584,7 @@ fn node_info(config: &Config, identity: &Identity, drawn: &Drawn, tcp_port: u16)
         bind: join(&config.bind),
         lacks_client_host: config.lacks_client_host(),
         cluster_name: identity.cluster_name.clone(),
+        parameters: config.redis_parameters(),
     }
 }
 

@@ -14,6 +14,7 @@ use kv::{SCRIPT_STEPS_MAX, Setting};
 use crate::node::Node;
 use crate::settings::{Settings, password};
 
+use super::cluster::is_standalone;
 use super::reply::{host_and_port, integer};
 
 pub(super) struct Parameter {
@@ -30,7 +31,9 @@ enum Kind {
     },
     /// Not changed while the node runs.
     Fixed { read: fn(&Node) -> Vec<u8> },
-    /// Kept and shown, without effect.
+    /// Fixed too. The shell supplies the value, if its setting has one.
+    Configured { default: &'static str },
+    /// Kept and shown, without effect. Until it is set, a value from the shell replaces the default.
     Hint { default: &'static str, unit: Unit },
     /// A hint about durability or limits. CONFIG GET keeps showing the value in force.
     Overruled {
@@ -123,6 +126,13 @@ const fn fixed(name: &'static str, read: fn(&Node) -> Vec<u8>) -> Parameter {
     }
 }
 
+const fn configured(name: &'static str, default: &'static str) -> Parameter {
+    Parameter {
+        name,
+        kind: Kind::Configured { default },
+    }
+}
+
 const fn shared(setting: &'static Setting) -> Parameter {
     Parameter {
         name: setting.name,
@@ -147,12 +157,14 @@ const fn overruled(name: &'static str, unit: Unit, read: fn(&Node) -> Vec<u8>) -
 impl Parameter {
     /// Its value as CONFIG GET shows it.
     pub(super) fn value(&self, node: &Node) -> Vec<u8> {
+        let configured = node.gateway.config.info.parameters.get(self.name);
         match self.kind {
+            Kind::Configured { default } => configured.map_or(default, String::as_str).into(),
             Kind::Settable { read, .. } | Kind::Fixed { read } | Kind::Overruled { read, .. } => {
                 read(node)
             }
             Kind::Hint { default, .. } => {
-                let value = node.gateway.settings.hints.get(self.name);
+                let value = node.gateway.settings.hints.get(self.name).or(configured);
                 value.map_or(default, String::as_str).into()
             }
             Kind::Shared(setting) => node.group.machine.store.setting_text(setting).into(),
@@ -161,7 +173,7 @@ impl Parameter {
 
     /// Returns false if nothing but its present value can be set.
     pub(super) fn is_settable(&self) -> bool {
-        !matches!(self.kind, Kind::Fixed { .. })
+        !matches!(self.kind, Kind::Fixed { .. } | Kind::Configured { .. })
     }
 
     /// Sets the parameter. The error is the reason in Redis's message.
@@ -173,7 +185,7 @@ impl Parameter {
     ) -> Result<(), Cow<'static, str>> {
         match self.kind {
             Kind::Settable { set, .. } => set(settings, text)?,
-            Kind::Fixed { .. } => {}
+            Kind::Fixed { .. } | Kind::Configured { .. } => {}
             Kind::Hint { unit, .. } | Kind::Overruled { unit, .. } => {
                 let value = unit.check(node, text)?;
                 if value.as_bytes() != self.value(node) {
@@ -206,7 +218,7 @@ fn bounded(text: &[u8], least: i64, most: i64) -> Result<i64, Cow<'static, str>>
 
 /// All parameters by name.
 pub(super) static PARAMETERS: &[Parameter] = &[
-    fixed("aclfile", |_| Vec::new()),
+    configured("aclfile", ""),
     settable(
         "acllog-max-len",
         |node| number(node.gateway.settings.acl_log_entries_max),
@@ -235,10 +247,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
             Ok(())
         },
     ),
-    fixed("client-output-buffer-limit", |node| {
-        let bytes = node.gateway.config.output_bytes_max;
-        format!("normal {bytes} 0 0 slave {bytes} 0 0 pubsub {bytes} 0 0").into_bytes()
-    }),
+    configured("client-output-buffer-limit", ""),
     hint("client-query-buffer-limit", "1073741824", Unit::Bytes),
     fixed("cluster-announce-ip", |node| {
         host_and_port(&node.gateway.config.client_addr)
@@ -249,7 +258,9 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     fixed("cluster-announce-port", |node| {
         number(host_and_port(&node.gateway.config.client_addr).1)
     }),
-    fixed("cluster-enabled", |_| b"yes".to_vec()),
+    fixed("cluster-enabled", |node| {
+        if is_standalone(node) { "no" } else { "yes" }.into()
+    }),
     fixed("cluster-name", |node| {
         node.gateway.config.info.cluster_name.clone().into_bytes()
     }),
@@ -352,7 +363,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     overruled("proto-max-bulk-len", Unit::Bytes, |_| {
         number(resp::Limits::AUTHENTICATED.bulk_bytes_max)
     }),
-    fixed("protected-mode", |_| b"yes".to_vec()),
+    configured("protected-mode", "yes"),
     shared(&kv::CONFIRM_BLOCKING_POPS),
     shared(&kv::REDIS_MODE),
     hint("repl-backlog-size", "1048576", Unit::Bytes),
@@ -411,6 +422,10 @@ pub(super) static PARAMETERS: &[Parameter] = &[
             Ok(())
         },
     ),
+    configured("tls-auth-clients", "no"),
+    configured("tls-ca-cert-file", ""),
+    configured("tls-cert-file", ""),
+    configured("tls-key-file", ""),
     settable(
         "tracking-table-max-keys",
         |node| number(node.gateway.settings.tracked_keys_max),
@@ -419,7 +434,8 @@ pub(super) static PARAMETERS: &[Parameter] = &[
             Ok(())
         },
     ),
-    fixed("unixsocket", |_| Vec::new()),
+    configured("unixsocket", ""),
+    configured("unixsocketperm", "0"),
     hint("zset-max-listpack-entries", "128", COUNT),
     hint("zset-max-listpack-value", "64", Unit::Bytes),
 ];

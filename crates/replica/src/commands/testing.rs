@@ -193,6 +193,7 @@ pub(crate) fn config(count: u64) -> Config {
             bind: "10.0.0.1:7000".to_owned(),
             lacks_client_host: false,
             cluster_name: "quorate".to_owned(),
+            parameters: BTreeMap::new(),
         },
         ..Config::new(ClusterId(42), NodeId(1), members, [7; 16])
     }
