@@ -146,7 +146,9 @@ fn read_authority(pair: &Pair) -> Result<Issuer<'static, KeyPair>, Failure> {
     let signer = KeyPair::try_from(&key).map_err(unusable(&pair.key))?;
     let provider = rustls::crypto::ring::default_provider();
     // Refuses a key that belongs to another certificate.
-    CertifiedKey::from_der(vec![cert.clone()], key, &provider).map_err(unusable(&pair.key))?;
+    CertifiedKey::from_der(vec![cert.clone()], key, &provider)
+        .map_err(|error| server::tls_error_in_words(&error))
+        .map_err(unusable(&pair.key))?;
     Issuer::from_ca_cert_der(&cert, signer).map_err(unusable(&pair.cert))
 }
 

@@ -268,11 +268,12 @@ impl Connection {
             error.kind(),
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
         );
-        let reason = match error.kind() {
-            io::ErrorKind::UnexpectedEof => "closed by the node".to_owned(),
-            _ => plain_reason(error),
-        };
         let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+        let reason = match (error.kind(), cause) {
+            (io::ErrorKind::UnexpectedEof, _) => "closed by the node".to_owned(),
+            (_, Some(cause)) => crate::transport::handshake_failure(cause),
+            (_, None) => plain_reason(error),
+        };
         let is_noise = matches!(cause, Some(rustls::Error::InvalidMessage(_)));
         match self.stream.is_handshaking() && (is_end || is_noise) {
             true => ClientError::NotTls {

@@ -120,7 +120,10 @@ pub(crate) fn client_tls(
                 PrivateKeyDer::from_pem_file(key).map_err(|error| refuse("key", key, &error))?;
             builder
                 .with_client_auth_cert(chain, private)
-                .map_err(|error| refuse("key", key, &error))?
+                .map_err(|error| match (server::tls_error_in_words(&error), error) {
+                    (words, rustls::Error::InvalidCertificate(_)) => refuse("cert", cert, &words),
+                    (words, _) => refuse("key", key, &words),
+                })?
         }
     };
     Ok(Arc::new(config))
@@ -130,4 +133,21 @@ fn certificates(
     path: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, rustls::pki_types::pem::Error> {
     CertificateDer::pem_file_iter(path)?.collect()
+}
+
+/// Explains a failed handshake, with the flags that help.
+pub(crate) fn handshake_failure(error: &rustls::Error) -> String {
+    use rustls::AlertDescription::{CertificateRequired, DecryptError, UnknownCA};
+    use rustls::CertificateError::{BadSignature, UnknownIssuer};
+    match error {
+        rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
+            "its certificate is from an unknown authority: name that one with --cacert FILE".into()
+        }
+        rustls::Error::AlertReceived(CertificateRequired | UnknownCA | DecryptError) => {
+            "it wants a client certificate from its tls-ca: add --cacert, --cert and --key, or add \
+             the authority of your certificate to that file"
+                .into()
+        }
+        other => server::tls_error_in_words(other),
+    }
 }

@@ -358,3 +358,58 @@ fn a_failed_handshake_is_logged_at_the_default_level() {
     output(quorate().args(["cli", "--cluster", &address, "ping"]));
     node.wait_for("no TLS connection with a client");
 }
+
+/// Returns `quorate` with the words of `line`, to be run in `directory`.
+fn command_in(directory: &Path, line: &str) -> std::process::Command {
+    let mut command = quorate();
+    command.current_dir(directory).args(line.split_whitespace());
+    command
+}
+
+/// Runs a command, and asserts its exit code and a part of what it prints.
+#[track_caller]
+fn assert_says(directory: &Path, line: &str, code: i32, words: &str) {
+    let run = output(&mut command_in(directory, line));
+    let has_words = run.stdout.contains(words) || run.stderr.contains(words);
+    assert!(run.code == code && has_words, "{line}: {run:?}");
+}
+
+#[test]
+fn faults_of_certificates_are_put_in_words_with_a_remedy() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let here = directory.path();
+    let write = |name, text: &str| fs::write(here.join(name), text).expect("written");
+    let key = KeyPair::generate().expect("a key");
+    let nameless = CertificateParams::default().self_signed(&key);
+    write("nameless.crt", &nameless.expect("a certificate").pem());
+    write("nameless.key", &key.serialize_pem());
+    write("v1.crt", include_str!("fixtures/version-1.crt"));
+    assert_says(here, "cert --dir .", 0, "wrote");
+    let port = harness::free_ports(1)[0];
+    let serve = format!("serve --bind 127.0.0.1:{port} --tls-key nameless.key --tls-cert");
+    let cli = format!("cli -p {port} --cacert");
+    for (cert, words) in [
+        (
+            "v1.crt",
+            "cert: v1.crt: the certificate is of X.509 version 1",
+        ),
+        ("node.crt", "key: nameless.key: the key belongs to another"),
+    ] {
+        assert_says(here, &format!("{serve} {cert}"), 2, words);
+        assert_says(
+            here,
+            &format!("{cli} ca.crt --key nameless.key --cert {cert} ping"),
+            2,
+            words,
+        );
+    }
+    let mut node = Running::start(&mut command_in(here, &format!("{serve} nameless.crt")));
+    node.wait_for("started");
+    assert_says(
+        here,
+        &format!("{cli} nameless.crt ping"),
+        1,
+        "-addext subjectAltName=IP:127.0.0.1",
+    );
+    assert_says(here, &format!("{cli} ca.crt ping"), 1, "unknown authority");
+}

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
@@ -21,6 +21,7 @@ use crate::config::{Config, TlsClientAuth};
 use crate::error::ServeError;
 use crate::peer::PeerTls;
 
+pub use self::failures::in_words as tls_error_in_words;
 pub(crate) use self::failures::{TlsFailures, reason as failure_reason};
 pub use self::pinned::server_verifier;
 pub(crate) use self::renewal::{NodeTls, Renewal};
@@ -33,12 +34,13 @@ pub(crate) fn client_port(
         return Ok(None);
     };
     let chain = certificates("tls-cert", cert)?;
-    let key = private_key("tls-key", key)?;
+    let private = private_key("tls-key", key)?;
     let verifier = match (&config.tls_ca, config.tls_client_auth) {
         (_, TlsClientAuth::No) | (None, _) => None,
         (Some(ca), auth) => Some(verifier("tls-ca", ca, auth == TlsClientAuth::Optional)?),
     };
-    let server = server_config("tls-key", cert, chain, key, verifier)?;
+    let server = server_config(chain, private, verifier)
+        .map_err(misfit(("tls-cert", cert), ("tls-key", key)))?;
     Ok(Some(Arc::new(server)))
 }
 
@@ -54,13 +56,8 @@ pub(crate) fn peer_port(config: &Config) -> Result<Option<PeerTls>, ServeError> 
     let chain = certificates("peer-tls-cert", cert)?;
     let private = private_key("peer-tls-key", key)?;
     let verifier = verifier("peer-tls-ca", ca, false)?;
-    let server = server_config(
-        "peer-tls-key",
-        cert,
-        chain.clone(),
-        private.clone_key(),
-        Some(verifier),
-    )?;
+    let server = server_config(chain.clone(), private.clone_key(), Some(verifier))
+        .map_err(misfit(("peer-tls-cert", cert), ("peer-tls-key", key)))?;
     let trusted = certificates("peer-tls-ca", ca)?;
     let trusted = server_verifier(trusted, roots("peer-tls-ca", ca)?, provider())
         .map_err(|error| refuse("peer-tls-ca", ca, &error))?;
@@ -78,22 +75,29 @@ pub(crate) fn peer_port(config: &Config) -> Result<Option<PeerTls>, ServeError> 
 }
 
 fn server_config(
-    setting: &'static str,
-    path: &Path,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
     verifier: Option<Arc<dyn ClientCertVerifier>>,
-) -> Result<rustls::ServerConfig, ServeError> {
+) -> Result<rustls::ServerConfig, rustls::Error> {
     let builder = rustls::ServerConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| refuse(setting, path, &error))?;
+        .with_safe_default_protocol_versions()?;
     let builder = match verifier {
         Some(verifier) => builder.with_client_cert_verifier(verifier),
         None => builder.with_no_client_auth(),
     };
-    builder
-        .with_single_cert(chain, key)
-        .map_err(|error| refuse(setting, path, &error))
+    builder.with_single_cert(chain, key)
+}
+
+/// Blames the certificate or its key. Each is given as a setting and a path.
+fn misfit(
+    cert: (&'static str, &Path),
+    key: (&'static str, &Path),
+) -> impl FnOnce(rustls::Error) -> ServeError {
+    move |error| {
+        let is_of_cert = matches!(error, rustls::Error::InvalidCertificate(_));
+        let (setting, path) = if is_of_cert { cert } else { key };
+        refuse(setting, path, &tls_error_in_words(&error))
+    }
 }
 
 fn verifier(
@@ -137,7 +141,10 @@ fn certificates(
 }
 
 fn private_key(setting: &'static str, path: &Path) -> Result<PrivateKeyDer<'static>, ServeError> {
-    PrivateKeyDer::from_pem_file(path).map_err(|error| refuse(setting, path, &error))
+    PrivateKeyDer::from_pem_file(path).map_err(|error| match error {
+        pem::Error::NoItemsFound => refuse(setting, path, &"holds no unencrypted key in PEM form"),
+        error => refuse(setting, path, &error),
+    })
 }
 
 fn provider() -> Arc<rustls::crypto::CryptoProvider> {

@@ -5,6 +5,7 @@ use std::io;
 use std::net::IpAddr;
 
 use rustls::CertificateError;
+use rustls::pki_types::ServerName;
 use tracing::warn;
 
 /// The same words about the same machine come again after this time.
@@ -73,8 +74,57 @@ pub(crate) fn reason(error: &io::Error) -> Option<String> {
         rustls::Error::InvalidCertificate(names @ CertificateError::NotValidForNameContext { .. }) => {
             format!("its peer-tls-cert lacks the host of its peer address: {names}")
         }
-        other => other.to_string(),
+        other => in_words(other),
     })
+}
+
+/// Explains an error about a certificate or its key, with the remedy. Others keep the library's text.
+pub fn in_words(error: &rustls::Error) -> String {
+    use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
+    let error = match error {
+        rustls::Error::InvalidCertificate(error) => error,
+        rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch) => {
+            return "the key belongs to another certificate: give the two files that were made together".into();
+        }
+        other => return other.to_string(),
+    };
+    match error {
+        Expired | ExpiredContext { .. } => "the certificate has expired: renew it".into(),
+        NotValidYet | NotValidYetContext { .. } => {
+            "the certificate is not valid yet: compare the clocks".into()
+        }
+        CertificateError::NotValidForNameContext {
+            expected,
+            presented,
+        } if presented.is_empty() => {
+            let is_name = matches!(expected, ServerName::DnsName(_));
+            format!(
+                "the certificate names no host, and its CN does not count: make it again with \
+                 `quorate cert`, or give openssl `-addext subjectAltName={}:{}`",
+                if is_name { "DNS" } else { "IP" },
+                expected.to_str()
+            )
+        }
+        CertificateError::NotValidForNameContext {
+            expected,
+            presented,
+        } => format!(
+            "the certificate is for {}, not for {}: use one of these names, or a certificate for that host",
+            presented
+                .join(", ")
+                .replace("DnsName", "")
+                .replace("IpAddress", "")
+                .replace(['(', ')', '"'], ""),
+            expected.to_str()
+        ),
+        // rustls has no variant for this error of its parser.
+        CertificateError::Other(other) if other.to_string() == "UnsupportedCertVersion" => {
+            "the certificate is of X.509 version 1: make it again with `quorate cert`, or give \
+             `openssl x509` an `-extfile` with subjectAltName=DNS:HOST"
+                .into()
+        }
+        other => format!("invalid certificate: {other}"),
+    }
 }
 
 #[cfg(test)]
