@@ -106,6 +106,7 @@ pub(crate) fn run(arguments: &CertArguments) -> Result<ExitCode, Failure> {
         let key = KeyPair::generate().map_err(not_made)?;
         let cert = params.signed_by(&key, &read_authority(&authority)?);
         pair.write(&cert.map_err(not_made)?.pem(), &key)?;
+        warn_of_early_end(&pair, &authority, arguments.days);
     }
     eprintln!(
         "give each node its own two files as peer-tls-cert and peer-tls-key, and ca.crt as peer-tls-ca; \
@@ -116,6 +117,22 @@ pub(crate) fn run(arguments: &CertArguments) -> Result<ExitCode, Failure> {
         writeln!(std::io::stdout(), "{json}")?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Warns if the authority ends more than a day before a certificate that was just made.
+fn warn_of_early_end(pair: &Pair, authority: &Pair, days: u32) {
+    let Some((end, _)) = server::chain_end(&pair.cert, &[&authority.cert]) else {
+        return;
+    };
+    let left = end.duration_since(SystemTime::now()).unwrap_or_default();
+    if left + DAY < DAY * days {
+        eprintln!(
+            "warning: {} is good for only {} days, because {} ends first; another --dir makes a new authority",
+            pair.cert.display(),
+            left.as_secs() / DAY.as_secs(),
+            authority.cert.display()
+        );
+    }
 }
 
 fn create_password(path: &Path) -> Result<(), Failure> {

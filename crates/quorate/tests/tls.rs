@@ -413,3 +413,45 @@ fn faults_of_certificates_are_put_in_words_with_a_remedy() {
     );
     assert_says(here, &format!("{cli} ca.crt ping"), 1, "unknown authority");
 }
+
+#[test]
+fn the_end_of_the_authority_counts_only_while_it_is_in_the_chain() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let here = directory.path();
+    let write = |name, text: &str| fs::write(here.join(name), text).expect("written");
+    let read = |name| fs::read_to_string(here.join(name)).expect("written");
+    let since_1970 = std::time::UNIX_EPOCH.elapsed().expect("a clock");
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.not_after = rcgen::date_time_ymd(1970, 1, 3) + since_1970;
+    let key = KeyPair::generate().expect("a key");
+    write(
+        "ca.crt",
+        &params.self_signed(&key).expect("an authority").pem(),
+    );
+    write("ca.key", &key.serialize_pem());
+    assert_says(here, "cert --dir .", 0, "ca.crt ends first");
+    let new = output(&mut command_in(here, "cert --dir new"));
+    assert!(!new.stderr.contains("warning"), "{new:?}");
+    write("both.crt", &(read("ca.crt") + &read("new/ca.crt")));
+
+    let address = format!("127.0.0.1:{}", harness::free_ports(1)[0]);
+    let serve = format!(
+        "serve --bind {address} --peer-tls-ca both.crt --peer-tls-cert node.crt --peer-tls-key node.key"
+    );
+    let mut node = Running::start(&mut command_in(here, &serve));
+    assert!(
+        node.wait_for("for peers expires in 47 hours")
+            .contains("both.crt")
+    );
+    let status = || output(quorate().args(["status", "--cluster", &address])).stdout;
+    wait_until("the status has an alarm", || {
+        status().contains("expires within 3 days")
+    });
+    write("node.crt", &read("new/node.crt"));
+    write("node.key", &read("new/node.key"));
+    harness::signal(node.child.id(), harness::Signal::HUP);
+    wait_until("the old authority is ignored", || {
+        status().contains("expires in 824 days")
+    });
+}

@@ -3,6 +3,7 @@
 //! Client certificates are optional. Peer TLS is always mutual, because the peer port can change
 //! the data.
 
+mod chain;
 mod expiry;
 mod failures;
 mod pinned;
@@ -21,6 +22,7 @@ use crate::config::{Config, TlsClientAuth};
 use crate::error::ServeError;
 use crate::peer::PeerTls;
 
+pub use self::chain::chain_end;
 pub use self::failures::in_words as tls_error_in_words;
 pub(crate) use self::failures::{TlsFailures, reason as failure_reason};
 pub use self::pinned::server_verifier;

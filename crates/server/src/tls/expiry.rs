@@ -1,13 +1,7 @@
 //! The end of certificates, seen in time.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::{Duration, SystemTime};
-
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use x509_parser::certificate::X509Certificate;
-use x509_parser::prelude::FromDer as _;
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
@@ -41,22 +35,14 @@ impl Expiry {
         }
         Some(match days {
             0 => format!(
-                "the certificate for {port} has expired: new connections fail until the file is replaced"
+                "a certificate in the chain for {port} has expired: new connections may fail until the file is replaced"
             ),
             _ => format!(
-                "the certificate for {port} expires in {} hours: replace the file, no restart is needed",
+                "a certificate in the chain for {port} expires in {} hours: replace the file, no restart is needed",
                 left.as_secs() / 3_600
             ),
         })
     }
-}
-
-/// When the first certificate of a file ends, which is the node's own.
-pub(super) fn of_file(path: &Path) -> Option<SystemTime> {
-    let certificate = CertificateDer::from_pem_file(path).ok()?;
-    let (_, parsed) = X509Certificate::from_der(&certificate).ok()?;
-    let seconds = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0);
-    SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
 }
 
 #[cfg(test)]

@@ -14,7 +14,8 @@ use std::time::{Duration, SystemTime};
 
 use tracing::{error, info, warn};
 
-use super::expiry::{self, Expiry};
+use super::chain;
+use super::expiry::Expiry;
 use crate::config::Config;
 use crate::error::ServeError;
 use crate::metrics::CertificateMetrics;
@@ -175,7 +176,12 @@ impl Watch {
 
     /// Refuses a new certificate that has expired. One that is in use already does not hold up the other files.
     fn refuse_expired(&self, ends: &[End]) -> Result<(), ServeError> {
-        let mut new = ends.iter().filter(|end| !self.ends.contains(end));
+        let is_in_use = |end: &End| {
+            self.ends
+                .iter()
+                .any(|it| (it.port, it.at) == (end.port, end.at))
+        };
+        let mut new = ends.iter().filter(|end| !is_in_use(end));
         match new.find(|end| end.at <= SystemTime::now()) {
             Some(end) => Err(super::refuse(end.setting, &end.path, &"has expired")),
             None => Ok(()),
@@ -184,38 +190,54 @@ impl Watch {
 
     fn look_at_expiry(&mut self) {
         for end in &self.ends {
-            self.metrics.set_expiry(end.port, end.at);
-            if let Some(words) = self.expiry.judge(end.port, end.at, SystemTime::now()) {
-                warn!(file = %end.path.display(), "{words}");
+            let (at, path) = &end.of_chain;
+            self.metrics.set_expiry(end.port, *at);
+            if let Some(words) = self.expiry.judge(end.port, *at, SystemTime::now()) {
+                warn!(file = %path.display(), "{words}");
             }
         }
     }
 }
 
 /// The end of a port's certificate.
-#[derive(PartialEq)]
 struct End {
     port: &'static str,
     setting: &'static str,
     path: PathBuf,
     at: SystemTime,
+    /// The earliest end along its chain, and the file of that certificate.
+    of_chain: (SystemTime, PathBuf),
 }
 
 fn ends(config: &Config) -> Vec<End> {
+    let (ca, peer_ca) = (config.tls_ca.as_deref(), config.peer_tls_ca.as_deref());
+    // No setting names the authority that clients trust. It is often in one of these files.
     let files = [
-        ("clients", "tls-cert", &config.tls_cert),
-        ("peers", "peer-tls-cert", &config.peer_tls_cert),
+        ("clients", "tls-cert", &config.tls_cert, [ca, peer_ca]),
+        (
+            "peers",
+            "peer-tls-cert",
+            &config.peer_tls_cert,
+            [peer_ca, None],
+        ),
     ];
-    let ends = files.into_iter().filter_map(|(port, setting, path)| {
-        let path = path.clone()?;
-        let at = expiry::of_file(&path)?;
-        Some(End {
-            port,
-            setting,
-            path,
-            at,
-        })
-    });
+    let ends = files
+        .into_iter()
+        .filter_map(|(port, setting, path, authorities)| {
+            let path = path.clone()?;
+            let authorities: Vec<_> = authorities.into_iter().flatten().collect();
+            let (at, of_chain) = (
+                chain::own_end(&path)?,
+                chain::chain_end(&path, &authorities)?,
+            );
+            Some(End {
+                port,
+                setting,
+                path,
+                at,
+                of_chain,
+            })
+        });
     ends.collect()
 }
 
