@@ -58,7 +58,13 @@ impl ClusterArguments {
 pub(crate) fn node(file: Option<&Path>, login: &mut Login) -> Result<Address, Failure> {
     let config = config(file)?;
     if let (None, Some(cert)) = (&login.tls, config.tls_cert.as_deref()) {
-        let authority = config.tls_ca.as_deref().or(config.peer_tls_ca.as_deref());
+        // `tls-ca` verifies clients, and need not have signed the node's certificate.
+        let mut authorities = config
+            .tls_ca
+            .iter()
+            .chain(&config.peer_tls_ca)
+            .map(PathBuf::as_path);
+        let authority = authorities.find(|file| server::vouches_for(file, cert));
         let identity = Some(cert).zip(config.tls_key.as_deref());
         let identity = identity.filter(|_| config.tls_client_auth == TlsClientAuth::Required);
         login.tls = Some(transport::client_tls(authority.unwrap_or(cert), identity)?);

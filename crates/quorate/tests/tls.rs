@@ -455,3 +455,35 @@ fn the_end_of_the_authority_counts_only_while_it_is_in_the_chain() {
         status().contains("expires in 824 days")
     });
 }
+
+#[test]
+fn local_tools_reach_a_node_whose_clients_have_their_own_authority() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let here = directory.path();
+    for line in ["cert --dir .", "cert --dir clients"] {
+        assert_says(here, line, 0, "wrote");
+    }
+    let read = |name| fs::read_to_string(here.join(name)).expect("written");
+    fs::write(
+        here.join("both.crt"),
+        read("clients/ca.crt") + &read("ca.crt"),
+    )
+    .expect("written");
+    let peers = "peer-tls-ca = 'ca.crt'\npeer-tls-cert = 'node.crt'\npeer-tls-key = 'node.key'";
+    for (ca, auth, more, code, words) in [
+        ("clients/ca.crt", "optional", peers, 0, "PONG"),
+        ("clients/ca.crt", "optional", "", 0, "PONG"),
+        ("clients/ca.crt", "required", peers, 1, "from its tls-ca"),
+        ("both.crt", "required", peers, 0, "PONG"),
+    ] {
+        let settings = format!(
+            "bind = '127.0.0.1:{}'\ntls-cert = 'node.crt'\ntls-key = 'node.key'\n\
+             tls-ca = '{ca}'\ntls-client-auth = '{auth}'\n{more}",
+            harness::free_ports(1)[0]
+        );
+        fs::write(here.join("one.toml"), settings).expect("written");
+        let mut node = Running::start(&mut command_in(here, "serve --config one.toml"));
+        node.wait_for("started");
+        assert_says(here, "cli --config one.toml ping", code, words);
+    }
+}

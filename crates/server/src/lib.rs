@@ -62,7 +62,7 @@ pub use reactor::Stopper;
 pub use reload::Loader;
 pub use server::{Options, Server, check, check_certificate_files, is_running};
 pub use snapshots::SnapshotStartError;
-pub use tls::{chain_end, server_verifier, tls_error_in_words};
+pub use tls::{chain_end, server_verifier, tls_error_in_words, vouches_for};
 
 /// Runs a node until SIGTERM, SIGINT or SHUTDOWN. SIGHUP reloads the certificates, and the settings
 /// through `loader`.

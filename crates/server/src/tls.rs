@@ -22,7 +22,7 @@ use crate::config::{Config, TlsClientAuth};
 use crate::error::ServeError;
 use crate::peer::PeerTls;
 
-pub use self::chain::chain_end;
+pub use self::chain::{chain_end, vouches_for};
 pub use self::failures::in_words as tls_error_in_words;
 pub(crate) use self::failures::{TlsFailures, reason as failure_reason};
 pub use self::pinned::server_verifier;

@@ -25,6 +25,17 @@ pub fn chain_end(cert: &Path, authorities: &[&Path]) -> Option<(SystemTime, Path
     Some((at, path.to_owned()))
 }
 
+/// Returns true if a certificate in `authorities` is, or has signed, one in `cert`.
+pub fn vouches_for(authorities: &Path, cert: &Path) -> bool {
+    let chain = read(cert);
+    let is_in_chain = |it: &Link<'_>| {
+        chain
+            .iter()
+            .any(|link| it.der == link.der || it.signs(link))
+    };
+    read(authorities).iter().any(is_in_chain)
+}
+
 /// Returns the end of the first certificate in a file, which is the node's own.
 pub(super) fn own_end(cert: &Path) -> Option<SystemTime> {
     read(cert).first()?.end()
