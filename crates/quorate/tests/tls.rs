@@ -329,14 +329,29 @@ fn the_authority_changes_in_three_steps_and_an_expired_certificate_is_not_taken(
             .contains("an authority that is not in this node's peer-tls-ca")
     });
 
+    wait_until("the stale node warns", || {
+        cluster
+            .node(3)
+            .log()
+            .contains("other nodes may refuse this one")
+    });
+
+    put("node", read("old/node.crt") + &read("old/node.key"));
+    hang_up(
+        cluster.node(1),
+        "the old ones stay in force: peer-tls-cert",
+        1,
+    );
+    put("node", expired_pair());
+    hang_up(cluster.node(1), "node: has expired", 1);
+}
+
+/// Returns an expired certificate and its key as PEM.
+fn expired_pair() -> String {
     let mut expired = CertificateParams::default();
     expired.not_after = rcgen::date_time_ymd(2001, 1, 1);
     let key = KeyPair::generate().expect("a key");
-    put(
-        "node",
-        expired.self_signed(&key).expect("a certificate").pem() + &key.serialize_pem(),
-    );
-    hang_up(cluster.node(1), "node: has expired", 1);
+    expired.self_signed(&key).expect("a certificate").pem() + &key.serialize_pem()
 }
 
 #[test]
@@ -485,5 +500,41 @@ fn local_tools_reach_a_node_whose_clients_have_their_own_authority() {
         let mut node = Running::start(&mut command_in(here, "serve --config one.toml"));
         node.wait_for("started");
         assert_says(here, "cli --config one.toml ping", code, words);
+    }
+}
+
+#[test]
+fn a_check_verifies_the_certificates_of_the_node() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let here = directory.path();
+    for line in [
+        "cert --dir . --cluster 1=db1:1,2=db2:1",
+        "cert --dir foreign",
+    ] {
+        assert_says(here, line, 0, "wrote");
+    }
+    fs::write(here.join("old"), expired_pair()).expect("written");
+    let check = "serve --check --bind 127.0.0.1:0";
+    assert_says(
+        here,
+        &format!("{check} --tls-cert old --tls-key old"),
+        2,
+        "tls-cert: old: the certificate has expired",
+    );
+    for (name, ca, code, words) in [
+        ("node-1", "ca.crt", 0, "is good"),
+        (
+            "node-2",
+            "ca.crt",
+            2,
+            "is for 127.0.0.1, db2, localhost, not for db1",
+        ),
+        ("node-1", "foreign/ca.crt", 2, "not in foreign/ca.crt"),
+    ] {
+        let line = format!(
+            "{check} --peer-bind 127.0.0.1:0 --advertise-peer db1:7379 --peer-tls-ca {ca} \
+             --peer-tls-cert {name}.crt --peer-tls-key {name}.key"
+        );
+        assert_says(here, &line, code, words);
     }
 }

@@ -12,15 +12,17 @@ mod renewal;
 use std::path::Path;
 use std::sync::Arc;
 
+use rustls::CertificateError::{BadSignature, UnknownIssuer};
 use rustls::RootCertStore;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::pem::{self, PemObject as _};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 
 use crate::config::{Config, TlsClientAuth};
 use crate::error::ServeError;
-use crate::peer::PeerTls;
+use crate::peer::{PeerTls, server_name};
 
 pub use self::chain::{chain_end, vouches_for};
 pub use self::failures::in_words as tls_error_in_words;
@@ -60,20 +62,59 @@ pub(crate) fn peer_port(config: &Config) -> Result<Option<PeerTls>, ServeError> 
     let verifier = verifier("peer-tls-ca", ca, false)?;
     let server = server_config(chain.clone(), private.clone_key(), Some(verifier))
         .map_err(misfit(("peer-tls-cert", cert), ("peer-tls-key", key)))?;
-    let trusted = certificates("peer-tls-ca", ca)?;
-    let trusted = server_verifier(trusted, roots("peer-tls-ca", ca)?, provider())
-        .map_err(|error| refuse("peer-tls-ca", ca, &error))?;
     let client = rustls::ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| refuse("peer-tls-cert", cert, &error))?
         .dangerous()
-        .with_custom_certificate_verifier(trusted)
+        .with_custom_certificate_verifier(peer_verifier(ca)?)
         .with_client_auth_cert(chain, private)
         .map_err(|error| refuse("peer-tls-key", key, &error))?;
     Ok(Some(PeerTls {
         server: Arc::new(server),
         client: Arc::new(client),
     }))
+}
+
+/// Judges this node's peer certificate as other nodes with the same `peer-tls-ca` would: by
+/// authority, peer host, purposes and the clock.
+pub(crate) fn verify_peer_certificate(config: &Config) -> Result<(), ServeError> {
+    let (Some(cert), Some(ca), true) = (
+        &config.peer_tls_cert,
+        &config.peer_tls_ca,
+        config.serves_peers(),
+    ) else {
+        return Ok(());
+    };
+    let chain = certificates("peer-tls-cert", cert)?;
+    let (own, rest, now) = (&chain[0], &chain[1..], UnixTime::now());
+    let host = server_name(&config.reached_at().to_string())
+        .map_err(|error| refuse("peer-tls-cert", cert, &error))?;
+    let as_client = verifier("peer-tls-ca", ca, false)?.verify_client_cert(own, rest, now);
+    let as_server = peer_verifier(ca)?.verify_server_cert(own, rest, &host, &[], now);
+    let reason = match as_server.and(as_client) {
+        Ok(_) => return Ok(()),
+        Err(rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature)) => format!(
+            "the certificate is from an authority that is not in {}: add it to peer-tls-ca on all nodes",
+            ca.display()
+        ),
+        Err(error) => tls_error_in_words(&error),
+    };
+    Err(refuse("peer-tls-cert", cert, &reason))
+}
+
+/// Judges the certificate for clients by the clock. Only they know their names and authorities.
+pub(crate) fn verify_client_port_certificate(config: &Config) -> Result<(), ServeError> {
+    let Some(cert) = &config.tls_cert else {
+        return Ok(());
+    };
+    pinned::check_validity(&certificates("tls-cert", cert)?[0], UnixTime::now())
+        .map_err(|error| refuse("tls-cert", cert, &tls_error_in_words(&error)))
+}
+
+fn peer_verifier(ca: &Path) -> Result<Arc<dyn ServerCertVerifier>, ServeError> {
+    let trusted = certificates("peer-tls-ca", ca)?;
+    server_verifier(trusted, roots("peer-tls-ca", ca)?, provider())
+        .map_err(|error| refuse("peer-tls-ca", ca, &error))
 }
 
 fn server_config(

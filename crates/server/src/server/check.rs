@@ -17,6 +17,10 @@ use crate::tls::{self, NodeTls};
 /// this node [runs](is_running).
 pub fn check(config: &Config) -> Vec<ServeError> {
     let mut errors = check_certificate_files(config);
+    if errors.is_empty() {
+        errors.extend(tls::verify_client_port_certificate(config).err());
+        errors.extend(tls::verify_peer_certificate(config).err());
+    }
     if !is_running(config) {
         errors.extend(Bound::with_tls(config, &mut Options::default(), NodeTls::default()).err());
     }

@@ -72,9 +72,12 @@ impl Renewal {
             });
         }
         let (asks, asked) = channel();
+        let verified = super::verify_peer_certificate(config)
+            .inspect_err(|reason| warn!("other nodes may refuse this one: {reason}"));
         let mut watch = Watch {
             config: config.clone(),
             contents: contents(config),
+            is_verified: verified.is_ok(),
             misfits: 0,
             ends: ends(config),
             expiry: Expiry::default(),
@@ -114,6 +117,8 @@ struct Watch {
     config: Config,
     /// The files as they were when they were last taken into use.
     contents: Vec<Option<Vec<u8>>>,
+    /// True if the peer certificate in use passed its verification when it was read.
+    is_verified: bool,
     /// Looks in a row at which the files did not fit together.
     misfits: u32,
     /// The ends of the certificates in use.
@@ -147,11 +152,9 @@ impl Watch {
             return;
         }
         let ends = ends(&self.config);
-        match self
-            .refuse_expired(&ends)
-            .and_then(|()| NodeTls::load(&self.config))
-        {
-            Ok(tls) => {
+        match self.load(&ends) {
+            Ok((tls, is_verified)) => {
+                self.is_verified = is_verified;
                 info!("new certificates are used from now on");
                 self.contents = contents;
                 self.ends = ends;
@@ -170,6 +173,24 @@ impl Watch {
                     self.metrics.set_renewal_failed(true);
                     error!("new certificates cannot be used, the old ones stay in force: {reason}");
                 }
+            }
+        }
+    }
+
+    /// Reads the files. The second result is true if the peer certificate passes its verification.
+    ///
+    /// One that fails must not replace a good one. It may replace another that fails, because the
+    /// other nodes may trust other authorities than this one does.
+    fn load(&self, ends: &[End]) -> Result<(NodeTls, bool), ServeError> {
+        self.refuse_expired(ends)?;
+        let tls = NodeTls::load(&self.config)?;
+        let has_expired = |end: &End| end.port == "peers" && end.at <= SystemTime::now();
+        match super::verify_peer_certificate(&self.config) {
+            Ok(()) => Ok((tls, true)),
+            Err(reason) if self.is_verified && !self.ends.iter().any(has_expired) => Err(reason),
+            Err(reason) => {
+                warn!("other nodes may refuse this one: {reason}");
+                Ok((tls, false))
             }
         }
     }
