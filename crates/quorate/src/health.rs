@@ -69,7 +69,7 @@ pub(crate) fn run(arguments: &HealthArguments) -> Result<ExitCode, Failure> {
 }
 
 /// Returns true for status 200, and the first line of the body.
-fn get(address: &Address, path: &str) -> io::Result<(bool, String)> {
+pub(crate) fn get(address: &Address, path: &str) -> io::Result<(bool, String)> {
     // Linux connects a wildcard address to the loopback interface.
     let mut stream = Err(io::ErrorKind::AddrNotAvailable.into());
     for candidate in address.resolve()? {

@@ -51,6 +51,14 @@ impl ClusterArguments {
         }
         Ok((vec![node(self.config.as_deref(), &mut login)?], login))
     }
+
+    /// Returns the local node's admin port, unless the addresses of a cluster are given.
+    pub(crate) fn local_admin(&self) -> Option<Address> {
+        if !self.cluster.is_empty() || variable(ADDRESSES_VARIABLE).is_some() {
+            return None;
+        }
+        config(self.config.as_deref()).ok()?.admin_bind
+    }
 }
 
 /// Returns the local node's address, and fills the gaps in `login` from its settings. An error

@@ -11,10 +11,13 @@ use std::{
 
 use clap::{Args, ValueEnum};
 pub(crate) use server::status::aligned;
-use server::{config::value::Value, status::Status};
+use server::{
+    config::value::Value,
+    status::{Absence, Status},
+};
 
 pub(crate) use self::survey::ask;
-use crate::{failure::Failure, local::ClusterArguments};
+use crate::{failure::Failure, health, local::ClusterArguments};
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
@@ -56,7 +59,18 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
     let (seeds, login) = arguments.cluster.resolve()?;
     let mut addresses = seeds.clone();
     let mut look = || {
-        let rows = survey::survey(&addresses, &login);
+        let mut rows = survey::survey(&addresses, &login);
+        // A starting node serves only its admin port.
+        if let [row] = &mut rows[..]
+            && matches!(row.node, Err(Absence::Unreachable(_)))
+            && let Some(admin) = arguments.cluster.local_admin()
+            && health::get(&admin, "/readyz").is_ok_and(|(_, why)| why.contains("starting: "))
+        {
+            row.node = Err(Absence::Unwilling {
+                wish: "is starting",
+                advice: "its log and `quorate health` say what it waits for",
+            });
+        }
         // The next look must find the cluster even if the seeds have died.
         let alive = rows.iter().filter(|row| row.node.is_ok());
         addresses = alive

@@ -538,3 +538,32 @@ fn a_check_verifies_the_certificates_of_the_node() {
         assert_says(here, &line, code, words);
     }
 }
+
+#[test]
+fn a_founder_that_waits_says_so_and_takes_new_certificates() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let here = directory.path();
+    let ports = harness::free_ports(6);
+    let address = |at: usize| format!("127.0.0.1:{}", ports[at]);
+    let [_first, mut second] = [1, 2].map(|id| {
+        assert_says(here, &format!("cert --dir {id}"), 0, "wrote");
+        let settings = format!(
+            "node-id = {id}\ncluster = '1={},2={}'\nbind = '{}'\nadmin-bind = '{}'\n\
+             data-dir = '{id}/data'\npeer-tls-ca = '{id}/ca.crt'\n\
+             peer-tls-cert = '{id}/node.crt'\npeer-tls-key = '{id}/node.key'",
+            address(0),
+            address(1),
+            address(1 + id),
+            address(3 + id)
+        );
+        fs::write(here.join(format!("{id}.toml")), settings).expect("written");
+        Running::start(&mut command_in(here, &format!("serve --config {id}.toml")))
+    });
+    second.wait_for("waiting for node 1");
+    assert_says(here, "status --config 2.toml", 1, "one is starting");
+    for name in ["ca.crt", "node.crt", "node.key"] {
+        fs::copy(here.join("1").join(name), here.join("2").join(name)).expect("copied");
+    }
+    harness::signal(second.child.id(), harness::Signal::HUP);
+    second.wait_for("new, empty cluster founded");
+}

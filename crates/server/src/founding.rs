@@ -30,6 +30,7 @@ use crate::peer::PeerTls;
 use crate::peer::codec::Greeting;
 use crate::server::{VERSION, bind_admin, check_ports, start_admin};
 use crate::signals::Signals;
+use crate::tls::Renewal;
 use crate::{listener, logging, supervisor, tls};
 
 /// The polling interval.
@@ -83,11 +84,14 @@ pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeErr
     let published = Published::new(
         "asking the other nodes about the cluster; the log names those that have not answered",
     );
+    let certificate_metrics = CertificateMetrics::default();
+    let renewal = Renewal::start(config, certificate_metrics.clone())
+        .map_err(ServeError::system("start the thread for certificates"))?;
     let _admin = start_admin(
         &bind_admin(config)?,
         &published,
         &DiskMetrics::new(),
-        &CertificateMetrics::default(),
+        &certificate_metrics,
     )?;
     let signals = Signals::install().map_err(ServeError::system("handle signals"))?;
     supervisor::ready("asking the other nodes about the cluster");
@@ -97,6 +101,7 @@ pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeErr
         started: Instant::now(),
         question: question(config)?,
         tls,
+        renewal,
         listeners,
         signals,
         sender,
@@ -208,6 +213,7 @@ struct Shell {
     started: Instant,
     question: Hello,
     tls: Option<PeerTls>,
+    renewal: Renewal,
     listeners: Vec<TcpListener>,
     signals: Signals,
     sender: Sender<Event>,
@@ -222,9 +228,16 @@ impl Shell {
     /// Runs until there is a decision; `None` if a signal came first.
     fn run(mut self) -> Option<Decision> {
         loop {
-            if self.signals.take().stop {
+            let asked = self.signals.take();
+            if asked.stop {
                 info!("asked to stop by a signal");
                 return None;
+            }
+            if asked.reload {
+                self.renewal.ask();
+            }
+            if let Some(renewed) = self.renewal.take() {
+                self.tls = renewed.peers;
             }
             self.accept();
             let now_us = self.started.elapsed().as_micros() as u64;
