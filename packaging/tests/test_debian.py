@@ -90,12 +90,17 @@ class Debian(Case):
 
         machine.sh("echo 'bind = \"127.0.0.1:6380\"' >/etc/quorate/second.toml; systemctl start quorate@second")
         machine.sh("quorate status --config /etc/quorate/second.toml --wait ready; ls /var/lib/quorate/second/*/wal")
+        machine.sh("systemctl enable quorate@second quorate-backup.timer")
         self.assertIn("is kept", machine.sh("dpkg --no-triggers --remove quorate"))
         machine.sh("systemctl is-active 'quorate*'", code=3)
+        timer = machine.root / "run/systemd/quorate-backup.timer"
+        self.assertEqual(timer.read_text(), "stop")
         machine.install("new")
+        self.assertEqual(timer.read_text(), "start")
         self.assertEqual(machine.sh("quorate cli get greeting"), "hello\n")
         self.assertIn("deleting the data", machine.sh("dpkg --no-triggers --purge quorate"))
         self.assertEqual(machine.sh("find /etc /var/lib/quorate* -name 'quorate.*' -o -name wal 2>/dev/null || true"), "")
+        self.assertEqual(machine.sh("find /etc/systemd -name 'quorate*'"), "")
 
     def check_files(self, machine):
         units = "quorate.service quorate@a.service quorate-backup.service quorate-backup.timer"
@@ -117,7 +122,13 @@ class Debian(Case):
         machine = Machine(self, "busy")
         self.spawn("other", [*machine.host.enter, QUORATE, "serve", "--data-dir", self.directory / "other"])
         run(*machine.host.enter, QUORATE, "status", "--cluster", "127.0.0.1:6379", "--wait", "ready")
-        self.assertRegex(machine.install("new"), "(?s)6379.*not started")
+        self.assertRegex(machine.install("new"), "(?s)6379.*not started.*systemctl enable --now quorate")
+        machine.sh("systemctl is-enabled quorate", code=1)
+        machine.install("new")
+        machine.sh("systemctl is-enabled quorate", code=1)
+        machine.sh("systemctl enable quorate")
+        machine.install("new")
+        machine.sh("systemctl is-enabled quorate")
 
     def test_the_guide_leads_to_three_nodes_and_keeps_them(self):
         machines = first, second, third = [Machine(self, f"db{number}") for number in (1, 2, 3)]
