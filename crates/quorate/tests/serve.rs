@@ -208,6 +208,7 @@ fn the_service_manager_hears_of_start_and_stop_and_a_hangup_ends_nothing() {
     let port = free_port();
     let mut command = serve(directory.path(), port, &[]);
     let node = Running::start(command.env("NOTIFY_SOCKET", &ear));
+    hear("EXTEND_TIMEOUT_USEC=60000000\nSTATUS=reading");
     hear("READY=1");
     wait_until("the node serves", || is_serving(port));
     harness::signal(node.child.id(), harness::Signal::HUP);
@@ -215,7 +216,7 @@ fn the_service_manager_hears_of_start_and_stop_and_a_hangup_ends_nothing() {
     wait_until("the node logs SIGHUP", || lines().contains("SIGHUP"));
     assert!(is_serving(port));
     stop(node);
-    hear("STOPPING=1");
+    hear("STOPPING=1\nEXTEND_TIMEOUT_USEC=");
 }
 
 #[test]

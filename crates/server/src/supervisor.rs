@@ -38,11 +38,16 @@ impl Loading {
         if std::env::var_os("NOTIFY_SOCKET").is_none() {
             return Loading { _end: None };
         }
+        let extension = || NotifyState::ExtendTimeoutUsec(micros(EXTENSION));
+        // The start timeout may be shorter than the interval.
+        tell(&[
+            extension(),
+            NotifyState::Status("reading the data directory"),
+        ]);
         let (end, ended) = channel::<()>();
         thread::spawn(move || {
             while ended.recv_timeout(EXTENSION_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                let extension = NotifyState::ExtendTimeoutUsec(micros(EXTENSION));
-                tell(&[extension]);
+                tell(&[extension()]);
             }
         });
         Loading { _end: Some(end) }
