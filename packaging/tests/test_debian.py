@@ -87,6 +87,7 @@ class Debian(Case):
         self.assertEqual(machine.sh(f"stat -c '%a %U:%G' {CONFIG} /var/lib/quorate"),
                          "640 root:quorate\n750 quorate:quorate\n")
         self.check_files(machine)
+        self.assertRegex(machine.sh(*guide("Rehearse a full disk")), "(?s)DISKFULL.*ALARM.*\nOK\n")
 
         machine.sh("echo 'bind = \"127.0.0.1:6380\"' >/etc/quorate/second.toml; systemctl start quorate@second")
         machine.sh("quorate status --config /etc/quorate/second.toml --wait ready; ls /var/lib/quorate/second/*/wal")
