@@ -10,6 +10,7 @@
 //! - A terminal gets colours, a prompt and quoting. A pipe gets plain bytes.
 
 mod admin;
+mod allocator;
 mod backup;
 mod cert;
 mod cli;
@@ -99,11 +100,6 @@ const _: () = assert!(
      without --workspace, or with -p quorate"
 );
 
-/// mimalloc requests huge pages, which avoid TLB misses on keys scattered across memory. Redis
-/// suffers from huge pages because it forks. Quorate does not fork.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     end_at_first_panic();
     let arguments = match Arguments::try_parse() {
@@ -111,7 +107,10 @@ fn main() -> ExitCode {
         Err(error) => return refuse(&error),
     };
     let outcome = match arguments.command {
-        Command::Serve(arguments) => serve::run(&arguments),
+        Command::Serve(arguments) => {
+            allocator::purge_in_background();
+            serve::run(&arguments)
+        }
         Command::Dev(arguments) => dev::run(&arguments),
         Command::Cli(arguments) => cli::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),

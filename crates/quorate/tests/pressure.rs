@@ -328,6 +328,49 @@ fn a_request_is_refused_by_its_announced_length() {
     assert!(reply.contains("more than max-entry-size"), "{reply}");
 }
 
+/// Returns a number from the kernel's description of a node.
+fn process_status(node: &Node, name: &str) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.process_id()));
+    let status = status.expect("our own child");
+    let (_, rest) = status.split_once(name).expect("a field");
+    let word = rest.split_whitespace().next();
+    word.and_then(|word| word.parse().ok()).expect("a number")
+}
+
+#[test]
+fn an_idle_node_returns_the_memory_of_a_large_reply() {
+    let _alone = alone();
+    let cluster = Cluster::start(&Plan::of(1));
+    let node = cluster.node(1);
+    node.ask(&["SETRANGE", "k", "64000000", "x"]);
+    assert_eq!(text(&node.ask(&["GET", "k"])).len(), 64_000_001);
+    poll("the memory is returned", || {
+        (process_status(node, "VmRSS:") + 50_000 < process_status(node, "VmHWM:")).then_some(())
+    });
+}
+
+#[test]
+fn a_node_takes_small_pages_during_a_write_of_many_keys() {
+    let _alone = alone();
+    let cluster = Cluster::start(&Plan::of(1));
+    let node = cluster.node(1);
+    let has_huge_pages = || process_status(node, "THP_enabled:") == 1;
+    if !has_huge_pages() {
+        return eprintln!("skipped: this machine has no huge pages");
+    }
+    let mut connection = node.connect();
+    connection.send(b"*1000000\r\n$3\r\nDEL\r\n").expect("sent");
+    let mut keys_left = 999_999_usize;
+    poll("huge pages pause", || {
+        keys_left = keys_left.checked_sub(2_000).expect("keys to send");
+        connection
+            .send(&b"$1\r\nk\r\n".repeat(2_000))
+            .expect("sent");
+        (!has_huge_pages()).then_some(())
+    });
+    poll("huge pages return", || has_huge_pages().then_some(()));
+}
+
 #[test]
 fn a_memory_limit_refuses_writes_on_every_node_and_allows_deletions() {
     let _alone = alone();
