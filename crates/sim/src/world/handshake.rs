@@ -60,12 +60,12 @@ impl Node {
         })
     }
 
-    /// The member that it expects at the address of another node, if it dials that address.
-    pub(super) fn expects_at(&self, other: &Node) -> Option<NodeId> {
-        let membership = &self.process.as_ref()?.membership;
-        let mut members = membership.members.iter();
+    /// Returns the members that it dials at the address of another node. A replacement may share
+    /// its address with the member that it replaces, and a server dials both.
+    pub(super) fn expects_at(&self, other: &Node) -> impl Iterator<Item = NodeId> {
+        let members = self.process.iter().flat_map(|it| &it.membership.members);
         members
-            .find(|(id, address)| **id != self.id && **address == other.peer_addr)
+            .filter(|(id, address)| **id != self.id && **address == other.peer_addr)
             .map(|(id, _)| *id)
     }
 }
@@ -75,14 +75,13 @@ impl World {
     /// since a node that was let in is dialled back.
     pub(super) fn meet(&mut self, one: usize, other: usize) {
         for (dialler, acceptor) in [(one, other), (other, one)] {
-            let Some(expected) = self.nodes[dialler].expects_at(&self.nodes[acceptor]) else {
-                continue;
-            };
-            if self.greet(dialler, acceptor, expected) {
-                return self.connected(one, other);
-            }
-            if self.nodes[one].process.is_none() || self.nodes[other].process.is_none() {
-                return;
+            for expected in Vec::from_iter(self.nodes[dialler].expects_at(&self.nodes[acceptor])) {
+                if self.greet(dialler, acceptor, expected) {
+                    return self.connected(one, other);
+                }
+                if self.nodes[one].process.is_none() || self.nodes[other].process.is_none() {
+                    return;
+                }
             }
         }
         self.connect_later(one, other);

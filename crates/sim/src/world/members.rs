@@ -29,7 +29,10 @@ impl Node {
 impl World {
     /// Returns true if a node dials another.
     pub(super) fn dials(&self, node: usize, peer: usize) -> bool {
-        self.nodes[node].expects_at(&self.nodes[peer]).is_some()
+        self.nodes[node]
+            .expects_at(&self.nodes[peer])
+            .next()
+            .is_some()
     }
 
     /// A replica tells its shell who belongs to the cluster.

@@ -67,10 +67,12 @@ impl World {
         self.queue
             .push(self.now_us + CONNECT_PERIOD_US, Event::Connect { pair });
         for (node, peer) in [(one, other), (other, one)] {
-            let target = self.nodes[node].expects_at(&self.nodes[peer]);
-            let hello = target.and_then(|target| self.nodes[node].hello(target));
-            if let Some(hello) = hello.filter(|_| !is_cut && self.nodes[node].is_awake(self.now_us))
-            {
+            let dialler = &self.nodes[node];
+            if is_cut || !dialler.is_awake(self.now_us) {
+                continue;
+            }
+            let targets = dialler.expects_at(&self.nodes[peer]);
+            for hello in Vec::from_iter(targets.filter_map(|target| dialler.hello(target))) {
                 self.looked_for(peer, &hello);
             }
         }
