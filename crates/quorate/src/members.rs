@@ -1,6 +1,8 @@
 //! Membership subcommands: `add-node`, `remove-node`, `promote`, `demote`, `transfer` and
 //! `replace-node`.
 
+mod majority;
+
 use std::{
     process::ExitCode,
     thread,
@@ -13,7 +15,6 @@ use server::config::Address;
 
 use crate::{
     admin::{Admin, Members},
-    cluster::CONNECT_TIMEOUT,
     failure::Failure,
     local::ClusterArguments,
     outcome::Format,
@@ -26,14 +27,11 @@ const PRINT_INTERVAL: Duration = Duration::from_secs(1);
 
 impl ClusterArguments {
     fn admin(&self) -> Result<Admin, Failure> {
-        // `Admin` waits long for a leader. A cluster of which no node answers is reported at once.
-        let (addresses, login) = self.resolve()?;
-        match crate::cluster::Cluster::new(addresses.clone(), login.clone())
-            .connect(CONNECT_TIMEOUT)
-        {
-            Err(error) if !error.is_of_the_login() => Err(Failure::running(error)),
-            _ => Ok(Admin::new(addresses, login)),
-        }
+        let (mut addresses, login) = self.resolve()?;
+        let first = majority::find_node(&addresses, &login)?;
+        addresses.retain(|address| *address != first);
+        addresses.insert(0, first);
+        Ok(Admin::new(addresses, login))
     }
 }
 

@@ -317,6 +317,24 @@ fn what_would_harm_is_refused_in_one_line() {
 }
 
 #[test]
+fn a_change_waits_for_an_election_but_not_for_a_lost_majority() {
+    let _alone = alone();
+    let mut cluster = Cluster::of_three();
+    let leader = cluster.leader();
+    let others = cluster.others(leader);
+    let (last, id) = (others[0], others[0].to_string());
+    cluster.node_mut(leader).kill();
+    done(&cluster, last, &["transfer", &id]);
+    cluster.node_mut(others[1]).kill();
+    poll("the node notices", || {
+        let members = text(&cluster.node(last).ask(&["CLUSTER", "NODES"]));
+        (members.matches("disconnected").count() == 2).then_some(())
+    });
+    let reason = refused(&cluster, last, &["remove-node", &leader.to_string()]);
+    assert!(reason.contains("reaches 1 of 3 voters"), "{reason}");
+}
+
+#[test]
 fn a_join_that_is_interrupted_is_repeated_and_gets_the_same_id() {
     let _alone = alone();
     // The node starts without a peer address and gets one before the cluster grows.
