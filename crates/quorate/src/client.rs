@@ -7,7 +7,10 @@ use std::{
     io::{self, Read, Write},
     net::{SocketAddr, TcpStream},
     os::{fd::OwnedFd, unix::net::UnixStream},
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Once,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -22,6 +25,9 @@ const INTERRUPT_POLL: Duration = Duration::from_millis(100);
 /// The first byte of a TLS alert (RFC 8446, section 5.1), which a TLS port sends to a plaintext
 /// client. No RESP reply begins with it.
 const TLS_ALERT: u8 = 0x15;
+
+/// The beginning of the reply to AUTH if the default user has no password.
+const NO_PASSWORD: &str = "ERR AUTH <password> called without any password";
 
 /// A failure to communicate with a node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -227,7 +233,20 @@ impl Connection {
             let mut auth = vec![b"AUTH".to_vec()];
             auth.extend(login.user.clone());
             auth.push(password.clone());
-            self.must("AUTH", &auth, timeout)?;
+            match self.must("AUTH", &auth, timeout) {
+                Err(ClientError::Refused { reason, .. })
+                    if login.is_password_optional && reason.starts_with(NO_PASSWORD) =>
+                {
+                    static WARNING: Once = Once::new();
+                    let address = &self.address;
+                    WARNING.call_once(|| {
+                        eprintln!(
+                            "quorate: warning: {address} has no password, so yours is not used"
+                        )
+                    });
+                }
+                outcome => outcome?,
+            }
         }
         if login.database != 0 {
             let number = login.database.to_string().into_bytes();

@@ -21,6 +21,8 @@ pub(crate) struct Login {
     pub(crate) user: Option<Vec<u8>>,
     /// Password, if one is needed.
     pub(crate) password: Option<Vec<u8>>,
+    /// True if a node without a password gets a warning instead of a failure, as in redis-cli.
+    pub(crate) is_password_optional: bool,
     pub(crate) is_resp3: bool,
     pub(crate) database: u32,
 }
@@ -76,6 +78,7 @@ impl LoginArguments {
         let of_environment = || password_variable("REDISCLI_AUTH", self.user.is_some());
         let of_file = self.pass_file.as_deref().map(read_password).transpose()?;
         let of_flag = self.pass.clone().or(of_file).map(String::into_bytes);
+        let of_flag = of_flag.filter(|password| self.user.is_some() || !password.is_empty());
         let wants_tls = is_tls || self.tls || self.cacert.is_some();
         Ok(Login {
             tls: wants_tls.then(|| self.client_tls()).transpose()?,

@@ -272,6 +272,7 @@ impl CliArguments {
         let uri = uri.map_err(|error| Failure::usage(format!("-u: {error}")))?;
         let uri = uri.as_ref();
         let mut login = Login {
+            is_password_optional: true,
             is_resp3: self.resp3 || ((self.json || self.quoted_json) && !self.resp2),
             database: self.database.or_else(|| uri?.database).unwrap_or(0),
             ..self

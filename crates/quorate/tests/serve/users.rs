@@ -116,3 +116,20 @@ fn the_documented_users_can_do_their_work_and_a_restore_may_leave_them_out() {
         "user default on nopass ~* &* +@all\n"
     );
 }
+
+#[test]
+fn a_needless_password_is_a_warning_and_an_empty_one_is_none() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let here = directory.path();
+    let _node = start(here, free_port(), &[]);
+    await_reply(here, "ping", "PONG\n");
+    // The two spaces enclose an empty password.
+    assert_eq!(cli(here, "-a  ping"), "PONG\n");
+    assert!(cli(here, "-a x ping").starts_with("PONG\nquorate: warning: "));
+    for line in ["--user ann -a x ping", "--user ann -a  ping"] {
+        assert!(
+            cli(here, line).contains("refused AUTH: WRONGPASS"),
+            "{line}"
+        );
+    }
+}
