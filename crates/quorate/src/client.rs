@@ -102,7 +102,7 @@ impl Connection {
             address: address.clone(),
             reason: plain_reason(&error),
         };
-        let stream = connect(address, timeout).map_err(unreachable)?;
+        let stream = connect(address, login, timeout).map_err(unreachable)?;
         stream
             .set_write_timeout(Some(timeout))
             .map_err(unreachable)?;
@@ -315,12 +315,13 @@ impl Connection {
 }
 
 /// Tries each socket address behind a name, sharing the time between them. A path is a unix socket.
-fn connect(address: &Address, timeout: Duration) -> io::Result<TcpStream> {
+fn connect(address: &Address, login: &Login, timeout: Duration) -> io::Result<TcpStream> {
     if address.host.starts_with('/') {
         // Reads, writes, peeks and time-outs are the same calls for both kinds of socket.
         return Ok(OwnedFd::from(UnixStream::connect(&address.host)?).into());
     }
-    let candidates: Vec<SocketAddr> = address.resolve()?;
+    let mut candidates: Vec<SocketAddr> = address.resolve()?;
+    candidates.sort_by_key(|candidate| login.prefers_ipv6 != Some(candidate.is_ipv6()));
     let share = timeout / u32::try_from(candidates.len().max(1)).unwrap_or(1);
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for candidate in candidates {

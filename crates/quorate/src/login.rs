@@ -17,6 +17,8 @@ pub(crate) struct Login {
     pub(crate) tls: Option<Arc<ClientConfig>>,
     /// The name in the nodes' certificates, if it is not their host.
     pub(crate) tls_name: Option<String>,
+    /// True to try a name's IPv6 addresses first, false for IPv4. `None` keeps the resolver's order.
+    pub(crate) prefers_ipv6: Option<bool>,
     /// User, if not the default one.
     pub(crate) user: Option<Vec<u8>>,
     /// Password, if one is needed.

@@ -111,9 +111,11 @@ fn arguments_that_look_like_flags_belong_to_the_command() {
 fn redis_cli_flags_for_host_and_port_are_taken() {
     let server = store();
     let port = server.port.to_string();
-    let run =
-        output(quorate().args(["cli", "-h", "127.0.0.1", "-p", &port, "-n", "0", "get", "k"]));
-    assert_eq!((run.code, run.stdout.as_str()), (0, "\n"));
+    for family in ["-4", "-6"] {
+        let node = ["cli", family, "-h", "127.0.0.1", "-p", &port];
+        let run = output(quorate().args(node).args(["-n", "0", "get", "k"]));
+        assert_eq!((run.code, run.stdout.as_str()), (0, "\n"));
+    }
 }
 
 #[test]

@@ -61,6 +61,12 @@ pub(crate) struct CliArguments {
     /// Time to wait for a connection; 0 for no limit.
     #[arg(short, long, value_name = "SECONDS", value_parser = seconds)]
     timeout: Option<Duration>,
+    /// Try the IPv4 addresses of a name first.
+    #[arg(short = '4', conflicts_with = "ipv6")]
+    ipv4: bool,
+    /// Try the IPv6 addresses of a name first.
+    #[arg(short = '6')]
+    ipv6: bool,
     /// Database number.
     #[arg(short = 'n', long = "db", value_name = "NUMBER")]
     database: Option<u32>,
@@ -272,6 +278,7 @@ impl CliArguments {
         let uri = uri.map_err(|error| Failure::usage(format!("-u: {error}")))?;
         let uri = uri.as_ref();
         let mut login = Login {
+            prefers_ipv6: (self.ipv4 || self.ipv6).then_some(self.ipv6),
             is_password_optional: true,
             is_resp3: self.resp3 || ((self.json || self.quoted_json) && !self.resp2),
             database: self.database.or_else(|| uri?.database).unwrap_or(0),
