@@ -43,7 +43,14 @@ impl Workload {
             Family::Append => requests.command(author.append()),
             Family::Transaction => {
                 author.pair = Some(author.dice.below(author.workload.pairs()));
-                let commands = author.several(Author::register_or_counter);
+                if author.dice.percent(10) {
+                    requests.command(author.two_registers());
+                    return None;
+                }
+                let mut commands = author.several(Author::register_or_counter);
+                if author.dice.percent(10) {
+                    commands.push(author.two_registers());
+                }
                 requests.transaction(commands);
             }
             Family::AppendTransaction => {
@@ -174,6 +181,15 @@ impl<'a> Author<'a> {
             12 => command(&[b"GETSET", &key, &self.value()]),
             13 => command(&[b"SET", &key, &self.value(), b"GET"]),
             _ => command(&[b"SET", &key, &self.value(), b"XX"]),
+        }
+    }
+
+    /// Changes two keys with one command, which may go through the log in parts.
+    fn two_registers(&mut self) -> Command {
+        let (one, other) = (self.key(b'r'), self.key(b'r'));
+        match self.dice.percent(70) {
+            true => command(&[b"MSET", &one, &self.value(), &other, &self.value()]),
+            false => command(&[b"DEL", &one, &other]),
         }
     }
 
