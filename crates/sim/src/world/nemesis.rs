@@ -657,6 +657,7 @@ impl World {
             self.undo(fault as u32);
         }
         self.network.heal();
+        self.drop_held_packets();
         for node in 0..self.nodes.len() {
             let place = &mut self.nodes[node];
             place.crash_at_output = None;

@@ -88,6 +88,20 @@ impl World {
         }
     }
 
+    /// Ends the connections on which a clog still holds packets. Later ones would wait behind them.
+    pub(super) fn drop_held_packets(&mut self) {
+        const HELD_US_MIN: u64 = 500_000;
+        for from in 0..self.nodes.len() {
+            for to in (0..self.nodes.len()).filter(|&to| to != from) {
+                let link = self.network.link(from, to);
+                if link.last_arrival_us >= self.now_us + HELD_US_MIN {
+                    link.last_arrival_us = self.now_us;
+                    self.break_connection(from, to, Disconnect::Lost);
+                }
+            }
+        }
+    }
+
     /// Ends a connection. A running node notices soon if its peer's answer gets through, or
     /// otherwise after a timeout.
     pub(super) fn break_connection(&mut self, one: usize, other: usize, reason: Disconnect) {
