@@ -40,6 +40,7 @@ impl World {
         if let Some(process) = &mut self.nodes[node].process {
             process.membership.clone_from(membership);
         }
+        self.operator.ids_used_below = self.operator.ids_used_below.max(membership.ids_used_below);
         if membership.history != 0 {
             let (node, history) = (self.nodes[node].id, membership.history);
             self.see(&Fact::History { node, history });

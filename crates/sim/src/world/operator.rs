@@ -26,6 +26,8 @@ pub(super) struct Operator {
     leaving: BTreeMap<NodeId, u32>,
     /// Machines that were offered: each has an address of its own.
     machines: u64,
+    /// All lower ids have been assigned, as some node has reported.
+    pub(super) ids_used_below: u64,
 }
 
 #[derive(Debug)]
@@ -230,6 +232,18 @@ impl World {
         }
     }
 
+    /// Returns the highest id that another request could get. A leader may not have applied the
+    /// latest configuration, and requests may wait there.
+    fn next_id_max(&self) -> u64 {
+        let confs = self.confs_in_effect().into_iter();
+        let highest = confs.flat_map(|conf| conf.members()).max();
+        let is_add = |it: &&Asked| matches!(it.request, Request::Add { id: None, .. });
+        let unused = highest
+            .map_or(1, |id| id.0 + 1)
+            .max(self.operator.ids_used_below);
+        unused + self.operator.asked.iter().filter(is_add).count() as u64
+    }
+
     /// Sends a command to a node, unless it could make permanently lost nodes a majority.
     fn ask(&mut self, class: FaultClass, node: usize, request: Request) {
         let leaver = request.leaver();
@@ -237,7 +251,7 @@ impl World {
             return;
         }
         let now = self.nodes[node].clock.at(self.now_us);
-        let life = self.nodes[node].life;
+        let (life, next_id) = (self.nodes[node].life, self.next_id_max());
         let Some(process) = &mut self.nodes[node].process else {
             return;
         };
@@ -249,7 +263,7 @@ impl World {
         };
         // A reused id needs no slot, because the leader must refuse it.
         let needs_place = matches!(request, Request::Add { id: None, .. });
-        if needs_place && process.membership.ids_used_below as usize + kept > self.swarm.places {
+        if needs_place && next_id as usize + kept > self.swarm.places {
             return;
         }
         let info = ClientInfo {
