@@ -592,8 +592,13 @@ impl World {
             Undo::FastDisk(node) => self.nodes[node].slow_disk_us = 0,
             Undo::Room(node) => self.nodes[node].vfs.set_capacity(None),
             Undo::Ask(class, request) => self.ask_now(class, request),
-            Undo::Thaw(node) => self.nodes[node].clock.frozen_ms = None,
+            // The judges must see for how long a clock was wrong, so they read it before it is set.
+            Undo::Thaw(node) => {
+                self.show_clocks();
+                self.nodes[node].clock.frozen_ms = None;
+            }
             Undo::Jump { node, jump_ms } => {
+                self.show_clocks();
                 self.nodes[node].clock.offset_ms -= jump_ms;
                 self.show_clocks();
             }
