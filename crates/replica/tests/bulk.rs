@@ -136,7 +136,12 @@ fn a_request_of_many_keys_is_encoded_while_it_arrives() {
     let mut world = World::ready(3);
     let [writer, other] = [2, 2].map(|node| world.client(node));
     call(&mut world, other, "CONFIG SET slowlog-log-slower-than 0");
+    let mut small = Vec::new();
+    resp::encode_request(&mut small, &[vec!["DEL"], vec!["absent"; 4_000]].concat());
+    stream(&mut world, writer, &small);
+    assert_eq!(rest(&mut world, writer, 1), "0");
     assert_eq!(world.replica(2).last_bulk_us(), None);
+
     let request = bulk_request("mSet", "key:# post");
     let (start, end) = request.split_at(request.len() - 1);
     stream(&mut world, writer, start);

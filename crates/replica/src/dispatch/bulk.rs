@@ -22,7 +22,7 @@ use crate::spool::Spool;
 use super::{Request, Run, Taken, Target};
 
 /// The fewest keys of a bulk write. Fewer delay other clients by a few milliseconds at most.
-const KEYS_MIN: usize = 4_096;
+pub(super) const KEYS_MIN: usize = 4_096;
 
 /// More than the encoded caller of a record takes.
 const CALLER_BYTES_MAX: usize = 64;
@@ -97,7 +97,9 @@ impl Node<'_> {
         for range in ranges {
             push_argument(earlier.encoded.end(), &input[range.clone()]);
         }
-        self.gateway.note_bulk();
+        if earlier.count + parser.args_left() >= KEYS_MIN * width {
+            self.gateway.note_bulk();
+        }
         Some(parser.split_after(count + usize::from(!parser.is_rest())))
     }
 

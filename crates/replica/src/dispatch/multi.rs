@@ -15,9 +15,6 @@ use crate::transaction;
 
 use super::{Run, Taken, Target, bulk};
 
-/// The size from which a queue counts as the start of a bulk write.
-const MANY_QUEUED_BYTES: usize = 64 << 10;
-
 impl Node<'_> {
     /// Marks the open transaction as failed after a refused command, or ends it if that command is
     /// EXEC. Returns the reply. It is idempotent, so the request may be retried.
@@ -61,9 +58,6 @@ impl Node<'_> {
     ) -> Taken {
         let (key_count, bytes) = bulk::size(&self.session(client).input, spec, args);
         let queued = self.session(client).queued_bytes();
-        if queued >= MANY_QUEUED_BYTES {
-            self.gateway.note_bulk();
-        }
         let limit = self.gateway.config.entry_bytes_max;
         let refused = match kind {
             Kind::Watch => Some(transaction::WATCH_INSIDE_MULTI.to_owned()),
@@ -90,7 +84,12 @@ impl Node<'_> {
         }
         let taken = self.reply_literal(client, run, b"+QUEUED\r\n");
         if taken == Taken::Yes {
-            self.session(client).enqueue(spec, kind, args, key_count);
+            let session = self.session(client);
+            session.enqueue(spec, kind, args, key_count);
+            let written = session.multi.as_ref().map(|multi| multi.written_key_count);
+            if written >= Some(bulk::KEYS_MIN) {
+                self.gateway.note_bulk();
+            }
         }
         taken
     }
