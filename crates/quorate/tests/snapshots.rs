@@ -85,7 +85,12 @@ fn kills_in_the_midst_of_snapshots_lose_nothing() {
             0 => kill_while_it_writes(&mut cluster, &load, victim, round, &mut random),
             _ => kill_while_it_receives(&mut cluster, &load, victim, round, &mut random),
         }
-        cluster.await_ready(&[victim]);
+        // On a fast machine the log grows faster than a snapshot may be sent. The victim then
+        // catches up only when the load has ended.
+        let began = Instant::now();
+        poll("the victim has had its time under load", || {
+            (cluster.node(victim).is_ready() || began.elapsed() >= MOMENT_PATIENCE).then_some(())
+        });
         for (index, seen) in load.stop().into_iter().enumerate() {
             assert!(seen.errors.is_empty(), "round {round}: {:?}", seen.errors);
             match index % 2 {
@@ -93,6 +98,7 @@ fn kills_in_the_midst_of_snapshots_lose_nothing() {
                 _ => appended.push(seen),
             }
         }
+        cluster.await_ready(&[victim]);
         check(&cluster, increments, &appended);
     }
 }
