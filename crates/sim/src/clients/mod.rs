@@ -11,7 +11,7 @@
 //!
 //! | prefix | commands |
 //! | --- | --- |
-//! | `r` | registers: `SET`, `SET .. XX`, `SET .. GET`, `SETNX`, `GETSET`, `DEL`, `GET` |
+//! | `r` | registers: `SET`, `SET .. XX`, `SET .. GET`, `SETNX`, `GETSET`, `MSET`, `DEL`, `GET` |
 //! | `n` | counters: `INCR` and `INCRBY`, or `DECR` and `DECRBY`, and `GET`; an `INCRBY` of a word that is no number |
 //! | `a` | lists of tokens: `APPEND key token,`, `GET` |
 //! | `w` | compare and set: `WATCH`, `SET`, `GET` (see [`crate::history`]) |

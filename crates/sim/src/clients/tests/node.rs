@@ -259,6 +259,16 @@ impl Node {
         if name == "PUBLISH" {
             return out.integer(1);
         }
+        if name == "MSET" {
+            for pair in command[1..].chunks(2) {
+                self.store(&pair[0], Some(pair[1].clone()));
+            }
+            return out.ok();
+        }
+        if name == "DEL" {
+            let keys = command[1..].iter();
+            return out.integer(keys.filter_map(|key| self.store(key, None)).count() as i64);
+        }
         let key = &command[1];
         let old = self.values.get(key).cloned();
         let reply_old = |out: &mut Encoder<'_>| match &old {
@@ -271,10 +281,6 @@ impl Node {
             ("PEXPIRE" | "PERSIST", _) => return out.integer(0),
             ("SET", Some(b"XX")) if old.is_none() => return out.null(),
             ("SETNX", _) if old.is_some() => return out.integer(0),
-            ("DEL", _) => {
-                out.integer(i64::from(old.is_some()));
-                None
-            }
             ("SET", Some(b"GET")) | ("GETSET", _) => {
                 reply_old(out);
                 Some(command[2].clone())
@@ -310,11 +316,16 @@ impl Node {
             }
             _ => panic!("the clients asked for {name}"),
         };
-        *self.changes.entry(key.clone()).or_default() += 1;
+        self.store(key, new);
+    }
+
+    /// Sets or removes a key, and returns its old value.
+    fn store(&mut self, key: &[u8], new: Option<Vec<u8>>) -> Option<Vec<u8>> {
+        *self.changes.entry(key.to_vec()).or_default() += 1;
         match new {
-            Some(new) => self.values.insert(key.clone(), new),
+            Some(new) => self.values.insert(key.to_vec(), new),
             None => self.values.remove(key),
-        };
+        }
     }
 }
 
