@@ -179,7 +179,7 @@ impl Watch {
 
     /// Reads the files. The second result is true if the peer certificate passes its verification.
     ///
-    /// One that fails must not replace a good one. It may replace another that fails, because the
+    /// A certificate that fails must not replace a good one. It may replace a failing one, because the
     /// other nodes may trust other authorities than this one does.
     fn load(&self, ends: &[End]) -> Result<(NodeTls, bool), ServeError> {
         self.refuse_expired(ends)?;
