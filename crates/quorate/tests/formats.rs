@@ -4,6 +4,10 @@
 //! every type, strings above 64 KiB, scripts, functions, users and waiting clients. The text files
 //! beside them hold that program's replies after a start on them.
 //!
+//! The program of commit 9a34a21 wrote `fixtures/data-4`, at feature level 4. Its snapshot holds the
+//! first part of an MSET, and its log ends within another. The log also has entries that later
+//! levels treat differently: a SORT that outgrows `maxmemory`, and scripts around their last step.
+//!
 //! `fixtures/data-1` holds an identity, a snapshot, and a log that continues after it. Never
 //! rewrite it. When a disk format changes, add a new directory. `QUORATE_WRITE_FIXTURES=1` creates
 //! a missing one.
@@ -141,10 +145,10 @@ fn a_data_directory_of_the_first_release_is_started_on() {
     assert_eq!(text(&node.ask(&["GET", "number"])), "-39");
 }
 
-/// Starts on data of the second release and compares with that release's results: the replies in
+/// Starts on data of an older level and compares with the results of its program: the replies in
 /// `replies`, and then the count for `maxmemory`. The data must also survive a higher feature level.
-fn check_second_release(data: &Path, replies: &str, dataset_bytes: &str) {
-    let mut cluster = Cluster::start(&plan().set("feature-level-max", "2"));
+fn check_level(level: &str, data: &Path, replies: &str, dataset_bytes: &str) {
+    let mut cluster = Cluster::start(&plan().set("feature-level-max", level));
     let node = cluster.node_mut(1);
     node.kill();
     node.set_data_dir(data);
@@ -169,7 +173,7 @@ fn check_second_release(data: &Path, replies: &str, dataset_bytes: &str) {
     let digest = connection.call(&["DEBUG", "DIGEST"]);
     connection.call(&["CONFIG", "SET", "feature-level-max", "0"]);
     poll("the level rises", || {
-        (node.info()?.fields["feature_level"] != "2").then_some(())
+        (node.info()?.fields["feature_level"] != level).then_some(())
     });
     connection.call(&["SAVE"]);
     node.kill();
@@ -184,7 +188,7 @@ fn a_data_directory_of_the_second_release_gives_its_state() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let data = directory.path().join("data");
     copy(&fixture().with_file_name("data-2"), &data);
-    check_second_release(&data, include_str!("fixtures/data-2.txt"), "322920");
+    check_level("2", &data, include_str!("fixtures/data-2.txt"), "322920");
 }
 
 #[test]
@@ -214,5 +218,14 @@ fn a_backup_of_the_second_release_gives_its_state() {
         .output()
         .expect("the binary runs");
     assert!(restored.status.success(), "{restored:?}");
-    check_second_release(&data, include_str!("fixtures/backup-2.txt"), "161707");
+    check_level("2", &data, include_str!("fixtures/backup-2.txt"), "161707");
+}
+
+#[test]
+fn a_data_directory_of_level_4_replays_by_its_own_rules() {
+    let _alone = alone();
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let data = directory.path().join("data");
+    copy(&fixture().with_file_name("data-4"), &data);
+    check_level("4", &data, include_str!("fixtures/data-4.txt"), "25741755");
 }
