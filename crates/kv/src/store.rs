@@ -40,7 +40,7 @@ pub const EXPIRE_PER_ENTRY_MAX: usize = 1_000;
 
 /// The highest feature level that this release supports. One level covers both commands and other
 /// kinds of entries.
-pub const FEATURE_LEVEL: u32 = 4;
+pub const FEATURE_LEVEL: u32 = 5;
 
 /// The maximum number of collection nodes, about 1 KB each, that one [`Store::tidy`] frees.
 const FREED_NODES_MAX: usize = 2_000;
