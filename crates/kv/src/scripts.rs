@@ -27,7 +27,7 @@ pub(crate) mod undo;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use script::{Engine, Flags, Program};
+use script::{Engine, Flags, Program, Rules};
 
 pub(crate) use commands::{eval, eval_read_only, evalsha, evalsha_read_only, exists, flush, load};
 pub(crate) use guard::catch;
@@ -50,12 +50,25 @@ const COMPILED_BYTES_MAX: usize = 16 << 20;
 /// The reply to a program that the engine cannot read, by a fault of its own.
 pub(crate) const ENGINE_FAILED: &str = "ERR the script engine has failed: nothing was kept";
 
+/// The feature level from which the engine counts all work and memory.
+const METERED_LEVEL: u32 = 5;
+
+/// Returns the rules by which the engine counts at a feature level.
+pub(crate) fn rules_of(feature_level: u32) -> Rules {
+    match feature_level {
+        METERED_LEVEL.. => Rules::Metered,
+        _ => Rules::Coarse,
+    }
+}
+
 /// The engine of a replica, and the scripts that it has compiled.
 #[derive(Default)]
 pub(crate) struct Scripts {
     engine: Option<Box<Engine>>,
     programs: BTreeMap<Digest, (Program, Option<Flags>)>,
     compiled_bytes: usize,
+    /// The rules under which `programs` were compiled.
+    rules: Rules,
 }
 
 /// The SHA-1 of a script's source, in hexadecimal digits: its name.
@@ -70,11 +83,15 @@ impl Scripts {
     /// If the source is no script: the reply.
     fn compile(
         &mut self,
+        feature_level: u32,
         digest: &Digest,
         source: impl FnOnce() -> Vec<u8>,
     ) -> Result<(&mut Engine, Program, Option<Flags>), Vec<u8>> {
-        if self.compiled_bytes > COMPILED_BYTES_MAX {
+        // The rules also decide which sources compile.
+        let rules = rules_of(feature_level);
+        if self.compiled_bytes > COMPILED_BYTES_MAX || self.rules != rules {
             *self = Scripts::default();
+            self.rules = rules;
         }
         if let Some((program, flags)) = self.programs.get(digest) {
             let engine = self.engine.get_or_insert_default();
@@ -83,6 +100,7 @@ impl Scripts {
         let source = source();
         let (flags, text) = source::parse(&source)?;
         let engine = self.engine.get_or_insert_default();
+        engine.set_rules(rules);
         let Ok(compiled) = catch(|| engine.compile(text)) else {
             *self = Scripts::default();
             return Err(ENGINE_FAILED.into());

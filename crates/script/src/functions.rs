@@ -2,7 +2,7 @@
 
 use crate::flags::Flags;
 use crate::vm::{Exit, Vm};
-use crate::{BASE_BYTES, Engine, compile, library, syntax};
+use crate::{BASE_BYTES, Engine, Rules, compile, library, syntax};
 
 /// The name of a library's source in errors.
 const SOURCE: &str = "user_function";
@@ -42,6 +42,7 @@ impl Engine {
     /// Returns the error message if the program fails or exceeds its step or memory limit.
     pub fn load_library(
         source: &[u8],
+        rules: Rules,
         steps_max: u64,
         memory_max: usize,
     ) -> Result<(Engine, Vec<Function>), Vec<u8>> {
@@ -57,6 +58,7 @@ impl Engine {
         vm.heap.set_mark();
         vm.reset();
         let globals = std::mem::replace(&mut vm.globals, loading);
+        vm.rules = rules;
         vm.registered = Some(Vec::new());
         vm.limit_memory(memory_max);
         let loaded = vm.load(&prototype);
@@ -88,6 +90,18 @@ impl Engine {
             Exit::Failed { value, .. } => engine.message(value),
         };
         Err([b"Error registering functions: ", &reason[..]].concat())
+    }
+
+    /// Recreates the engine of a library that [`Engine::load_library`] has accepted, under any rules.
+    ///
+    /// A program that loads cannot catch errors, so the rules decide only whether it finishes. This
+    /// run has no limits and leaves the same heap.
+    ///
+    /// # Errors
+    /// Returns the error message if the program fails.
+    pub fn reload_library(source: &[u8]) -> Result<Engine, Vec<u8>> {
+        let loaded = Engine::load_library(source, Rules::Coarse, u64::MAX, usize::MAX);
+        loaded.map(|(engine, _)| engine)
     }
 
     /// Like [`Engine::start`], for a function in the list that [`Engine::load_library`] returned.

@@ -90,6 +90,17 @@ pub trait Host {
     fn log(&mut self, level: u8, message: &[u8]);
 }
 
+/// The way in which an engine counts steps and bytes. The counts decide where a run stops, so a log
+/// must be replayed by the rules under which it was written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Rules {
+    /// Counts calls, loop iterations and some work of the library. Only old log entries use it.
+    Coarse,
+    /// Counts all work and memory.
+    #[default]
+    Metered,
+}
+
 /// Runs scripts, one at a time.
 pub struct Engine {
     vm: Vm,
@@ -144,6 +155,11 @@ impl Engine {
             callbacks: Vec::new(),
             base_bytes: BASE_BYTES,
         }
+    }
+
+    /// Sets the rules for the next compilations and runs.
+    pub fn set_rules(&mut self, rules: Rules) {
+        self.vm.rules = rules;
     }
 
     /// Compiles a script and discards the previous run.
@@ -206,6 +222,12 @@ impl Engine {
     /// Returns the approximate size of a library's engine between calls.
     pub fn base_bytes(&self) -> usize {
         self.base_bytes
+    }
+
+    /// Returns the bytes that the run holds, including garbage that is not collected yet. The count
+    /// is equal on every replica.
+    pub fn bytes(&self) -> usize {
+        self.vm.heap.allocated()
     }
 
     /// The name of the source in errors.

@@ -17,11 +17,11 @@ mod operators;
 
 use std::sync::Arc;
 
-use crate::Host;
 use crate::code::{Constant, Op, Prototype};
 use crate::heap::{Capture, CaptureId, Function, Heap, Table};
 use crate::library::{JsonSettings, Registered};
 use crate::value::{FunctionId, StringId, TableId, ThreadId, Value};
+use crate::{Host, Rules};
 
 /// The call depth limit, as in PUC Lua.
 const CALLS_MAX: usize = 20_000;
@@ -43,6 +43,7 @@ const COLLECTED_BYTES_PER_STEP: usize = 64;
 
 pub(crate) struct Vm {
     pub(crate) heap: Heap,
+    pub(crate) rules: Rules,
     pub(crate) globals: TableId,
     pub(crate) string_metatable: Option<TableId>,
     pub(crate) events: Events,
@@ -367,6 +368,7 @@ impl Vm {
         });
         Vm {
             heap,
+            rules: Rules::default(),
             globals,
             string_metatable: None,
             events,

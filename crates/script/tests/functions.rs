@@ -1,7 +1,7 @@
 //! Loading function libraries, and the isolation of their calls.
 
 use resp::{Encoder, Protocol};
-use script::{Engine, Flags, Host, Outcome, Stop};
+use script::{Engine, Flags, Host, Outcome, Rules, Stop};
 
 struct NoCommands;
 
@@ -19,7 +19,7 @@ impl Host for NoCommands {
 }
 
 fn load(source: &str) -> Result<(Engine, Vec<script::Function>), String> {
-    let loaded = Engine::load_library(source.as_bytes(), 100_000, 1 << 20);
+    let loaded = Engine::load_library(source.as_bytes(), Rules::Metered, 100_000, 1 << 20);
     loaded.map_err(|error| String::from_utf8(error).expect("text"))
 }
 

@@ -11,7 +11,7 @@ use crate::database::Expiry;
 use crate::events::KeyEvent;
 use crate::glob;
 use crate::number::parse_integer;
-use crate::scripts::{MEMORY_MAX, Run, Runner, refusal, text_of};
+use crate::scripts::{MEMORY_MAX, Run, Runner, refusal, rules_of, text_of};
 use crate::store::{SYSTEM_DATABASE, Store};
 
 /// `FUNCTION LOAD [REPLACE] function-code`
@@ -45,7 +45,8 @@ fn name_if_unchanged(store: &Store, source: &[u8]) -> Option<Vec<u8>> {
 
 fn load_library(store: &Store, source: &[u8], replaces: bool) -> Result<Library, Vec<u8>> {
     let catalogue = store.functions();
-    let library = Library::load(source, LOAD_STEPS_MAX, |name| {
+    let rules = rules_of(store.feature_level());
+    let library = Library::load(source, rules, LOAD_STEPS_MAX, |name| {
         !replaces && catalogue.has_library(name)
     })?;
     match catalogue.taken(&library, |other| other != library.name) {
@@ -238,6 +239,7 @@ fn prepare(
         return Err(error.into());
     }
     let mut engine = catalogue.engine(&found.library, store.database(SYSTEM_DATABASE))?;
+    engine.set_rules(rules_of(store.feature_level()));
     engine.start_function(found.place, keys, arguments, seed as u32, MEMORY_MAX);
     let is_read_only = function.flags.contains(Flags::NO_WRITES);
     let runner = Runner::Library(found.library, engine);

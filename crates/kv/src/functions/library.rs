@@ -1,6 +1,6 @@
 //! A library: its source, and the value of its key.
 
-use script::{Engine, Flags, Function, is_function_name};
+use script::{Engine, Flags, Function, Rules, is_function_name};
 
 use super::{LOAD_MEMORY_MAX, LOAD_STEPS_MAX};
 use crate::scripts::{ENGINE_FAILED, catch};
@@ -28,6 +28,7 @@ impl Library {
     /// Returns the error reply if the source is not a valid library.
     pub(super) fn load(
         source: &[u8],
+        rules: Rules,
         steps_max: u64,
         is_taken: impl FnOnce(&[u8]) -> bool,
     ) -> Result<Library, Vec<u8>> {
@@ -35,23 +36,25 @@ impl Library {
         if is_taken(&name) {
             return Err([b"ERR Library '", &name[..], b"' already exists"].concat());
         }
-        let (engine, functions) = run(program, steps_max.min(LOAD_STEPS_MAX))?;
+        let steps_max = steps_max.min(LOAD_STEPS_MAX);
+        let (engine, functions) =
+            run(|| Engine::load_library(program, rules, steps_max, LOAD_MEMORY_MAX))?;
         if functions.is_empty() {
             return Err(b"ERR No functions registered".into());
         }
         Ok(Library {
             name,
             functions,
-            engine: Some(engine),
+            engine: Some(Box::new(engine)),
             source: source.into(),
         })
     }
 }
 
 /// Runs a library's code after its first line.
-fn run(program: &[u8], steps_max: u64) -> Result<(Box<Engine>, Vec<Function>), Vec<u8>> {
-    match catch(|| Engine::load_library(program, steps_max, LOAD_MEMORY_MAX)) {
-        Ok(Ok((engine, functions))) => Ok((Box::new(engine), functions)),
+fn run<T>(load: impl FnOnce() -> Result<T, Vec<u8>>) -> Result<T, Vec<u8>> {
+    match catch(load) {
+        Ok(Ok(loaded)) => Ok(loaded),
         Ok(Err(error)) => Err([b"ERR ", &error[..]].concat()),
         Err(_) => Err(ENGINE_FAILED.into()),
     }
@@ -60,7 +63,7 @@ fn run(program: &[u8], steps_max: u64) -> Result<(Box<Engine>, Vec<Function>), V
 /// Makes the engine of a library that was loaded before.
 pub(super) fn engine_of(source: &[u8]) -> Result<Box<Engine>, Vec<u8>> {
     let (_, program) = read_first_line(source)?;
-    run(program, LOAD_STEPS_MAX).map(|(engine, _)| engine)
+    run(|| Engine::reload_library(program)).map(Box::new)
 }
 
 /// Reads `#!lua name=NAME`, and returns the name and the program. The line end stays with the program, so that

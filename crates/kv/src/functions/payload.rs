@@ -9,6 +9,7 @@ use super::LOAD_STEPS_MAX;
 use super::commands::{already_exists, forget_all, keep, source_of, wrong_arguments};
 use super::library::Library;
 use crate::context::{ReadContext, WriteContext};
+use crate::scripts::rules_of;
 use crate::store::Store;
 
 /// Steps that the programs of all libraries of one payload may take.
@@ -83,8 +84,9 @@ fn load_all(store: &Store, sources: &[Vec<u8>], policy: Policy) -> Result<Vec<Li
     let mut libraries: Vec<Library> = Vec::new();
     let (mut names, mut functions) = (BTreeSet::new(), BTreeSet::new());
     let mut steps_left = RESTORE_STEPS_MAX;
+    let rules = rules_of(store.feature_level());
     for source in sources {
-        let mut library = Library::load(source, steps_left, |name| names.contains(name))?;
+        let mut library = Library::load(source, rules, steps_left, |name| names.contains(name))?;
         // Engines take much more memory than sources, so they are created on demand.
         if let Some(engine) = library.engine.take() {
             steps_left = steps_left.saturating_sub(engine.steps());

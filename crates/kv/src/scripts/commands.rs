@@ -75,7 +75,8 @@ pub(crate) fn evalsha_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: 
 pub(crate) fn load(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let digest = digest_of_source(args[2]);
     let mut scripts = context.store().take_scripts();
-    let compiled = scripts.compile(&digest, || args[2].to_vec()).map(drop);
+    let compiled = scripts.compile(context.feature_level(), &digest, || args[2].to_vec());
+    let compiled = compiled.map(drop);
     context.store().put_scripts(scripts);
     match compiled {
         Ok(()) => {
@@ -141,7 +142,7 @@ fn prepare(
         }
     };
     let mut scripts = store.take_scripts();
-    match scripts.compile(digest, source) {
+    match scripts.compile(store.feature_level(), digest, source) {
         Ok((engine, program, flags)) => {
             let refused = flags.and_then(|flags| refusal(flags, call.only_reads));
             if let Some(error) = refused.or_else(|| store.script_refusal(flags)) {
