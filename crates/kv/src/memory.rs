@@ -8,6 +8,8 @@
 //! A command, a script and a transaction are each one *unit*. The limit is checked when a unit
 //! begins, and keys are evicted when it ends. No unit is cut off halfway or sees a key vanish.
 
+mod room;
+
 use std::cell::Cell;
 
 use script::Flags;
@@ -20,6 +22,8 @@ use crate::keyspace::{Entry, Key, Keyspace, Position};
 use crate::settings::{MAXMEMORY, MAXMEMORY_POLICY};
 use crate::store::{DATABASE_COUNT, SYSTEM_DATABASE, Store};
 use crate::types::collection::Random;
+
+pub use room::{MEMORY_ROOM_LEVEL, MemoryRoom};
 
 /// The reply to a write that is refused because the data exceeds `maxmemory`.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -50,9 +54,11 @@ const VOLATILE_TTL: u64 = 1;
 const VOLATILE_RANDOM: u64 = 2;
 const ALLKEYS_RANDOM: u64 = 3;
 
-/// The limit's bookkeeping within one entry. Snapshots are taken between entries and omit it.
+/// The limit's bookkeeping. Snapshots are taken between entries, and keep only the system database.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryLimit {
+    /// A copy of the room in the system database.
+    room: Option<MemoryRoom>,
     /// A unit has begun and not ended.
     is_in_unit: bool,
     /// The data exceeded the limit when that unit began.
@@ -63,6 +69,15 @@ pub(crate) struct MemoryLimit {
     evictions_left: usize,
     /// Keys evicted by this process. Only a statistic.
     pub(crate) evicted_count: Cell<u64>,
+}
+
+impl MemoryLimit {
+    pub(crate) fn of(system: &Database) -> Self {
+        MemoryLimit {
+            room: MemoryRoom::stored(system),
+            ..MemoryLimit::default()
+        }
+    }
 }
 
 /// Returns the bytes that an entry counts towards the limit, in constant time.

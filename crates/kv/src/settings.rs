@@ -237,6 +237,9 @@ impl Store {
 /// A value marked with [`CONFIGURED_PREFIX`] takes effect only if it differs from the last such
 /// value. So an unchanged configuration file never undoes a CONFIG SET.
 pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if context.store_mut().set_room(args) {
+        return out.ok();
+    }
     let pairs = &args[2..];
     if !pairs.len().is_multiple_of(2) {
         return out.error(errors::SYNTAX);

@@ -220,7 +220,7 @@ impl Store {
             users: Users::of(&DATA_COMMANDS, &databases[usize::from(SYSTEM_DATABASE)]),
             acting: Acting::default(),
             settings: SettingValues::of(&databases[usize::from(SYSTEM_DATABASE)]),
-            memory: MemoryLimit::default(),
+            memory: MemoryLimit::of(&databases[usize::from(SYSTEM_DATABASE)]),
             trace: RefCell::default(),
             waits: Waits::of(&databases[usize::from(SYSTEM_DATABASE)]),
             databases,

@@ -2,7 +2,7 @@
 
 mod support;
 
-use kv::{EVICT_PER_ENTRY_MAX, KeyEvent};
+use kv::{EVICT_PER_ENTRY_MAX, KeyEvent, MemoryRoom};
 use support::Replica;
 
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.|";
@@ -10,6 +10,20 @@ const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.|";
 fn limit(replica: &mut Replica, bytes: u64, policy: &str) {
     let line = format!("QUORATE SET maxmemory {bytes} maxmemory-policy {policy}");
     assert_eq!(replica.run(&line), "+OK|");
+}
+
+/// Writes a room to the log as the leader does. Returns the reply.
+fn report_room(replica: &mut Replica, bytes: u64) -> String {
+    let data_bytes = replica.store.data_bytes();
+    let args = MemoryRoom { bytes, data_bytes }.to_args();
+    let spec = support::spec_of(&[b"QUORATE", b"SET"]);
+    let mut reply = Vec::new();
+    let mut out = resp::Encoder::new(&mut reply, replica.protocol);
+    replica.begin_entry();
+    let args = args.each_ref().map(Vec::as_slice);
+    let store = &mut replica.store;
+    store.write(spec, 0, &args, &mut replica.effects, &mut out);
+    String::from_utf8_lossy(&reply).replace("\r\n", "|")
 }
 
 fn evicted(replica: &Replica) -> Vec<&str> {
@@ -184,4 +198,28 @@ fn an_entry_evicts_a_bounded_number_of_keys_and_writes_are_refused_meanwhile() {
     replica.expect(&[("SET k v", OOM)]);
     assert_eq!(replica.store.take_expired().len(), EVICT_PER_ENTRY_MAX);
     replica.expect(&[("SET k v", "+OK|")]);
+}
+
+#[test]
+fn growth_uses_up_the_room_and_deletions_do_not_enlarge_it() {
+    let mut replica = Replica::new();
+    replica.run("SETRANGE old 4999 x");
+    assert_eq!(replica.store.memory_room(), None);
+    assert_eq!(report_room(&mut replica, 10_000), "+OK|");
+    let room = replica.store.memory_room().expect("a room");
+    replica.run("SETRANGE k 918 x");
+    assert_eq!(replica.store.memory_room(), Some(room - 1_000));
+    assert_eq!(replica.reloaded().store.memory_room(), Some(room - 1_000));
+    replica.run("DEL k old");
+    assert_eq!(replica.store.memory_room(), Some(10_000));
+}
+
+#[test]
+fn neither_a_client_nor_an_older_level_sets_the_room() {
+    let mut replica = Replica::new();
+    let reply = replica.run("QUORATE SET memory-room 0123456789abcdef");
+    assert!(reply.starts_with("-ERR Unknown option"), "{reply}");
+    replica.store.set_feature_level(4);
+    assert!(report_room(&mut replica, 0).starts_with("-ERR Unknown option"));
+    assert_eq!(replica.store.memory_room(), None);
 }
