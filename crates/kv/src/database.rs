@@ -93,6 +93,7 @@ impl Database {
         version: u64,
         time_ms: u64,
     ) -> bool {
+        self.garbage.make_room(|| value.data_bytes());
         match self.keys.find(key) {
             Ok(place) => {
                 let entry = self.keys.entry_mut(place);
@@ -163,7 +164,10 @@ impl Database {
         let value = T::of_mut(&mut entry.value)?;
         let before = cfg!(debug_assertions).then(|| value.rolling_hash());
         let expiry_before = value.next_expiry(0);
+        let bytes_before = value.data_bytes();
         let (result, event) = change(value);
+        self.garbage
+            .make_room(|| value.data_bytes().saturating_sub(bytes_before));
         let is_removed = value.is_absent() || value.is_expired(time_ms);
         if event.is_none() {
             assert!(

@@ -17,6 +17,12 @@ const NODES_PER_SEGMENT: usize = 125;
 /// The number of expiries that cost as much to free as one tree node.
 const EXPIRIES_PER_NODE: usize = 10;
 
+/// Bytes of new data that pay for freeing one node. Most nodes are several times as large.
+const GROWTH_BYTES_PER_NODE: usize = 256;
+
+/// The most nodes that one change of a key frees: about a millisecond of work.
+const NODES_PER_GROWTH_MAX: usize = 10_000;
+
 /// Garbage, the last part to be freed first.
 #[derive(Default)]
 pub(crate) struct GarbageQueue(Vec<Part>);
@@ -56,6 +62,16 @@ impl GarbageQueue {
             if !keys.is_empty() {
                 self.0.push(Part::Expiries(keys.into_iter()));
             }
+        }
+    }
+
+    /// Frees garbage in proportion to new data. Otherwise writes that fill and delete keys would
+    /// make garbage faster than it is freed, and `maxmemory` does not count garbage.
+    #[inline]
+    pub(crate) fn make_room(&mut self, added_bytes: impl FnOnce() -> usize) {
+        if !self.0.is_empty() {
+            let nodes = added_bytes().div_ceil(GROWTH_BYTES_PER_NODE);
+            self.free(&mut nodes.min(NODES_PER_GROWTH_MAX));
         }
     }
 

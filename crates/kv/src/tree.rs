@@ -289,17 +289,17 @@ impl<L: Layout> Tree<L> {
         let (_, behind) = self.root.splice(path, 0, removed_count, element);
         if !behind.is_empty() || self.root.is_overfull() {
             let root = std::mem::replace(&mut self.root, Child::empty());
-            let children = match &root.node {
+            let mut children = match &root.node {
                 Node::Leaf(strip) if root.is_overfull() => leaf::divide([strip].into_iter())
                     .into_iter()
                     .map(Child::of_leaf)
                     .collect(),
                 _ => vec![root],
             };
-            self.root = Child::of_inner(Inner::new(children.into_iter().chain(behind)));
-        } else if element.is_none() {
-            self.lower_root();
+            children.extend(behind);
+            self.root = Child::of_tidied(Inner::new(children));
         }
+        self.lower_root();
     }
 
     /// Takes away the root as long as it has only one child.
@@ -311,6 +311,7 @@ impl<L: Layout> Tree<L> {
             && let [child] = inner.children()
         {
             self.root = child.clone();
+            self.root.shrink_ends();
         }
     }
 }

@@ -77,6 +77,9 @@ impl Pages {
         self.len -= 1;
         if self.len.is_multiple_of(PAGE_ENTRIES) {
             self.pages.pop();
+            if self.pages.capacity() > 2 * self.pages.len() + 4 {
+                self.pages.shrink_to_fit();
+            }
         }
         if index == self.len {
             return last;

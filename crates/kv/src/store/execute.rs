@@ -110,6 +110,10 @@ impl Store {
     /// pause.
     pub fn begin_turn(&mut self, steps: u64) {
         self.work.begin_turn(steps);
+        if self.is_paused() {
+            // A long command allocates in every turn.
+            self.tidy();
+        }
     }
 
     /// Counts the work of a transaction, after each of its commands. Returns true if the remaining commands must

@@ -124,6 +124,14 @@ impl<L: Layout> Builder<L> {
     }
 }
 
+impl<L: Layout> From<&Strip<L>> for Tree<L> {
+    fn from(strip: &Strip<L>) -> Self {
+        let mut builder = Builder::new();
+        record::each(strip.records()).for_each(|record| builder.add(L::read(record)));
+        builder.finish()
+    }
+}
+
 impl<L: Layout> fmt::Debug for Builder<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Builder({} elements in the last leaf)", self.sum.count)

@@ -1,12 +1,9 @@
 //! Inner nodes: the children and their marks.
 
-use smallvec::SmallVec;
-
 use super::layout::Layout;
 use super::node::{Child, End};
 
 /// An inner node has at most this many children. Tests have smaller nodes, so that few elements make a high tree.
-/// With 31, nodes of all layouts nearly fill the blocks of the allocator.
 pub(super) const CHILDREN_MAX: usize = if cfg!(test) { 8 } else { 31 };
 
 /// An inner node. Invariant: there is a child, and all children have the same height.
@@ -14,24 +11,18 @@ pub(super) struct Inner<L: Layout> {
     /// The children's marks, stored together because a search reads nothing else. Slots after the
     /// last child are unused.
     marks: [L::Mark; CHILDREN_MAX],
-    children: SmallVec<[Child<L>; CHILDREN_MAX]>,
+    /// An allocation of their own, so that a tree of few leaves stays small.
+    children: Vec<Child<L>>,
 }
 
 impl<L: Layout> Inner<L> {
-    pub(super) fn new(children: impl IntoIterator<Item = Child<L>>) -> Self {
-        let mut inner = Inner::empty();
-        for child in children {
-            inner.marks[inner.children.len()] = child.mark();
-            inner.children.push(child);
+    pub(super) fn new(mut children: Vec<Child<L>>) -> Self {
+        let mut marks = [L::Mark::default(); CHILDREN_MAX];
+        for (index, child) in children.iter().enumerate() {
+            marks[index] = child.mark();
         }
-        inner
-    }
-
-    fn empty() -> Self {
-        Inner {
-            marks: [L::Mark::default(); CHILDREN_MAX],
-            children: SmallVec::new(),
-        }
+        children.shrink_to_fit();
+        Inner { marks, children }
     }
 
     pub(super) fn children(&self) -> &[Child<L>] {
@@ -84,13 +75,16 @@ impl<L: Layout> Inner<L> {
 
     pub(super) fn remove(&mut self, index: usize) -> Child<L> {
         self.marks.copy_within(index + 1.., index);
-        self.children.remove(index)
+        let removed = self.children.remove(index);
+        self.children.shrink_to_fit();
+        removed
     }
 
     /// Adds the children of the node that follows. There is room for them.
     pub(super) fn append(&mut self, next: Inner<L>) {
         let count = next.children.len();
         self.marks[self.children.len()..][..count].copy_from_slice(&next.marks[..count]);
+        self.children.reserve_exact(count);
         self.children.extend(next.children);
     }
 
@@ -103,6 +97,7 @@ impl<L: Layout> Inner<L> {
     ) -> Option<Inner<L>> {
         let count = self.children.len();
         if count + new.len() <= CHILDREN_MAX {
+            self.children.reserve_exact(new.len());
             for (index, child) in (index..).zip(new) {
                 self.marks.copy_within(index..CHILDREN_MAX - 1, index + 1);
                 self.marks[index] = child.mark();
@@ -116,9 +111,8 @@ impl<L: Layout> Inner<L> {
             Some(End::Front) => 1,
             None => count / 2,
         };
-        let mut behind = Inner::empty();
-        behind.marks[..count - kept].copy_from_slice(&self.marks[kept..count]);
-        behind.children.extend(self.children.drain(kept..));
+        let mut behind = Inner::new(self.children.split_off(kept));
+        self.children.shrink_to_fit();
         let rest = if index < kept {
             self.insert(index, new, None)
         } else {

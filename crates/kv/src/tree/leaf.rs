@@ -16,9 +16,6 @@ pub(super) const LEAF_BYTES_MAX: usize = if cfg!(test) { 256 } else { 2048 };
 /// The records of such a leaf have at most this many. The rest is the head of the strip and its reference counts.
 pub(super) const LEAF_RECORDS_MAX: usize = LEAF_BYTES_MAX - 32;
 
-/// A leaf with fewer bytes of records is merged with a neighbour, if their records fit into one leaf.
-pub(super) const LEAF_RECORDS_MIN: usize = LEAF_RECORDS_MAX / 4;
-
 /// Leaves that are fuller after a division are not worth it: they would be divided again soon.
 const DIVIDED_RECORDS_MAX: usize = LEAF_RECORDS_MAX / 8 * 7;
 

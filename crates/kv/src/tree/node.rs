@@ -7,13 +7,14 @@ use smallvec::SmallVec;
 
 use super::inner::{CHILDREN_MAX, Inner};
 use super::layout::Layout;
-use super::leaf::{self, LEAF_BYTES_MAX, LEAF_RECORDS_MAX, LEAF_RECORDS_MIN};
+use super::leaf::{self, LEAF_BYTES_MAX, LEAF_RECORDS_MAX};
 use super::record;
 use super::strip::{Spot, Strip};
 use super::sum::{Change, Order, Sum};
 
-/// An inner node with fewer children is merged with a neighbour, if their children fit into one node.
-const CHILDREN_MIN: usize = CHILDREN_MAX / 4;
+/// A tree with this many levels of inner nodes allocates a whole leaf when it grows at an end. In a
+/// smaller tree that room would be much of its memory.
+const RESERVING_HEIGHT_MIN: usize = 2;
 
 /// The two reference counts of a shared node.
 const COUNTS_BYTES: usize = 16;
@@ -73,6 +74,12 @@ impl<L: Layout> Child<L> {
         child
     }
 
+    /// Makes a subtree of a new node, after merging its small children.
+    pub(super) fn of_tidied(mut inner: Inner<L>) -> Self {
+        tidy(&mut inner, 0..CHILDREN_MAX);
+        Child::of_inner(inner)
+    }
+
     /// Replaces `removed_count` elements (0 or 1) at `path` with `element`. Returns the change in
     /// the sums, and any new subtrees that follow this one. The parent splits an oversized leaf.
     pub(super) fn splice(
@@ -93,28 +100,26 @@ impl<L: Layout> Child<L> {
         };
         let index = usize::from(path.children[level]);
         let before = &inner.children()[index];
-        let (count, heap_bytes) = (before.sum.count, before.heap_bytes);
+        let (count, heap_bytes, width) = (before.sum.count, before.heap_bytes, before.width());
         let (change, mut behind) = inner.change_child(index, |child| {
             child.splice(path, level + 1, removed_count, element)
         });
         let change = widen::<L>(change, self.sum, inner.children(), index, count);
         self.sum = change.apply::<L::Order>(self.sum);
         self.heap_bytes = self.heap_bytes + inner.children()[index].heap_bytes - heap_bytes;
-        let mut place = index + 1;
-        let is_changed = if element.is_none() {
-            tidy(inner, index)
-        } else if inner.children()[index].is_overfull() {
+        let (mut place, child) = (index + 1, &inner.children()[index]);
+        if child.is_overfull() {
             (place, behind) = spread(inner, index);
-            true
-        } else {
-            !behind.is_empty()
-        };
-        if !is_changed {
+        } else if behind.is_empty() {
+            if child.width() < width && tidy(inner, index..place) {
+                self.recount();
+            }
             return (change, Vec::new());
         }
         let behind = inner.insert(place, behind, path.end);
+        tidy(inner, 0..CHILDREN_MAX);
         self.recount();
-        (change, Vec::from_iter(behind.map(Child::of_inner)))
+        (change, Vec::from_iter(behind.map(Child::of_tidied)))
     }
 
     /// Removes a range of elements, not all. Subtrees that are removed whole go to `removed`.
@@ -141,10 +146,20 @@ impl<L: Layout> Child<L> {
                     }
                     index += 1;
                 }
-                for index in [last_changed + 1, last_changed, last_changed.wrapping_sub(1)] {
-                    if index < inner.children().len() {
-                        tidy(inner, index);
-                    }
+                tidy(inner, last_changed.saturating_sub(1)..last_changed + 1);
+            }
+        }
+        self.recount();
+    }
+
+    /// Gives back the room that the first and the last leaf have reserved.
+    pub(super) fn shrink_ends(&mut self) {
+        match &mut self.node {
+            Node::Leaf(strip) => strip.shrink(),
+            Node::Inner(inner) => {
+                let inner = Arc::make_mut(inner);
+                for index in [0, inner.children().len() - 1] {
+                    inner.change_child(index, Child::shrink_ends);
                 }
             }
         }
@@ -169,7 +184,7 @@ impl<L: Layout> Child<L> {
     pub(super) fn mark(&self) -> L::Mark {
         match &self.node {
             Node::Leaf(strip) => {
-                let first = strip.iter().next();
+                let first = strip.element_at(Spot::default());
                 first.map_or_else(L::Mark::default, |first| L::mark(L::key(first)))
             }
             Node::Inner(inner) => inner.mark(),
@@ -193,7 +208,8 @@ impl<L: Layout> Child<L> {
             }
             Node::Inner(inner) => {
                 self.sum = Sum::default();
-                self.heap_bytes = COUNTS_BYTES + size_of::<Inner<L>>();
+                self.heap_bytes =
+                    COUNTS_BYTES + size_of::<Inner<L>>() + size_of_val(inner.children());
                 for child in inner.children() {
                     self.sum = self.sum.join::<L::Order>(child.sum);
                     self.heap_bytes += child.heap_bytes;
@@ -202,26 +218,22 @@ impl<L: Layout> Child<L> {
         }
     }
 
-    /// Returns true if the root node of the subtree has little in it.
-    fn is_small(&self) -> bool {
+    /// Returns the fill of the subtree's root node: the bytes of a leaf, or the number of children.
+    fn width(&self) -> usize {
         match &self.node {
-            Node::Leaf(strip) => strip.packed_bytes() < LEAF_RECORDS_MIN,
-            Node::Inner(inner) => inner.children().len() < CHILDREN_MIN,
+            Node::Leaf(_) => self.sum.bytes,
+            Node::Inner(inner) => inner.children().len(),
         }
     }
 
     /// Returns true if the root nodes of two neighbouring subtrees fit into one, with some room to spare, so
     /// that merging and splitting do not alternate.
     fn fits_with(&self, next: &Child<L>) -> bool {
-        match (&self.node, &next.node) {
-            (Node::Leaf(strip), Node::Leaf(next)) => {
-                strip.packed_bytes() + next.packed_bytes() <= LEAF_RECORDS_MAX / 4 * 3
-            }
-            (Node::Inner(inner), Node::Inner(next)) => {
-                inner.children().len() + next.children().len() <= CHILDREN_MAX / 4 * 3
-            }
-            _ => unreachable!("neighbours have the same height"),
-        }
+        let width_max = match self.node {
+            Node::Leaf(_) => LEAF_RECORDS_MAX,
+            Node::Inner(_) => CHILDREN_MAX,
+        };
+        self.width() + next.width() <= width_max / 4 * 3
     }
 
     /// Takes the elements of the subtree that follows into this one.
@@ -229,7 +241,10 @@ impl<L: Layout> Child<L> {
         match (&mut self.node, next.node) {
             (Node::Leaf(strip), Node::Leaf(next)) => strip.append(&next),
             (Node::Inner(inner), Node::Inner(next)) => {
-                Arc::make_mut(inner).append(Arc::unwrap_or_clone(next));
+                let inner = Arc::make_mut(inner);
+                let seam = inner.children().len();
+                inner.append(Arc::unwrap_or_clone(next));
+                tidy(inner, seam..seam);
             }
             _ => unreachable!("neighbours have the same height"),
         }
@@ -280,7 +295,17 @@ fn splice_leaf<L: Layout>(
     let mut change = strip.removal(path.spot, removed_count, 1);
     let mut behind = strip.split_off(path.spot);
     behind.remove_range(0..removed_count);
-    let new = Strip::of_element(new, LEAF_BYTES_MAX);
+    strip.shrink();
+    behind.shrink();
+    let is_at_end = match path.end {
+        Some(End::Front) => strip.is_empty(),
+        Some(End::Back) => behind.is_empty(),
+        None => false,
+    };
+    let new = match is_at_end && path.children.len() >= RESERVING_HEIGHT_MIN {
+        true => Strip::of_element(new, LEAF_RECORDS_MAX),
+        false => Strip::of_element(new, size),
+    };
     change.added = new.sum();
     let leaves = [std::mem::take(strip), new, behind];
     let mut leaves = leaves.into_iter().filter(|leaf| !leaf.is_empty());
@@ -344,24 +369,21 @@ fn spread<L: Layout>(inner: &mut Inner<L>, index: usize) -> (usize, Vec<Child<L>
     (last + 1, leaves.collect())
 }
 
-/// Removes a child if it is empty, merges it with a neighbour if it is small. Returns true if it did.
-fn tidy<L: Layout>(inner: &mut Inner<L>, index: usize) -> bool {
-    if inner.children()[index].sum.count == 0 {
-        inner.remove(index);
-        return true;
-    }
-    if !inner.children()[index].is_small() {
-        return false;
-    }
-    for left in [index.wrapping_sub(1), index] {
-        let pair = inner.children().get(left..).and_then(<[_]>::first_chunk);
-        if let Some([first, second]) = pair
+/// Removes the empty children in a range, and merges the others with their neighbours where they
+/// fit. This keeps nodes more than a third full on average. Returns true if a child is gone.
+fn tidy<L: Layout>(inner: &mut Inner<L>, range: Range<usize>) -> bool {
+    let count = inner.children().len();
+    for index in (range.start.saturating_sub(1)..range.end.min(count)).rev() {
+        if inner.children()[index].sum.count == 0 {
+            inner.remove(index);
+            continue;
+        }
+        while let Some([first, second]) = inner.children()[index..].first_chunk()
             && first.fits_with(second)
         {
-            let second = inner.remove(left + 1);
-            inner.change_child(left, |first| first.merge(second));
-            return true;
+            let second = inner.remove(index + 1);
+            inner.change_child(index, |first| first.merge(second));
         }
     }
-    false
+    inner.children().len() < count
 }

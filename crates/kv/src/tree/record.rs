@@ -52,6 +52,16 @@ pub(super) fn split_first(records: &[u8]) -> Option<(&[u8], &[u8])> {
     Some(split_long(first, rest))
 }
 
+/// Iterates over records.
+#[inline]
+pub(super) fn each(mut records: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
+    std::iter::from_fn(move || {
+        let (record, rest) = split_first(records)?;
+        records = rest;
+        Some(record)
+    })
+}
+
 #[cold]
 fn split_long(first: u8, rest: &[u8]) -> (&[u8], &[u8]) {
     if first < LONG {

@@ -277,8 +277,7 @@ impl<L: Layout> Strip<L> {
             return change;
         }
         let room = self.bytes.len().saturating_sub(HEAD_BYTES);
-        // Memory is given back when half of it is not used any more.
-        let fits = needed <= room && (added >= removed || needed >= room / 2);
+        let fits = needed <= room && (added >= removed || !self.is_too_large_for(needed));
         let behind = HEAD_BYTES + at.offset + removed..HEAD_BYTES + used;
         let place = HEAD_BYTES + at.offset..HEAD_BYTES + at.offset + added;
         let bytes = match Arc::get_mut(&mut self.bytes) {
@@ -304,6 +303,19 @@ impl<L: Layout> Strip<L> {
         }
         write_head(bytes, needed, change.apply::<L::Order>(total));
         change
+    }
+
+    /// Gives back unused room, if there is much of it.
+    pub(super) fn shrink(&mut self) {
+        if self.is_too_large_for(self.packed_bytes()) {
+            *self = Strip::of_records(&[self.records()], self.sum());
+        }
+    }
+
+    /// Returns true if records of this size would leave a third of the allocation unused. A new
+    /// allocation has at most a fifth unused, so growing and shrinking do not alternate.
+    fn is_too_large_for(&self, record_bytes: usize) -> bool {
+        3 * (COUNTS_BYTES + HEAD_BYTES + record_bytes) < 2 * self.heap_bytes()
     }
 
     /// Returns the change in the sums when `added_count` elements replace `removed_count`. The
@@ -356,9 +368,9 @@ impl<L: Layout> Strip<L> {
         strip
     }
 
-    /// A strip of one element, with room so that `bytes_max` are allocated.
-    pub(super) fn of_element(element: L::Element<'_>, bytes_max: usize) -> Self {
-        let mut strip = Strip::of_bytes(allocate(bytes_max - HEAD_BYTES - COUNTS_BYTES));
+    /// A strip of one element, with room for `record_bytes` of records.
+    pub(super) fn of_element(element: L::Element<'_>, record_bytes: usize) -> Self {
+        let mut strip = Strip::of_bytes(allocate(record_bytes));
         strip.push(element);
         strip
     }
@@ -420,13 +432,9 @@ impl<'a, L: Layout> Iterator for StripIter<'a, L> {
 }
 
 /// The sum of some records.
-fn sum_of<L: Layout>(mut records: &[u8]) -> Sum {
-    let mut sum = Sum::default();
-    while let Some((record, rest)) = record::split_first(records) {
-        sum = sum.join::<L::Order>(Sum::of_record(record));
-        records = rest;
-    }
-    sum
+fn sum_of<L: Layout>(records: &[u8]) -> Sum {
+    let sums = record::each(records).map(Sum::of_record);
+    sums.fold(Sum::default(), Sum::join::<L::Order>)
 }
 
 fn write_head(bytes: &mut [u8], used: usize, sum: Sum) {

@@ -42,7 +42,7 @@ impl<L: Layout> Child<L> {
                 inner.check();
                 let heights: Vec<usize> = inner.children().iter().map(Child::check).collect();
                 assert!(heights.iter().all(|height| *height == heights[0]));
-                let again = Child::of_inner(Inner::new(inner.children().iter().cloned()));
+                let again = Child::of_inner(Inner::new(inner.children().to_vec()));
                 assert_eq!(self.sum, again.sum);
                 assert_eq!(self.heap_bytes, again.heap_bytes);
                 heights[0] + 1

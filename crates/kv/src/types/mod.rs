@@ -43,6 +43,7 @@
 //! is a file of its own in `tests`.
 
 pub(crate) mod bitmap;
+mod capacity;
 pub(crate) mod collection;
 mod data_type;
 pub(crate) mod geo;

@@ -21,6 +21,14 @@ impl NewValue<'_> {
         }
     }
 
+    /// See [`DataType::data_bytes`](crate::types::DataType::data_bytes).
+    pub(crate) fn data_bytes(&self) -> usize {
+        match self {
+            NewValue::Bytes(bytes) => bytes.len(),
+            NewValue::Value(value) => value.data_bytes(),
+        }
+    }
+
     /// Puts the value in the place of another, which goes to `garbage`. Bytes go where as many were before:
     /// most values that are written again and again keep their length, and then need no new memory.
     pub(crate) fn replace(self, old: &mut Value, garbage: &mut GarbageQueue) {

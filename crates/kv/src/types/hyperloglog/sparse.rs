@@ -10,6 +10,7 @@
 //! commands give the same bytes.
 
 use super::sketch::{CORRUPTED, HEADER_BYTES, REGISTER_COUNT};
+use crate::types::capacity;
 
 /// A longer sketch becomes dense: Redis's default for `hll-sparse-max-bytes`.
 pub(super) const BYTES_MAX: usize = 3_000;
@@ -137,8 +138,10 @@ pub(super) fn raise(sketch: &mut Vec<u8>, index: usize, value: u8) -> Result<Rai
     if is_longer && sketch.len() + instead.len() - size > BYTES_MAX {
         return Ok(Raised::NoRoom);
     }
+    capacity::reserve(sketch, sketch.len() + instead.len() - size);
     sketch.splice(at..at + size, instead);
     join_runs(sketch, previous_at);
+    capacity::release(sketch);
     Ok(Raised::Yes)
 }
 

@@ -171,9 +171,7 @@ impl List {
             && other_count > 0
             && strip.packed_bytes() + element.len() > SMALL_BYTES_MAX
         {
-            let mut builder = Builder::<Items>::new();
-            strip.iter().for_each(|element| builder.push_back(element));
-            *self = List::Large(Arc::new(builder.finish()));
+            *self = List::Large(Arc::new(Tree::from(&*strip)));
         }
     }
 }

@@ -12,8 +12,8 @@ use crate::number::parse_integer;
 use crate::rolling;
 use crate::task::{Task, steps};
 use crate::tree::{Garbage, Items, Members, Strip, Tree};
-use crate::types::DataType;
 use crate::types::collection::{is_same_member, member_hash};
+use crate::types::{DataType, capacity};
 
 /// Redis's defaults: how many integers, and how many other members of how many bytes, a small set has at most.
 pub(super) const INTEGERS_MAX: usize = 512;
@@ -88,6 +88,7 @@ impl SetValue {
             Repr::Shared(shared) => match (Arc::make_mut(shared), integer) {
                 (Shared::Integers(integers, sum), Some(integer)) => {
                     let place = integers.partition_point(|other| *other < integer);
+                    capacity::reserve(integers, integers.len() + 1);
                     integers.insert(place, integer);
                     *sum = sum.wrapping_add(integer_hash(integer));
                 }
@@ -144,6 +145,7 @@ impl SetValue {
                     let integer = parse_integer(member).unwrap_or_default();
                     if let Ok(place) = integers.binary_search(&integer) {
                         integers.remove(place);
+                        capacity::release(integers);
                         *sum = sum.wrapping_sub(integer_hash(integer));
                     }
                 }

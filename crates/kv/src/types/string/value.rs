@@ -21,7 +21,7 @@ use crate::number::{integer_text_len, parse_integer};
 use crate::rolling;
 use crate::task::Task;
 use crate::tree::Garbage;
-use crate::types::DataType;
+use crate::types::{DataType, capacity};
 
 /// The longest string that is kept in place, without an allocation.
 const INLINE_BYTES_MAX: usize = 22;
@@ -195,7 +195,11 @@ impl StringValue {
                 self.0 = Repr::Rope(Arc::new(rope));
             }
             Repr::Growing(_) if length == before => {}
-            _ => self.make_mut().resize(length, 0),
+            _ => {
+                let bytes = self.make_mut();
+                capacity::reserve(bytes, length);
+                bytes.resize(length, 0);
+            }
         }
         length > before
     }
