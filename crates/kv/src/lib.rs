@@ -50,6 +50,7 @@ mod job;
 mod keyspace;
 mod memory;
 mod notifications;
+mod pool;
 mod request_keys;
 mod rolling;
 mod scripts;

@@ -2,7 +2,7 @@
 //!
 //! [`Store::freeze`](crate::Store::freeze) cheaply creates a [`Frozen`] view. Another thread
 //! encodes it into [`Blocks`], while the store copies shared data before changing it.
-//! [`SnapshotLoader`] rebuilds a store from the blocks.
+//! [`SnapshotLoader`] rebuilds a store from the blocks, and shares equal parts again (module `pool`).
 //!
 //! # Block encoding
 //! Numbers are little-endian. A block holds entries of one database, sorted by slot, keyed hash and

@@ -81,6 +81,7 @@ mod layout;
 mod leaf;
 mod node;
 mod record;
+mod share;
 mod strip;
 mod sum;
 #[cfg(test)]

@@ -106,7 +106,7 @@ pub(crate) fn copy(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     let Some(entry) = context.entry(source) else {
         return out.integer(0);
     };
-    let (value, expiry) = (entry.value.clone(), expiry_of(entry));
+    let (value, expiry) = (entry.value.copy(), expiry_of(entry));
     let mut target = context.in_database(database);
     if !replace && target.exists(destination) {
         return out.integer(0);

@@ -6,6 +6,7 @@ use std::num::NonZeroU64;
 use super::LoadError;
 use crate::compression::{Compressor, INPUT_BYTES_MAX, decompress};
 use crate::keyspace::{Entry, Key};
+use crate::pool::Pool;
 use crate::types::{MalformedPiece, Value, ValueDecoder};
 
 /// A block is closed once it reaches this size. It can exceed it by one piece, or in encoding 1 by
@@ -198,10 +199,11 @@ impl DecodedBlock {
             BLOCK_CONTINUES => Some(reader.take_continuation()?.to_vec()),
             _ => return Err(LoadError::Malformed),
         };
-        let mut entries = Vec::new();
+        // The pool is the loader's, which shares these entries later.
+        let (mut entries, mut closed) = (Vec::new(), Pool::default());
         while reader.entries_left > 0 {
             let entry = reader.begin_entry()?;
-            entries.extend(reader.finish_entry(entry)?);
+            entries.extend(reader.finish_entry(entry, &mut closed)?);
         }
         if !reader.rest.is_empty() {
             return Err(LoadError::Malformed);
@@ -213,6 +215,17 @@ impl DecodedBlock {
             open: reader.open,
             uncompressed_bytes: HEADER_BYTES + body.len(),
         })
+    }
+
+    /// Returns the size that a block announces for itself before compression. It is not checked.
+    pub fn announced_bytes(block: &[u8]) -> usize {
+        let length = block.get(HEADER_BYTES..).and_then(<[u8]>::first_chunk);
+        match length {
+            Some(length) if block[COMPRESSION_AT] == COMPRESSION_LZ4 => {
+                HEADER_BYTES + INPUT_BYTES_MAX.min(u32::from_le_bytes(*length) as usize)
+            }
+            _ => block.len(),
+        }
     }
 
     /// Returns the size of the block before compression.
@@ -238,6 +251,7 @@ impl OpenEntry {
         self,
         pieces: &[u8],
         open: &mut Option<OpenEntry>,
+        pool: &mut Pool,
     ) -> Result<Option<Entry>, LoadError> {
         let mut reader = BlockReader {
             is_first_encoding: false,
@@ -245,7 +259,7 @@ impl OpenEntry {
             entries_left: 0,
             open: None,
         };
-        let entry = reader.finish_entry(self)?;
+        let entry = reader.finish_entry(self, pool)?;
         *open = reader.open;
         Ok(entry)
     }
@@ -295,7 +309,11 @@ impl<'a> BlockReader<'a> {
     }
 
     /// Reads the pieces that are left of an entry. `None` if there are more in the next block.
-    fn finish_entry(&mut self, mut entry: OpenEntry) -> Result<Option<Entry>, LoadError> {
+    fn finish_entry(
+        &mut self,
+        mut entry: OpenEntry,
+        pool: &mut Pool,
+    ) -> Result<Option<Entry>, LoadError> {
         let malformed = |_: MalformedPiece| LoadError::Malformed;
         let is_bare = self.is_first_encoding && entry.kind == KIND_INTEGER;
         loop {
@@ -309,12 +327,13 @@ impl<'a> BlockReader<'a> {
             if !follows {
                 return Ok(Some(Entry {
                     key: entry.key,
-                    value: entry.value.finish(piece).map_err(malformed)?,
+                    value: entry.value.finish(piece, pool).map_err(malformed)?,
                     version: entry.version,
                     expire_at: entry.expire_at,
                 }));
             }
             entry.value.piece(piece).map_err(malformed)?;
+            entry.value.share(pool);
             if self.rest.is_empty() && self.entries_left == 0 {
                 self.open = Some(entry);
                 return Ok(None);

@@ -6,6 +6,7 @@ use super::block::{DecodedBlock, OpenEntry};
 use crate::database::Database;
 use crate::expiries::Due;
 use crate::keyspace::{Builder, Entry, Key, Placement, PushError};
+use crate::pool::Pool;
 use crate::store::{SYSTEM_DATABASE, Store, VERSION_OPERATION_BITS};
 
 /// A failure to load a block. The loader must not be used afterwards.
@@ -81,6 +82,7 @@ pub struct SnapshotLoader {
     /// An entry that continues in the next block.
     open: Option<OpenEntry>,
     key_count: usize,
+    pool: Pool,
 }
 
 impl SnapshotLoader {
@@ -97,6 +99,7 @@ impl SnapshotLoader {
             expiries: Vec::new(),
             open: None,
             key_count: 0,
+            pool: Pool::open(secret),
             placement,
         }
     }
@@ -125,7 +128,7 @@ impl SnapshotLoader {
             self.close_database();
         }
         if let Some((open, pieces)) = self.open.take().zip(block.continuation) {
-            match open.resume(&pieces, &mut self.open)? {
+            match open.resume(&pieces, &mut self.open, &mut self.pool)? {
                 Some(entry) => self.add(database, entry)?,
                 // The entry fills the whole block.
                 None => return Ok(()),
@@ -144,17 +147,19 @@ impl SnapshotLoader {
     }
 
     pub fn finish(mut self) -> Store {
+        self.pool = Pool::default();
         while self.databases.len() <= usize::from(SYSTEM_DATABASE) {
             self.close_database();
         }
         Store::from_parts(self.databases, self.secret, self.applied, self.time_ms)
     }
 
-    fn add(&mut self, database: u8, entry: Entry) -> Result<(), LoadError> {
+    fn add(&mut self, database: u8, mut entry: Entry) -> Result<(), LoadError> {
         let version = entry.version;
         if version == 0 || version >> VERSION_OPERATION_BITS > self.applied {
             return Err(LoadError::Version { version });
         }
+        entry.value.share(&mut self.pool);
         let expiry = Due::of(&entry).map(|due| (due, entry.key.clone()));
         self.keys.push(entry).map_err(|error| match error {
             PushError::Order => LoadError::OutOfOrder { database },

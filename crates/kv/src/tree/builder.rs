@@ -8,8 +8,10 @@ use super::layout::Layout;
 use super::leaf::LEAF_RECORDS_MAX;
 use super::node::Child;
 use super::record;
+use super::share::Sharer;
 use super::strip::Strip;
 use super::sum::{ByKey, ByPlace, Sum};
+use crate::pool::Pool;
 
 /// Builds a [`Tree`] from its elements in order, much faster than inserting them: for snapshots.
 ///
@@ -31,6 +33,8 @@ pub struct Builder<L: Layout> {
     last: usize,
     /// Subtrees that have no parent yet, by height. Invariant: there are fewer than [`CHILDREN_MAX`] of each.
     levels: Vec<Vec<Child<L>>>,
+    /// The leaves before those of `levels`, once [`Builder::share`] has taken some.
+    sharer: Option<Box<Sharer<L>>>,
 }
 
 /// The elements are not in order.
@@ -69,11 +73,34 @@ impl<L: Layout> Builder<L> {
             sum: Sum::default(),
             last: 0,
             levels: Vec::new(),
+            sharer: None,
         }
+    }
+
+    /// Shares the finished leaves, so that a copy never exists in full. The caller must then end
+    /// with [`Builder::finish_shared`].
+    pub(crate) fn share(&mut self, pool: &mut Pool) {
+        if !pool.is_open() {
+            return;
+        }
+        for child in self.levels.iter_mut().rev().flat_map(|it| it.drain(..)) {
+            let sharer = self.sharer.get_or_insert_with(|| Box::new(Sharer::new()));
+            sharer.push(child, pool);
+        }
+    }
+
+    /// Returns the tree of all elements, which shares nodes if [`Builder::share`] has begun that.
+    pub(crate) fn finish_shared(mut self, pool: &mut Pool) -> Tree<L> {
+        let Some(mut sharer) = self.sharer.take() else {
+            return self.finish();
+        };
+        sharer.push(self.finish().root, pool);
+        sharer.finish(pool)
     }
 
     /// The tree of all elements.
     pub fn finish(mut self) -> Tree<L> {
+        assert!(self.sharer.is_none(), "shared leaves would be lost");
         if self.sum.count > 0 {
             self.close_leaf();
         }

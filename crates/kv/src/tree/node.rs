@@ -65,10 +65,14 @@ impl<L: Layout> Child<L> {
     }
 
     pub(super) fn of_inner(inner: Inner<L>) -> Self {
+        Child::of_shared(Arc::new(inner))
+    }
+
+    pub(super) fn of_shared(inner: Arc<Inner<L>>) -> Self {
         let mut child = Child {
             sum: Sum::default(),
             heap_bytes: 0,
-            node: Node::Inner(Arc::new(inner)),
+            node: Node::Inner(inner),
         };
         child.recount();
         child

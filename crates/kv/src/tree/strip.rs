@@ -10,6 +10,7 @@ use super::layout::Layout;
 use super::leaf::LEAF_BYTES_MAX;
 use super::record;
 use super::sum::{Change, Sum};
+use crate::pool::{self, Pool, SHARED_BYTES_MIN};
 
 /// The strip's own data before the records: their bytes (`u32`), their number (`u32`), their hash (`u64`).
 const HEAD_BYTES: usize = 16;
@@ -137,6 +138,20 @@ impl<L: Layout> Strip<L> {
     /// Returns a hash that depends only on the elements and their order.
     pub fn hash(&self) -> u64 {
         self.sum().hash
+    }
+
+    /// See [`DataType::share`](crate::types::DataType::share).
+    pub(crate) fn share(&mut self, pool: &mut Pool) {
+        match self.packed_bytes() {
+            ..SHARED_BYTES_MIN => pool::unshare(&mut self.bytes),
+            _ => self.share_leaf(pool),
+        }
+    }
+
+    /// Shares a strip of any size but 0. A parent can be shared only if all its leaves are.
+    pub(super) fn share_leaf(&mut self, pool: &mut Pool) {
+        let sum = self.sum();
+        pool.share_bytes(sum.hash, &mut self.bytes, HEAD_BYTES + sum.bytes);
     }
 
     /// The element with a key, of a strip that is ordered by key.

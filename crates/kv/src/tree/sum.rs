@@ -64,6 +64,17 @@ impl Sum {
         }
     }
 
+    /// Returns the sum of this sequence without its prefix `start`.
+    #[inline]
+    pub(super) fn without_start<O: Order>(self, start: Sum) -> Sum {
+        let rest = self.hash.wrapping_sub(start.hash);
+        Sum {
+            count: self.count - start.count,
+            bytes: self.bytes - start.bytes,
+            hash: rest.wrapping_mul(inverse_power::<O>(start.count)),
+        }
+    }
+
     /// Returns the sum of this sequence without its suffix `end`.
     #[inline]
     pub(super) fn without_end<O: Order>(self, end: Sum) -> Sum {

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::hash::Hasher;
 
+use crate::pool::Pool;
 use crate::task::Task;
 use crate::tree::Garbage;
 use crate::types::Value;
@@ -56,6 +57,10 @@ pub(crate) trait DataType: Variant + Default {
     /// Returns the contents, to be freed in steps. Small contents are dropped at once.
     fn into_garbage(self) -> Garbage;
 
+    /// Replaces large parts with equal ones from the pool, and gives the value its own copy of all
+    /// small parts. With a closed pool it takes constant time. See [`crate::pool`].
+    fn share(&mut self, pool: &mut Pool);
+
     /// The first time after `after_ms` at which a part of the value expires, such as a field of a hash.
     fn next_expiry(&self, after_ms: u64) -> Option<u64> {
         let _ = after_ms;
@@ -107,8 +112,11 @@ pub(crate) trait Decoder: Sized {
     /// Takes a piece that is not the last one.
     fn piece(&mut self, piece: &[u8]) -> Result<(), MalformedPiece>;
 
-    /// Takes the last piece.
-    fn finish(self, last: &[u8]) -> Result<Self::Value, MalformedPiece>;
+    /// Shares the parts that are complete, so that a large copy never exists in full.
+    fn share(&mut self, pool: &mut Pool);
+
+    /// Takes the last piece. The caller shares the rest with [`DataType::share`].
+    fn finish(self, last: &[u8], pool: &mut Pool) -> Result<Self::Value, MalformedPiece>;
 }
 
 /// The error for a piece that [`DataType::encode`] cannot have written.
@@ -217,6 +225,13 @@ macro_rules! data_types {
                 }
             }
 
+            /// See [`DataType::share`].
+            pub(crate) fn share(&mut self, pool: &mut $crate::pool::Pool) {
+                match self {
+                    $(Value::$variant(value) => value.share(pool),)*
+                }
+            }
+
             /// The number of the type and the [`DataType::form`] of the value, in one byte.
             pub(crate) fn kind(&self) -> u8 {
                 match self {
@@ -319,10 +334,23 @@ macro_rules! data_types {
                 }
             }
 
-            /// See [`Decoder::finish`].
-            pub(crate) fn finish(self, last: &[u8]) -> Result<Value, MalformedPiece> {
+            /// See [`Decoder::share`].
+            pub(crate) fn share(&mut self, pool: &mut $crate::pool::Pool) {
                 match self {
-                    $(ValueDecoder::$variant(decoder) => decoder.finish(last).map(Value::$variant),)*
+                    $(ValueDecoder::$variant(decoder) => decoder.share(pool),)*
+                }
+            }
+
+            /// See [`Decoder::finish`].
+            pub(crate) fn finish(
+                self,
+                last: &[u8],
+                pool: &mut $crate::pool::Pool,
+            ) -> Result<Value, MalformedPiece> {
+                match self {
+                    $(ValueDecoder::$variant(decoder) => {
+                        decoder.finish(last, pool).map(Value::$variant)
+                    })*
                 }
             }
         }

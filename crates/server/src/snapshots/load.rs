@@ -17,8 +17,9 @@ const WORKERS_MAX: usize = 4;
 const JOB_BLOCKS_MAX: usize = 16;
 const JOB_BYTES_MAX: usize = 1 << 20;
 
-/// The most unfinished jobs. It bounds the memory for blocks that were read ahead.
-const PENDING_MAX: usize = 4 * WORKERS_MAX;
+/// The most uncompressed bytes in unfinished jobs. It bounds the memory for blocks that were read
+/// ahead, whose values are not shared yet.
+const PENDING_BYTES_MAX: usize = 4 * WORKERS_MAX * JOB_BYTES_MAX;
 
 type Decoded = Result<Vec<DecodedBlock>, SnapshotError>;
 
@@ -45,14 +46,14 @@ pub(super) struct ParallelLoader {
     workers: VecDeque<Sender<Job>>,
     /// The blocks of the next job.
     blocks: Vec<Vec<u8>>,
-    /// The results of unfinished jobs, in the order of the file.
-    pending: VecDeque<Receiver<Decoded>>,
+    /// The results of unfinished jobs, with their bytes, in the order of the file.
+    pending: VecDeque<(Receiver<Decoded>, usize)>,
 }
 
 impl ParallelLoader {
     fn submit(&mut self) {
         let (result, pending) = channel();
-        self.pending.push_back(pending);
+        self.pending.push_back((pending, self.job_bytes()));
         let blocks = std::mem::take(&mut self.blocks);
         if let Err(unsent) = self.workers[0].send(Job { blocks, result }) {
             unsent.0.run();
@@ -60,11 +61,16 @@ impl ParallelLoader {
         self.workers.rotate_left(1);
     }
 
-    /// Adds the results of the oldest jobs until at most `left` jobs are unfinished.
-    fn collect(&mut self, left: usize) -> Result<(), SnapshotError> {
-        for result in self
-            .pending
-            .drain(..self.pending.len().saturating_sub(left))
+    fn job_bytes(&self) -> usize {
+        let blocks = self.blocks.iter();
+        blocks.map(|it| DecodedBlock::announced_bytes(it)).sum()
+    }
+
+    /// Adds the results of the oldest jobs until the others have at most `bytes_max` bytes.
+    fn collect(&mut self, bytes_max: usize) -> Result<(), SnapshotError> {
+        // A job counts as one byte at least, so that no empty block is left unchecked.
+        while self.pending.iter().map(|it| it.1.max(1)).sum::<usize>() > bytes_max
+            && let Some((result, _)) = self.pending.pop_front()
         {
             for block in result.recv().expect("a worker answers every job")? {
                 self.loader.decoded_block(block)?;
@@ -91,10 +97,9 @@ impl Load for ParallelLoader {
 
     fn block(&mut self, block: Vec<u8>) -> Result<(), Unloadable> {
         self.blocks.push(block);
-        let bytes: usize = self.blocks.iter().map(Vec::len).sum();
-        if self.blocks.len() == JOB_BLOCKS_MAX || bytes >= JOB_BYTES_MAX {
+        if self.blocks.len() == JOB_BLOCKS_MAX || self.job_bytes() >= JOB_BYTES_MAX {
             self.submit();
-            self.collect(PENDING_MAX)?;
+            self.collect(PENDING_BYTES_MAX)?;
         }
         Ok(())
     }

@@ -3,7 +3,8 @@
 
 use super::times::{TIME_MAX, Times};
 use super::value::{HashValue, SMALL_BYTES_MAX, SMALL_FIELDS_MAX};
-use crate::tree::{Builder, Fields};
+use crate::pool::Pool;
+use crate::tree::{Builder, Fields, MemberScores};
 use crate::types::collection::member_hash;
 use crate::types::{Decoder, MalformedPiece, piece};
 
@@ -36,7 +37,27 @@ pub(super) fn encode(
 pub(crate) struct HashDecoder {
     fields: FieldsDecoder,
     /// The fields that expire, if some do.
-    times: Option<Vec<(Vec<u8>, u64)>>,
+    times: Option<Box<TimesDecoder>>,
+}
+
+#[derive(Debug)]
+enum TimesDecoder {
+    Small(Times),
+    /// The fields of a large hash come in the order of their hashes.
+    Large(Builder<MemberScores>),
+}
+
+impl TimesDecoder {
+    fn add(&mut self, field: &[u8], time: u64) -> Result<(), MalformedPiece> {
+        match self {
+            TimesDecoder::Small(times) => times.set(field, time),
+            TimesDecoder::Large(builder) => {
+                let pushed = builder.push(((member_hash(field), field), time as f64));
+                pushed.map_err(|_| MalformedPiece)?;
+            }
+        }
+        Ok(())
+    }
 }
 
 #[derive(Debug)]
@@ -67,13 +88,15 @@ impl Decoder for HashDecoder {
 
     fn new(form: u8) -> Option<Self> {
         let small = || FieldsDecoder::Small(HashValue::default());
+        let large = || FieldsDecoder::Large(Builder::new());
         let (fields, times) = match form {
             FORM_SMALL => (small(), None),
-            FORM_LARGE => (FieldsDecoder::Large(Builder::new()), None),
-            FORM_SMALL_EXPIRING => (small(), Some(Vec::new())),
-            FORM_LARGE_EXPIRING => (FieldsDecoder::Large(Builder::new()), Some(Vec::new())),
+            FORM_LARGE => (large(), None),
+            FORM_SMALL_EXPIRING => (small(), Some(TimesDecoder::Small(Times::default()))),
+            FORM_LARGE_EXPIRING => (large(), Some(TimesDecoder::Large(Builder::new()))),
             _ => return None,
         };
+        let times = times.map(Box::new);
         Some(HashDecoder { fields, times })
     }
 
@@ -87,7 +110,7 @@ impl Decoder for HashDecoder {
             if let Some(times) = &mut self.times {
                 match piece::take_number(&mut piece)? {
                     0 => {}
-                    time @ 1..=TIME_MAX => times.push((field.to_vec(), time)),
+                    time @ 1..=TIME_MAX => times.add(field, time)?,
                     _ => return Err(MalformedPiece),
                 }
             }
@@ -95,17 +118,30 @@ impl Decoder for HashDecoder {
         Ok(())
     }
 
-    fn finish(mut self, last: &[u8]) -> Result<HashValue, MalformedPiece> {
+    fn share(&mut self, pool: &mut Pool) {
+        if let FieldsDecoder::Large(builder) = &mut self.fields {
+            builder.share(pool);
+        }
+        if let Some(TimesDecoder::Large(builder)) = self.times.as_deref_mut() {
+            builder.share(pool);
+        }
+    }
+
+    fn finish(mut self, last: &[u8], pool: &mut Pool) -> Result<HashValue, MalformedPiece> {
         self.piece(last)?;
         let mut hash = match self.fields {
             FieldsDecoder::Small(hash) => hash,
-            FieldsDecoder::Large(builder) => HashValue::of_tree(builder.finish()),
+            FieldsDecoder::Large(builder) => HashValue::of_tree(builder.finish_shared(pool)),
         };
-        match self.times {
+        let times = self.times.map(|times| match *times {
+            TimesDecoder::Small(times) => times,
+            TimesDecoder::Large(builder) => Times::of_hashed(builder.finish_shared(pool), pool),
+        });
+        match times {
             _ if hash.untimed_len() == 0 => return Err(MalformedPiece),
             None => {}
-            Some(times) if times.is_empty() => return Err(MalformedPiece),
-            Some(times) => hash.add_times(Times::of_fields(&times)),
+            Some(times) if times.len() == 0 => return Err(MalformedPiece),
+            Some(times) => hash.add_times(times),
         }
         Ok(hash)
     }

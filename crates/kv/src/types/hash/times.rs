@@ -1,12 +1,16 @@
 //! The times at which fields expire.
 
+use crate::pool::Pool;
 use crate::rolling;
-use crate::tree::Garbage;
+use crate::tree::{Garbage, MemberScores, Tree};
 use crate::types::{DataType, ZSetValue};
 
 /// The last time at which a field may expire, in milliseconds since the epoch: that of Redis. Numbers up to here
 /// are exact as scores.
 pub(crate) const TIME_MAX: u64 = (1 << 46) - 1;
+
+/// Times of more bytes do not fit into a small sorted set.
+const FEW_BYTES_MAX: usize = 10_000;
 
 /// Fields with the times at which they expire, ordered by (time, field).
 #[derive(Clone, Debug, Default)]
@@ -18,15 +22,16 @@ pub(super) struct Times {
 }
 
 impl Times {
-    /// Times of different fields, in any order. Each is at most [`TIME_MAX`].
-    pub(super) fn of_fields(fields: &[(Vec<u8>, u64)]) -> Times {
-        let scores = fields
-            .iter()
-            .map(|(field, time)| (&field[..], *time as f64));
-        let hashes = fields.iter().map(|(field, time)| hash(field, *time));
+    /// Times of fields that are in the order of their hashes. Each is at most [`TIME_MAX`].
+    pub(super) fn of_hashed(fields: Tree<MemberScores>, pool: &mut Pool) -> Times {
+        let times = || fields.iter().map(|((_, field), time)| (field, time));
+        let hashes = times().map(|(field, time)| hash(field, time as u64));
         Times {
-            fields: ZSetValue::of_members(scores),
             sum: hashes.fold(0, u64::wrapping_add),
+            fields: match fields.packed_bytes() <= FEW_BYTES_MAX {
+                true => ZSetValue::of_members(times()),
+                false => ZSetValue::of_hashed(fields, pool),
+            },
         }
     }
 
@@ -79,6 +84,10 @@ impl Times {
 
     pub(super) fn heap_bytes(&self) -> usize {
         self.fields.heap_bytes()
+    }
+
+    pub(super) fn share(&mut self, pool: &mut Pool) {
+        self.fields.share(pool);
     }
 
     pub(super) fn into_garbage(self) -> Garbage {

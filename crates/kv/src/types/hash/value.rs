@@ -9,6 +9,7 @@ use rdb::{Element, Kind, Writer};
 use super::encoding::{self, HashDecoder};
 use super::expiry::Expiring;
 use crate::memory::COLLECTION_BYTES;
+use crate::pool::Pool;
 use crate::task::{Task, steps};
 use crate::tree::{Fields, Garbage, Pairs, Strip, Tree};
 use crate::types::DataType;
@@ -242,6 +243,19 @@ impl DataType for HashValue {
                 Kept::Small(strip) => strip.heap_bytes(),
                 Kept::Large(tree) => size_of::<Large>() + tree.heap_bytes(),
             }
+    }
+
+    fn share(&mut self, pool: &mut Pool) {
+        match &mut self.0 {
+            Repr::Small(strip) => strip.share(pool),
+            Repr::Large(large) => match Arc::make_mut(large) {
+                Large::Fields(tree) => tree.share(pool),
+                Large::Expiring(expiring) => {
+                    expiring.fields.share(pool);
+                    expiring.times.share(pool);
+                }
+            },
+        }
     }
 
     fn into_garbage(self) -> Garbage {

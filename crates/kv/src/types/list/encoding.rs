@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::value::{End, List, SMALL_BYTES_MAX};
+use crate::pool::Pool;
 use crate::tree::{Builder, Items};
 use crate::types::{Decoder, MalformedPiece, piece};
 
@@ -40,7 +41,13 @@ impl Decoder for ListDecoder {
         self.add(piece)
     }
 
-    fn finish(mut self, mut last: &[u8]) -> Result<List, MalformedPiece> {
+    fn share(&mut self, pool: &mut Pool) {
+        if let Some(elements) = &mut self.elements {
+            elements.share(pool);
+        }
+    }
+
+    fn finish(mut self, mut last: &[u8], pool: &mut Pool) -> Result<List, MalformedPiece> {
         let mut list = List::default();
         if self.elements.is_none() && last.len() <= SMALL_BYTES_MAX {
             while !last.is_empty() {
@@ -49,7 +56,7 @@ impl Decoder for ListDecoder {
         } else {
             self.add(last)?;
             let elements = self.elements.unwrap_or_default();
-            list = List::Large(Arc::new(elements.finish()));
+            list = List::Large(Arc::new(elements.finish_shared(pool)));
         }
         // A key without elements does not exist.
         if list.len() == 0 {
@@ -69,7 +76,7 @@ mod tests {
         for piece in others {
             decoder.piece(piece)?;
         }
-        decoder.finish(last)
+        decoder.finish(last, &mut Pool::default())
     }
 
     #[test]

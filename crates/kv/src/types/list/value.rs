@@ -12,6 +12,7 @@ use rdb::{Element, Kind, Writer};
 use super::encoding::{self, ListDecoder};
 use crate::events::KeyEvent;
 use crate::memory::COLLECTION_BYTES;
+use crate::pool::Pool;
 use crate::task::Task;
 use crate::tree::{Builder, Garbage, Items, Strip, Tree, TreeIter};
 use crate::types::DataType;
@@ -226,6 +227,13 @@ impl DataType for List {
         for element in self.range(0..self.len()) {
             hasher.write_u64(element.len() as u64);
             hasher.write(element);
+        }
+    }
+
+    fn share(&mut self, pool: &mut Pool) {
+        match self {
+            List::Small(strip) => strip.share(pool),
+            List::Large(tree) => Arc::make_mut(tree).share(pool),
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::value::{INTEGERS_MAX, Repr, SMALL_BYTES_MAX, SMALL_MEMBERS_MAX, SetValue, Shared};
 use crate::number::parse_integer;
+use crate::pool::Pool;
 use crate::tree::{Builder, Members, Strip};
 use crate::types::collection::member_hash;
 use crate::types::{DataType, Decoder, MalformedPiece, piece};
@@ -72,14 +73,20 @@ impl Decoder for SetDecoder {
         Ok(())
     }
 
-    fn finish(mut self, last: &[u8]) -> Result<SetValue, MalformedPiece> {
+    fn share(&mut self, pool: &mut Pool) {
+        if let SetDecoder::Large(builder) = self {
+            builder.share(pool);
+        }
+    }
+
+    fn finish(mut self, last: &[u8], pool: &mut Pool) -> Result<SetValue, MalformedPiece> {
         self.piece(last)?;
         let set = match self {
             SetDecoder::Small(strip) => SetValue(Repr::Small(strip)),
             SetDecoder::Integers(set) => set,
-            SetDecoder::Large(builder) => {
-                SetValue(Repr::Shared(Arc::new(Shared::Large(builder.finish()))))
-            }
+            SetDecoder::Large(builder) => SetValue(Repr::Shared(Arc::new(Shared::Large(
+                builder.finish_shared(pool),
+            )))),
         };
         match set.is_absent() {
             true => Err(MalformedPiece),

@@ -9,6 +9,7 @@ use rdb::{Element, Kind, Writer};
 use super::encoding::{self, SetDecoder};
 use crate::memory::COLLECTION_BYTES;
 use crate::number::parse_integer;
+use crate::pool::{Pool, SHARED_BYTES_MIN};
 use crate::rolling;
 use crate::task::{Task, steps};
 use crate::tree::{Garbage, Items, Members, Strip, Tree};
@@ -274,6 +275,27 @@ impl DataType for SetValue {
         for member in self.iter() {
             hasher.write_u64(member.len() as u64);
             hasher.write(&member);
+        }
+    }
+
+    fn share(&mut self, pool: &mut Pool) {
+        match &mut self.0 {
+            Repr::Small(strip) => strip.share(pool),
+            Repr::Shared(shared) => match &**shared {
+                Shared::Integers(integers, sum)
+                    if size_of_val(&integers[..]) >= SHARED_BYTES_MIN =>
+                {
+                    pool.share(*sum, shared, |known, new| match (known, new) {
+                        (Shared::Integers(known, _), Shared::Integers(new, _)) => known == new,
+                        _ => false,
+                    });
+                }
+                _ => {
+                    if let Shared::Large(tree) = Arc::make_mut(shared) {
+                        tree.share(pool);
+                    }
+                }
+            },
         }
     }
 

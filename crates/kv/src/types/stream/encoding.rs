@@ -6,6 +6,7 @@ use super::groups::{Consumer, Delivery, Group, GroupsBuilder};
 use super::id::StreamId;
 use super::layouts::Entries;
 use super::value::{Counters, Stream};
+use crate::pool::Pool;
 use crate::tree::Builder;
 use crate::types::{Decoder, MalformedPiece, piece};
 
@@ -210,15 +211,20 @@ impl Decoder for StreamDecoder {
         Ok(())
     }
 
-    fn finish(mut self, last: &[u8]) -> Result<Stream, MalformedPiece> {
+    fn share(&mut self, pool: &mut Pool) {
+        self.entries.share(pool);
+        self.groups.share(pool);
+    }
+
+    fn finish(mut self, last: &[u8], pool: &mut Pool) -> Result<Stream, MalformedPiece> {
         self.piece(last)?;
         let counters = self.counters.ok_or(MalformedPiece)?;
         if self.last_id > counters.last_id {
             return Err(MalformedPiece);
         }
-        let groups = self.groups.finish()?;
+        let groups = self.groups.finish(pool)?;
         Ok(Stream::new(
-            self.entries.finish(),
+            self.entries.finish_shared(pool),
             self.names,
             counters,
             groups,
@@ -246,7 +252,7 @@ mod tests {
         for piece in others {
             decoder.piece(piece)?;
         }
-        decoder.finish(last)
+        decoder.finish(last, &mut Pool::default())
     }
 
     /// Adds a group with two consumers, one of which has some entries.

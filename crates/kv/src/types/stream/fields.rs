@@ -9,6 +9,7 @@ use std::sync::Arc;
 use resp::Encoder;
 
 use super::id::StreamId;
+use crate::pool::Pool;
 use crate::rolling;
 use crate::types::{MalformedPiece, piece};
 
@@ -58,8 +59,13 @@ impl NameLists {
             return Err(MalformedPiece);
         }
         self.hash = rolling::of_bytes(self.hash, list);
+        self.lists.reserve_exact(1);
         self.lists.push(list.into());
         Ok(())
+    }
+
+    pub(super) fn share(&mut self, pool: &mut Pool) {
+        self.lists.iter_mut().for_each(|it| pool.share_string(it));
     }
 
     /// The lists from a place on.

@@ -10,6 +10,7 @@ use std::ops::Range;
 
 use super::id::StreamId;
 use super::layouts::{Named, Numbered};
+use crate::pool::Pool;
 use crate::rolling;
 use crate::tree::{Builder, Garbage, Ids, Tree};
 use crate::types::MalformedPiece;
@@ -196,6 +197,14 @@ impl Groups {
     pub(super) fn remove_consumer(&mut self, group: u64, consumer: u64, name: &[u8]) {
         self.consumers.remove((group, name));
         self.names.remove(full_number(group, consumer));
+    }
+
+    pub(super) fn share(&mut self, pool: &mut Pool) {
+        self.groups.share(pool);
+        self.consumers.share(pool);
+        self.names.share(pool);
+        self.pending.share(pool);
+        self.owned.share(pool);
     }
 
     pub(super) fn into_garbage(self) -> Garbage {
@@ -386,8 +395,6 @@ pub(super) struct GroupsBuilder {
     groups: Groups,
     group_numbers: BTreeSet<u64>,
     pending: Builder<Numbered<3, 3>>,
-    /// The keys of `owned`, without order.
-    owned: Vec<[u64; 4]>,
 }
 
 impl GroupsBuilder {
@@ -428,20 +435,30 @@ impl GroupsBuilder {
         let pushed = self
             .pending
             .push((pending_key(group, id), delivery.words()));
-        pushed.map_err(|_| MalformedPiece)?;
-        self.owned.push(owned_key(group, delivery.consumer, id));
-        Ok(())
+        pushed.map_err(|_| MalformedPiece)
     }
 
-    pub(super) fn finish(mut self) -> Result<Groups, MalformedPiece> {
-        self.owned.sort_unstable();
+    pub(super) fn share(&mut self, pool: &mut Pool) {
+        self.pending.share(pool);
+    }
+
+    pub(super) fn finish(self, pool: &mut Pool) -> Result<Groups, MalformedPiece> {
+        let pending = self.pending.finish_shared(pool);
+        let keys = pending
+            .iter()
+            .map(|([group, time_ms, sequence], [consumer, ..])| {
+                [group, consumer, time_ms, sequence]
+            });
+        let mut keys = Vec::from_iter(keys);
+        keys.sort_unstable();
         let mut owned = Builder::new();
-        for key in self.owned {
+        for key in keys {
             owned.push((key, [])).map_err(|_| MalformedPiece)?;
+            owned.share(pool);
         }
         Ok(Groups {
-            pending: self.pending.finish(),
-            owned: owned.finish(),
+            pending,
+            owned: owned.finish_shared(pool),
             ..self.groups
         })
     }

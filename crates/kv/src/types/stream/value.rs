@@ -11,6 +11,7 @@ use super::groups::Groups;
 use super::id::StreamId;
 use super::layouts::Entries;
 use crate::memory::COLLECTION_BYTES;
+use crate::pool::Pool;
 use crate::rolling;
 use crate::task::Task;
 use crate::tree::{Garbage, Tree, TreeIter};
@@ -228,6 +229,16 @@ impl DataType for Stream {
             hasher.write_u64(u64::MAX);
         }
         self.groups().digest(hasher);
+    }
+
+    fn share(&mut self, pool: &mut Pool) {
+        if let Some(parts) = self.0.as_mut().map(Arc::make_mut) {
+            parts.entries.share(pool);
+            parts.names.share(pool);
+            if let Some(groups) = &mut parts.groups {
+                Arc::make_mut(groups).share(pool);
+            }
+        }
     }
 
     fn into_garbage(self) -> Garbage {

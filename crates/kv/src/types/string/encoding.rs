@@ -1,5 +1,6 @@
 //! Strings in snapshots: an integer is one piece of eight bytes, text any number of pieces.
 
+use crate::pool::Pool;
 use crate::types::{Decoder, MalformedPiece, StringValue};
 
 /// The forms of a string.
@@ -30,6 +31,8 @@ pub(crate) struct StringDecoder {
     form: u8,
     /// The pieces before the last.
     string: StringValue,
+    /// The length of the string when it was last shared.
+    shared_length: usize,
 }
 
 impl Decoder for StringDecoder {
@@ -37,8 +40,11 @@ impl Decoder for StringDecoder {
 
     fn new(form: u8) -> Option<Self> {
         let string = StringValue::default();
-        matches!(form, FORM_INTEGER | FORM_TEXT | FORM_GROWING)
-            .then_some(StringDecoder { form, string })
+        matches!(form, FORM_INTEGER | FORM_TEXT | FORM_GROWING).then_some(StringDecoder {
+            form,
+            string,
+            shared_length: 0,
+        })
     }
 
     fn piece(&mut self, piece: &[u8]) -> Result<(), MalformedPiece> {
@@ -46,7 +52,13 @@ impl Decoder for StringDecoder {
         Ok(())
     }
 
-    fn finish(mut self, last: &[u8]) -> Result<StringValue, MalformedPiece> {
+    fn share(&mut self, pool: &mut Pool) {
+        if pool.is_open() && self.string.share_chunks(self.shared_length, pool) {
+            self.shared_length = self.string.length();
+        }
+    }
+
+    fn finish(mut self, last: &[u8], _pool: &mut Pool) -> Result<StringValue, MalformedPiece> {
         match self.form {
             FORM_INTEGER => match <[u8; 8]>::try_from(last) {
                 Ok(bytes) if self.string.length() == 0 => {
@@ -55,10 +67,12 @@ impl Decoder for StringDecoder {
                 _ => Err(MalformedPiece),
             },
             FORM_TEXT if self.string.length() == 0 => Ok(StringValue::from_text(last)),
-            _ => {
+            form => {
                 self.string.write(self.string.length(), last);
-                self.string.shrink_to_fit();
-                Ok(self.string)
+                Ok(match form {
+                    FORM_TEXT => self.string.into_text(),
+                    _ => self.string,
+                })
             }
         }
     }

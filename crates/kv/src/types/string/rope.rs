@@ -3,10 +3,14 @@
 //! Commands overwrite or extend a string but never insert into it, so a division finds the chunk of
 //! an offset. Chunks are grouped into shelves. A change to a shared rope copies one chunk, one
 //! shelf and the list of shelves: 12 KiB for the longest string.
+//!
+//! A chunk is allocated when it gets its first byte other than zero. So a sparse bitmap stays small,
+//! whether SETBIT, BITOP, RESTORE or a snapshot has made it.
 
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::pool::{self, Pool};
 use crate::tree::{Garbage, Nodes};
 
 /// The size of an `Arc`'s reference counts.
@@ -18,7 +22,10 @@ const CHUNK_BYTES: usize = (8 << 10) - COUNTS_BYTES;
 /// Tests use small shelves, so that short ropes have several.
 const CHUNKS_PER_SHELF: usize = if cfg!(test) { 4 } else { 256 };
 
-type Chunk = Arc<[u8; CHUNK_BYTES]>;
+static ZEROS: [u8; CHUNK_BYTES] = [0; CHUNK_BYTES];
+
+/// `None` stands for [`ZEROS`].
+type Chunk = Option<Arc<[u8; CHUNK_BYTES]>>;
 type Shelf = Arc<Vec<Chunk>>;
 
 #[derive(Clone, Debug, Default)]
@@ -31,22 +38,21 @@ pub(super) struct Rope {
 impl Rope {
     pub(super) fn new(bytes: &[u8]) -> Rope {
         let mut rope = Rope::default();
-        let (chunks, rest) = bytes.as_chunks::<CHUNK_BYTES>();
-        chunks.iter().for_each(|chunk| rope.push(Arc::new(*chunk)));
-        rope.length = bytes.len() - rest.len();
-        rope.write(rope.length, rest);
+        rope.write(0, bytes);
         rope
     }
 
-    /// Pads the rope with zeros to at least `length`. The new chunks share one allocation until
-    /// they are written, so a bit at a high offset is cheap.
+    /// Pads the rope with zeros to at least `length`.
     pub(super) fn grow(&mut self, length: usize) {
-        let before = self.chunk_count();
+        let mut count = self.chunk_count();
         self.length = self.length.max(length);
-        let added = self.chunk_count() - before;
-        if added > 0 {
-            std::iter::repeat_n(Arc::new([0; CHUNK_BYTES]), added)
-                .for_each(|zeros| self.push(zeros));
+        while count < self.chunk_count() {
+            let index = count / CHUNKS_PER_SHELF;
+            if index == self.shelves.len() {
+                self.shelves.push(Shelf::default());
+            }
+            count = self.chunk_count().min((index + 1) * CHUNKS_PER_SHELF);
+            Arc::make_mut(&mut self.shelves[index]).resize(count - index * CHUNKS_PER_SHELF, None);
         }
     }
 
@@ -55,11 +61,52 @@ impl Rope {
         let end = offset + bytes.len();
         self.grow(end);
         for (index, span) in spans(offset..end) {
-            let shelf = Arc::make_mut(&mut self.shelves[index / CHUNKS_PER_SHELF]);
-            let chunk = Arc::make_mut(&mut shelf[index % CHUNKS_PER_SHELF]);
             let (head, rest) = bytes.split_at(span.len());
-            chunk[span].copy_from_slice(head);
             bytes = rest;
+            let (shelf, place) = (
+                &mut self.shelves[index / CHUNKS_PER_SHELF],
+                index % CHUNKS_PER_SHELF,
+            );
+            if shelf[place].is_none() && ZEROS.starts_with(head) {
+                continue;
+            }
+            let chunk = &mut Arc::make_mut(shelf)[place];
+            match head.first_chunk() {
+                Some(whole) if chunk.is_none() => *chunk = Some(Arc::new(*whole)),
+                _ => {
+                    let chunk = chunk.get_or_insert_with(|| Arc::new(ZEROS));
+                    Arc::make_mut(chunk)[span].copy_from_slice(head);
+                }
+            }
+        }
+    }
+
+    /// Shares the chunks and shelves whose last byte is in a range of offsets. The range may go
+    /// beyond the rope, to include the last chunk and shelf.
+    pub(super) fn share(&mut self, range: Range<usize>, pool: &mut Pool) {
+        if !pool.is_open() {
+            return;
+        }
+        let (start, end) = (range.start / CHUNK_BYTES, range.end / CHUNK_BYTES);
+        let shelves = self.shelves.iter_mut().enumerate();
+        for (index, shelf) in shelves.skip(start / CHUNKS_PER_SHELF) {
+            // A part with another owner is in the pool already.
+            let Some(chunks) = Arc::get_mut(shelf) else {
+                continue;
+            };
+            let first = index * CHUNKS_PER_SHELF;
+            let complete = chunks.iter_mut().take(end.saturating_sub(first));
+            for chunk in complete.skip(start.saturating_sub(first)).flatten() {
+                if Arc::strong_count(chunk) == 1 {
+                    pool.share(pool::hash_of(&**chunk), chunk, |known, new| known == new);
+                }
+            }
+            if first + CHUNKS_PER_SHELF <= end {
+                let hash = pool::hash_of_parts(addresses(chunks));
+                pool.share(hash, shelf, |known, new| {
+                    addresses(known).eq(addresses(new))
+                });
+            }
         }
     }
 
@@ -74,7 +121,8 @@ impl Rope {
     /// Returns the bytes of a range within the rope, as consecutive slices.
     pub(super) fn slices(&self, range: Range<usize>) -> impl Iterator<Item = &[u8]> {
         spans(range).map(|(index, span)| {
-            &self.shelves[index / CHUNKS_PER_SHELF][index % CHUNKS_PER_SHELF][span]
+            let chunk = &self.shelves[index / CHUNKS_PER_SHELF][index % CHUNKS_PER_SHELF];
+            &chunk.as_deref().unwrap_or(&ZEROS)[span]
         })
     }
 
@@ -82,7 +130,7 @@ impl Rope {
         self.length
     }
 
-    /// Returns the bytes allocated, counting shared chunks in full.
+    /// Returns the bytes allocated, counting shared chunks and zeros in full.
     pub(super) fn heap_bytes(&self) -> usize {
         let chunk_bytes = size_of::<Chunk>() + COUNTS_BYTES + CHUNK_BYTES;
         let shelf_bytes = size_of::<Shelf>() + COUNTS_BYTES + size_of::<Vec<Chunk>>();
@@ -92,13 +140,12 @@ impl Rope {
     fn chunk_count(&self) -> usize {
         self.length.div_ceil(CHUNK_BYTES)
     }
+}
 
-    fn push(&mut self, chunk: Chunk) {
-        match self.shelves.last_mut() {
-            Some(shelf) if shelf.len() < CHUNKS_PER_SHELF => Arc::make_mut(shelf).push(chunk),
-            _ => self.shelves.push(Arc::new(vec![chunk])),
-        }
-    }
+/// Identifies the chunks of a shelf. Shared chunks are equal exactly if their addresses are.
+fn addresses(chunks: &[Chunk]) -> impl Iterator<Item = u64> {
+    let address = |chunk: &Arc<[u8; CHUNK_BYTES]>| Arc::as_ptr(chunk).addr() as u64;
+    chunks.iter().map(move |it| it.as_ref().map_or(0, address))
 }
 
 impl Nodes for Vec<Shelf> {
@@ -168,14 +215,15 @@ mod tests {
 
     fn reloaded(string: &StringValue) -> StringValue {
         let mut decoder = StringDecoder::new(string.form()).expect("a known form");
-        let (mut mark, mut piece) = (0, Vec::new());
+        let (mut mark, mut piece, mut pool) = (0, Vec::new(), Pool::open([0; 16]));
         while let Some(next) = string.encode(mark, 30_000, &mut piece) {
             decoder
                 .piece(&std::mem::take(&mut piece))
                 .expect("a valid piece");
+            decoder.share(&mut pool);
             mark = next;
         }
-        decoder.finish(&piece).expect("a valid piece")
+        decoder.finish(&piece, &mut pool).expect("a valid piece")
     }
 
     /// Returns everything that replicas compare.

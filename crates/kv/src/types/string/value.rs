@@ -18,6 +18,7 @@ use resp::Encoder;
 use super::encoding::{self, StringDecoder};
 use super::rope::Rope;
 use crate::number::{integer_text_len, parse_integer};
+use crate::pool::{Pool, SHARED_BYTES_MIN};
 use crate::rolling;
 use crate::task::Task;
 use crate::tree::Garbage;
@@ -214,10 +215,22 @@ impl StringValue {
         }
     }
 
-    /// Releases spare capacity.
-    pub(super) fn shrink_to_fit(&mut self) {
-        if let Repr::Growing(bytes) = &mut self.0 {
-            Arc::make_mut(bytes).shrink_to_fit();
+    /// Shares the chunks of a long string that end after `start` and are complete. Returns false
+    /// if the string has no chunks.
+    pub(super) fn share_chunks(&mut self, start: usize, pool: &mut Pool) -> bool {
+        let Repr::Rope(rope) = &mut self.0 else {
+            return false;
+        };
+        let end = rope.length();
+        Arc::make_mut(rope).share(start..end, pool);
+        true
+    }
+
+    /// Returns the string in the representation that [`StringValue::from_text`] chooses.
+    pub(super) fn into_text(self) -> StringValue {
+        match &self.0 {
+            Repr::Growing(bytes) => StringValue::from_text(bytes),
+            _ => self,
         }
     }
 
@@ -351,6 +364,18 @@ impl DataType for StringValue {
     fn digest(&self, hasher: &mut impl Hasher) {
         hasher.write_u64(self.length() as u64);
         self.for_each_slice(0..self.length(), |_, slice| hasher.write(slice));
+    }
+
+    fn share(&mut self, pool: &mut Pool) {
+        match &mut self.0 {
+            Repr::Shared(bytes) => pool.share_string(bytes),
+            Repr::Growing(bytes) if bytes.len() < SHARED_BYTES_MIN => {
+                Arc::make_mut(bytes);
+            }
+            Repr::Rope(rope) => Arc::make_mut(rope).share(0..usize::MAX, pool),
+            // Loading makes no long string of the kind `Growing`.
+            Repr::Integer(_) | Repr::Inline { .. } | Repr::Growing(_) => {}
+        }
     }
 
     fn into_garbage(self) -> Garbage {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::value::{Repr, SMALL_BYTES_MAX, SMALL_MEMBERS_MAX, Trees, ZSetValue};
+use crate::pool::Pool;
 use crate::tree::{Builder, Scores};
 use crate::types::{Decoder, MalformedPiece, piece};
 
@@ -65,12 +66,19 @@ impl Decoder for ZSetDecoder {
         Ok(())
     }
 
-    fn finish(mut self, last: &[u8]) -> Result<ZSetValue, MalformedPiece> {
+    fn share(&mut self, pool: &mut Pool) {
+        if let ZSetDecoder::Large(builder) = self {
+            builder.share(pool);
+        }
+    }
+
+    fn finish(mut self, last: &[u8], pool: &mut Pool) -> Result<ZSetValue, MalformedPiece> {
         self.piece(last)?;
         let zset = match self {
             ZSetDecoder::Small(zset) => zset,
             ZSetDecoder::Large(builder) => {
-                let trees = Trees::of_scores(builder.finish()).map_err(|_| MalformedPiece)?;
+                let trees = Trees::of_scores(builder.finish_shared(pool), pool)
+                    .map_err(|_| MalformedPiece)?;
                 ZSetValue(Repr::Large(Arc::new(trees)))
             }
         };

@@ -9,6 +9,7 @@ use rdb::{Element, Kind, Writer};
 
 use super::encoding::{self, ZSetDecoder};
 use crate::memory::COLLECTION_BYTES;
+use crate::pool::Pool;
 use crate::task::Task;
 use crate::tree::{Builder, Garbage, MemberScores, OutOfOrder, Scores, Strip, Tree, TreeIter};
 use crate::types::DataType;
@@ -62,11 +63,29 @@ impl ZSetValue {
         } else {
             let mut by_score = Builder::new();
             let pushed = members.into_iter().try_for_each(|it| by_score.push(it));
-            let trees = pushed.and_then(|()| Trees::of_scores(by_score.finish()));
+            let trees =
+                pushed.and_then(|()| Trees::of_scores(by_score.finish(), &mut Pool::default()));
             let trees = trees.expect("no member is there twice");
             zset.0 = Repr::Large(Arc::new(trees));
         }
         zset
+    }
+
+    /// A large sorted set of members that are in the order of their hashes. No score is -0.
+    pub(crate) fn of_hashed(by_member: Tree<MemberScores>, pool: &mut Pool) -> ZSetValue {
+        let mut members = Vec::from_iter(by_member.iter().map(|it| (it.1, it.0.1)));
+        members
+            .sort_unstable_by(|left, right| left.0.total_cmp(&right.0).then(left.1.cmp(right.1)));
+        let mut by_score = Builder::new();
+        for member in members {
+            by_score.push(member).expect("each member is there once");
+            by_score.share(pool);
+        }
+        let by_score = by_score.finish_shared(pool);
+        ZSetValue(Repr::Large(Arc::new(Trees {
+            by_score,
+            by_member,
+        })))
     }
 
     /// The bytes of the members and scores. Equal for a small and a large set with equal contents.
@@ -237,7 +256,8 @@ impl ZSetValue {
         let mut by_score = Builder::new();
         let pushed = self.iter().try_for_each(|it| by_score.push((it.1, it.0)));
         pushed.expect("a small set is in order");
-        let trees = Trees::of_scores(by_score.finish()).expect("each member is there once");
+        let trees = Trees::of_scores(by_score.finish(), &mut Pool::default())
+            .expect("each member is there once");
         self.0 = Repr::Large(Arc::new(trees));
     }
 }
@@ -257,7 +277,7 @@ impl Trees {
     ///
     /// # Errors
     /// If a member occurs twice.
-    pub(super) fn of_scores(by_score: Tree<Scores>) -> Result<Trees, OutOfOrder> {
+    pub(super) fn of_scores(by_score: Tree<Scores>, pool: &mut Pool) -> Result<Trees, OutOfOrder> {
         /// Members that are sorted at once, and into how many parts the members of a larger set are divided for
         /// that: so it takes a small part of the memory of the set.
         const SORTED_MAX: usize = 1 << 20;
@@ -273,10 +293,13 @@ impl Trees {
             let is_in_part = |hash: u32| (u64::from(hash) * part_count) >> u32::BITS == part;
             let mut members: Vec<_> = members.filter(|it| is_in_part(it.0.0)).collect();
             members.sort_unstable_by_key(|it| it.0);
-            members.into_iter().try_for_each(|it| builder.push(it))?;
+            for member in members {
+                builder.push(member)?;
+                builder.share(pool);
+            }
         }
         Ok(Trees {
-            by_member: builder.finish(),
+            by_member: builder.finish_shared(pool),
             by_score,
         })
     }
@@ -402,6 +425,17 @@ impl DataType for ZSetValue {
             hasher.write_u64(score.to_bits());
             hasher.write_u64(member.len() as u64);
             hasher.write(member);
+        }
+    }
+
+    fn share(&mut self, pool: &mut Pool) {
+        match &mut self.0 {
+            Repr::Small(strip) => strip.share(pool),
+            Repr::Large(trees) => {
+                let trees = Arc::make_mut(trees);
+                trees.by_score.share(pool);
+                trees.by_member.share(pool);
+            }
         }
     }
 
