@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 use buggify::Point;
 
-use crate::memory::entry_bytes;
+use crate::memory::Count;
 use crate::tree::Garbage;
 use crate::types::Value;
 
@@ -52,8 +52,10 @@ pub(crate) struct Keyspace {
     key_count: usize,
     /// The sum of the hashes of all entries but the one at `open`.
     sum: u64,
-    /// The bytes that the same entries count towards `maxmemory`.
-    data_bytes: u64,
+    /// The size of the same entries, as `maxmemory` counts it.
+    count: Count,
+    /// True for the system database, whose entries count differently.
+    is_system: bool,
     /// The entry last borrowed for writing. Its hash is added to `sum` before the next change.
     open: Option<Place>,
     placement: Placement,
@@ -69,11 +71,16 @@ pub(crate) struct Place {
 
 impl Keyspace {
     pub(crate) fn new(placement: Placement) -> Self {
+        Keyspace::of_kind(placement, false)
+    }
+
+    pub(crate) fn of_kind(placement: Placement, is_system: bool) -> Self {
         Keyspace {
             directory: Directory::of_one(),
             key_count: 0,
             sum: 0,
-            data_bytes: 0,
+            count: Count::default(),
+            is_system,
             open: None,
             placement,
         }
@@ -88,7 +95,7 @@ impl Keyspace {
         } = place;
         self.settle();
         self.sum = self.sum.wrapping_add(entry.rolling_hash());
-        self.data_bytes += entry_bytes(&entry);
+        self.count.add(&entry, self.is_system);
         let changed = self.directory.get_mut(segment);
         changed.insert(rank, position, entry);
         self.key_count += 1;
@@ -107,7 +114,7 @@ impl Keyspace {
         let is_small = segment.len() < SEGMENT_KEYS_MIN;
         self.key_count -= 1;
         self.sum = self.sum.wrapping_sub(entry.rolling_hash());
-        self.data_bytes -= entry_bytes(&entry);
+        self.count.subtract(&entry, self.is_system);
         if is_small {
             self.merge(place.segment);
         }
@@ -119,14 +126,15 @@ impl Keyspace {
         self.settle();
         let entry = self.directory.get_mut(place.segment).entry_mut(place.rank);
         self.sum = self.sum.wrapping_sub(entry.rolling_hash());
-        self.data_bytes -= entry_bytes(entry);
+        self.count.subtract(entry, self.is_system);
         self.open = Some(place);
         entry
     }
 
     /// Removes all keys and returns their segments, so the caller can free them gradually.
     pub(crate) fn take_all(&mut self) -> impl Iterator<Item = DetachedSegment> + use<> {
-        let emptied = std::mem::replace(self, Keyspace::new(self.placement.clone()));
+        let empty = Keyspace::of_kind(self.placement.clone(), self.is_system);
+        let emptied = std::mem::replace(self, empty);
         emptied.directory.into_segments().map(DetachedSegment)
     }
 
@@ -142,9 +150,14 @@ impl Keyspace {
         self.sum.wrapping_add(open)
     }
 
-    /// The bytes that all entries count towards `maxmemory`.
-    pub(crate) fn data_bytes(&self) -> u64 {
-        self.data_bytes + self.open.map_or(0, |place| entry_bytes(self.entry(place)))
+    /// The size of all entries, as `maxmemory` counts it.
+    #[inline]
+    pub(crate) fn count(&self) -> Count {
+        let mut count = self.count;
+        if let Some(place) = self.open {
+            count.add(self.entry(place), self.is_system);
+        }
+        count
     }
 
     /// Returns `Ok` with the key's place, or `Err` with its insertion point.
@@ -279,7 +292,7 @@ impl Keyspace {
         if let Some(place) = self.open.take() {
             let entry = self.directory.get(place.segment).entry(place.rank);
             self.sum = self.sum.wrapping_add(entry.rolling_hash());
-            self.data_bytes += entry_bytes(entry);
+            self.count.add(entry, self.is_system);
         }
     }
 

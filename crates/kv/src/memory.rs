@@ -8,6 +8,7 @@
 //! A command, a script and a transaction are each one *unit*. The limit is checked when a unit
 //! begins, and keys are evicted when it ends. No unit is cut off halfway or sees a key vanish.
 
+mod count;
 mod room;
 
 use std::cell::Cell;
@@ -23,6 +24,8 @@ use crate::settings::{MAXMEMORY, MAXMEMORY_POLICY};
 use crate::store::{DATABASE_COUNT, SYSTEM_DATABASE, Store};
 use crate::types::collection::Random;
 
+use count::KEY_BYTES;
+pub(crate) use count::{COLLECTION_BYTES, Count, entry_bytes, is_bookkeeping};
 pub use room::{MEMORY_ROOM_LEVEL, MemoryRoom};
 
 /// The reply to a write that is refused because the data exceeds `maxmemory`.
@@ -30,15 +33,6 @@ pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'max
 
 /// Keys that an entry may evict, beyond those that make room for its own arguments.
 pub const EVICT_PER_ENTRY_MAX: usize = 1_000;
-
-/// Bytes counted for a key's place in the keyspace.
-const KEY_BYTES: usize = 80;
-
-/// Bytes counted for a key's place in the index of expiries.
-const EXPIRY_BYTES: usize = 48;
-
-/// Bytes counted for the head of a collection.
-pub(crate) const COLLECTION_BYTES: usize = 32;
 
 /// Random keys that `volatile-random` tries before it uses the index of expiries.
 const SAMPLES_MAX: usize = 4;
@@ -78,21 +72,20 @@ impl MemoryLimit {
             ..MemoryLimit::default()
         }
     }
-}
 
-/// Returns the bytes that an entry counts towards the limit, in constant time.
-pub(crate) fn entry_bytes(entry: &Entry) -> u64 {
-    let expiry = entry
-        .expire_at
-        .map_or(0, |_| EXPIRY_BYTES + entry.key.len());
-    (KEY_BYTES + entry.key.len() + expiry + entry.value.data_bytes()) as u64
+    /// Returns the number of keys that hold this state. Counts of keys omit them, because no client
+    /// has made them.
+    pub(crate) fn key_count(&self) -> usize {
+        usize::from(self.room.is_some())
+    }
 }
 
 impl Store {
     /// Returns the size of the data as `maxmemory` counts it. It is equal on all replicas.
     pub fn data_bytes(&self) -> u64 {
         let databases = (0..=SYSTEM_DATABASE).map(|number| self.database(number));
-        let bytes: u64 = databases.map(|database| database.keys().data_bytes()).sum();
+        let counts = databases.map(|database| database.keys().count());
+        let bytes: u64 = counts.map(|it| it.at_level(self.feature_level())).sum();
         bytes - self.parts_bytes()
     }
 

@@ -15,7 +15,7 @@ use crate::digest::Digest;
 use crate::events::KeyEvent;
 use crate::functions::Catalogue;
 use crate::job::{ReadEnv, Work};
-use crate::keyspace::{Entry, Key, Placement, Position};
+use crate::keyspace::{Entry, Key, Keyspace, Placement, Position};
 use crate::memory::MemoryLimit;
 use crate::rolling;
 use crate::scripts::undo::Journal;
@@ -308,7 +308,8 @@ impl Store {
     /// Counts the keys of all databases, including the system database, as a snapshot does.
     pub fn total_key_count(&self) -> usize {
         let databases = self.databases.iter();
-        databases.map(|database| database.keys().key_count()).sum()
+        let count: usize = databases.map(|database| database.keys().key_count()).sum();
+        count - self.memory.key_count()
     }
 
     /// The number of keys in a database that have an expiry.
@@ -656,6 +657,7 @@ pub(crate) fn state_hash<'a>(
 fn databases(secret: [u8; 16]) -> Vec<Database> {
     let placement = Placement::new(secret);
     (0..=SYSTEM_DATABASE)
-        .map(|_| Database::new(placement.clone()))
+        .map(|number| Keyspace::of_kind(placement.clone(), number == SYSTEM_DATABASE))
+        .map(|keys| Database::from_parts(keys, Vec::new()))
         .collect()
 }

@@ -261,6 +261,11 @@ impl Waits {
     }
 }
 
+/// Calls `visit` with the keys that a stored wait names.
+pub(crate) fn with_keys<T>(record: &[u8], visit: impl FnOnce(&[&[u8]]) -> T) -> T {
+    visit(Record::decode(record).as_ref().map_or(&[], Record::keys))
+}
+
 /// Returns the key of a wait in the system database.
 fn name_of(prefix: &[u8], id: WaitId) -> SmallVec<[u8; 16]> {
     let mut name = SmallVec::from_slice(prefix);

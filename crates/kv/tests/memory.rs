@@ -17,13 +17,7 @@ fn report_room(replica: &mut Replica, bytes: u64) -> String {
     let data_bytes = replica.store.data_bytes();
     let args = MemoryRoom { bytes, data_bytes }.to_args();
     let spec = support::spec_of(&[b"QUORATE", b"SET"]);
-    let mut reply = Vec::new();
-    let mut out = resp::Encoder::new(&mut reply, replica.protocol);
-    replica.begin_entry();
-    let args = args.each_ref().map(Vec::as_slice);
-    let store = &mut replica.store;
-    store.write(spec, 0, &args, &mut replica.effects, &mut out);
-    String::from_utf8_lossy(&reply).replace("\r\n", "|")
+    replica.write_as(spec, &args.each_ref().map(Vec::as_slice))
 }
 
 fn evicted(replica: &Replica) -> Vec<&str> {
@@ -43,13 +37,27 @@ fn the_formula_is_fixed() {
         "HSET k f v",
         "ZADD k 1 m",
         "XADD k 1-1 f v",
+        "XGROUP CREATE k g 0 MKSTREAM",
+        "HSETEX k EX 9 FIELDS 1 f v",
+        &format!("ZADD k 1 {}", "m".repeat(65)),
+        "BLPOP a b 0",
     ];
-    let counts = lines.map(|line| {
-        let mut replica = Replica::new();
-        replica.run(line);
-        replica.store.data_bytes()
-    });
-    assert_eq!(counts, [86, 135, 118, 129, 117, 123, 281]);
+    let counts = |level| {
+        lines.map(|line| {
+            let mut replica = Replica::new();
+            replica.store.set_feature_level(level);
+            replica.run(line);
+            replica.store.data_bytes()
+        })
+    };
+    assert_eq!(
+        counts(4),
+        [86, 135, 118, 129, 117, 123, 281, 289, 137, 265, 149]
+    );
+    assert_eq!(
+        counts(5),
+        [86, 135, 118, 129, 117, 123, 313, 673, 314, 329, 663]
+    );
 }
 
 #[test]
@@ -206,10 +214,10 @@ fn growth_uses_up_the_room_and_deletions_do_not_enlarge_it() {
     replica.run("SETRANGE old 4999 x");
     assert_eq!(replica.store.memory_room(), None);
     assert_eq!(report_room(&mut replica, 10_000), "+OK|");
-    let room = replica.store.memory_room().expect("a room");
+    assert_eq!(replica.store.total_key_count(), 1);
     replica.run("SETRANGE k 918 x");
-    assert_eq!(replica.store.memory_room(), Some(room - 1_000));
-    assert_eq!(replica.reloaded().store.memory_room(), Some(room - 1_000));
+    assert_eq!(replica.store.memory_room(), Some(9_000));
+    assert_eq!(replica.reloaded().store.memory_room(), Some(9_000));
     replica.run("DEL k old");
     assert_eq!(replica.store.memory_room(), Some(10_000));
 }

@@ -6,7 +6,6 @@
 use super::directory::Directory;
 use super::segment::{SEGMENT_KEYS_LIMIT, SEGMENT_KEYS_MAX, Segment};
 use super::{Entry, Keyspace, Placement, Position};
-use crate::memory::entry_bytes;
 
 /// Keys per built segment. Completely full segments would all split at the first insertions.
 const FILL_KEYS: usize = SEGMENT_KEYS_MAX / 4 * 3;
@@ -29,8 +28,8 @@ pub(crate) enum PushError {
 }
 
 impl Builder {
-    pub(crate) fn new(placement: Placement) -> Self {
-        let mut keyspace = Keyspace::new(placement);
+    pub(crate) fn new(placement: Placement, is_system: bool) -> Self {
+        let mut keyspace = Keyspace::of_kind(placement, is_system);
         keyspace.directory = Directory::default();
         Builder {
             keyspace,
@@ -62,7 +61,7 @@ impl Builder {
         }
         let sum = self.keyspace.sum;
         self.keyspace.sum = sum.wrapping_add(entry.rolling_hash());
-        self.keyspace.data_bytes += entry_bytes(&entry);
+        self.keyspace.count.add(&entry, self.keyspace.is_system);
         self.filling.push(position, entry);
         self.keyspace.key_count += 1;
         Ok(())

@@ -422,7 +422,7 @@ fn a_built_keyspace_is_as_one_that_was_filled() {
         for number in 0..key_count {
             put(&mut filled, format!("key:{number}").as_bytes(), number + 1);
         }
-        let mut builder = Builder::new(filled.placement.clone());
+        let mut builder = Builder::new(filled.placement.clone(), false);
         for entry in filled.entries() {
             builder.push(entry.clone()).expect("they are in order");
         }

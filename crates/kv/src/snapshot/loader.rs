@@ -6,6 +6,7 @@ use super::block::{DecodedBlock, OpenEntry};
 use crate::database::Database;
 use crate::expiries::Due;
 use crate::keyspace::{Builder, Entry, Key, Placement, PushError};
+use crate::memory::is_bookkeeping;
 use crate::pool::Pool;
 use crate::store::{SYSTEM_DATABASE, Store, VERSION_OPERATION_BITS};
 
@@ -95,7 +96,7 @@ impl SnapshotLoader {
             time_ms,
             databases: Vec::new(),
             secret,
-            keys: Builder::new(placement.clone()),
+            keys: Builder::new(placement.clone(), false),
             expiries: Vec::new(),
             open: None,
             key_count: 0,
@@ -141,7 +142,7 @@ impl SnapshotLoader {
         Ok(())
     }
 
-    /// Returns the number of completely loaded keys.
+    /// Returns the number of completely loaded keys, as [`Store::total_key_count`] counts them.
     pub fn key_count(&self) -> usize {
         self.key_count
     }
@@ -161,17 +162,19 @@ impl SnapshotLoader {
         }
         entry.value.share(&mut self.pool);
         let expiry = Due::of(&entry).map(|due| (due, entry.key.clone()));
+        self.key_count += usize::from(database != SYSTEM_DATABASE || !is_bookkeeping(&entry.key));
         self.keys.push(entry).map_err(|error| match error {
             PushError::Order => LoadError::OutOfOrder { database },
             PushError::Crowded => LoadError::Malformed,
         })?;
         self.expiries.extend(expiry);
-        self.key_count += 1;
         Ok(())
     }
 
     fn close_database(&mut self) {
-        let keys = std::mem::replace(&mut self.keys, Builder::new(self.placement.clone()));
+        let is_next_system = self.databases.len() + 1 == usize::from(SYSTEM_DATABASE);
+        let next = Builder::new(self.placement.clone(), is_next_system);
+        let keys = std::mem::replace(&mut self.keys, next);
         let expiries = std::mem::take(&mut self.expiries);
         let database = Database::from_parts(keys.finish(), expiries);
         self.databases.push(database);

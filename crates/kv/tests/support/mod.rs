@@ -153,6 +153,15 @@ impl Replica {
         reply
     }
 
+    /// Applies a write that no client can send by its name, in an entry of its own.
+    pub(crate) fn write_as(&mut self, spec: &CommandSpec, args: &[&[u8]]) -> String {
+        let mut reply = Vec::new();
+        let mut out = Encoder::new(&mut reply, self.protocol);
+        self.begin_entry();
+        self.store.write(spec, 0, args, &mut self.effects, &mut out);
+        String::from_utf8_lossy(&reply).replace("\r\n", "|")
+    }
+
     /// Executes a read and returns its outcome.
     pub(crate) fn outcome(&mut self, line: &str) -> ReadOutcome {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

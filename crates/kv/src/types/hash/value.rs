@@ -43,6 +43,11 @@ impl HashValue {
         HashValue(Repr::Large(Arc::new(Large::Fields(tree))))
     }
 
+    /// Returns true if a field expires.
+    pub(crate) fn has_times(&self) -> bool {
+        self.expiring().is_some()
+    }
+
     pub(super) fn expiring(&self) -> Option<&Expiring> {
         match &self.0 {
             Repr::Large(large) => match &**large {

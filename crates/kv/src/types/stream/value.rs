@@ -111,6 +111,17 @@ impl Stream {
         self.parts().entries.len()
     }
 
+    /// The bytes of the groups with their consumers and pending entries, or `None` if the stream
+    /// never had a group.
+    pub(crate) fn group_bytes(&self) -> Option<usize> {
+        let groups = self.groups();
+        (groups.last_number > 0).then(|| groups.packed_bytes())
+    }
+
+    pub(crate) fn name_list_count(&self) -> usize {
+        self.names().len()
+    }
+
     /// The fields of an entry.
     pub(super) fn get(&self, id: StreamId) -> Option<Fields<'_>> {
         let (entry, lists) = (self.parts().entries.get(id.0), self.names());

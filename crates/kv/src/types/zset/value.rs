@@ -96,6 +96,11 @@ impl ZSetValue {
         }
     }
 
+    /// Returns true if the members are in trees.
+    pub(crate) fn is_large(&self) -> bool {
+        matches!(self.0, Repr::Large(_))
+    }
+
     /// The number of members.
     pub(crate) fn len(&self) -> usize {
         match &self.0 {
