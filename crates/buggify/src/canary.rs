@@ -236,8 +236,6 @@ canaries! {
     NewestWaitServed = 74;
     /// A wait ends with any entry in its last 50 milliseconds.
     WaitEndsEarly = 75;
-    /// A command uses a key before a bulk write has changed it.
-    KeyNotForced = 76;
 }
 
 #[cfg(test)]

@@ -103,8 +103,6 @@ points! {
     ReadsPutAside;
     /// `replica`: a script pauses after a few steps.
     LongCommandPaused;
-    /// `replica`: a write of two or more keys goes in parts, and changes its keys slowly.
-    WriteInParts;
 }
 
 #[cfg(test)]

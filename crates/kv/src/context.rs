@@ -154,10 +154,6 @@ impl<'a> ReadContext<'a> {
 
     /// The entry of a key. Counts as a hit or a miss.
     pub(crate) fn entry(&self, key: &[u8]) -> Option<&'a Entry> {
-        debug_assert!(
-            !self.store.is_pending(self.database, key),
-            "the key is not forced"
-        );
         let entry = self.database().raw(key).filter(|entry| self.shows(entry));
         // A paused read looks its keys up again in each turn.
         if !self.work().has_task() {
@@ -519,10 +515,6 @@ impl<'a> WriteContext<'a> {
     }
 
     pub(crate) fn entry(&self, key: &[u8]) -> Option<&Entry> {
-        debug_assert!(
-            !self.store.is_pending(self.database, key),
-            "the key is not forced"
-        );
         self.store.database(self.database).live(key, self.now_ms())
     }
 
@@ -582,10 +574,6 @@ impl<'a> WriteContext<'a> {
 
     /// Records that `key` is about to change, and returns its database.
     fn changing(&mut self, key: &[u8]) -> &mut Database {
-        debug_assert!(
-            !self.store.is_pending(self.database, key),
-            "the key is not forced"
-        );
         self.store.note_change(self.database, key);
         self.store.database_mut(self.database)
     }

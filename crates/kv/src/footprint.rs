@@ -42,35 +42,17 @@ impl Footprint {
     }
 }
 
-/// The keys that a command can use by itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reach {
-    /// None. This includes a script in the log, because its calls are judged one by one.
-    Nothing,
-    /// Its [`possible_keys`].
-    Named,
-    /// Any, as with SORT, SCAN or a read-only script. It may also change the rules for other commands.
-    Everything,
-}
-
-pub(crate) fn reach(spec: &CommandSpec) -> Reach {
-    let unbounded = AclCategories::SCRIPTING | AclCategories::DANGEROUS;
-    match spec.handler {
-        Handler::Session => Reach::Nothing,
-        Handler::Write(_) if spec.acl.contains(AclCategories::SCRIPTING) => Reach::Nothing,
-        _ if spec.flags.contains(CommandFlags::PUBSUB) => Reach::Nothing,
-        _ if spec.key_specs.is_empty() || spec.acl.intersects(unbounded) => Reach::Everything,
-        _ => Reach::Named,
-    }
-}
-
 /// Returns true if the command touches only keys among its arguments, and leaves no wait behind.
 fn names_all_keys(spec: &CommandSpec) -> bool {
-    reach(spec) == Reach::Named && !spec.acl.contains(AclCategories::BLOCKING)
+    let others = AclCategories::SCRIPTING | AclCategories::DANGEROUS | AclCategories::BLOCKING;
+    !matches!(spec.handler, Handler::Session)
+        && !spec.flags.contains(CommandFlags::PUBSUB)
+        && !spec.key_specs.is_empty()
+        && !spec.acl.intersects(others)
 }
 
 /// Returns the keys of a request, or all its arguments if the keys are not one fixed range.
-pub(crate) fn possible_keys<'a>(
+fn possible_keys<'a>(
     spec: &CommandSpec,
     args: &'a [&'a [u8]],
 ) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
@@ -90,7 +72,7 @@ pub(crate) fn possible_keys<'a>(
 }
 
 /// Hashes a key with FNV-1a. A long key contributes its length and both ends.
-pub(crate) fn hash(key: &[u8]) -> u64 {
+fn hash(key: &[u8]) -> u64 {
     const END_BYTES: usize = 64;
     let (head, rest) = key.split_at(key.len().min(END_BYTES));
     let tail = &rest[rest.len().saturating_sub(END_BYTES)..];

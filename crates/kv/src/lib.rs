@@ -33,7 +33,6 @@
 //! Crate `replica` declares and executes the commands about connections, nodes and the cluster. It
 //! adds their rows with [`CommandTable::extended`]. This crate does no I/O.
 
-mod bulk;
 mod command;
 mod commands;
 pub mod compression;
@@ -50,6 +49,7 @@ mod job;
 mod keyspace;
 mod memory;
 mod notifications;
+mod parts;
 mod pool;
 mod request_keys;
 mod rolling;
@@ -74,7 +74,6 @@ pub mod number;
 pub mod tree;
 pub mod users;
 
-pub use bulk::{BulkWrite, PARTS_KEPT_MS};
 pub use command::{
     AclCategories, ArgumentsLevel, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
     Handler, ReadHandler, WriteHandler,
@@ -87,6 +86,7 @@ pub use key_spec::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use keyspace::{Key, SLOT_COUNT, key_slot};
 pub use memory::{EVICT_PER_ENTRY_MAX, MEMORY_ROOM_LEVEL, MemoryRoom, OUT_OF_MEMORY};
 pub use notifications::Notifications;
+pub use parts::PARTS_KEPT_MS;
 pub use request_keys::{KeysError, command_keys, command_keys_and_flags};
 pub use scripts::{Kill, KillableScript, Verdict, is_panic_caught};
 pub use settings::{

@@ -89,18 +89,11 @@ impl Store {
         bytes - self.parts_bytes()
     }
 
-    /// Returns true if the data is known to exceed `maxmemory`.
+    /// Returns true if the data exceeds `maxmemory`.
     #[inline]
     pub fn is_full(&self) -> bool {
         let limit = self.setting(&MAXMEMORY);
-        limit != 0 && self.pending().is_none() && self.data_bytes() > limit
-    }
-
-    /// Returns true if the data exceeds `maxmemory`. All replicas agree on this, even during a bulk write.
-    #[inline]
-    pub fn check_full(&mut self) -> bool {
-        self.force_near_limit();
-        self.is_full()
+        limit != 0 && self.data_bytes() > limit
     }
 
     /// Returns true if the next entry will evict keys. An idle leader must then append one.
@@ -114,7 +107,7 @@ impl Store {
         if self.memory.is_in_unit {
             return true;
         }
-        self.memory.was_full = self.check_full();
+        self.memory.was_full = self.is_full();
         let is_refused = self.memory.was_full && spec.flags.contains(CommandFlags::DENYOOM);
         self.memory.is_in_unit = !is_refused;
         !is_refused
@@ -152,7 +145,7 @@ impl Store {
 
     /// Ends the unit that is under way, if there is one.
     pub(crate) fn evict_after_unit(&mut self, effects: &mut dyn Effects) {
-        if std::mem::take(&mut self.memory.is_in_unit) && self.check_full() {
+        if std::mem::take(&mut self.memory.is_in_unit) && self.is_full() {
             while let Some((database, key)) = self.evict_one() {
                 effects.key_event(KeyEvent::Evicted, database, &key);
             }
@@ -171,7 +164,7 @@ impl Store {
     }
 
     fn evict_one(&mut self) -> Option<(u8, Key)> {
-        if self.memory.evictions_left == 0 || !self.check_full() {
+        if self.memory.evictions_left == 0 || !self.is_full() {
             return None;
         }
         let (number, key) = self.choose_victim()?;

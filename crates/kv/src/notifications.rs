@@ -45,11 +45,6 @@ impl Notifications {
         self.bits != 0 && self.has(class(event)) && (self.has("K") || self.has("E"))
     }
 
-    /// Returns true if any class is selected whose events commands raise themselves.
-    pub(crate) fn selects_changes(self) -> bool {
-        self.bits & bits_of("g$lshztn") != 0
-    }
-
     /// The messages about an event: channel and text of each.
     pub fn messages(
         self,

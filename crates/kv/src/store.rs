@@ -9,7 +9,6 @@ use std::sync::Arc;
 use buggify::Point;
 use siphasher::sip::SipHasher13;
 
-use crate::bulk::Pending;
 use crate::database::Database;
 use crate::digest::Digest;
 use crate::events::KeyEvent;
@@ -89,8 +88,6 @@ pub struct Store {
     work: Work,
     /// The time and seed with which the paused native read began. It keeps them in all its turns.
     paused_env: Cell<Option<ReadEnv>>,
-    /// A write that has taken effect, but has not changed all its keys yet.
-    pub(crate) bulk: Option<Box<Pending>>,
     /// An index of the waiting clients, which are stored in the system database.
     pub(crate) waits: Waits,
     /// The parsed users from the system database.
@@ -124,7 +121,6 @@ impl Store {
             journal: None,
             work: Work::default(),
             paused_env: Cell::new(None),
-            bulk: None,
             waits: Waits::default(),
             users: Users::default(),
             acting: Acting::default(),
@@ -163,7 +159,6 @@ impl Store {
     /// Sets the cluster's feature level from this log position on. A new store starts at the
     /// highest supported level.
     pub fn set_feature_level(&mut self, level: u32) {
-        self.force_all();
         self.feature_level = level;
     }
 
@@ -183,9 +178,6 @@ impl Store {
         // A malformed batch may have ended within a transaction.
         self.waits.is_in_transaction = false;
         self.time_ms = self.time_ms.max(time_ms);
-        if self.bulk_expires_by(self.time_ms) {
-            self.force_all();
-        }
         self.expire_due();
         let evicted = self.evict_before_entry();
         self.expired.extend(evicted);
@@ -202,7 +194,6 @@ impl Store {
     /// Returns a copy-on-write view of all keys for a snapshot. Costs one reference per 100,000
     /// keys.
     pub fn freeze(&self) -> Frozen {
-        assert!(self.pending().is_none(), "frozen within a bulk write");
         let databases = self.databases.iter();
         let frozen = databases.map(|database| database.keys().freeze());
         let level = self.feature_level;
@@ -238,7 +229,6 @@ impl Store {
             journal: None,
             work: Work::default(),
             paused_env: Cell::new(None),
-            bulk: None,
             secret,
         }
     }
@@ -278,7 +268,6 @@ impl Store {
     /// Returns the log position of the key's last change, or 0 if it is absent. WATCH compares
     /// versions. A key that is deleted and created again gets a new one.
     pub fn version(&self, database: u8, key: &[u8]) -> u64 {
-        debug_assert!(!self.is_pending(database, key), "the key is not forced");
         let database = self.databases.get(usize::from(database));
         let entry = database.and_then(|database| database.live(key, self.time_ms));
         entry.map_or(0, |entry| {
@@ -504,17 +493,6 @@ impl Store {
         }
     }
 
-    /// Makes a change that belongs to an earlier entry: with its time, and apart from the current command.
-    pub(crate) fn at_earlier_entry(&mut self, time_ms: u64, change: impl FnOnce(&mut Store)) {
-        let now_ms = std::mem::replace(&mut self.time_ms, time_ms);
-        let (journal, task) = (self.journal.take(), self.work.take_task());
-        change(self);
-        (self.time_ms, self.journal) = (now_ms, journal);
-        if let Some(task) = task {
-            self.work.pause_task(task);
-        }
-    }
-
     pub(crate) fn functions(&self) -> RefMut<'_, Catalogue> {
         let mut catalogue = self.functions.borrow_mut();
         catalogue.read(self.database(SYSTEM_DATABASE));
@@ -584,14 +562,6 @@ impl Store {
             let Some((number, database)) = databases.min_by_key(due) else {
                 return;
             };
-            if self.bulk.is_some()
-                && let Some(key) = database.first_expired(self.time_ms).cloned()
-                && self.is_pending(number, &key)
-            {
-                self.force_key(&key);
-                continue;
-            }
-            let database = &mut self.databases[usize::from(number)];
             let Some(removed) = database.remove_first_expired(version, self.time_ms, left) else {
                 return;
             };

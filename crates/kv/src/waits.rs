@@ -152,11 +152,6 @@ impl Waits {
         waits
     }
 
-    /// Iterates over the keys that clients wait for, in all databases.
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.queues.iter().flat_map(BTreeMap::keys)
-    }
-
     /// Notes a change of a key.
     pub(crate) fn note_change(&mut self, database: u8, key: &[u8]) {
         let queues = self.queues.get_mut(usize::from(database));

@@ -350,28 +350,6 @@ fn an_idle_node_returns_the_memory_of_a_large_reply() {
 }
 
 #[test]
-fn a_node_takes_small_pages_during_a_write_of_many_keys() {
-    let _alone = alone();
-    let cluster = Cluster::start(&Plan::of(1));
-    let node = cluster.node(1);
-    let has_huge_pages = || process_status(node, "THP_enabled:") == 1;
-    if !has_huge_pages() {
-        return eprintln!("skipped: this machine has no huge pages");
-    }
-    let mut connection = node.connect();
-    connection.send(b"*1000000\r\n$3\r\nDEL\r\n").expect("sent");
-    let mut keys_left = 999_999_usize;
-    poll("huge pages pause", || {
-        keys_left = keys_left.checked_sub(2_000).expect("keys to send");
-        connection
-            .send(&b"$1\r\nk\r\n".repeat(2_000))
-            .expect("sent");
-        (!has_huge_pages()).then_some(())
-    });
-    poll("huge pages return", || has_huge_pages().then_some(()));
-}
-
-#[test]
 fn a_memory_limit_refuses_writes_on_every_node_and_allows_deletions() {
     let _alone = alone();
     let cluster = Cluster::start(&Plan::of(2));

@@ -6,13 +6,12 @@
 //! - Any other command may join a run that has a write, and executes when that run is applied.
 //!   Otherwise it waits until the connection has nothing in flight.
 //! - A command that changes the session, such as HELLO, SELECT or SUBSCRIBE, runs alone. Nothing
-//!   follows a blocking command or a bulk write until it is answered.
+//!   follows a blocking command until it is answered.
 //!
 //! A waiting request stays in the input buffer, which serves as the queue. The socket is not read
 //! while that buffer is full.
 
 mod access;
-mod bulk;
 mod levels;
 mod limits;
 mod local;
@@ -33,7 +32,7 @@ use crate::batch::HEADER_LENGTH;
 use crate::cluster_settings::QUORATE_SET;
 use crate::commands::{self, Schedule, SessionCommand};
 use crate::config::ClientId;
-use crate::encoding::push_command;
+use crate::encoding::{encoded_length, push_command};
 use crate::errors::{self, Failure};
 use crate::kinds::{Kind, kind};
 use crate::node::Node;
@@ -196,10 +195,7 @@ impl Node<'_> {
             self.skip_nothing(client, run);
             return Taken::Yes;
         }
-        match parser.is_rest() {
-            false => self.start(client, run, &request),
-            true => self.start_rest(client, run, &request),
-        }
+        self.start(client, run, &request)
     }
 
     /// Counts an empty request as the one that CLIENT REPLY SKIP skips, as Redis does.
@@ -433,29 +429,18 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> Taken {
-        let (key_count, bytes) = bulk::size(&self.session(client).input, spec, args);
+        let bytes = encoded_length(args.iter().copied());
         if let Some(taken) = self.refuse_write(client, run, Some(spec), bytes) {
             return taken;
         }
-        let session = self.session(client);
-        let (db, earlier) = (session.db, session.input.earlier.take());
-        if self.is_bulk(key_count, bytes) {
-            self.start_bulk(client, run, |record, plan| {
-                plan.write(client);
-                record.append(bulk::encode(earlier, spec, db, args));
-            });
-            return Taken::Yes;
-        }
+        let db = self.session(client).db;
         self.target_log(run);
         self.gateway.name_caller(client);
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.write(client);
         // Reserve first, so that an option after a large value does not double the buffer.
         gathering.records().reserve(bytes);
-        match earlier {
-            None => push_command(gathering.records(), spec.id, db, args.iter().copied()),
-            earlier => bulk::encode(earlier, spec, db, args).copy_to(gathering.records()),
-        }
+        push_command(gathering.records(), spec.id, db, args.iter().copied());
         Taken::Yes
     }
 
@@ -478,10 +463,9 @@ impl Node<'_> {
         }
         let now_us = self.gateway.now.mono_us;
         let timeout_us = self.gateway.config.request_timeout_ms * 1000;
-        let (outbox, upload_bytes) = (&self.gateway.outbox, self.gateway.uploads.bytes());
-        let full = outbox.unapplied_bytes() + upload_bytes + bytes
-            > self.gateway.config.unapplied_bytes_max
-            && (outbox.unapplied_count() > 0 || upload_bytes > 0);
+        let outbox = &self.gateway.outbox;
+        let full = outbox.unapplied_bytes() + bytes > self.gateway.config.unapplied_bytes_max
+            && outbox.unapplied_count() > 0;
         if full {
             return Some(self.wait_for_room(client, run));
         }

@@ -44,22 +44,16 @@ pub(crate) fn push_command<'a>(
     db: u8,
     args: impl ExactSizeIterator<Item = &'a [u8]>,
 ) {
-    push_head(out, id, db, args.len());
+    out.extend_from_slice(&id.0.to_le_bytes());
+    out.push(db);
+    out.extend_from_slice(&(args.len() as u32).to_le_bytes());
     for arg in args {
         push_argument(out, arg);
     }
 }
 
-/// Appends a command up to its first argument.
 #[inline]
-pub(crate) fn push_head(out: &mut Vec<u8>, id: CommandId, db: u8, argument_count: usize) {
-    out.extend_from_slice(&id.0.to_le_bytes());
-    out.push(db);
-    out.extend_from_slice(&(argument_count as u32).to_le_bytes());
-}
-
-#[inline]
-pub(crate) fn push_argument(out: &mut Vec<u8>, arg: &[u8]) {
+fn push_argument(out: &mut Vec<u8>, arg: &[u8]) {
     out.extend_from_slice(&(arg.len() as u32).to_le_bytes());
     // The margin keeps an option after a huge value from moving that value.
     out.reserve(arg.len() + arg.len() / 1024);

@@ -16,8 +16,6 @@ pub(crate) enum Failure {
     Busy(&'static str),
     /// This node installed a snapshot that includes the command, so it never saw the result.
     ContainedInSnapshot,
-    /// The first parts of a bulk write expired before its last one was applied.
-    PartsExpired,
 }
 
 impl Failure {
@@ -31,7 +29,6 @@ impl Failure {
                 "UNCERTAIN the leader did not confirm within {waited_ms} ms, the command may or \
                  may not take effect"
             ),
-            Failure::PartsExpired => PARTS_EXPIRED.to_owned(),
             Failure::DiskFull => disk_full().to_owned(),
             Failure::Busy(text) => text.to_owned(),
             Failure::TooLarge => {
@@ -62,7 +59,6 @@ impl Failure {
              nothing was read"
                     .to_owned()
             }
-            Failure::PartsExpired => PARTS_EXPIRED.to_owned(),
             Failure::DiskFull => {
                 "DISKFULL the read was batched with writes that the leader has no room for, \
                  nothing was read"
@@ -71,8 +67,6 @@ impl Failure {
         }
     }
 }
-
-const PARTS_EXPIRED: &str = "NOQUORUM this node was cut off while it sent the command to the leader, nothing was written; send it again";
 
 /// The reply that replaces one for which this node lacks memory.
 pub(crate) fn reply_too_large(has_written: bool) -> &'static str {

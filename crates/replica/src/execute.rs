@@ -31,7 +31,6 @@ use self::transaction::Transaction;
 pub(crate) use self::pause::PausedPlan;
 pub(crate) use self::reads::{run_early_reads, run_reads};
 pub(crate) use self::silent::{PausedBatch, apply};
-pub(crate) use self::transaction::watches_hold;
 
 /// Applies one of this gateway's batches, and produces the replies from its plan. Returns the
 /// position at which to resume if a command outlasts this turn.
@@ -48,11 +47,6 @@ pub(crate) fn apply_with_plan(
 /// Answers a plan whose batch or reads failed.
 pub(crate) fn fail(gateway: &mut Gateway, group: &mut Group, plan: &Plan, failure: Failure) {
     fail_rest(gateway, group, plan, None, failure);
-    if plan.is_of_part {
-        for (plan, failure) in gateway.uploads.part_failed(failure, &gateway.sessions) {
-            fail_rest(gateway, group, &plan, None, failure);
-        }
-    }
 }
 
 /// Fails the remaining steps of a paused plan.

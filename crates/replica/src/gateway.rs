@@ -10,7 +10,6 @@ use raft::NodeId;
 use resp::Encoder;
 
 use crate::backup::Backups;
-use crate::bulk::Uploads;
 use crate::cluster_settings::ClusterSetting;
 use crate::commands::Link;
 use crate::commands::quorate::Request;
@@ -66,10 +65,6 @@ pub(crate) struct Gateway {
 
     /// Writes on their way into the log.
     pub(crate) outbox: Outbox,
-    /// Bulk writes, which enter the outbox part by part.
-    pub(crate) uploads: Uploads,
-    /// The last time at which this node received or applied some of a bulk write.
-    pub(crate) bulk_us: Option<u64>,
     /// Reads that wait for a read index.
     pub(crate) reads: Reads,
     /// Other requests for the group.
@@ -150,8 +145,6 @@ impl Gateway {
             cluster_settings: Vec::new(),
             links: BTreeMap::new(),
             outbox: Outbox::new(config.node, config.incarnation, patience_us),
-            uploads: Uploads::default(),
-            bulk_us: None,
             reply_bytes_max: one_reply_bytes_max(&HostStats::default(), 0),
             reads: Reads::default(),
             requests: Vec::new(),
@@ -242,19 +235,6 @@ impl Gateway {
         if self.watchers.is_in_use() {
             self.watch_call(client, id, args);
         }
-        self.count_call(client, id, args, reply, duration_us);
-    }
-
-    /// Counts a command, and keeps it in the slow log if it was slow.
-    #[inline]
-    pub(crate) fn count_call(
-        &mut self,
-        client: ClientId,
-        id: CommandId,
-        args: &[&[u8]],
-        reply: &[u8],
-        duration_us: u64,
-    ) {
         let (settings, wall_ms) = (&self.settings, self.now.wall_ms);
         self.stats
             .count_call(id, reply, reply.first() == Some(&b'-'));
@@ -267,10 +247,6 @@ impl Gateway {
             self.slowlog
                 .record(settings, session, wall_ms, duration_us, args);
         }
-    }
-
-    pub(crate) fn note_bulk(&mut self) {
-        self.bulk_us = Some(self.now.mono_us);
     }
 
     /// Records the script that is paused at the end of a turn.

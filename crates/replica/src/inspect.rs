@@ -8,7 +8,7 @@ use crate::batch::{BatchHeader, BatchReader, HEADER_LENGTH, Record, push_transac
 use crate::encoding::{Command, MalformedCommand, push_command};
 use crate::session::Watch;
 
-pub use crate::bulk::{PART, Part};
+pub use crate::parts::{PART, Part};
 
 /// The writes of one gateway that entered the log together.
 #[derive(Clone, Debug, PartialEq, Eq)]

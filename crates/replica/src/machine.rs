@@ -16,7 +16,6 @@ use siphasher::sip::SipHasher13;
 
 use crate::batch::BatchHeader;
 use crate::bootstrap::Bootstrap;
-use crate::bulk::Assemblies;
 use crate::head::Head;
 use crate::membership::Roster;
 
@@ -24,8 +23,6 @@ use crate::membership::Roster;
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) store: Store,
-    /// Local copies of the parts of bulk writes that the store holds.
-    pub(crate) assemblies: Assemblies,
     /// Per gateway, the last batch applied.
     gateways: BTreeMap<NodeId, LastBatch>,
     /// The record that the log begins with, once applied.
@@ -58,7 +55,6 @@ impl Machine {
     pub(crate) fn new() -> Self {
         Machine {
             store: Store::new().with_commands(&crate::COMMANDS),
-            assemblies: Assemblies::default(),
             gateways: BTreeMap::new(),
             bootstrap: None,
             roster: Roster::default(),
@@ -70,7 +66,6 @@ impl Machine {
         store.set_feature_level(head.feature_level);
         Machine {
             store: store.with_commands(&crate::COMMANDS),
-            assemblies: Assemblies::default(),
             gateways: head.gateways,
             bootstrap: Some(head.bootstrap),
             roster: head.roster,

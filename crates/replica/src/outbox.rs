@@ -142,11 +142,6 @@ impl Gathering {
         &mut self.payload
     }
 
-    pub(crate) fn records_and_plan(&mut self) -> (&mut Vec<u8>, &mut Plan) {
-        self.begin();
-        (&mut self.payload, &mut self.plan)
-    }
-
     /// Returns the size of the batch.
     pub(crate) fn bytes(&self) -> usize {
         self.payload.len()

@@ -50,8 +50,6 @@ pub(crate) struct Plan {
     pub(crate) arrived_us: Option<u64>,
     /// The index that the reads must see, if they were begun before it was applied.
     pub(crate) early_index: Option<LogIndex>,
-    /// True if the batch holds a part of a bulk write.
-    pub(crate) is_of_part: bool,
     /// The client of the last step, so that a run names it only once.
     client: Option<ClientId>,
 }
@@ -68,13 +66,6 @@ pub(crate) struct Mark {
 impl Plan {
     pub(crate) fn is_empty(&self) -> bool {
         self.steps.is_empty()
-    }
-
-    pub(crate) fn first_client(&self) -> Option<ClientId> {
-        match self.steps.first()? {
-            Step::Client(client) => Some(*client),
-            _ => None,
-        }
     }
 
     /// Returns the plan's approximate size in memory.

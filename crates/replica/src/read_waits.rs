@@ -47,11 +47,6 @@ impl ReadWaits {
         self.changed.extend(self.clients.keys());
     }
 
-    /// Iterates over the keys that clients wait for, in all databases.
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.keys.keys().map(|(_, key)| &key[..])
-    }
-
     /// The clients that wait.
     pub(crate) fn clients(&self) -> impl Iterator<Item = ClientId> + '_ {
         self.clients.keys().copied()

@@ -1,6 +1,5 @@
 //! One replica of one group: Raft, the state machine, and this node's clients, driven by a shell.
 
-mod bulk;
 mod early_reads;
 mod requests;
 mod script_kill;
@@ -58,10 +57,9 @@ pub struct Replica {
     script_kills: script_kill::ScriptKills,
     /// The paused work. Nothing else is applied until it is done.
     unfinished: Option<Unfinished>,
-    bulk_waiters: bulk::BulkWaiters,
     /// Decides which reads may run during the pause.
     lookahead: Option<early_reads::Lookahead>,
-    /// True in the turn that finishes a paused entry or a bulk write. No other entry begins in it, so that a
+    /// True in the turn that finishes a paused entry. No other entry begins in it, so that a
     /// series of them cannot starve reads and snapshots.
     is_resting: bool,
     /// Reads that found a possibly expired key, and must go through the log.
@@ -92,7 +90,6 @@ impl Replica {
             unapplied: VecDeque::new(),
             script_kills: script_kill::ScriptKills::default(),
             unfinished: None,
-            bulk_waiters: bulk::BulkWaiters::default(),
             lookahead: None,
             is_resting: false,
             deferred: Plan::default(),
@@ -119,9 +116,7 @@ impl Replica {
         if self.draining {
             self.continue_stop();
         }
-        let machine = &mut self.group.machine;
-        machine.store.tidy();
-        machine.assemblies.forget_expired(&machine.store);
+        self.group.machine.store.tidy();
         self.group
             .propose_time(self.gateway.pause_in_force().is_some());
         self.group.refresh_members();

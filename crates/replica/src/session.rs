@@ -12,12 +12,10 @@ use resp::Protocol;
 use crate::config::{ClientId, ClientInfo};
 use crate::copies::Wait;
 use crate::plan::Plan;
-use crate::spool::Spool;
 use crate::tracking::Tracker;
 use crate::users::login::Login;
 
-use self::buffers::OutputBuffer;
-pub(crate) use self::buffers::{EarlierKeys, InputBuffer, MANY_PIECES};
+use self::buffers::{InputBuffer, OutputBuffer};
 
 /// The state of one client's connection on its gateway. None of it is replicated.
 #[derive(Debug)]
@@ -150,13 +148,11 @@ impl ReplyMode {
 #[derive(Debug, Default)]
 pub(crate) struct Multi {
     /// The queued commands, encoded one after the other (see [`crate::encoding`]).
-    pub(crate) commands: Spool,
+    pub(crate) commands: Vec<u8>,
     pub(crate) count: u32,
     /// A command was refused while queueing: EXEC answers EXECABORT.
     pub(crate) aborted: bool,
     pub(crate) write_count: u32,
-    /// The approximate number of keys that the writes change.
-    pub(crate) written_key_count: usize,
     /// At least one reads the keyspace.
     pub(crate) has_read: bool,
     /// At least one concerns the connection, the node or the cluster.

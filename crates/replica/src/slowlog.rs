@@ -89,7 +89,7 @@ impl Slowlog {
 }
 
 /// Returns the argument that stands for the last `count` of a long command.
-pub(crate) fn omission(count: usize) -> String {
+fn omission(count: usize) -> String {
     format!("... ({count} more arguments)")
 }
 

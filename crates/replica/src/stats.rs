@@ -134,7 +134,7 @@ impl Stats {
     /// Counts a command that failed in flight.
     pub(crate) fn count_failure(&mut self, failure: Failure) {
         match failure {
-            Failure::NeverHanded { .. } | Failure::PartsExpired => {
+            Failure::NeverHanded { .. } => {
                 self.no_quorum += 1;
                 self.count_error(b"NOQUORUM");
             }

@@ -8,7 +8,7 @@ use kv::{CommandFlags, CommandSpec};
 use resp::Encoder;
 
 use crate::COMMANDS;
-use crate::batch::BatchReader;
+use crate::batch::{BatchReader, push_transaction};
 use crate::config::ClientId;
 use crate::encoding::{Command, Reader};
 use crate::group::Group;
@@ -16,7 +16,6 @@ use crate::kinds::{Kind, kind};
 use crate::node::Node;
 use crate::plan::{Plan, Step};
 use crate::session::{Multi, Watch};
-use crate::spool::Spool;
 
 pub(crate) static ROWS: &[CommandSpec] = &[
     command(600, "multi", 1)
@@ -78,8 +77,8 @@ pub(crate) fn refused_exec(refusal: &[u8]) -> Vec<u8> {
 }
 
 /// Returns true if `maxmemory` refuses the transaction whose `writes` come next in the batch.
-pub(crate) fn exceeds_memory(group: &mut Group, batch: &mut BatchReader<'_>, writes: u32) -> bool {
-    if !group.machine.store.check_full() {
+pub(crate) fn exceeds_memory(group: &Group, batch: &mut BatchReader<'_>, writes: u32) -> bool {
+    if !group.machine.store.is_full() {
         return false;
     }
     let start = batch.position();
@@ -92,8 +91,7 @@ pub(crate) fn exceeds_memory(group: &mut Group, batch: &mut BatchReader<'_>, wri
 
 /// Returns true if a pause of writes holds back any of the queued commands.
 pub(crate) fn is_paused_as_write(multi: &Multi, store: &kv::Store) -> bool {
-    let commands = multi.commands.joined();
-    let mut reader = Reader::new(&commands);
+    let mut reader = Reader::new(&multi.commands);
     std::iter::from_fn(|| reader.command().ok()).any(|command| {
         COMMANDS
             .by_id(command.id)
@@ -132,7 +130,6 @@ pub(crate) fn overhead(watches: &[Watch]) -> usize {
 /// Adds a transaction's commands after its `Exec` step.
 pub(crate) fn push_steps(plan: &mut Plan, client: ClientId, multi: &Multi) {
     if multi.write_count == multi.count {
-        plan.steps.reserve(multi.count as usize + 1);
         return (0..multi.count).for_each(|_| plan.write(client));
     }
     for_each(multi, |kind, bytes| {
@@ -145,26 +142,24 @@ pub(crate) fn push_steps(plan: &mut Plan, client: ClientId, multi: &Multi) {
     });
 }
 
-/// Returns the encoded writes of a queued transaction.
-pub(crate) fn into_writes(multi: Multi) -> Spool {
+/// Adds a queued transaction to a batch: what it watches, then its writes.
+pub(crate) fn push_writes(batch: &mut Vec<u8>, multi: &Multi, watches: &[Watch]) {
+    push_transaction(batch, watches, multi.write_count);
     if multi.write_count == multi.count {
-        return multi.commands;
+        return batch.extend_from_slice(&multi.commands);
     }
-    let mut writes = Spool::default();
-    for_each(&multi, |kind, bytes| {
+    for_each(multi, |kind, bytes| {
         if matches!(kind, Kind::Write) {
-            writes.end().extend_from_slice(bytes);
+            batch.extend_from_slice(bytes);
         }
     });
-    writes
 }
 
 fn for_each(multi: &Multi, mut visit: impl FnMut(Kind, &[u8])) {
-    let commands = multi.commands.joined();
-    let mut reader = Reader::new(&commands);
+    let mut reader = Reader::new(&multi.commands);
     while !reader.is_at_end() {
         let start = reader.position();
         let command = reader.command().expect("this gateway encoded the queue");
-        visit(kind(command.id), &commands[start..reader.position()]);
+        visit(kind(command.id), &multi.commands[start..reader.position()]);
     }
 }

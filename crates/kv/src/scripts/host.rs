@@ -24,9 +24,6 @@ pub(super) trait Target {
     /// The time that TIME replies.
     fn time_ms(&self) -> u64;
 
-    /// Forces the keys that a command needs, if a bulk write is pending.
-    fn force(&mut self, spec: &CommandSpec, args: &[&[u8]]);
-
     /// Executes a write, if the script may.
     fn write(
         &mut self,
@@ -148,11 +145,6 @@ impl<T: Target> Commands<T> {
                 return Ok(Some(0));
             }
         };
-        if self.unfinished.is_none() && self.target.store().has_bulk() {
-            self.is_executing = true;
-            guard::without_catch(|| self.target.force(spec, args));
-            self.is_executing = false;
-        }
         let mut cost = self.unfinished.take().unwrap_or_else(|| {
             self.target.store().trace_call(self.database, args);
             Cost::of(self.target.store(), self.database, spec, args)
@@ -253,10 +245,6 @@ impl Target for Applied<'_, '_> {
         self.context.now_ms()
     }
 
-    fn force(&mut self, spec: &CommandSpec, args: &[&[u8]]) {
-        self.context.store_mut().force_at_once(spec, args);
-    }
-
     fn write(
         &mut self,
         spec: &CommandSpec,
@@ -335,9 +323,6 @@ impl Target for Served<'_, '_> {
     fn time_ms(&self) -> u64 {
         self.0.now_ms()
     }
-
-    /// All keys were forced before the script began.
-    fn force(&mut self, _: &CommandSpec, _: &[&[u8]]) {}
 
     fn write(&mut self, _: &CommandSpec, _: u8, _: &[&[u8]], _: bool, out: &mut Encoder<'_>) {
         out.error("ERR Write commands are not allowed from read-only scripts.");

@@ -43,9 +43,6 @@ impl Store {
             out.error(error_text::feature_level(spec, args, level));
             return WriteOutcome::Done;
         }
-        if !self.force_for(spec, args) {
-            return WriteOutcome::Paused;
-        }
         let before = self.operation;
         self.operation += u64::from(level >= spec.counted_from);
         if level < FEATURE_LEVEL && spec.level_of(args) > level {
@@ -75,7 +72,7 @@ impl Store {
         WriteOutcome::Done
     }
 
-    /// Executes a command that only reads, after [`Store::force_for`].
+    /// Executes a command that only reads.
     pub fn read(
         &self,
         spec: &CommandSpec,

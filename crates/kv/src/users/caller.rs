@@ -94,14 +94,8 @@ impl Store {
     /// Begins a write or a transaction of a batch. `caller` is of [`Caller::encode`], or empty for the default.
     #[inline]
     pub fn begin_record(&mut self, caller: &[u8]) {
-        self.acting.writer = self.user_of(caller);
-    }
-
-    /// Returns the user of an encoded caller, if its login is valid.
-    #[inline]
-    pub(crate) fn user_of(&self, caller: &[u8]) -> Option<UserId> {
         let caller = Caller::decode(caller).filter(|caller| caller.is_accepted(&self.users));
-        caller.map(|caller| caller.user)
+        self.acting.writer = caller.map(|caller| caller.user);
     }
 
     /// Checks a write of the record that was begun last: see [`Store::authorize`].

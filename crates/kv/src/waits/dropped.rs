@@ -75,7 +75,6 @@ impl Store {
             && record.parcel.is_none();
         if is_new && is_valid {
             self.discard(record.gateway, wait);
-            record.keys().iter().for_each(|key| self.force_key(key));
             self.put_record(wait, &record);
             for key in record.keys() {
                 self.waits.note_change(record.database, key);

@@ -184,7 +184,6 @@ impl Store {
         else {
             return;
         };
-        record.args.iter().for_each(|arg| self.force_key(arg));
         let client = effects.waiting_client(record.gateway, wait);
         let mut reply = Vec::new();
         let version = self.current_version();

@@ -108,9 +108,7 @@ pub(super) fn line(session: &Session, now: Now) -> String {
         .map_or(-1, |multi| i64::from(multi.count));
     let input = session.input.taken_bytes + session.input.pending().len();
     let output = session.output.pending().len();
-    let argument_bytes = session.input.earlier_bytes();
     let total_bytes = size_of::<Session>()
-        + argument_bytes
         + session.input.buffer.capacity()
         + session.output.buffer.capacity()
         + multi_bytes;
@@ -121,7 +119,7 @@ pub(super) fn line(session: &Session, now: Now) -> String {
         .map_or("NULL".into(), CommandSpec::full_name);
     format!(
         "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} \
-         multi={queued} qbuf={input} qbuf-free={} argv-mem={argument_bytes} multi-mem={multi_bytes} rbs={} rbp=0 \
+         multi={queued} qbuf={input} qbuf-free={} argv-mem=0 multi-mem={multi_bytes} rbs={} rbp=0 \
          obl={output} oll=0 omem={output} tot-mem={total_bytes} events=r cmd={} user={user} \
          redir={redirect} resp={} lib-name={} lib-ver={}",
         session.id,

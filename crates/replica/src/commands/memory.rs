@@ -58,9 +58,8 @@ pub(super) fn client_bytes(node: &Node) -> u64 {
         let queued = session
             .multi
             .as_ref()
-            .map_or(0, |multi| multi.commands.len());
-        let input = session.input.buffer.capacity() + session.input.earlier_bytes();
-        input + session.output.buffer.capacity() + queued
+            .map_or(0, |multi| multi.commands.capacity());
+        session.input.buffer.capacity() + session.output.buffer.capacity() + queued
     });
     buffers.sum::<usize>() as u64
 }

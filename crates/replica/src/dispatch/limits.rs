@@ -52,14 +52,11 @@ impl Node<'_> {
         }
         let entry_bytes_max = self.gateway.config.entry_bytes_max;
         let limit = entry_bytes_max.max(REQUEST_BYTES_MIN);
-        let earlier_bytes = self.session(client).input.earlier_bytes();
-        let least_bytes = (earlier_bytes + input.len()).saturating_add(parser.bytes_needed());
-        let bytes = (least_bytes > limit).then(|| {
-            HEADER_LENGTH + earlier_bytes + length_of_arguments(parser.announced_lengths())
-        });
+        let least_bytes = input.len().saturating_add(parser.bytes_needed());
+        let bytes = (least_bytes > limit)
+            .then(|| HEADER_LENGTH + length_of_arguments(parser.announced_lengths()));
         let Some(bytes) = bytes.filter(|bytes| *bytes > limit) else {
-            let taken = self.take_earlier_keys(client, parser, input);
-            return taken.map_or(Partial::Incomplete, Partial::Skip);
+            return Partial::Incomplete;
         };
         let text = errors::too_large(bytes, entry_bytes_max).into_bytes();
         let text = self.fail_transaction(client, b"", text);
@@ -67,7 +64,6 @@ impl Node<'_> {
             return Partial::Stalled;
         }
         self.gateway.stats.count_error(&text);
-        self.session(client).input.earlier = None;
         Partial::Skip(parser.begin_discarding())
     }
 

@@ -2,18 +2,16 @@
 
 use kv::{CommandFlags, CommandSpec, error_text};
 
-use crate::batch::push_transaction;
 use crate::commands::Schedule;
 use crate::config::ClientId;
-use crate::encoding::push_command;
+use crate::encoding::{encoded_length, push_command};
 use crate::errors;
 use crate::kinds::Kind;
 use crate::node::Node;
-use crate::plan::Plan;
 use crate::session::{Multi, Session};
 use crate::transaction;
 
-use super::{Run, Taken, Target, bulk};
+use super::{Run, Taken, Target};
 
 impl Node<'_> {
     /// Marks the open transaction as failed after a refused command, or ends it if that command is
@@ -56,7 +54,7 @@ impl Node<'_> {
         kind: Kind,
         args: &[&[u8]],
     ) -> Taken {
-        let (key_count, bytes) = bulk::size(&self.session(client).input, spec, args);
+        let bytes = encoded_length(args.iter().copied());
         let queued = self.session(client).queued_bytes();
         let limit = self.gateway.config.entry_bytes_max;
         let refused = match kind {
@@ -84,12 +82,7 @@ impl Node<'_> {
         }
         let taken = self.reply_literal(client, run, b"+QUEUED\r\n");
         if taken == Taken::Yes {
-            let session = self.session(client);
-            session.enqueue(spec, kind, args, key_count);
-            let written = session.multi.as_ref().map(|multi| multi.written_key_count);
-            if written >= Some(bulk::KEYS_MIN) {
-                self.gateway.note_bulk();
-            }
+            self.session(client).enqueue(spec, kind, args);
         }
         taken
     }
@@ -177,25 +170,13 @@ impl Node<'_> {
             }
             None => {}
         }
+        self.target_log(run);
         let watches = std::mem::take(&mut self.session(client).watches);
-        let is_bulk = self.is_bulk(multi.written_key_count, bytes);
-        let begin = |records: &mut Vec<u8>, plan: &mut Plan| {
-            plan.logged_exec(client, multi.count);
-            transaction::push_steps(plan, client, &multi);
-            push_transaction(records, &watches, multi.write_count);
-            transaction::into_writes(multi)
-        };
-        if is_bulk {
-            self.start_bulk(client, run, |record, plan| {
-                let writes = begin(record.end(), plan);
-                record.append(writes);
-            });
-        } else {
-            self.target_log(run);
-            self.gateway.name_caller(client);
-            let (records, plan) = self.gateway.outbox.gathering().records_and_plan();
-            begin(records, plan).copy_to(records);
-        }
+        self.gateway.name_caller(client);
+        let gathering = self.gateway.outbox.gathering();
+        gathering.plan.logged_exec(client, multi.count);
+        transaction::push_steps(&mut gathering.plan, client, &multi);
+        transaction::push_writes(gathering.records(), &multi, &watches);
         Taken::Yes
     }
 }
@@ -206,19 +187,13 @@ impl Session {
         self.multi.as_ref().map_or(0, |multi| multi.commands.len())
     }
 
-    fn enqueue(&mut self, spec: &CommandSpec, kind: Kind, args: &[&[u8]], key_count: usize) {
+    fn enqueue(&mut self, spec: &CommandSpec, kind: Kind, args: &[&[u8]]) {
         let connection_db = self.db;
         let Some(multi) = &mut self.multi else { return };
         let db = multi.db.unwrap_or(connection_db);
-        match self.input.earlier.take() {
-            None => push_command(multi.commands.end(), spec.id, db, args.iter().copied()),
-            earlier => multi.commands.append(bulk::encode(earlier, spec, db, args)),
-        }
+        push_command(&mut multi.commands, spec.id, db, args.iter().copied());
         multi.count += 1;
-        if spec.is_write() {
-            multi.write_count += 1;
-            multi.written_key_count += key_count;
-        }
+        multi.write_count += u32::from(spec.is_write());
         multi.has_read |= matches!(kind, Kind::Read);
         if let Kind::Session(command) = kind {
             multi.has_session = true;

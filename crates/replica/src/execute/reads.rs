@@ -77,12 +77,9 @@ impl<'a> Runner<'a> {
         };
         let bytes_max = self.out_bytes_max();
         let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);
-        let store = &mut self.group.machine.store;
+        let store = &self.group.machine.store;
         self.gateway.before_command(self.client, store);
-        let mut outcome = match store.force_for(spec, &command.args) {
-            true => store.read(spec, command.db, &command.args, &env, &mut out),
-            false => ReadOutcome::Paused,
-        };
+        let mut outcome = store.read(spec, command.db, &command.args, &env, &mut out);
         self.partial.is_cut |= out.is_cut();
         if outcome == ReadOutcome::Paused && self.is_early() {
             // Only one command can be paused. This one starts again later.
@@ -125,12 +122,6 @@ impl<'a> Runner<'a> {
         }
         if !self.may_run(&command) {
             return false;
-        }
-        if matches!(kind(command.id), Kind::Watch) {
-            let store = &mut self.group.machine.store;
-            command.args[1..]
-                .iter()
-                .for_each(|key| store.force_key(key));
         }
         let (length, bytes_max) = (self.out.len(), self.out_bytes_max());
         let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);

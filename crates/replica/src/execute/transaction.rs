@@ -161,10 +161,9 @@ impl<'a> Runner<'a> {
     }
 }
 
-pub(crate) fn watches_hold(group: &mut Group, watches: &[(u8, &[u8], u64)]) -> bool {
-    let store = &mut group.machine.store;
-    watches.iter().all(|(db, key, version)| {
-        store.force_key(key);
-        store.version(*db, key) == *version
-    })
+pub(super) fn watches_hold(group: &Group, watches: &[(u8, &[u8], u64)]) -> bool {
+    let store = &group.machine.store;
+    watches
+        .iter()
+        .all(|(db, key, version)| store.version(*db, key) == *version)
 }

@@ -15,10 +15,6 @@ impl Group {
         if interval == 0 || !index.0.is_multiple_of(interval) || self.fatal.is_some() {
             return;
         }
-        if self.machine.store.has_bulk() {
-            // The next check covers this state too.
-            return;
-        }
         let own = self.config.node;
         let hash = self.machine.rolling_hash();
         self.consistency.note(own, index, hash);

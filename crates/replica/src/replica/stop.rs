@@ -98,7 +98,6 @@ impl Replica {
     fn has_waiting_clients(&self) -> bool {
         !self.gateway.reads.is_empty()
             || self.gateway.outbox.has_waiting_clients()
-            || self.gateway.uploads.bytes() > 0
             || self.is_busy_for_client()
             || self.gateway.waits.is_in_use()
     }

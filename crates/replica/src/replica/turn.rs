@@ -7,7 +7,6 @@ use raft::{Entry, EntryKind};
 
 use crate::batch::BatchReader;
 use crate::bootstrap::Bootstrap;
-use crate::bulk::Part;
 use crate::config::{ClientId, Now};
 use crate::effects;
 use crate::execute::{self, PausedBatch, PausedPlan};
@@ -15,6 +14,7 @@ use crate::group::Progress;
 use crate::machine::Admission;
 use crate::outbox::OwnBatch;
 use crate::output::Output;
+use crate::parts::Part;
 use crate::plan::Plan;
 
 use super::Replica;
@@ -56,15 +56,11 @@ impl Replica {
             let gateway = &mut self.gateway;
             let may_resend =
                 self.group.raft.has_applied_current_term() && gateway.outbox.inherited_applied();
-            let has_more = may_resend
-                || gateway.waits.has_notes()
-                || !gateway.requests.is_empty()
-                || gateway.uploads.can_send(&self.group.machine.store);
+            let has_more = may_resend || gateway.waits.has_notes() || !gateway.requests.is_empty();
             if gateway.runnable.is_empty() && self.deferred.is_empty() && !has_more {
                 break;
             }
         }
-        self.note_parts(&output.writes);
         self.end_busy_turn();
         if !self.is_busy() {
             self.gateway.send_invalidations();
@@ -111,7 +107,6 @@ impl Replica {
             || self.gateway.reads.has_resumable_run()
             || (self.is_busy() && !self.awaits_verdict())
             || self.is_resting
-            || self.has_bulk_work()
     }
 
     fn run_runnable(&mut self) {
@@ -136,12 +131,6 @@ impl Replica {
         self.write_wait_notes();
         let (now, time_ms) = (self.gateway.now, self.group.stamp_ms());
         let timeout_us = self.gateway.config.request_timeout_ms * 1000;
-        let gateway = &mut self.gateway;
-        if gateway.uploads.can_send(&self.group.machine.store) {
-            gateway
-                .uploads
-                .send(&mut gateway.outbox, &gateway.config, now.mono_us);
-        }
         self.gateway.outbox.close_batch(now.mono_us, timeout_us);
         let resent = self.gateway.outbox.hand_over(
             &mut self.group.raft,
@@ -192,7 +181,6 @@ impl Replica {
     pub(super) fn apply_entries(&mut self) {
         while self.unfinished.is_none()
             && !self.is_resting
-            && !self.entry_awaits_bulk()
             && let Some(entry) = self.unapplied.pop_front()
         {
             self.apply(&entry);
@@ -253,7 +241,11 @@ impl Replica {
                 let plan = is_own.then(|| self.take_plan(header.sequence)).flatten();
                 match Part::of(&entry.payload) {
                     None => self.apply_records(entry, plan),
-                    Some(part) => self.apply_part(entry, &header, part, plan),
+                    Some(part) => {
+                        if let Some(payload) = part.join(&mut self.group.machine.store, &header) {
+                            self.apply_records(&Entry { payload, ..*entry }, None);
+                        }
+                    }
                 }
             }
         }
@@ -328,9 +320,8 @@ impl Replica {
 
     fn run_reads(&mut self) {
         while !self.is_busy()
-            && let Some(mut plan) = self.gateway.reads.take_ready(self.group.consensus.applied)
+            && let Some(plan) = self.gateway.reads.take_ready(self.group.consensus.applied)
         {
-            self.hold_reads_for_bulk(&mut plan);
             self.serve(plan, None);
         }
     }

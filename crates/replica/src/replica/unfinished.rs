@@ -41,11 +41,10 @@ impl Replica {
 
     /// Returns true if an entry is half applied. The state then matches no index of the log.
     pub fn is_within_entry(&self) -> bool {
-        self.group.machine.store.has_bulk()
-            || matches!(
-                self.unfinished,
-                Some(Unfinished::Batch(..) | Unfinished::OwnBatch(..))
-            )
+        matches!(
+            self.unfinished,
+            Some(Unfinished::Batch(..) | Unfinished::OwnBatch(..))
+        )
     }
 
     /// Begins a turn: resumes the paused command, then applies the entries after it.
@@ -58,9 +57,6 @@ impl Replica {
         };
         self.group.machine.store.begin_turn(steps);
         let was_resting = std::mem::take(&mut self.is_resting);
-        if self.group.machine.store.has_bulk() {
-            self.advance_bulk();
-        }
         let entry = match self.unfinished.take() {
             None if was_resting => return self.apply_entries(),
             None => return,
@@ -99,7 +95,7 @@ impl Replica {
     /// Reads get BUSY when a script exceeds busy-reply-threshold.
     pub(super) fn tick_requests(&mut self, failed: &mut Vec<(Plan, Failure)>) {
         let now_us = self.gateway.now.mono_us;
-        if self.is_resting || self.entry_awaits_bulk() {
+        if self.is_resting {
             // Requests have waited for the entry, not for a quorum.
             self.gateway.outbox.resend_lost(now_us);
         } else if !self.is_busy() {
@@ -128,19 +124,17 @@ impl Replica {
         }
     }
 
-    /// Returns true if a client of this node waits for the paused command or the bulk write.
+    /// Returns true if a client of this node waits for the paused command.
     pub(super) fn is_busy_for_client(&self) -> bool {
-        !self.bulk_waiters.is_empty()
-            || matches!(
-                self.unfinished,
-                Some(Unfinished::OwnBatch(..) | Unfinished::Reads(..))
-            )
+        matches!(
+            self.unfinished,
+            Some(Unfinished::OwnBatch(..) | Unfinished::Reads(..))
+        )
     }
 
     /// Drops the paused work, because a snapshot has replaced the state.
     pub(super) fn give_up_unfinished(&mut self) {
         self.unapplied.clear();
-        self.give_up_bulk();
         if let Some(Unfinished::OwnBatch(_, plan, paused) | Unfinished::Reads(plan, paused)) =
             self.unfinished.take()
         {

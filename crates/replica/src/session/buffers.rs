@@ -2,8 +2,6 @@
 
 use resp::RequestParser;
 
-use crate::spool::Spool;
-
 /// Bytes of stalled requests at which the shell stops reading the socket.
 const STALLED_BYTES_MAX: usize = 256 << 10;
 /// The largest empty buffer that a session keeps.
@@ -14,10 +12,8 @@ const LARGE_REQUEST_BYTES: usize = 4 << 20;
 /// The most that is allocated ahead: the upper limit of `max-entry-size`.
 const AHEAD_BYTES_MAX: usize = 512 << 20;
 /// The number of arguments or queued commands from which a client is read in small portions.
-pub(crate) const MANY_PIECES: usize = 1_024;
+const MANY_PIECES: usize = 1_024;
 const PORTION_BYTES: usize = 16 << 10;
-/// The portion of a request with [`EarlierKeys`]. Keys are cheaper than commands.
-const KEYS_PORTION_BYTES: usize = 64 << 10;
 
 /// Received bytes whose requests have not started.
 #[derive(Debug, Default)]
@@ -27,8 +23,6 @@ pub(crate) struct InputBuffer {
     start: usize,
     /// Remembers how far the first request was scanned.
     parser: RequestParser,
-    /// The start of the first request, if the buffer holds only its rest.
-    pub(crate) earlier: Option<Box<EarlierKeys>>,
     /// The number of bytes that dispatch has taken out, for CLIENT LIST.
     pub(crate) taken_bytes: usize,
     /// The time since which the first request waits for room. Those behind it share its deadline.
@@ -37,16 +31,6 @@ pub(crate) struct InputBuffer {
     is_stalled: bool,
     /// True if the shell was told not to read the socket.
     is_stopped: bool,
-}
-
-/// The arguments of a write of many keys that dispatch has already taken from the input.
-#[derive(Debug, Default)]
-pub(crate) struct EarlierKeys {
-    /// The command's name, as the client typed it.
-    pub(crate) name: Vec<u8>,
-    /// The arguments after the name: see [`crate::encoding`].
-    pub(crate) encoded: Spool,
-    pub(crate) count: usize,
 }
 
 impl InputBuffer {
@@ -93,7 +77,7 @@ impl InputBuffer {
 
     /// Drops all pending bytes.
     pub(crate) fn discard(&mut self) {
-        (self.buffer, self.start, self.earlier) = (Vec::new(), 0, None);
+        (self.buffer, self.start) = (Vec::new(), 0);
     }
 
     /// Returns true if the shell may read the socket. Otherwise it waits for [`Self::resume`].
@@ -110,7 +94,6 @@ impl InputBuffer {
     /// Returns the size of the next read, given the number of commands queued since MULTI.
     pub(crate) fn read_bytes_max(&self, queued_count: usize) -> usize {
         match self.parser.args().len() + queued_count >= MANY_PIECES {
-            _ if self.earlier.is_some() => KEYS_PORTION_BYTES,
             true => PORTION_BYTES.saturating_add(self.parser.bytes_needed()),
             false => usize::MAX,
         }
@@ -118,12 +101,6 @@ impl InputBuffer {
 
     pub(crate) fn pending(&self) -> &[u8] {
         &self.buffer[self.start..]
-    }
-
-    /// Returns the encoded size of the first request's [`EarlierKeys`].
-    #[inline]
-    pub(crate) fn earlier_bytes(&self) -> usize {
-        self.earlier.as_ref().map_or(0, |it| it.encoded.len())
     }
 
     /// Returns true if a request waits for something other than its own missing bytes.

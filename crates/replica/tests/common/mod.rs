@@ -24,6 +24,8 @@ pub const TICK_MS: u64 = 10;
 const GROUP: u64 = 1;
 
 pub struct World {
+    /// The size of the log's segments, which limits the size of an entry.
+    segment_bytes: u64,
     pub nodes: Vec<Node>,
     /// The number of founding nodes. Later nodes have joined.
     pub first: u64,
@@ -196,6 +198,7 @@ impl World {
             fate: Box::new(|_, _, _| Fate::Arrives),
             config,
             transfers: VecDeque::new(),
+            segment_bytes: 256 << 10,
             transfers_stalled: false,
             frozen: BTreeSet::new(),
         };
@@ -208,6 +211,18 @@ impl World {
     /// A cluster that has a leader and has applied its bootstrap record everywhere.
     pub fn ready(count: u64) -> World {
         World::ready_with(count, |_| {})
+    }
+
+    /// A ready cluster whose logs take entries of megabytes.
+    pub fn ready_for_large_entries(count: u64) -> World {
+        let mut world = World::new(count);
+        world.segment_bytes = 4 << 20;
+        for id in 1..=count {
+            world.crash(id);
+            world.start(id);
+        }
+        world.await_ready();
+        world
     }
 
     pub fn node(&mut self, id: u64) -> &mut Node {
@@ -227,12 +242,12 @@ impl World {
         let count = self.nodes.len() as u64;
         let first = self.first;
         let now = self.now;
-        let change = self.config;
+        let (change, segment_bytes) = (self.config, self.segment_bytes);
         let node = self.node(id);
         let vfs: Arc<dyn vfs::Vfs> = Arc::new(node.vfs.clone());
         let mut dir = DataDir::open(vfs, Path::new("/data"), 7, id).expect("its own directory");
         let options = Options {
-            segment_bytes: 256 << 10,
+            segment_bytes,
             keep_tags: storage::KEPT_TAGS,
             ..Options::default()
         };

@@ -14,7 +14,6 @@
 
 mod clients;
 mod commit_notices;
-mod huge_pages;
 mod inline;
 mod snapshots;
 mod standby;
@@ -32,7 +31,6 @@ use tracing::{error, info, warn};
 
 pub(crate) use self::clients::Clients;
 use self::commit_notices::CommitNotices;
-use self::huge_pages::HugePages;
 use self::inline::InlinePolicy;
 use self::snapshots::SnapshotState;
 use crate::clock::Clock;
@@ -133,7 +131,6 @@ pub(crate) struct Reactor {
     completions: Vec<Completion>,
     snapshot_state: SnapshotState,
     commit_notices: CommitNotices,
-    huge_pages: HugePages,
     inline_policy: InlinePolicy,
     /// The write that follows this turn.
     inline_write: Option<InlineWrite>,
@@ -174,7 +171,6 @@ impl Reactor {
             completions: Vec::new(),
             snapshot_state: SnapshotState::default(),
             commit_notices: CommitNotices::default(),
-            huge_pages: HugePages::new(),
             inline_policy: InlinePolicy::default(),
             inline_write: None,
             next_tick_us: 0,
@@ -221,11 +217,6 @@ impl Reactor {
             true => Duration::ZERO,
             false => Duration::from_micros(until.saturating_sub(now_us)),
         };
-        if parts.replica.has_bulk_work() {
-            // Turns now follow each other without a sleep. A thread that shares this core, such as
-            // the disk thread, would otherwise wait for a whole time slice at each step of a request.
-            std::thread::yield_now();
-        }
         let polled = parts.poll.poll(events, Some(timeout));
         parts.disk.after_sleep();
         match polled {
@@ -246,8 +237,6 @@ impl Reactor {
         self.complete(now)?;
         self.tick(now);
         self.carry_out(now)?;
-        self.huge_pages
-            .update(now.mono_us, self.parts.replica.last_bulk_us());
         self.publish(now);
         Ok(self.poll_stop(now))
     }

@@ -163,7 +163,6 @@ impl Focus {
                 30,
                 &[Nodes(3), RarePath(Point::LongCommandPaused), BusyClients],
             ),
-            Canary::KeyNotForced => Focus::new(20, &[RarePath(Point::WriteInParts), BusyClients]),
             Canary::OrderByHistory => {
                 Focus::new(30, &[Nodes(3), Keys(b'S'), ShortLogs, Every(8, F::Crash)])
             }

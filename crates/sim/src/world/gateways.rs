@@ -2,7 +2,6 @@
 //!
 //! Bytes arrive in order, after a delay. Bytes in flight are lost if the gateway's process dies.
 
-use buggify::Point;
 use replica::{ClientId, ClientInfo, Output, Witness};
 
 use crate::clients::Action;
@@ -182,12 +181,8 @@ impl World {
             return;
         }
         let bytes = std::mem::take(&mut self.connections[client].backlog);
-        // A gateway takes the first keys of a bulk write only while the request is incomplete.
-        let is_cut = self.swarm.points.contains(&Point::WriteInParts);
         self.input(node, |replica, now| {
-            for portion in bytes.chunks((bytes.len() - usize::from(is_cut)).max(1)) {
-                replica.client_received(now, session, portion);
-            }
+            replica.client_received(now, session, &bytes);
         });
     }
 

@@ -152,7 +152,6 @@ impl Popped {
 
     /// Puts the elements back at their end.
     pub(crate) fn give_back(&self, context: &mut WriteContext<'_>) {
-        context.store_mut().force_key(&self.key);
         // The key may have another type by now. No client receives that error.
         let mut out = Encoder::discard(resp::Protocol::Resp2);
         let _ = context.update(&self.key, &mut out, |list: &mut List| {

@@ -56,8 +56,6 @@ impl Moved {
     pub(crate) fn give_back(&self, context: &mut WriteContext<'_>) {
         let ((source, from), (destination, to)) = (&self.source, &self.destination);
         let out = &mut Encoder::discard(Protocol::Resp2);
-        context.store_mut().force_key(source);
-        context.store_mut().force_key(destination);
         // A rotation has taken nothing away.
         if source == destination || context.lookup::<List>(source, out).is_err() {
             return;

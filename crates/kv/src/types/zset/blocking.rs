@@ -107,7 +107,6 @@ impl PoppedMembers {
 
     /// Puts the members back, except those that were added again meanwhile: their newer score stays.
     pub(crate) fn give_back(&self, context: &mut WriteContext<'_>) {
-        context.store_mut().force_key(&self.key);
         // The key may have another type by now. No client receives that error.
         let mut out = Encoder::discard(resp::Protocol::Resp2);
         let _ = context.update(&self.key, &mut out, |zset: &mut ZSetValue| {

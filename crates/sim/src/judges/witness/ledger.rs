@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kv::{PARTS_KEPT_MS, WAIT_NOTE, WaitNote};
+use kv::{WAIT_NOTE, WaitNote};
 use raft::NodeId;
-use replica::inspect::{Batch, BatchRecord, LoggedCommand, Part};
+use replica::inspect::{Batch, BatchRecord, LoggedCommand};
 
 use crate::clients::script;
 use crate::judges::Violation;
@@ -69,45 +69,13 @@ impl Admitted {
     }
 }
 
-/// Returns the batches that parts of bulk writes stand for, by their place in the log. A last part
-/// stands for the whole write, and any other for an empty batch.
-pub(super) fn join_parts(log: &[Raw<'_>]) -> BTreeMap<usize, Vec<u8>> {
-    let mut admitted = Admitted::default();
-    let mut parts: BTreeMap<NodeId, (Vec<u8>, u64)> = BTreeMap::new();
-    let (mut joined, mut time_ms) = (BTreeMap::new(), 0);
-    for (place, raw) in log.iter().enumerate() {
-        time_ms = raw.time_ms.max(time_ms);
-        if raw.is_batch
-            && let Ok(mut batch) = Batch::decode(raw.payload)
-            && admitted.admit(&batch)
-            && let Some(part) = Part::of(raw.payload)
-        {
-            batch.records.clear();
-            let payload = joined.entry(place).or_insert(batch.encode());
-            let (bytes, expiry_ms) = parts.entry(batch.gateway).or_default();
-            if part.offset == 0 || *expiry_ms <= time_ms {
-                bytes.clear();
-            }
-            if part.offset == bytes.len() {
-                bytes.extend_from_slice(part.bytes);
-                *expiry_ms = time_ms + PARTS_KEPT_MS;
-                if part.is_last() {
-                    payload.append(bytes);
-                }
-            }
-        }
-    }
-    joined
-}
-
-/// Reads the log from its first entry on. `joined` comes from [`join_parts`].
+/// Reads the log from its first entry on.
 pub(super) fn read<'a>(
-    log: &[Raw<'a>],
-    joined: &'a BTreeMap<usize, Vec<u8>>,
+    log: impl IntoIterator<Item = Raw<'a>>,
 ) -> Result<Vec<Entry<'a>>, Violation> {
     let mut admitted = Admitted::default();
     let mut entries = Vec::new();
-    for (place, raw) in log.iter().enumerate() {
+    for raw in log {
         let mut entry = Entry {
             time_ms: raw.time_ms,
             gateway: None,
@@ -115,8 +83,7 @@ pub(super) fn read<'a>(
             records: Vec::new(),
         };
         if raw.is_batch {
-            let payload = joined.get(&place).map_or(raw.payload, Vec::as_slice);
-            let batch = Batch::decode(payload).map_err(|error| {
+            let batch = Batch::decode(raw.payload).map_err(|error| {
                 let index = entries.len() + 1;
                 violation(
                     "log",

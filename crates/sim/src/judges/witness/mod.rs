@@ -90,9 +90,7 @@ fn check_log<'a>(
     skipped: &dyn Fn(NodeId, u64) -> bool,
     excuses: &Excuses,
 ) -> Result<Checked, Violation> {
-    let log: Vec<Raw> = log.into_iter().collect();
-    let joined = ledger::join_parts(&log);
-    let entries = ledger::read(&log, &joined)?;
+    let entries = ledger::read(log)?;
     let asked = operations::read(history);
     let mut stats = WitnessStats {
         operations: asked.len() as u64,

@@ -1,10 +1,9 @@
-//! The parts of a bulk write that is on its way through the log.
+//! Joins the parts in which release 9a34a21 sends a write of many keys through the log.
 //!
 //! A node sends one such write at a time. Its parts form one string in the system database, so
 //! snapshots contain them. The string expires if the node does not continue it.
 
-use super::Unobserved;
-use crate::context::WriteContext;
+use crate::context::{Effects, WriteContext};
 use crate::database::Expiry;
 use crate::events::KeyEvent;
 use crate::memory::entry_bytes;
@@ -13,6 +12,15 @@ use crate::types::{StringValue, Variant as _};
 
 /// The log time after a write's latest part at which its parts are dropped.
 pub const PARTS_KEPT_MS: u64 = 60_000;
+
+/// Drops the effects of changes that no client can see.
+struct Unobserved;
+
+impl Effects for Unobserved {
+    fn publish(&mut self, _: bool, _: &[u8], _: &[u8]) -> i64 {
+        0
+    }
+}
 
 impl Store {
     /// Stores a part of a node's write. Offset 0 begins a new write. Returns false, and changes
@@ -39,10 +47,6 @@ impl Store {
     pub fn remove_parts(&mut self, gateway: u64) {
         self.database_mut(SYSTEM_DATABASE)
             .restore(&name(gateway), None);
-    }
-
-    pub fn has_parts(&self, gateway: u64) -> bool {
-        self.stored_parts(gateway).is_some()
     }
 
     /// Appends a node's stored parts to `out`, from `offset` on.
