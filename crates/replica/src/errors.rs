@@ -16,6 +16,8 @@ pub(crate) enum Failure {
     Busy(&'static str),
     /// This node installed a snapshot that includes the command, so it never saw the result.
     ContainedInSnapshot,
+    /// The batch ends before the command, by a fault of this program.
+    Malformed,
 }
 
 impl Failure {
@@ -31,6 +33,7 @@ impl Failure {
             ),
             Failure::DiskFull => disk_full().to_owned(),
             Failure::Busy(text) => text.to_owned(),
+            Failure::Malformed => "ERR this batch is malformed, the command had no effect".to_owned(),
             Failure::TooLarge => {
                 "ERR the leader's max-entry-size is less than this node's, and too small for the \
                  command's batch, nothing was written"
@@ -49,6 +52,9 @@ impl Failure {
                 "NOQUORUM no majority confirmed the read within {waited_ms} ms, nothing was read"
             ),
             Failure::Busy(text) => text.to_owned(),
+            Failure::Malformed => {
+                "ERR this batch is malformed, the command had no effect".to_owned()
+            }
             Failure::TooLarge => {
                 "ERR the read was batched with writes that exceed the leader's max-entry-size, \
              nothing was read"

@@ -1,73 +1,59 @@
-//! Runs plans and batches against the state machine. This is where replies are made.
+//! Runs plans: makes the replies to this node's clients, in the order of their requests.
+//!
+//! A [`Runner`] executes reads and session commands itself. It stops at each step that the log
+//! decides, and [`crate::apply`] reports that step's outcome to it.
 
 mod access;
 mod pause;
 mod reads;
-mod silent;
 mod transaction;
+mod writes;
 
-use kv::users::{CHANGE, Context};
-use kv::{CommandSpec, ReadOutcome, WAIT_NOTE, WriteOutcome};
+use kv::users::Context;
+use kv::{ReadOutcome, WAIT_NOTE};
 use raft::LogIndex;
 use resp::{Encoder, Protocol};
 
 use crate::COMMANDS;
-use crate::batch::BatchReader;
-use crate::cluster_settings::QUORATE_SET;
-use crate::commands::{apply_local_config, log_denial};
+use crate::commands::log_denial;
 use crate::config::ClientId;
-use crate::effects::{apply_wait_note, delivery};
 use crate::encoding::Command;
 use crate::errors::Failure;
 use crate::gateway::Gateway;
 use crate::group::Group;
-use crate::node::Node;
 use crate::plan::{Plan, Step};
-use crate::witness::Witness;
+use crate::witness::{AFTER_ENTRY, Witness};
 
 use self::pause::PartialReply;
 use self::transaction::Transaction;
 
 pub(crate) use self::pause::PausedPlan;
 pub(crate) use self::reads::{run_early_reads, run_reads};
-pub(crate) use self::silent::{PausedBatch, apply};
-
-/// Applies one of this gateway's batches, and produces the replies from its plan. Returns the
-/// position at which to resume if a command outlasts this turn.
-pub(crate) fn apply_with_plan(
-    gateway: &mut Gateway,
-    group: &mut Group,
-    batch: BatchReader<'_>,
-    plan: &Plan,
-    paused: Option<PausedPlan>,
-) -> Option<PausedPlan> {
-    Runner::new(gateway, group, plan, Point::Log, Some(batch)).run(paused, None)
-}
 
 /// Answers a plan whose batch or reads failed.
-pub(crate) fn fail(gateway: &mut Gateway, group: &mut Group, plan: &Plan, failure: Failure) {
+pub(crate) fn fail(gateway: &mut Gateway, group: &Group, plan: &Plan, failure: Failure) {
     fail_rest(gateway, group, plan, None, failure);
 }
 
 /// Fails the remaining steps of a paused plan.
 pub(crate) fn fail_rest(
     gateway: &mut Gateway,
-    group: &mut Group,
+    group: &Group,
     plan: &Plan,
     paused: Option<PausedPlan>,
     failure: Failure,
 ) {
-    Runner::new(gateway, group, plan, Point::Failed(failure), None).run(paused, None);
+    Runner::new(gateway, plan, Point::Failed(failure), paused).run(group);
 }
 
 /// The beginning of the reply that is being made.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Begun {
     /// The step that makes it.
     step: usize,
     /// The offset of that step in the plan's buffer.
     byte: usize,
-    /// The offset of the reply in the client's output.
+    /// The offset in the client's output of the reply, or of its part of this turn.
     length: usize,
 }
 
@@ -85,15 +71,12 @@ enum Point {
 }
 
 /// Runs a plan from its first step to its last.
-struct Runner<'a> {
+pub(crate) struct Runner<'a> {
     gateway: &'a mut Gateway,
-    group: &'a mut Group,
     plan: &'a Plan,
     point: Point,
-    /// Tells the commands of a transaction from others.
-    context: Context,
-    /// The plan's writes. `None` after a malformed record.
-    batch: Option<BatchReader<'a>>,
+    /// Takes the runs that cannot be answered at this point.
+    deferred: Option<&'a mut Plan>,
     /// The next step.
     step: usize,
     /// The offset of the next step in the plan's buffer.
@@ -106,15 +89,18 @@ struct Runner<'a> {
     out: Vec<u8>,
     /// The length of the output before the client's steps began.
     out_start: usize,
-    /// The length of the output before the current reply, or before its part of this turn.
-    reply_start: usize,
+    /// The current reply, or the last one.
+    begun: Begun,
+    is_in_reply: bool,
+    /// The length of the output before the current write.
+    write_start: usize,
     /// CLIENT REPLY silences the client now.
     is_silent: bool,
     /// The arrival time of the plan's commands.
     arrived_us: u64,
-    /// The number of records of the batch that have begun.
+    /// The number of records of the batch that have ended.
     records: u32,
-    /// The [`Witness::order`] of the current command, once it has been executed.
+    /// The [`Witness::order`] of the current reply, once its command has been executed.
     executed: Option<u32>,
     transaction: Option<Transaction>,
     partial: PartialReply,
@@ -123,107 +109,155 @@ struct Runner<'a> {
 impl<'a> Runner<'a> {
     fn new(
         gateway: &'a mut Gateway,
-        group: &'a mut Group,
         plan: &'a Plan,
         point: Point,
-        batch: Option<BatchReader<'a>>,
+        paused: Option<PausedPlan>,
     ) -> Self {
         let arrived_us = plan.arrived_us.unwrap_or(gateway.now.mono_us);
-        Runner {
+        let mut runner = Runner {
             gateway,
-            group,
             plan,
             point,
-            context: Context::Request,
-            batch,
+            deferred: None,
             step: 0,
             byte: 0,
             client: None,
             protocol: Protocol::Resp2,
             out: Vec::new(),
             out_start: 0,
-            reply_start: 0,
+            begun: Begun::default(),
+            is_in_reply: false,
+            write_start: 0,
             is_silent: false,
             arrived_us,
             records: 0,
             executed: None,
             transaction: None,
             partial: PartialReply::default(),
+        };
+        if let Some(paused) = paused {
+            runner.resume(paused);
         }
+        runner
     }
 
-    /// Runs or resumes the plan, until it ends or a command outlasts this turn.
-    fn run(
-        mut self,
-        paused: Option<PausedPlan>,
-        mut deferred: Option<&mut Plan>,
-    ) -> Option<PausedPlan> {
-        if let Some(paused) = paused {
-            let begun = self.go_on(paused);
-            if !self.make_reply(begun, deferred.as_deref_mut()) {
-                return Some(self.pause(begun));
-            }
-        }
-        while let Some(&step) = self.plan.steps.get(self.step) {
-            let (first, byte, length) = (self.step, self.byte, self.out.len());
-            self.step += 1;
-            match step {
-                Step::Client(client) => {
-                    self.leave();
-                    self.enter(client);
-                    continue;
-                }
-                Step::EndRun => {
-                    self.end_run();
-                    continue;
-                }
-                Step::Close => {
-                    if let Some(client) = self.client {
-                        self.gateway.close(client);
-                    }
-                    continue;
-                }
-                _ => {}
-            }
-            if self.must_wait_for_client() {
-                self.put_aside(first, byte);
-                continue;
-            }
-            self.limit_output();
-            self.begin_reply();
-            let begun = Begun {
-                step: first,
-                byte,
-                length,
-            };
-            if !self.make_reply(begun, deferred.as_deref_mut()) {
-                return Some(self.pause(begun));
-            }
+    /// Runs a plan that has no batch, until it ends or a command outlasts this turn.
+    fn run(mut self, group: &Group) -> Option<PausedPlan> {
+        if !self.run_local_steps(group) {
+            return Some(self.pause());
         }
         self.leave();
         None
     }
 
-    /// Produces or continues a reply. Returns false if it needs another turn.
-    fn make_reply(&mut self, begun: Begun, deferred: Option<&mut Plan>) -> bool {
-        self.reply_start = begun.length;
-        let outcome = self.unit(self.plan.steps[begun.step]);
-        if outcome == ReadOutcome::Paused {
-            return false;
-        }
-        if !self.partial.bytes.is_empty() || self.partial.is_cut {
-            self.complete_reply(begun);
-        }
-        match (outcome, deferred) {
-            (ReadOutcome::DueByClock, Some(deferred)) => {
-                self.out.truncate(begun.length);
-                self.defer(begun.step, begun.byte, deferred);
+    /// Runs steps until the plan ends or the log decides the next one. Returns false if that takes
+    /// another turn.
+    fn run_local_steps(&mut self, group: &Group) -> bool {
+        let has_batch = self.point == Point::Log;
+        while self.is_in_reply || self.begin_reply(group) {
+            if let Some(transaction) = self.transaction.filter(|it| it.steps_left == 0) {
+                if has_batch && transaction.is_logged {
+                    break;
+                }
+                self.end_exec(group);
+                continue;
             }
-            _ => {
-                self.begin_read_wait(begun);
-                self.end_reply(begun.length);
+            match self.plan.steps[self.step] {
+                Step::Write | Step::LoggedExec { .. } if has_batch => break,
+                step @ (Step::LoggedExec { .. } | Step::ReadExec { .. }) => {
+                    self.begin_local_exec(group, step);
+                }
+                step => {
+                    if !self.run_command(group, step) {
+                        return false;
+                    }
+                }
             }
         }
+        true
+    }
+
+    /// Runs or continues a command that is not in the log. Returns false if the turn is used up.
+    fn run_command(&mut self, group: &Group, step: Step) -> bool {
+        let start = self.out.len();
+        let (mut outcome, mut is_push) = (ReadOutcome::Done, false);
+        match (step, self.point) {
+            (Step::Read { .. }, _) => outcome = self.read(group, step),
+            (Step::Session { .. }, _) => is_push = self.session(group, step),
+            (Step::Literal { .. }, _) if self.client.is_some() => {
+                self.out.extend_from_slice(self.step_bytes(step));
+            }
+            (Step::Write, Point::Failed(failure)) => {
+                self.gateway.stats.count_failure(failure);
+                self.encoder().error(failure.of_write());
+            }
+            _ => {}
+        }
+        if !is_push {
+            self.silence(start);
+        }
+        match outcome {
+            ReadOutcome::Done => self.end_command(group),
+            ReadOutcome::DueByClock => self.defer_reply(),
+            ReadOutcome::Paused => {
+                self.partial.command_bytes += self.out.len() - start;
+                return false;
+            }
+        }
+        let steps_left = self.transaction.map_or(0, |it| it.steps_left);
+        matches!(self.point, Point::Failed(_))
+            || !group.machine.store.pauses_transaction(steps_left)
+    }
+
+    /// Moves past a command that has its reply.
+    #[inline]
+    fn end_command(&mut self, group: &Group) {
+        self.skip(1);
+        self.partial.command_bytes = 0;
+        match &mut self.transaction {
+            Some(transaction) => transaction.steps_left -= 1,
+            None => self.end_reply(group),
+        }
+    }
+
+    /// Moves on to the next step that makes a reply, and prepares its session. Returns false at the
+    /// end of the plan.
+    fn begin_reply(&mut self, group: &Group) -> bool {
+        loop {
+            match self.plan.steps.get(self.step) {
+                None => return false,
+                Some(&Step::Client(client)) => {
+                    self.leave();
+                    self.enter(client);
+                }
+                Some(Step::EndRun) => self.end_run(group),
+                Some(Step::Close) => {
+                    if let Some(client) = self.client {
+                        self.gateway.close(client);
+                    }
+                }
+                Some(_) if self.must_wait_for_client() => {
+                    self.put_aside();
+                    continue;
+                }
+                Some(_) => break,
+            }
+            self.step += 1;
+        }
+        self.limit_output();
+        if let Some(client) = self.client {
+            self.gateway.send_invalidations_to(client);
+            if let Some(session) = self.gateway.sessions.find_mut(client) {
+                session.reply_mode.begin();
+                self.is_silent = session.reply_mode.is_silent();
+            }
+        }
+        self.begun = Begun {
+            step: self.step,
+            byte: self.byte,
+            length: self.out.len(),
+        };
+        (self.is_in_reply, self.executed) = (true, None);
         true
     }
 
@@ -240,46 +274,6 @@ impl<'a> Runner<'a> {
             self.gateway.close(client);
             self.leave();
         }
-    }
-
-    /// Executes the step for one reply, and drops the reply if CLIENT REPLY says so. Inside EXEC,
-    /// this applies to each command.
-    fn unit(&mut self, step: Step) -> ReadOutcome {
-        let start = self.out.len();
-        let outcome = match step {
-            Step::Write => {
-                if self.write() == WriteOutcome::Paused {
-                    self.step -= 1;
-                    ReadOutcome::Paused
-                } else {
-                    self.records += 1;
-                    ReadOutcome::Done
-                }
-            }
-            Step::Read { length } => self.read(length as usize),
-            Step::Session { length } => {
-                if self.session(length as usize) {
-                    return ReadOutcome::Done;
-                }
-                ReadOutcome::Done
-            }
-            Step::Literal { length } => {
-                let reply = self.take(length as usize);
-                if self.client.is_some() {
-                    self.out.extend_from_slice(reply);
-                }
-                ReadOutcome::Done
-            }
-            Step::LoggedExec { steps } => return self.logged_exec(steps),
-            Step::ReadExec { steps, length } => return self.read_exec(steps, length),
-            Step::Client(_) | Step::EndRun | Step::Close => ReadOutcome::Done,
-        };
-        self.silence(start);
-        match outcome {
-            ReadOutcome::Paused => self.partial.command_bytes += self.out.len() - start,
-            _ => self.partial.command_bytes = 0,
-        }
-        outcome
     }
 
     /// Drops the output from `start` on if CLIENT REPLY silences the client.
@@ -317,7 +311,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    fn end_run(&mut self) {
+    fn end_run(&mut self, group: &Group) {
         let Some(client) = self.client else { return };
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
@@ -328,7 +322,7 @@ impl<'a> Runner<'a> {
         }
         session.runs_in_flight -= 1;
         if self.point == Point::Log {
-            session.last_logged = LogIndex(self.group.machine.store.applied());
+            session.last_logged = LogIndex(group.machine.store.applied());
         }
         if session.runs_in_flight == 0 {
             session.solo = false;
@@ -338,22 +332,14 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Prepares the session for one command's reply.
-    fn begin_reply(&mut self) {
-        if let Some(client) = self.client {
-            self.gateway.send_invalidations_to(client);
+    /// Ends the current reply. A RESP3 client that published to itself gets the message before the
+    /// reply, as in Redis.
+    fn end_reply(&mut self, group: &Group) {
+        self.is_in_reply = false;
+        if !self.partial.bytes.is_empty() || self.partial.is_cut {
+            self.complete_reply();
         }
-        self.executed = None;
-        let client = self.client;
-        if let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) {
-            session.reply_mode.begin();
-            self.is_silent = session.reply_mode.is_silent();
-        }
-    }
-
-    /// Ends the reply that begins at `start`. A RESP3 client that published to itself gets the
-    /// message before the reply, as in Redis.
-    fn end_reply(&mut self, start: usize) {
+        self.begin_read_wait(group);
         let client = self.client;
         let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) else {
             // The client has disconnected, so its output is dropped.
@@ -362,8 +348,8 @@ impl<'a> Runner<'a> {
             return;
         };
         session.reply_mode.end();
+        let mut start = self.begun.length;
         let is_sent = self.out.len() > start;
-        let mut start = start;
         if !session.output.buffer.is_empty() {
             let reply = self.out.split_off(start);
             self.out.append(&mut session.output.buffer);
@@ -371,7 +357,7 @@ impl<'a> Runner<'a> {
             self.out.extend(reply);
         }
         if buggify::ENABLED && is_sent {
-            self.record_witness(start);
+            self.record_witness(group, start);
         }
         if let Some(client) = client {
             self.gateway
@@ -380,12 +366,12 @@ impl<'a> Runner<'a> {
     }
 
     /// Reports the log position of the reply at `start` to the simulator.
-    fn record_witness(&mut self, start: usize) {
+    fn record_witness(&mut self, group: &Group, start: usize) {
         let (Some(client), Some(order)) = (self.client, self.executed) else {
             return;
         };
         if let Some(session) = self.gateway.sessions.find(client) {
-            let applied = LogIndex(self.group.machine.store.applied());
+            let applied = LogIndex(group.machine.store.applied());
             self.gateway.witnesses.push(Witness {
                 client,
                 offset: session.output.written_bytes + (start - session.output.start) as u64,
@@ -398,11 +384,34 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// The next bytes of the plan's buffer.
-    fn take(&mut self, length: usize) -> &'a [u8] {
-        let bytes = &self.plan.buffer[self.byte..self.byte + length];
-        self.byte += length;
-        bytes
+    /// Notes that the command of the current reply has been executed.
+    fn note_executed(&mut self) {
+        self.executed = match self.point {
+            Point::Log => Some(self.records),
+            Point::Confirmed | Point::Early { .. } => Some(AFTER_ENTRY),
+            Point::Failed(_) => None,
+        };
+        self.records += u32::from(self.is_record());
+    }
+
+    /// Returns true if the current reply belongs to a record of the batch.
+    fn is_record(&self) -> bool {
+        matches!(
+            self.plan.steps[self.begun.step],
+            Step::Write | Step::LoggedExec { .. }
+        )
+    }
+
+    fn skip(&mut self, steps: u32) {
+        for _ in 0..steps {
+            self.byte += self.plan.steps[self.step].length();
+            self.step += 1;
+        }
+    }
+
+    /// Returns the bytes of the next step.
+    fn step_bytes(&self, step: Step) -> &'a [u8] {
+        &self.plan.buffer[self.byte..self.byte + step.length()]
     }
 
     fn encoder(&mut self) -> Encoder<'_> {
@@ -412,63 +421,11 @@ impl<'a> Runner<'a> {
         }
     }
 
-    fn write(&mut self) -> WriteOutcome {
-        if let Point::Failed(failure) = self.point {
-            self.gateway.stats.count_failure(failure);
-            self.encoder().error(failure.of_write());
-            return WriteOutcome::Done;
-        }
-        let at = self.batch.as_ref().map_or(0, BatchReader::position);
-        match self.batch.as_mut().map(BatchReader::next_command) {
-            Some(Ok(command)) => {
-                if self.may_write(&command) && self.run_write(&command) == WriteOutcome::Paused {
-                    if let Some(batch) = &mut self.batch {
-                        batch.go_to(at);
-                    }
-                    return WriteOutcome::Paused;
-                }
-                self.executed = Some(self.records);
-            }
-            _ => {
-                // Skip the rest of the batch, as the other replicas do.
-                self.batch = None;
-                self.encoder()
-                    .error("ERR this batch is malformed, the command had no effect");
-            }
-        }
-        WriteOutcome::Done
-    }
-
-    fn run_write(&mut self, command: &Command<'_>) -> WriteOutcome {
-        let (length, bytes_max) = (self.out.len(), self.out_bytes_max());
-        let mut out = match self.client {
-            Some(_) => Encoder::limited(&mut self.out, self.protocol, bytes_max),
-            None => Encoder::discard(self.protocol),
-        };
-        self.gateway
-            .before_command(self.client, &self.group.machine.store);
-        let outcome = write(self.gateway, self.group, command, &mut out);
-        self.partial.is_cut |= out.is_cut();
-        if outcome == WriteOutcome::Done {
-            self.gateway.note_began(self.client, self.is_silent);
-            self.count(command, length);
-        }
-        self.gateway
-            .after_command(self.client, &command.args, &self.group.machine.store);
-        if command.id == QUORATE_SET
-            && let Some(client) = self.client
-            && self.out[length..].starts_with(b"+")
-        {
-            apply_local_config(&mut Node::new(self.gateway, self.group), client);
-        }
-        outcome
-    }
-
     /// Counts a command in the statistics, if its client is connected here.
-    fn count(&mut self, command: &Command<'_>, length: usize) {
+    fn count(&mut self, group: &Group, command: &Command<'_>, length: usize) {
         let Some(client) = self.client else { return };
         let duration_us = self.gateway.now.mono_us.saturating_sub(self.arrived_us);
-        for denial in self.group.machine.store.take_script_denials() {
+        for denial in group.machine.store.take_script_denials() {
             log_denial(self.gateway, client, &denial, Context::Script);
         }
         let reply = &self.out[length..];
@@ -487,34 +444,4 @@ impl<'a> Runner<'a> {
             duration_us,
         );
     }
-}
-
-/// Executes one write. Its id is checked against the table, because a newer release may have logged
-/// it.
-fn write(
-    gateway: &mut Gateway,
-    group: &mut Group,
-    command: &Command<'_>,
-    out: &mut Encoder<'_>,
-) -> WriteOutcome {
-    if command.id == WAIT_NOTE {
-        apply_wait_note(gateway, group, command, out);
-        return WriteOutcome::Done;
-    }
-    let Some(spec) = checked(command) else {
-        out.error("ERR the log holds a command that this version does not know");
-        return WriteOutcome::Done;
-    };
-    let (store, mut delivery) = delivery(gateway, group);
-    let outcome = store.write(spec, command.db, &command.args, &mut delivery, out);
-    if spec.id == CHANGE.id {
-        access::note_change(&mut Node::new(gateway, group), command);
-    }
-    outcome
-}
-
-fn checked(command: &Command<'_>) -> Option<&'static CommandSpec> {
-    COMMANDS
-        .by_id(command.id)
-        .filter(|spec| spec.accepts_argument_count(command.args.len()))
 }

@@ -26,8 +26,8 @@
 //! | `outbox` | batches are numbered and handed to the leader until they are applied |
 //! | `reads` | runs of reads wait for a confirmed index |
 //! | `machine` | a batch takes effect once, however often it appears in the log |
-//! | `execute` | plans and batches are run: replies are made |
-//! | `notifications` | keyspace events |
+//! | `apply` | batches are applied, by the same code on every node |
+//! | `execute` | plans are run: reads are executed, and replies are made |
 //! | `transaction` | MULTI, EXEC, WATCH |
 //! | `commands` | commands about the connection, the node or the cluster |
 //! | `membership` | the members' addresses and pending changes |
@@ -60,6 +60,7 @@ pub mod founding;
 pub mod inspect;
 pub mod storage;
 
+mod apply;
 mod backup;
 mod batch;
 mod bootstrap;

@@ -110,7 +110,7 @@ impl Replica {
         let mut failed = Vec::new();
         self.tick_requests(&mut failed);
         for (plan, failure) in failed {
-            execute::fail(&mut self.gateway, &mut self.group, &plan, failure);
+            execute::fail(&mut self.gateway, &self.group, &plan, failure);
         }
         self.gateway.stats.sample(now, &self.gateway.host);
         if self.draining {

@@ -144,7 +144,7 @@ impl Stats {
             }
             Failure::DiskFull => self.count_error(b"DISKFULL"),
             Failure::Busy(_) => self.count_error(b"BUSY"),
-            Failure::TooLarge => self.count_error(b"ERR"),
+            Failure::TooLarge | Failure::Malformed => self.count_error(b"ERR"),
         }
     }
 

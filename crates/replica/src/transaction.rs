@@ -2,16 +2,15 @@
 //! versions are compared when that entry is applied.
 
 use bytes::Bytes;
+use kv::CommandSpec;
 use kv::row::flag::{ALLOW_BUSY, FAST, LOADING, NOSCRIPT, SKIP_SLOWLOG, STALE};
 use kv::row::{access, category, command, keys};
-use kv::{CommandFlags, CommandSpec};
 use resp::Encoder;
 
 use crate::COMMANDS;
-use crate::batch::{BatchReader, push_transaction};
+use crate::batch::push_transaction;
 use crate::config::ClientId;
 use crate::encoding::{Command, Reader};
-use crate::group::Group;
 use crate::kinds::{Kind, kind};
 use crate::node::Node;
 use crate::plan::{Plan, Step};
@@ -74,19 +73,6 @@ pub(crate) const WATCH_INSIDE_MULTI: &str = "ERR WATCH inside MULTI is not allow
 pub(crate) fn refused_exec(refusal: &[u8]) -> Vec<u8> {
     let reason = refusal.strip_prefix(b"ERR ").unwrap_or(refusal);
     [b"EXECABORT Transaction discarded because of: ", reason].concat()
-}
-
-/// Returns true if `maxmemory` refuses the transaction whose `writes` come next in the batch.
-pub(crate) fn exceeds_memory(group: &Group, batch: &mut BatchReader<'_>, writes: u32) -> bool {
-    if !group.machine.store.is_full() {
-        return false;
-    }
-    let start = batch.position();
-    let commands = (0..writes).map_while(|_| batch.next_command().ok());
-    let mut specs = commands.filter_map(|command| COMMANDS.by_id(command.id));
-    let can_grow = specs.any(|spec| spec.flags.contains(CommandFlags::DENYOOM));
-    batch.go_to(start);
-    can_grow
 }
 
 /// Returns true if a pause of writes holds back any of the queued commands.

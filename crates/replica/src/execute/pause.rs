@@ -1,14 +1,12 @@
 //! Saves and restores the place of a plan whose command outlasts a turn.
 
-use crate::batch::BatchReader;
 use crate::config::ClientId;
 use crate::errors;
-use crate::plan::Step;
 
 use super::transaction::Transaction;
 use super::{Begun, Point, Runner};
 
-/// A plan that is paused within a command.
+/// A plan that is paused within a command, or between two.
 #[derive(Debug)]
 pub(crate) struct PausedPlan {
     step: usize,
@@ -17,9 +15,8 @@ pub(crate) struct PausedPlan {
     is_silent: bool,
     records: u32,
     executed: Option<u32>,
-    /// The place in the batch.
-    batch_at: Option<usize>,
     begun: Begun,
+    is_in_reply: bool,
     transaction: Option<Transaction>,
     reply: PartialReply,
 }
@@ -51,45 +48,41 @@ impl PartialReply {
 
 impl Runner<'_> {
     /// Saves the position for the next turn. The client gets the complete replies.
-    pub(super) fn pause(mut self, begun: Begun) -> PausedPlan {
-        self.partial.is_cut |= self.out.len() > self.out_bytes_max();
-        let mut reply = std::mem::take(&mut self.partial);
-        let start = begun.length.min(self.out.len());
-        reply.append(&mut self.out, start);
-        let paused = PausedPlan {
+    pub(crate) fn pause(mut self) -> PausedPlan {
+        if self.is_in_reply {
+            self.partial.is_cut |= self.out.len() > self.out_bytes_max();
+            let start = self.begun.length.min(self.out.len());
+            self.partial.append(&mut self.out, start);
+        }
+        let client = self.client;
+        self.leave();
+        PausedPlan {
             step: self.step,
             byte: self.byte,
-            client: self.client,
+            client,
             is_silent: self.is_silent,
             records: self.records,
             executed: self.executed,
-            batch_at: self.batch.as_ref().map(BatchReader::position),
-            begun,
+            begun: self.begun,
+            is_in_reply: self.is_in_reply,
             transaction: self.transaction,
-            reply,
-        };
-        self.leave();
-        paused
+            reply: self.partial,
+        }
     }
 
-    /// Restores a paused plan's position. Returns the start of the unfinished reply.
-    pub(super) fn go_on(&mut self, paused: PausedPlan) -> Begun {
+    /// Restores a paused plan's position.
+    pub(super) fn resume(&mut self, paused: PausedPlan) {
         if let Some(client) = paused.client {
             self.enter(client);
         }
-        self.is_silent = paused.is_silent;
-        (self.records, self.executed) = (paused.records, paused.executed);
-        self.transaction = paused.transaction;
-        match (&mut self.batch, paused.batch_at) {
-            (Some(batch), Some(at)) => batch.go_to(at),
-            (batch, _) => *batch = None,
-        }
-        // The step of the command that was paused begins again.
         (self.step, self.byte) = (paused.step, paused.byte);
-        if self.transaction.is_none() {
-            self.step += 1;
-        }
-        let length = self.out.len();
+        (self.records, self.executed) = (paused.records, paused.executed);
+        (self.is_in_reply, self.is_silent) = (paused.is_in_reply, paused.is_silent);
+        self.transaction = paused.transaction;
+        self.begun = Begun {
+            length: self.out.len(),
+            ..paused.begun
+        };
         if self.client.is_some() {
             self.partial = paused.reply;
         }
@@ -98,32 +91,25 @@ impl Runner<'_> {
             let kept = self.partial.bytes.len() - self.partial.command_bytes;
             self.partial.bytes.truncate(kept);
         }
-        Begun {
-            length,
-            ..paused.begun
-        }
     }
 
     /// Puts the parts of earlier turns in front of the last part, or replaces a reply that is too large.
-    pub(super) fn complete_reply(&mut self, begun: Begun) {
+    pub(super) fn complete_reply(&mut self) {
         let mut reply = std::mem::take(&mut self.partial);
-        reply.append(&mut self.out, begun.length);
+        reply.append(&mut self.out, self.begun.length);
         if !reply.is_cut && self.out.is_empty() {
             self.out = reply.bytes;
         } else if !reply.is_cut && self.out.try_reserve(reply.bytes.len()).is_ok() {
             self.out.append(&mut reply.bytes);
         } else {
-            let has_written = matches!(
-                self.plan.steps[begun.step],
-                Step::Write | Step::LoggedExec { .. }
-            );
+            let has_written = self.is_record();
             let error = match self.point {
                 Point::Failed(failure) if has_written => failure.of_write(),
                 _ => errors::reply_too_large(has_written).to_owned(),
             };
             self.gateway.stats.count_error(error.as_bytes());
             self.encoder().error(error);
-            self.silence(begun.length);
+            self.silence(self.begun.length);
         }
     }
 
@@ -133,7 +119,7 @@ impl Runner<'_> {
         match self.partial.is_cut {
             false => {
                 let bytes_max = self.gateway.reply_bytes_max;
-                self.reply_start + bytes_max.saturating_sub(self.partial.bytes.len())
+                self.begun.length + bytes_max.saturating_sub(self.partial.bytes.len())
             }
             true => 0,
         }

@@ -11,9 +11,8 @@ use crate::group::Group;
 use crate::kinds::{Kind, is_push, kind};
 use crate::node::Node;
 use crate::plan::{Plan, Step};
-use crate::witness::AFTER_ENTRY;
 
-use super::{Begun, PausedPlan, Point, Runner};
+use super::{PartialReply, PausedPlan, Point, Runner};
 
 /// Executes reads at a confirmed read index. Returns the position at which to resume if a command
 /// outlasts this turn.
@@ -22,7 +21,7 @@ use super::{Begun, PausedPlan, Point, Runner};
 /// the log. It must then go through the log.
 pub(crate) fn run_reads(
     gateway: &mut Gateway,
-    group: &mut Group,
+    group: &Group,
     plan: &Plan,
     paused: Option<PausedPlan>,
     deferred: &mut Plan,
@@ -30,16 +29,20 @@ pub(crate) fn run_reads(
     gateway
         .watchers
         .note_confirmed(plan.arrived_us.unwrap_or(0));
-    Runner::new(gateway, group, plan, Point::Confirmed, None).run(paused, Some(deferred))
+    let mut runner = Runner::new(gateway, plan, Point::Confirmed, paused);
+    runner.deferred = Some(deferred);
+    runner.run(group)
 }
 
 /// Executes reads that do not depend on the paused command or any entry up to [`Plan::early_index`].
 /// A read that is long or finds an expiring key waits for that entry, with the rest of its run.
-pub(crate) fn run_early_reads(gateway: &mut Gateway, group: &mut Group, plan: &Plan, time_ms: u64) {
+pub(crate) fn run_early_reads(gateway: &mut Gateway, group: &Group, plan: &Plan, time_ms: u64) {
     let suspended = group.machine.store.suspend_paused();
     let mut rest = Plan::default();
     (rest.arrived_us, rest.early_index) = (plan.arrived_us, plan.early_index);
-    Runner::new(gateway, group, plan, Point::Early { time_ms }, None).run(None, Some(&mut rest));
+    let mut runner = Runner::new(gateway, plan, Point::Early { time_ms }, None);
+    runner.deferred = Some(&mut rest);
+    runner.run(group);
     group.machine.store.restore_paused(suspended);
     if !rest.is_empty() {
         gateway.reads.go_on(rest);
@@ -47,29 +50,31 @@ pub(crate) fn run_early_reads(gateway: &mut Gateway, group: &mut Group, plan: &P
 }
 
 impl<'a> Runner<'a> {
-    pub(super) fn read(&mut self, encoded_length: usize) -> ReadOutcome {
-        let command = self.command(encoded_length);
-        if self.client.is_none() {
-            // The read may have paused before its client disconnected.
-            self.group.machine.store.give_up_read();
+    pub(super) fn read(&mut self, group: &Group, step: Step) -> ReadOutcome {
+        let command = self.command(step);
+        if let Point::Failed(failure) = self.point {
+            if self.client.is_some() {
+                self.gateway.stats.count_failure(failure);
+                self.encoder().error(failure.of_read());
+            }
             return ReadOutcome::Done;
         }
-        if let Point::Failed(failure) = self.point {
-            self.gateway.stats.count_failure(failure);
-            self.encoder().error(failure.of_read());
+        if self.client.is_none() {
+            // The read may have paused before its client disconnected.
+            group.machine.store.give_up_read();
             return ReadOutcome::Done;
         }
         let Some(spec) = COMMANDS
             .by_id(command.id)
-            .filter(|_| self.may_run(&command))
+            .filter(|_| self.may_run(group, &command))
         else {
             return ReadOutcome::Done;
         };
         let length = self.out.len();
         let wall_ms = match self.point {
-            Point::Confirmed => self.group.due_ms(),
-            Point::Early { time_ms } => self.group.due_ms().max(time_ms),
-            _ => self.group.machine.store.time_ms(),
+            Point::Confirmed => group.due_ms(),
+            Point::Early { time_ms } => group.due_ms().max(time_ms),
+            _ => group.machine.store.time_ms(),
         };
         let env = ReadEnv {
             wall_ms,
@@ -77,35 +82,30 @@ impl<'a> Runner<'a> {
         };
         let bytes_max = self.out_bytes_max();
         let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);
-        let store = &self.group.machine.store;
+        let store = &group.machine.store;
         self.gateway.before_command(self.client, store);
         let mut outcome = store.read(spec, command.db, &command.args, &env, &mut out);
         self.partial.is_cut |= out.is_cut();
         if outcome == ReadOutcome::Paused && self.is_early() {
             // Only one command can be paused. This one starts again later.
-            self.group.machine.store.give_up_read();
+            group.machine.store.give_up_read();
             outcome = ReadOutcome::DueByClock;
         }
-        match outcome {
-            ReadOutcome::Done => {
-                self.executed = Some(self.order_of_read());
-                self.count(&command, length);
+        if outcome == ReadOutcome::Done {
+            if self.transaction.is_none() {
+                self.note_executed();
             }
-            ReadOutcome::Paused => {
-                self.step -= 1;
-                self.byte -= encoded_length;
-            }
-            ReadOutcome::DueByClock => {}
+            self.count(group, &command, length);
         }
         let answered = self.client.filter(|_| outcome == ReadOutcome::Done);
         self.gateway
-            .after_command(answered, &command.args, &self.group.machine.store);
+            .after_command(answered, &command.args, &group.machine.store);
         outcome
     }
 
     /// Runs a session command. Returns true if it has made pushes.
-    pub(super) fn session(&mut self, length: usize) -> bool {
-        let command = self.command(length);
+    pub(super) fn session(&mut self, group: &Group, step: Step) -> bool {
+        let command = self.command(step);
         let Some(client) = self.client else {
             return false;
         };
@@ -120,19 +120,19 @@ impl<'a> Runner<'a> {
             self.encoder().error(failure.of_read());
             return false;
         }
-        if !self.may_run(&command) {
+        if !self.may_run(group, &command) {
             return false;
         }
         let (length, bytes_max) = (self.out.len(), self.out_bytes_max());
         let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);
         run_session_command(
-            &mut Node::new(self.gateway, self.group),
+            &mut Node::new(self.gateway, group),
             client,
             &command,
             &mut out,
         );
         self.partial.is_cut |= out.is_cut();
-        self.count(&command, length);
+        self.count(group, &command, length);
         if let Some(session) = self.gateway.sessions.find(client) {
             self.protocol = session.protocol;
             self.is_silent = session.reply_mode.is_silent();
@@ -141,15 +141,15 @@ impl<'a> Runner<'a> {
     }
 
     /// Blocks a read that found nothing and asked to wait. Reads in a transaction never block.
-    pub(super) fn begin_read_wait(&mut self, begun: Begun) {
+    pub(super) fn begin_read_wait(&mut self, group: &Group) {
         if self.is_early() {
             // A request to wait could only come from the paused transaction.
             return;
         }
-        let wait = self.group.machine.store.take_read_wait();
-        let is_read = matches!(self.plan.steps[begun.step], Step::Read { .. });
+        let wait = group.machine.store.take_read_wait();
+        let is_read = matches!(self.plan.steps[self.begun.step], Step::Read { .. });
         if is_read && let (Some(client), Some(wait)) = (self.client, wait) {
-            self.out.truncate(begun.length);
+            self.out.truncate(self.begun.length);
             self.gateway.begin_read_wait(client, wait, self.is_silent);
         }
     }
@@ -164,19 +164,34 @@ impl<'a> Runner<'a> {
     }
 
     /// Leaves the rest of the client's run to its session.
-    pub(super) fn put_aside(&mut self, first: usize, byte: usize) {
+    pub(super) fn put_aside(&mut self) {
         let mut rest = Plan::default();
         rest.arrived_us = Some(self.arrived_us);
         rest.early_index = self.plan.early_index;
-        self.defer(first, byte, &mut rest);
+        self.defer(&mut rest);
         let client = self.client;
         if let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) {
             session.put_aside = Some(rest);
         }
     }
 
-    /// Moves the rest of the client's run, from this step on, into `deferred`.
-    pub(super) fn defer(&mut self, first: usize, byte: usize, deferred: &mut Plan) {
+    /// Takes the current reply back, and defers its step with the rest of the run.
+    pub(super) fn defer_reply(&mut self) {
+        let deferred = self
+            .deferred
+            .take()
+            .expect("no key is due by the log's own time");
+        self.out.truncate(self.begun.length);
+        (self.step, self.byte) = (self.begun.step, self.begun.byte);
+        (self.is_in_reply, self.transaction) = (false, None);
+        self.partial = PartialReply::default();
+        self.defer(deferred);
+        self.deferred = Some(deferred);
+    }
+
+    /// Moves the rest of the client's run, from the next step on, into `deferred`.
+    fn defer(&mut self, deferred: &mut Plan) {
+        let (first, byte) = (self.step, self.byte);
         let steps = &self.plan.steps[first..];
         let count = steps
             .iter()
@@ -191,21 +206,12 @@ impl<'a> Runner<'a> {
         self.byte = byte + bytes;
     }
 
-    /// The [`Witness::order`](crate::Witness::order) of a read that is run now.
-    pub(super) fn order_of_read(&self) -> u32 {
-        match self.point {
-            Point::Log => self.records,
-            Point::Confirmed | Point::Early { .. } | Point::Failed(_) => AFTER_ENTRY,
-        }
-    }
-
     fn is_early(&self) -> bool {
         matches!(self.point, Point::Early { .. })
     }
 
-    fn command(&mut self, length: usize) -> Command<'a> {
-        let bytes = self.take(length);
-        Reader::new(bytes)
+    fn command(&self, step: Step) -> Command<'a> {
+        Reader::new(self.step_bytes(step))
             .command()
             .expect("a plan holds what this gateway encoded")
     }

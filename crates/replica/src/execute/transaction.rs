@@ -1,169 +1,81 @@
-//! Runs EXEC: checks the watched keys, then executes the queued commands.
+//! Makes the reply to EXEC from the replies of its commands.
 
-use kv::ReadOutcome;
-use kv::users::Context;
-
+use crate::apply::{Start, watches_hold};
 use crate::batch::{BatchReader, Record};
-use crate::effects::end_transaction;
 use crate::group::Group;
-use crate::transaction::{exceeds_memory, refused_exec};
+use crate::plan::Step;
+use crate::transaction::refused_exec;
 
 use super::{Point, Runner};
 
 /// A transaction whose commands are being run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transaction {
-    steps_left: u32,
-    /// Its place among the records of the batch.
-    order: u32,
+    pub(super) steps_left: u32,
+    /// True if the transaction is a record of the batch.
+    pub(super) is_logged: bool,
 }
 
-impl<'a> Runner<'a> {
-    /// Runs or resumes a transaction that has writes.
-    pub(super) fn logged_exec(&mut self, steps: u32) -> ReadOutcome {
-        let order = self.transaction.map_or(self.records, |begun| begun.order);
-        let is_applied = self.point == Point::Log;
-        if is_applied {
-            self.group.machine.store.begin_transaction();
-        }
-        let outcome = self.exec(steps, None);
-        if outcome != ReadOutcome::Paused {
-            if is_applied {
-                end_transaction(self.gateway, self.group);
-            }
-            // Its writes were counted one by one, and are one record.
-            self.records = order + 1;
-            self.note_exec(outcome, order);
-        }
-        outcome
-    }
-
-    /// Runs or resumes a transaction without writes.
-    pub(super) fn read_exec(&mut self, steps: u32, length: u32) -> ReadOutcome {
-        let outcome = self.exec(steps, Some(length as usize));
-        if outcome != ReadOutcome::Paused {
-            self.note_exec(outcome, self.order_of_read());
-        }
-        outcome
-    }
-
-    /// Runs or resumes a transaction. `watches_length` is set if it has no writes; otherwise its
-    /// watches are in the batch.
-    fn exec(&mut self, steps: u32, watches_length: Option<usize>) -> ReadOutcome {
-        let mut transaction = match self.transaction.take() {
-            Some(transaction) => transaction,
-            None => {
-                let (start, order) = (self.out.len(), self.records);
-                let watches = watches_length.map(|length| self.take(length));
-                if let Some(client) = self.client {
-                    self.gateway.watch_transaction(client);
-                }
-                let runs = self.begin_exec(steps, watches);
-                self.silence(start);
-                if !runs {
-                    self.skip(steps);
-                    return ReadOutcome::Done;
-                }
-                Transaction {
-                    steps_left: steps,
-                    order,
-                }
-            }
-        };
-        while transaction.steps_left > 0 {
-            let step = self.plan.steps[self.step];
-            self.step += 1;
-            self.context = Context::Transaction;
-            let outcome = self.unit(step);
-            self.context = Context::Request;
-            match outcome {
-                ReadOutcome::Done => transaction.steps_left -= 1,
-                ReadOutcome::DueByClock => return ReadOutcome::DueByClock,
-                ReadOutcome::Paused => {
-                    self.transaction = Some(transaction);
-                    return ReadOutcome::Paused;
-                }
-            }
-            let has_failed = matches!(self.point, Point::Failed(_));
-            if !has_failed
-                && self
-                    .group
-                    .machine
-                    .store
-                    .pauses_transaction(transaction.steps_left)
+impl Runner<'_> {
+    /// Begins a transaction that no entry decides: it has no writes, or its batch has failed.
+    pub(super) fn begin_local_exec(&mut self, group: &Group, step: Step) {
+        let start = match BatchReader::at_record(self.step_bytes(step)).next() {
+            Ok(Some(Record::Transaction { watches, .. }))
+                if watches_hold(&group.machine.store, &watches) =>
             {
-                self.transaction = Some(transaction);
-                return ReadOutcome::Paused;
+                Start::Runs
             }
-        }
-        ReadOutcome::Done
-    }
-
-    /// Checks a transaction's watches, and writes the array header or the refusal. Returns true if
-    /// its commands must run.
-    fn begin_exec(&mut self, steps: u32, watches: Option<&'a [u8]>) -> bool {
-        if let Point::Failed(failure) = self.point {
-            self.gateway.stats.count_failure(failure);
-            let reply = match watches {
-                None => failure.of_write(),
-                Some(_) => failure.of_read(),
-            };
-            self.encoder().error(reply);
-            return false;
-        }
-        let record = match watches {
-            None => self.batch.as_mut().map(BatchReader::next),
-            Some(watches) => Some(BatchReader::at_record(watches).next()),
+            _ => Start::Overtaken,
         };
-        self.begin_record();
-        let (holds, writes) = match record {
-            Some(Ok(Some(Record::Transaction { watches, writes }))) => {
-                (watches_hold(self.group, &watches), writes)
-            }
-            _ => (false, 0),
+        self.begin_exec(start);
+    }
+
+    /// Writes the header of the transaction at the current step. If the transaction does not run,
+    /// writes the reason and skips its commands.
+    pub(super) fn begin_exec(&mut self, start: Start) {
+        let (steps_left, is_logged) = match self.plan.steps[self.step] {
+            Step::LoggedExec { steps } => (steps, true),
+            Step::ReadExec { steps, .. } => (steps, false),
+            step => unreachable!("{step:?} begins no transaction"),
         };
-        let batch = self.batch.as_mut();
-        let is_refused = batch.is_some_and(|batch| exceeds_memory(self.group, batch, writes));
-        if holds && !is_refused {
-            self.encoder().array(steps as usize);
-            return true;
+        self.skip(1);
+        if let Some(client) = self.client {
+            self.gateway.watch_transaction(client);
         }
-        if let Some(batch) = &mut self.batch {
-            for _ in 0..writes {
-                let _ = batch.next_command();
+        let length = self.out.len();
+        match (self.point, start) {
+            (Point::Failed(failure), _) => {
+                self.gateway.stats.count_failure(failure);
+                self.encoder().error(match is_logged {
+                    true => failure.of_write(),
+                    false => failure.of_read(),
+                });
             }
+            (_, Start::Overtaken) => self.encoder().null_array(),
+            (_, Start::OutOfMemory) => {
+                let error = refused_exec(kv::OUT_OF_MEMORY.as_bytes());
+                self.encoder().error(error);
+            }
+            (_, Start::Runs) => self.encoder().array(steps_left as usize),
         }
-        match is_refused {
-            true => self
-                .encoder()
-                .error(refused_exec(kv::OUT_OF_MEMORY.as_bytes())),
-            false => self.encoder().null_array(),
+        self.silence(length);
+        let runs = start == Start::Runs && !matches!(self.point, Point::Failed(_));
+        if !runs {
+            self.skip(steps_left);
         }
-        false
+        self.transaction = Some(Transaction {
+            steps_left: if runs { steps_left } else { 0 },
+            is_logged: is_logged && runs,
+        });
     }
 
-    fn skip(&mut self, steps: u32) {
-        for _ in 0..steps {
-            self.byte += self.plan.steps[self.step].length();
-            self.step += 1;
-        }
-    }
-
-    /// Records the log position of an EXEC, replacing that of its last command.
-    fn note_exec(&mut self, outcome: ReadOutcome, order: u32) {
-        if let Some(client) = self.client
-            && outcome == ReadOutcome::Done
-        {
+    /// Ends a transaction whose steps have all run or were skipped.
+    pub(super) fn end_exec(&mut self, group: &Group) {
+        self.transaction = None;
+        if let Some(client) = self.client {
             self.gateway.watch_transaction_end(client);
         }
-        let failed = matches!(self.point, Point::Failed(_));
-        self.executed = (!failed).then_some(order);
+        self.note_executed();
+        self.end_reply(group);
     }
-}
-
-pub(super) fn watches_hold(group: &Group, watches: &[(u8, &[u8], u64)]) -> bool {
-    let store = &group.machine.store;
-    watches
-        .iter()
-        .all(|(db, key, version)| store.version(*db, key) == *version)
 }

@@ -46,7 +46,7 @@ impl Replica {
                 self.lookahead = None;
                 return;
             }
-            Some(Unfinished::Batch(entry, ..) | Unfinished::OwnBatch(entry, ..)) => Some(entry),
+            Some(Unfinished::Batch(entry, ..)) => Some(entry),
             Some(Unfinished::Reads(..)) => None,
         };
         if !self.wants_early_reads() {
@@ -70,7 +70,7 @@ impl Replica {
         while let Some(plan) = gateway.reads.take_early(index, |steps, bytes| {
             lookahead.allows(&gateway.sessions, steps, bytes)
         }) {
-            execute::run_early_reads(gateway, &mut self.group, &plan, time_ms);
+            execute::run_early_reads(gateway, &self.group, &plan, time_ms);
         }
     }
 

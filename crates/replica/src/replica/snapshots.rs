@@ -164,7 +164,7 @@ impl Replica {
             .outbox
             .contained(contained, self.gateway.now.mono_us, &mut failed);
         for (plan, failure) in failed {
-            execute::fail(&mut self.gateway, &mut self.group, &plan, failure);
+            execute::fail(&mut self.gateway, &self.group, &plan, failure);
         }
         self.answer_refused();
     }

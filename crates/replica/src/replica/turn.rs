@@ -5,11 +5,12 @@
 
 use raft::{Entry, EntryKind};
 
+use crate::apply::{Cursor, Silent, apply};
 use crate::batch::BatchReader;
 use crate::bootstrap::Bootstrap;
 use crate::config::{ClientId, Now};
 use crate::effects;
-use crate::execute::{self, PausedBatch, PausedPlan};
+use crate::execute::{self, PausedPlan, Runner};
 use crate::group::Progress;
 use crate::machine::Admission;
 use crate::outbox::OwnBatch;
@@ -240,10 +241,10 @@ impl Replica {
             Admission::Apply => {
                 let plan = is_own.then(|| self.take_plan(header.sequence)).flatten();
                 match Part::of(&entry.payload) {
-                    None => self.apply_records(entry, plan),
+                    None => self.apply_records(entry, None, plan.map(|plan| (plan, None))),
                     Some(part) => {
                         if let Some(payload) = part.join(&mut self.group.machine.store, &header) {
-                            self.apply_records(&Entry { payload, ..*entry }, None);
+                            self.apply_records(&Entry { payload, ..*entry }, None, None);
                         }
                     }
                 }
@@ -264,43 +265,47 @@ impl Replica {
         }
     }
 
-    pub(super) fn apply_records(&mut self, entry: &Entry, plan: Option<Plan>) {
-        match plan {
-            Some(plan) => self.apply_own(entry, plan, None),
-            None => self.apply_silently(entry, None),
-        }
-    }
-
     /// Answers batches that were refused, as soon as those before them are answered.
     pub(super) fn answer_refused(&mut self) {
-        if matches!(self.unfinished, Some(Unfinished::OwnBatch(..))) {
+        if matches!(self.unfinished, Some(Unfinished::Batch(_, _, Some(_)))) {
             return;
         }
         while let Some((plan, failure)) = self.gateway.outbox.take_refused() {
-            execute::fail(&mut self.gateway, &mut self.group, &plan, failure);
+            execute::fail(&mut self.gateway, &self.group, &plan, failure);
         }
     }
 
-    /// Applies or resumes a batch of this gateway.
-    pub(super) fn apply_own(&mut self, entry: &Entry, plan: Plan, paused: Option<PausedPlan>) {
+    /// Applies or resumes a batch. It comes with its plan if clients of this node wait for it.
+    pub(super) fn apply_records(
+        &mut self,
+        entry: &Entry,
+        cursor: Option<Cursor>,
+        own: Option<(Plan, Option<PausedPlan>)>,
+    ) {
         let Ok((_, batch)) = BatchReader::open(&entry.payload) else {
             return;
         };
-        let paused =
-            execute::apply_with_plan(&mut self.gateway, &mut self.group, batch, &plan, paused);
-        if let Some(paused) = paused {
-            self.unfinished = Some(Unfinished::OwnBatch(entry.clone(), plan, paused));
-        }
-    }
-
-    /// Applies or resumes a batch for which no local client waits.
-    pub(super) fn apply_silently(&mut self, entry: &Entry, paused: Option<PausedBatch>) {
-        let Ok((_, batch)) = BatchReader::open(&entry.payload) else {
-            return;
+        let (gateway, group) = (&mut self.gateway, &mut self.group);
+        let mut paused_plan = None;
+        let applied = match own {
+            None => apply(group, batch, cursor, &mut Silent(gateway)),
+            Some((plan, paused)) => {
+                let mut runner = Runner::for_batch(gateway, &plan, paused);
+                let applied = apply(group, batch, cursor, &mut runner);
+                if matches!(applied, Ok(Some(_))) {
+                    let paused = runner.pause();
+                    paused_plan = Some((plan, paused));
+                } else {
+                    runner.finish(group);
+                }
+                applied
+            }
         };
-        match execute::apply(&mut self.gateway, &mut self.group, batch, paused) {
+        match applied {
             Ok(None) => {}
-            Ok(Some(paused)) => self.unfinished = Some(Unfinished::Batch(entry.clone(), paused)),
+            Ok(Some(cursor)) => {
+                self.unfinished = Some(Unfinished::Batch(entry.clone(), cursor, paused_plan));
+            }
             Err(error) => {
                 tracing::error!(%error, "cut a malformed batch short, as every replica does");
             }

@@ -7,8 +7,9 @@
 use buggify::Point;
 use raft::Entry;
 
+use crate::apply::Cursor;
 use crate::errors::Failure;
-use crate::execute::{self, PausedBatch, PausedPlan};
+use crate::execute::{self, PausedPlan};
 use crate::plan::Plan;
 
 use super::Replica;
@@ -25,10 +26,8 @@ const UNDONE_STEPS_MAX: u64 = 5_000_000;
 /// The work that a replica resumes in its next turn.
 #[derive(Debug)]
 pub(super) enum Unfinished {
-    /// An entry with a batch for which no local client waits.
-    Batch(Entry, PausedBatch),
-    /// An entry with a batch of this gateway.
-    OwnBatch(Entry, Plan, PausedPlan),
+    /// An entry with a batch, and its plan if clients of this node wait for it.
+    Batch(Entry, Cursor, Option<(Plan, PausedPlan)>),
     /// Reads at a confirmed point of the log.
     Reads(Plan, PausedPlan),
 }
@@ -41,10 +40,7 @@ impl Replica {
 
     /// Returns true if an entry is half applied. The state then matches no index of the log.
     pub fn is_within_entry(&self) -> bool {
-        matches!(
-            self.unfinished,
-            Some(Unfinished::Batch(..) | Unfinished::OwnBatch(..))
-        )
+        matches!(self.unfinished, Some(Unfinished::Batch(..)))
     }
 
     /// Begins a turn: resumes the paused command, then applies the entries after it.
@@ -60,12 +56,9 @@ impl Replica {
         let entry = match self.unfinished.take() {
             None if was_resting => return self.apply_entries(),
             None => return,
-            Some(Unfinished::Batch(entry, paused)) => {
-                self.apply_silently(&entry, Some(paused));
-                entry
-            }
-            Some(Unfinished::OwnBatch(entry, plan, paused)) => {
-                self.apply_own(&entry, plan, Some(paused));
+            Some(Unfinished::Batch(entry, cursor, own)) => {
+                let own = own.map(|(plan, paused)| (plan, Some(paused)));
+                self.apply_records(&entry, Some(cursor), own);
                 entry
             }
             Some(Unfinished::Reads(plan, paused)) => {
@@ -83,7 +76,7 @@ impl Replica {
     pub(super) fn serve(&mut self, plan: Plan, paused: Option<PausedPlan>) {
         let paused = execute::run_reads(
             &mut self.gateway,
-            &mut self.group,
+            &self.group,
             &plan,
             paused,
             &mut self.deferred,
@@ -128,24 +121,19 @@ impl Replica {
     pub(super) fn is_busy_for_client(&self) -> bool {
         matches!(
             self.unfinished,
-            Some(Unfinished::OwnBatch(..) | Unfinished::Reads(..))
+            Some(Unfinished::Batch(_, _, Some(_)) | Unfinished::Reads(..))
         )
     }
 
     /// Drops the paused work, because a snapshot has replaced the state.
     pub(super) fn give_up_unfinished(&mut self) {
         self.unapplied.clear();
-        if let Some(Unfinished::OwnBatch(_, plan, paused) | Unfinished::Reads(plan, paused)) =
-            self.unfinished.take()
+        if let Some(
+            Unfinished::Batch(_, _, Some((plan, paused))) | Unfinished::Reads(plan, paused),
+        ) = self.unfinished.take()
         {
             let failure = Failure::ContainedInSnapshot;
-            execute::fail_rest(
-                &mut self.gateway,
-                &mut self.group,
-                &plan,
-                Some(paused),
-                failure,
-            );
+            execute::fail_rest(&mut self.gateway, &self.group, &plan, Some(paused), failure);
         }
     }
 }
