@@ -26,6 +26,7 @@ mod local;
 mod login;
 mod members;
 mod outcome;
+mod point;
 mod progress;
 mod recover;
 mod restore;

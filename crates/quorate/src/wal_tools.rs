@@ -1,5 +1,7 @@
 //! `quorate wal`: inspects a node's log without changing it.
 
+mod search;
+
 use std::{
     borrow::Cow,
     io::{self, Write},
@@ -9,15 +11,17 @@ use std::{
 
 use clap::Subcommand;
 use raft::EntryKind;
-use replica::inspect::BatchStart;
+use replica::inspect::{BatchStart, DecodedBatch};
 use serde_json::{Value, json};
+use server::inspect::{self, time_text, write_text};
 use vfs::StdVfs;
 use wal::{
     DumpLine, DumpRecord,
     format::{BASE_EMPTIES, DiskKind},
 };
 
-use crate::{dev::DEV_DATA_DIRECTORY, failure::Failure, outcome::Format};
+use self::search::Filter;
+use crate::{dev::DEV_DATA_DIRECTORY, failure::Failure, outcome::Format, point};
 
 /// Subcommands of `quorate wal`.
 #[derive(Debug, Subcommand)]
@@ -31,10 +35,16 @@ pub(crate) enum WalCommand {
         #[command(flatten)]
         format: Format,
     },
-    /// Print one record per line, continuing after damage.
+    /// Print one record per line, continuing after damage, or find writes.
+    ///
+    /// With a filter, the exit code is 1 if no write matches. Long arguments are cut short, except
+    /// with --json.
+    #[command(after_help = point::HELP)]
     Dump {
         /// A node's data directory, or a node directory of `quorate dev`.
         dir: PathBuf,
+        #[command(flatten)]
+        filter: Filter,
         #[command(flatten)]
         format: Format,
     },
@@ -43,7 +53,14 @@ pub(crate) enum WalCommand {
 pub(crate) fn run(command: &WalCommand) -> Result<ExitCode, Failure> {
     match command {
         WalCommand::Verify { dir, format } => verify(&data_directory(dir), *format),
-        WalCommand::Dump { dir, format } => dump(&data_directory(dir), *format),
+        WalCommand::Dump {
+            dir,
+            filter,
+            format,
+        } => match *filter == Filter::default() {
+            true => dump(&data_directory(dir), *format),
+            false => search::run(&data_directory(dir), filter, *format),
+        },
     }
 }
 
@@ -76,28 +93,45 @@ fn verify(dir: &Path, format: Format) -> Result<ExitCode, Failure> {
 fn dump(dir: &Path, format: Format) -> Result<ExitCode, Failure> {
     let mut output = io::BufWriter::new(io::stdout().lock());
     let mut written = Ok(());
-    let mut print = |line: DumpLine| {
+    let mut print = |line: &DumpLine, batch: Option<&DecodedBatch<'_>>| {
         if written.is_ok() {
-            written = match &line {
-                _ if format.json => writeln!(output, "{}", to_json(&line)),
-                DumpLine::Record(record) => match meaning(record) {
-                    Some(meaning) => writeln!(output, "{line} # {meaning}"),
-                    None => writeln!(output, "{line}"),
-                },
-                other => writeln!(output, "{other}"),
+            written = match format.json {
+                true => writeln!(output, "{}", to_json(line, batch)),
+                false => writeln!(output, "{}", to_text(line, batch)),
             };
         }
     };
-    wal::dump(&StdVfs::new(), dir, &mut print).map_err(Failure::usage)?;
+    inspect::read_log(dir, &mut print).map_err(Failure::usage)?;
     written?;
     output.flush()?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn to_json(line: &DumpLine) -> Value {
+fn to_text(line: &DumpLine, batch: Option<&DecodedBatch<'_>>) -> String {
+    let DumpLine::Record(record) = line else {
+        return line.to_string();
+    };
+    let Some(meaning) = meaning(record) else {
+        return line.to_string();
+    };
+    let mut parts = vec![format!("{line} # {meaning}")];
+    parts.extend(record.is_dropped.then(|| "dropped later".to_owned()));
+    if let Some(batch) = batch {
+        parts.push(time_text(record.stamp));
+        parts.extend(batch.writes.iter().map(|write| write_text(batch, write)));
+        parts.extend(batch.remark.map(|remark| remark.to_string()));
+    }
+    parts.join(" | ")
+}
+
+fn to_json(line: &DumpLine, batch: Option<&DecodedBatch<'_>>) -> Value {
     let DumpLine::Record(record) = line else {
         return json!({"text": line.to_string()});
     };
+    let writes = batch.map(|batch| {
+        let writes = batch.writes.iter();
+        Value::from_iter(writes.map(|write| search::to_json(record, batch, write)))
+    });
     json!({
         "text": line.to_string(),
         "segment": record.segment,
@@ -106,6 +140,8 @@ fn to_json(line: &DumpLine) -> Value {
         "index": record.index,
         "bytes": record.body_bytes,
         "meaning": meaning(record),
+        "dropped": record.is_dropped,
+        "writes": writes,
     })
 }
 
@@ -145,6 +181,7 @@ fn batch_meaning(preview: &[u8]) -> Option<String> {
         None => "a transaction".to_owned(),
         Some(Ok(spec)) => spec.full_name().replace('|', " ").to_ascii_uppercase(),
         Some(Err(id)) if id == replica::inspect::PART.0 => "a part of a bulk write".to_owned(),
+        Some(Err(id)) if id == kv::WAIT_NOTE.0 => "a note about a waiting client".to_owned(),
         Some(Err(id)) => format!("command {id}, which this release does not know"),
     };
     Some(format!(

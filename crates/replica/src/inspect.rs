@@ -1,6 +1,9 @@
 //! Decodes and encodes whole batches, for checkers and tools. Replicas use the streaming reader in
 //! `batch`.
 
+mod decoder;
+mod words;
+
 use kv::CommandId;
 use raft::NodeId;
 
@@ -8,6 +11,7 @@ use crate::batch::{BatchHeader, BatchReader, HEADER_LENGTH, Record, push_transac
 use crate::encoding::{Command, MalformedCommand, push_command};
 use crate::session::Watch;
 
+pub use self::decoder::{DecodedBatch, DecodedWrite, DecoderLoader, LogDecoder, Remark};
 pub use crate::parts::{PART, Part};
 
 /// The writes of one gateway that entered the log together.
@@ -87,24 +91,8 @@ impl<'a> Batch<'a> {
     pub fn decode(payload: &'a [u8]) -> Result<Batch<'a>, MalformedBatch> {
         let (header, mut reader) = BatchReader::open(payload)?;
         let mut records = Vec::new();
-        while let Some(record) = reader.next()? {
-            records.push(match record {
-                Record::Command(command) => BatchRecord {
-                    watches: None,
-                    commands: vec![command.into()],
-                },
-                Record::Transaction { watches, writes } => {
-                    let watch = |(db, key, version)| WatchedKey { db, key, version };
-                    let mut commands = Vec::new();
-                    for _ in 0..writes {
-                        commands.push(reader.next_command()?.into());
-                    }
-                    BatchRecord {
-                        watches: Some(watches.into_iter().map(watch).collect()),
-                        commands,
-                    }
-                }
-            });
+        while let Some((_, record)) = BatchRecord::read(&mut reader)? {
+            records.push(record);
         }
         Ok(Batch {
             gateway: header.gateway,
@@ -142,6 +130,34 @@ impl<'a> Batch<'a> {
             }
         }
         bytes
+    }
+}
+
+impl<'a> BatchRecord<'a> {
+    /// Reads the next record and its encoded caller. Returns `None` at the end of the batch.
+    fn read(reader: &mut BatchReader<'a>) -> Result<Option<(&'a [u8], Self)>, MalformedCommand> {
+        let Some(record) = reader.next()? else {
+            return Ok(None);
+        };
+        let caller = reader.caller();
+        let record = match record {
+            Record::Command(command) => BatchRecord {
+                watches: None,
+                commands: vec![command.into()],
+            },
+            Record::Transaction { watches, writes } => {
+                let watch = |(db, key, version)| WatchedKey { db, key, version };
+                let mut commands = Vec::new();
+                for _ in 0..writes {
+                    commands.push(reader.next_command()?.into());
+                }
+                BatchRecord {
+                    watches: Some(watches.into_iter().map(watch).collect()),
+                    commands,
+                }
+            }
+        };
+        Ok(Some((caller, record)))
     }
 }
 

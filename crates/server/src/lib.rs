@@ -22,6 +22,7 @@
 //! - A node that cannot start changes nothing, says why in one line and exits with code 2.
 
 pub mod config;
+pub mod inspect;
 pub mod peer;
 pub mod status;
 

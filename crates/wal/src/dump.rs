@@ -1,5 +1,6 @@
 //! Lists the records of a log, for `quorate wal dump`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
@@ -7,7 +8,7 @@ use bytes::Bytes;
 use vfs::Vfs;
 
 use crate::decision::{Behind, Stop};
-use crate::format::{DiskKind, SegmentHeader, segment_number, segment_seed};
+use crate::format::{BASE_EMPTIES, DiskKind, SegmentHeader, segment_number, segment_seed};
 use crate::oldest::{self, OLDEST_NAME};
 use crate::segment::reader::{Reader, Step};
 use crate::verify::{OfflineError, log_dir, read_segment_header};
@@ -15,7 +16,7 @@ use crate::verify::{OfflineError, log_dir, read_segment_header};
 /// As much of a body as a line shows.
 const SHOWN_BYTES: usize = 32;
 
-/// Bytes of a body that are read, for a caller that explains them.
+/// The length of [`DumpRecord::preview`].
 const PREVIEW_BYTES: usize = 96;
 
 /// One thing found in a log. `Display` is the line that the tool prints.
@@ -59,6 +60,9 @@ pub struct DumpRecord {
     pub body_bytes: u32,
     /// The first bytes of the body.
     pub preview: Bytes,
+    pub body: Bytes,
+    /// True for an entry that a later record drops as uncommitted. Its index may be used again.
+    pub is_dropped: bool,
     /// True if the record follows the previous one printed. False after damage.
     pub is_chained: bool,
 }
@@ -66,13 +70,35 @@ pub struct DumpRecord {
 /// Calls `line` for each item in a log, in order. After damage, it continues with the next intact
 /// record.
 ///
-/// `path` is a data directory or its `wal` directory. Only one chunk of a file is in memory at a
-/// time.
+/// `path` is a data directory or its `wal` directory. The log is read twice, one record at a time.
 pub fn dump(
     vfs: &dyn Vfs,
     path: &Path,
     line: &mut dyn FnMut(DumpLine),
 ) -> Result<(), OfflineError> {
+    // The first dropped index, by group and place. Within a group, later places have higher indexes.
+    let mut cuts: BTreeMap<(u64, u64, u64), u64> = BTreeMap::new();
+    walk(vfs, path, &mut |item| {
+        if let DumpLine::Record(record) = item
+            && let Some(index) = record.first_dropped()
+        {
+            cuts.retain(|(group, ..), earlier| *group != record.group || *earlier < index);
+            cuts.insert((record.group, record.segment, record.offset), index);
+        }
+    })?;
+    walk(vfs, path, &mut |mut item| {
+        if let DumpLine::Record(record) = &mut item
+            && record.kind == DiskKind::Entry
+        {
+            let place = (record.group, record.segment, record.offset);
+            let next = cuts.range(place..=(record.group, u64::MAX, 0)).next();
+            record.is_dropped = next.is_some_and(|(_, index)| *index <= record.index);
+        }
+        line(item);
+    })
+}
+
+fn walk(vfs: &dyn Vfs, path: &Path, line: &mut dyn FnMut(DumpLine)) -> Result<(), OfflineError> {
     let dir = log_dir(vfs, path)?;
     let io = |operation, path: &Path| {
         let path = path.to_path_buf();
@@ -125,7 +151,7 @@ fn dump_segment(
         match reader.look()? {
             Step::Record(found) => {
                 let record = found.header;
-                let preview = reader.body_start(&found, PREVIEW_BYTES)?;
+                let body = reader.body(&found)?;
                 line(DumpLine::Record(DumpRecord {
                     segment,
                     offset: found.offset,
@@ -137,7 +163,9 @@ fn dump_segment(
                     stamp: record.stamp,
                     durable: record.durable,
                     body_bytes: record.body_bytes,
-                    preview,
+                    preview: body.slice(..body.len().min(PREVIEW_BYTES)),
+                    body,
+                    is_dropped: false,
                     is_chained,
                 }));
                 is_chained = true;
@@ -145,7 +173,11 @@ fn dump_segment(
             }
             Step::Stop(stop) => {
                 let offset = reader.offset();
-                let behind = reader.skip_to_intact()?;
+                // The zeros after the last record are checked faster than they are searched.
+                let behind = match reader.behind()? {
+                    Behind::Zeros => Behind::Zeros,
+                    _ => reader.skip_to_intact()?,
+                };
                 line(DumpLine::Stop {
                     segment,
                     offset,
@@ -157,6 +189,24 @@ fn dump_segment(
                     return Ok(());
                 }
             }
+        }
+    }
+}
+
+impl DumpLine {
+    /// Returns true if records stop being intact here, and more of them follow.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, DumpLine::Stop { behind, .. } if *behind == Behind::Records)
+    }
+}
+
+impl DumpRecord {
+    /// Returns the index from which this record drops the earlier entries.
+    fn first_dropped(&self) -> Option<u64> {
+        match self.kind {
+            DiskKind::Truncate => Some(self.index),
+            DiskKind::Base if self.tag == BASE_EMPTIES => self.index.checked_add(1),
+            _ => None,
         }
     }
 }

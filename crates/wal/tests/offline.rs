@@ -245,3 +245,22 @@ fn bases_and_what_they_made_useless_are_shown() {
         assert!(lines.iter().any(|line| line.contains(part)), "{part}");
     }
 }
+
+#[test]
+fn dump_marks_the_entries_that_the_log_drops_again() {
+    let disk = MemVfs::new(1);
+    let (mut log, _) = open(&disk).unwrap();
+    let mut records = Vec::from_iter((1..=4).map(|index| entry(index, BODY)));
+    records.extend([Record::truncate(GROUP, 4), entry(4, BODY)]);
+    records.extend([Record::truncate(GROUP, 3), entry(3, BODY), entry(4, BODY)]);
+    records.extend([entry(5, BODY), Record::base(GROUP, 9, 4, 0)]);
+    records.push(common::entry_of(9, 5, BODY));
+    log.append(&records).unwrap();
+    let entries = dumped(&disk).into_iter().filter_map(|line| match line {
+        DumpLine::Record(it) if it.body.len() == BODY => Some((it.index, it.is_dropped)),
+        _ => None,
+    });
+    let dropped = [false, false, true, true, true, false, false, true, false];
+    let expected = [1, 2, 3, 4, 4, 3, 4, 5, 5].into_iter().zip(dropped);
+    assert_eq!(Vec::from_iter(entries), Vec::from_iter(expected));
+}

@@ -160,17 +160,6 @@ impl<'a> Reader<'a> {
         Ok(Bytes::copy_from_slice(bytes))
     }
 
-    /// Reads the start of a verified body, at most one chunk.
-    pub(crate) fn body_start(&mut self, found: &Found, bytes_max: usize) -> io::Result<Bytes> {
-        let len = bytes_max
-            .min(CHUNK_BYTES)
-            .min(found.header.body_bytes as usize);
-        let bytes = self
-            .window
-            .at(found.offset + RECORD_HEADER_BYTES as u64, len)?;
-        Ok(Bytes::copy_from_slice(bytes))
-    }
-
     /// Skips to the next intact record header and adopts its chain value. Returns `Records` if
     /// there is one; otherwise stays in place.
     pub(crate) fn skip_to_intact(&mut self) -> io::Result<Behind> {
