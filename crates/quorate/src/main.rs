@@ -85,7 +85,7 @@ enum Command {
     Backup(backup::BackupArguments),
     /// Create a new cluster from a backup.
     Restore(Box<restore::RestoreArguments>),
-    /// Create a new cluster from a surviving node, after the majority is lost.
+    /// Create a new cluster from a node's data, after the majority is lost or to undo a write.
     Recover(recover::RecoverArguments),
     /// Inspect the log of a stopped node.
     #[command(subcommand)]

@@ -1,4 +1,4 @@
-//! `quorate recover`: creates a new cluster from one surviving node.
+//! `quorate recover`: creates a new cluster from one surviving node, or from its state before a write.
 //!
 //! It picks the most up-to-date log, comparing last entries by term and then index (Raft paper,
 //! section 5.4.1). The longest log may belong to a deposed leader and lack acknowledged entries.
@@ -7,24 +7,40 @@ use std::{io::IsTerminal, path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use raft::{EntryId, LogIndex};
+use replica::inspect::Remark;
 use serde_json::json;
-use server::SurvivingData;
+use server::inspect::{self, Point};
+use server::{Kept, SurvivingData};
+use wal::DumpLine;
 
 use crate::{
     failure::Failure,
     outcome::{Format, cluster_id},
+    point,
+    progress::{Progress, grouped},
 };
+
+/// The number of lost writes that are listed.
+const WRITES_SHOWN: u64 = 10;
 
 /// Arguments of `quorate recover`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Use this only if a majority of the voters is permanently lost. The old directory is only read."
+    after_help = format!(
+        "Use this only if a majority of the voters is permanently lost, or to undo a write. The old \
+         directories are only read.\n\n{}",
+        point::HELP
+    )
 )]
 pub(crate) struct RecoverArguments {
     /// Create a new cluster from one node's data. Acknowledged writes that only other nodes had are
     /// lost.
-    #[arg(long, required = true)]
+    #[arg(long, required_unless_present = "before")]
     force_new_cluster: bool,
+    /// Create it from the state just before this position or time. All later writes are lost.
+    /// `quorate wal dump` finds the position of a write.
+    #[arg(long, value_name = "POINT", value_parser = point::parse)]
+    before: Option<Point>,
     /// Data directory of a stopped node. Repeat this for every surviving node. The most up-to-date
     /// log is used, compared by last term and then by last index.
     #[arg(long, value_name = "DIR", required = true)]
@@ -44,14 +60,29 @@ pub(crate) struct RecoverArguments {
 
 /// Chooses a node, says what may be lost, asks, and makes the new cluster.
 pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
-    let survivor = look_at_all(arguments)?;
-    let lasts: Vec<EntryId> = survivor.iter().map(SurvivingData::last).collect();
-    let survivor = &survivor[choice(&lasts)];
-    match lasts.len() {
-        1 => eprintln!(
+    let mut all = look_at_all(arguments)?;
+    let lasts: Vec<EntryId> = all.iter().map(SurvivingData::last).collect();
+    all.swap(0, choice(&lasts));
+    let newest = &all[0];
+    let (survivor, kept) = match arguments.before {
+        Some(point) => reach(&all, point)?,
+        None => (newest, newest.all()),
+    };
+    survivor
+        .check_target(&arguments.to)
+        .map_err(Failure::usage)?;
+    match (arguments.before, all.len()) {
+        (Some(point), _) => {
+            eprintln!(
+                "Using the state of node {} before {point}.",
+                survivor.node()
+            );
+            show_lost(survivor, newest, kept.last().next())?;
+        }
+        (None, 1) => eprintln!(
             "If other nodes still have data, add a --data-dir for each. The most up-to-date log is then used."
         ),
-        _ => eprintln!(
+        (None, _) => eprintln!(
             "Using node {}: its log is the most up to date, by last term and then by last index.",
             survivor.node()
         ),
@@ -61,12 +92,16 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
          {}\n\
          The new cluster refuses nodes of the old one: stop them, and let them join with \
          new directories.",
-        doubtful(survivor.last().index, survivor.committed()),
+        doubtful(kept.last(), survivor.committed().max(newest.committed())),
     );
     if !arguments.yes && !is_confirmed()? {
         return Err(Failure::usage("nothing was done"));
     }
-    let cluster = survivor.found_cluster(&arguments.to);
+    let mut progress = Progress::new();
+    let cluster = survivor.found_cluster_with(&kept, &arguments.to, &mut |step, done, total| {
+        progress.show(|| format!("{step}: {}%", done * 100 / total.max(1)));
+    });
+    progress.clear();
     let cluster = cluster.map_err(Failure::running)?;
     let text = format!(
         "cluster {cluster:016x} with only node {} was created in {}; start it with --data-dir {}, and let others \
@@ -79,9 +114,81 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
         "data_dir": arguments.to.to_string_lossy(),
         "cluster": cluster_id(cluster),
         "node": survivor.node(),
-        "index": survivor.last().index.0,
+        "index": kept.last().0,
     });
     arguments.format.print(text, json)
+}
+
+/// Finds a node that still has the state before a point. The first node has the most up-to-date log.
+fn reach(all: &[SurvivingData], point: Point) -> Result<(&SurvivingData, Kept), Failure> {
+    let refusal = match all[0].before(point) {
+        Ok(kept) => return Ok((&all[0], kept)),
+        Err(refusal) => refusal,
+    };
+    for other in &all[1..] {
+        match other.before(point) {
+            Ok(kept) if other.agrees_with(&all[0], kept.last()) => return Ok((other, kept)),
+            Ok(_) => eprintln!(
+                "{}: its entries before {point} may never have been committed",
+                other.path().display()
+            ),
+            Err(refusal) => eprintln!("{refusal}"),
+        }
+    }
+    Err(Failure::usage(refusal))
+}
+
+/// Prints the first of the clients' writes that are left out, and their number.
+fn show_lost(
+    survivor: &SurvivingData,
+    newest: &SurvivingData,
+    first: LogIndex,
+) -> Result<(), Failure> {
+    let (mut count, mut lines, mut last_ms) = (0, Vec::new(), 0);
+    let mut progress = Progress::new();
+    // The most up-to-date log may no longer hold the first lost entries.
+    let split = match survivor.path() == newest.path() {
+        true => first.0,
+        false => first.0.max(survivor.committed().0 + 1),
+    };
+    let logs = [(survivor, first.0..split), (newest, split..u64::MAX)];
+    for (node, indexes) in logs.into_iter().filter(|(_, it)| !it.is_empty()) {
+        let read = inspect::read_log(node.path(), &mut |line, batch| {
+            let (DumpLine::Record(entry), Some(batch)) = (line, batch) else {
+                return;
+            };
+            progress.show(|| format!("reading entry {}", entry.index));
+            let is_lost = indexes.contains(&entry.index) && batch.remark != Some(Remark::Skipped);
+            for write in batch
+                .writes
+                .iter()
+                .filter(|it| is_lost && it.user.is_some())
+            {
+                (count, last_ms) = (count + 1, entry.stamp);
+                if count <= WRITES_SHOWN {
+                    lines.push(inspect::write_line(entry, batch, write));
+                }
+            }
+        });
+        read.map_err(Failure::running)?;
+    }
+    progress.clear();
+    let (last, plural) = (newest.last().index, if count == 1 { "" } else { "s" });
+    eprintln!(
+        "Lost: the entries {first} to {last}, with {} write{plural}.",
+        grouped(count)
+    );
+    for line in lines {
+        eprintln!("  {line}");
+    }
+    if count > WRITES_SHOWN {
+        eprintln!(
+            "  and more, until {}; `quorate wal dump {} --since {first}` lists them all",
+            inspect::time_text(last_ms),
+            newest.path().display()
+        );
+    }
+    Ok(())
 }
 
 /// Opens each data directory and prints its log position.
@@ -213,6 +320,7 @@ mod tests {
         let to = place.path().join("new");
         let mut arguments = RecoverArguments {
             force_new_cluster: true,
+            before: None,
             data_dir: vec![longer, foreign, later],
             to: to.clone(),
             cluster_name: "quorate".into(),

@@ -5,7 +5,7 @@ mod decoder;
 mod words;
 
 use kv::CommandId;
-use raft::NodeId;
+use raft::{EntryKind, NodeId};
 
 use crate::batch::{BatchHeader, BatchReader, HEADER_LENGTH, Record, push_transaction};
 use crate::encoding::{Command, MalformedCommand, push_command};
@@ -70,6 +70,14 @@ pub struct BatchStart {
     pub sequence: u64,
     /// The first command, or `None` if the batch begins with a transaction.
     pub first: Option<CommandId>,
+}
+
+/// Returns the index of the entry with the script that a record decides, if it is a verdict.
+pub fn script_entry(record: &wal::Record) -> Option<u64> {
+    let is_verdict = record.tag == EntryKind::ScriptVerdict as u8;
+    // A script's id is its entry's index times 2^20, plus its number among the entry's writes.
+    let id = record.body.first_chunk().filter(|_| is_verdict)?;
+    Some(u64::from_le_bytes(*id) >> 20)
 }
 
 impl BatchStart {

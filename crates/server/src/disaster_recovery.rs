@@ -1,10 +1,13 @@
-//! Creates a new cluster from one node's data, after a majority is lost for good.
+//! Creates a new cluster from one node's data, after a majority is lost for good or to undo a write.
 //!
 //! The node's snapshot and log are copied into a new data directory, followed by an entry that
 //! makes it the only member. A new cluster id keeps out any old nodes that return. The old
 //! directory is only read, so trying is safe.
 
+mod before;
+
 use std::io;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -18,6 +21,7 @@ use wal::{
     Charter, DataDirError, GroupLog, OpenError, Options, ReadOnlyLog, Record, Wal, WalError,
 };
 
+use crate::inspect::Point;
 use crate::server::GROUP;
 
 /// Bytes of entries that are copied at a time.
@@ -40,6 +44,26 @@ pub enum RecoverError {
          of them is not this node's", path.display()
     )]
     OtherHistory { path: PathBuf, index: u64 },
+    /// The state before the point is no longer on this disk.
+    #[error(
+        "{}: cannot go back to before {point}: the earliest point is {earliest}; try the other \
+         nodes' data directories, or restore a backup", path.display()
+    )]
+    TooEarly {
+        path: PathBuf,
+        point: Point,
+        earliest: String,
+    },
+    /// The log ends before the point.
+    #[error(
+        "{}: there is nothing to undo from {point} on, because the log ends with {last}; \
+         `quorate wal dump` finds a write's position", path.display()
+    )]
+    TooLate {
+        path: PathBuf,
+        point: Point,
+        last: String,
+    },
     /// The data directory cannot be used.
     #[error("{0}")]
     DataDir(#[from] DataDirError),
@@ -83,11 +107,35 @@ pub struct SurvivingData {
     former_cluster: u64,
     wal: ReadOnlyLog,
     log: GroupLog,
+    snapshots: Option<Directory>,
+    /// The newest good snapshot.
     snapshot: Option<Found>,
     hard_state: HardState,
     /// Locked as long as this lives.
     _data_dir: LockedToRead,
 }
+
+/// The part of a node's data that a new cluster gets.
+#[derive(Clone, Debug)]
+pub struct Kept {
+    snapshot: Option<Found>,
+    last: LogIndex,
+    /// Later entries that decide how the kept scripts end.
+    verdicts: Vec<Record>,
+}
+
+impl Kept {
+    /// Returns the last entry that is kept.
+    pub fn last(&self) -> LogIndex {
+        self.last
+    }
+}
+
+/// Receives the name of a step, its progress and its total.
+type Report<'a> = dyn FnMut(&str, u64, u64) + 'a;
+
+/// Receives some consecutive entries.
+type Visit<'a> = dyn FnMut(&[Record]) -> Result<ControlFlow<()>, RecoverError> + 'a;
 
 impl std::fmt::Debug for SurvivingData {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -123,7 +171,7 @@ impl SurvivingData {
         let log = recovery.groups.get(&GROUP.0).cloned().unwrap_or_default();
         let snapshots = Directory::existing(Arc::clone(&vfs), &data_dir.snapshots_path())?;
         let scope = (identity.cluster, GROUP.0);
-        let choice = match snapshots {
+        let choice = match &snapshots {
             Some(directory) => directory.choose::<SnapshotLoader>(scope, &mut |_, _| true)?,
             None => Choice::default(),
         };
@@ -147,10 +195,15 @@ impl SurvivingData {
             },
             wal,
             log,
+            snapshots,
             snapshot: choice.found,
             hard_state: recovered.hard_state,
             _data_dir: data_dir,
         })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     pub fn node(&self) -> u64 {
@@ -199,21 +252,54 @@ impl SurvivingData {
             .map(|(_, term)| *term)
     }
 
-    /// Writes the data directory of the new cluster. Returns the cluster's id. Leftovers of an
-    /// earlier attempt are removed.
-    ///
-    /// # Errors
-    /// Fails if `to` exists, or on an I/O error.
-    pub fn found_cluster(&self, to: &Path) -> Result<u64, RecoverError> {
-        let system = |what| move |source| RecoverError::System { what, source };
-        if to.exists() {
-            return Err(RecoverError::Exists {
-                path: to.to_path_buf(),
-            });
+    /// Selects all of the node's data.
+    pub fn all(&self) -> Kept {
+        Kept {
+            snapshot: self.snapshot.clone(),
+            last: self.last().index,
+            verdicts: Vec::new(),
         }
+    }
+
+    /// Calls [`SurvivingData::found_cluster_with`] for all of the node's data.
+    pub fn found_cluster(&self, to: &Path) -> Result<u64, RecoverError> {
+        self.found_cluster_with(&self.all(), to, &mut |_, _, _| {})
+    }
+
+    /// Returns the directory in which `to` is prepared. Fails if `to` exists, or if that directory
+    /// is not the leftover of an earlier attempt.
+    pub fn check_target(&self, to: &Path) -> Result<PathBuf, RecoverError> {
         let mut name = to.file_name().unwrap_or_default().to_owned();
         name.push(".unfinished");
         let partial = to.with_file_name(name);
+        let holds_source = match (self.path.canonicalize(), partial.canonicalize()) {
+            (Ok(source), Ok(partial)) => source.starts_with(partial),
+            _ => false,
+        };
+        if to.exists() {
+            let path = to.to_path_buf();
+            return Err(RecoverError::Exists { path });
+        }
+        // Only a node creates the lock file.
+        match holds_source || partial.join("LOCK").exists() {
+            true => Err(RecoverError::Exists { path: partial }),
+            false => Ok(partial),
+        }
+    }
+
+    /// Writes the data directory of the new cluster, and returns the cluster's id. The directory
+    /// gets its name only when it is complete. Leftovers of an earlier attempt are removed.
+    ///
+    /// # Errors
+    /// Fails if `to` exists, or on an I/O error.
+    pub fn found_cluster_with(
+        &self,
+        kept: &Kept,
+        to: &Path,
+        report: &mut Report<'_>,
+    ) -> Result<u64, RecoverError> {
+        let system = |what| move |source| RecoverError::System { what, source };
+        let partial = self.check_target(to)?;
         if partial.exists() {
             std::fs::remove_dir_all(&partial).map_err(system("remove an unfinished directory"))?;
         }
@@ -224,8 +310,8 @@ impl SurvivingData {
         })?;
         let cluster = u64::from_le_bytes(drawn).max(1);
         vfs::create_dir_durable(self.vfs.as_ref(), &partial).map_err(system("make a directory"))?;
-        self.copy_snapshot(&partial.join("snapshots"), cluster)?;
-        self.copy_log(&partial.join("wal"), cluster)?;
+        self.copy_snapshot(kept, &partial.join("snapshots"), cluster, report)?;
+        self.copy_log(kept, &partial.join("wal"), cluster, report)?;
         let charter = Charter {
             token: 0,
             cluster,
@@ -250,32 +336,95 @@ impl SurvivingData {
         Ok(cluster)
     }
 
-    fn copy_snapshot(&self, to: &Path, cluster: u64) -> Result<(), RecoverError> {
+    fn copy_snapshot(
+        &self,
+        kept: &Kept,
+        to: &Path,
+        cluster: u64,
+        report: &mut Report<'_>,
+    ) -> Result<(), RecoverError> {
         let directory = Directory::open(Arc::clone(&self.vfs), to)?;
-        let Some(found) = &self.snapshot else {
+        let Some(found) = &kept.snapshot else {
             return Ok(());
         };
         let (meta, mut reader) = Reader::open(self.vfs.as_ref(), &found.path)?;
         let mut writer = Writer::create(&directory, &snapshot::Meta { cluster, ..meta })?;
         while let Some(block) = reader.next_block()? {
             writer.block(&block)?;
+            report("copying the snapshot", reader.offset(), found.bytes);
         }
         writer.finish()?;
         Ok(())
     }
 
-    fn copy_log(&self, to: &Path, cluster: u64) -> Result<(), RecoverError> {
+    fn copy_log(
+        &self,
+        kept: &Kept,
+        to: &Path,
+        cluster: u64,
+        report: &mut Report<'_>,
+    ) -> Result<(), RecoverError> {
         let identity = wal::Identity {
             cluster,
             node: self.identity.node,
         };
         let (mut log, _) = Wal::open(Arc::clone(&self.vfs), to, identity, Options::default())?;
-        let (term, index) = self.start();
+        let meta = kept.snapshot.as_ref().map(|found| &found.meta);
+        let (term, index) = meta.map_or((0, 0), |meta| (meta.term, meta.index));
         if index > 0 {
             write(&mut log, &[Record::base(GROUP.0, term, index, 0)])?;
         }
-        let (mut next, end) = (index + 1, self.tail_end());
         let mut first = None;
+        self.read_entries(index + 1..=kept.last.0, &mut |records| {
+            if records[0].index == 1 {
+                first = Some(records[0].clone());
+            }
+            report(
+                "copying the log",
+                records[0].index - index,
+                kept.last.0 - index,
+            );
+            write(&mut log, records).map(ControlFlow::Continue)
+        })?;
+        let term = self
+            .hard_state
+            .term
+            .0
+            .max(self.log.last.0)
+            .max(self.start().0)
+            + 1;
+        let state = HardState {
+            term: Term(term),
+            vote: None,
+            commit: kept.last,
+        };
+        // The newest snapshot and the whole log know every id that was ever given to a node.
+        let head = self.snapshot.as_ref().map(|found| &found.meta.head[..]);
+        let node = NodeId(self.identity.node);
+        let membership = storage::sole_membership(node, &self.log, head, first.as_ref());
+        let verdicts = kept.verdicts.iter().map(|it| (it.tag, it.body.clone()));
+        let entries = verdicts.chain([(storage::MEMBERSHIP_TAG, membership)]);
+        let mut records = vec![Record::state(GROUP.0, state.encode().to_vec().into())];
+        for (index, (tag, body)) in (kept.last.0 + 1..).zip(entries) {
+            records.push(Record::entry(
+                GROUP.0,
+                term,
+                index,
+                tag,
+                self.log.last_stamp,
+                body,
+            ));
+        }
+        write(&mut log, &records)
+    }
+
+    /// Passes entries of the log to `visit`, at least one at a time, until it breaks.
+    fn read_entries(
+        &self,
+        indexes: RangeInclusive<u64>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), RecoverError> {
+        let (mut next, end) = indexes.into_inner();
         while next <= end {
             let records = self.wal.read(GROUP.0, next, end, COPY_BYTES)?;
             let Some(last) = records.last() else {
@@ -285,30 +434,11 @@ impl SurvivingData {
                 });
             };
             next = last.index + 1;
-            first = first.or_else(|| records.first().filter(|record| record.index == 1).cloned());
-            write(&mut log, &records)?;
+            if visit(&records)?.is_break() {
+                break;
+            }
         }
-        let last = self.last().index.0;
-        let term = self.hard_state.term.0.max(self.log.last.0).max(term) + 1;
-        let head = self.snapshot.as_ref().map(|found| found.meta.head.clone());
-        let node = NodeId(self.identity.node);
-        let payload = storage::sole_membership(node, &self.log, head.as_deref(), first.as_ref());
-        let state = HardState {
-            term: Term(term),
-            vote: None,
-            commit: LogIndex(last),
-        };
-        let stamp = self.log.last_stamp;
-        let entry = Record::entry(
-            GROUP.0,
-            term,
-            last + 1,
-            storage::MEMBERSHIP_TAG,
-            stamp,
-            payload,
-        );
-        let state = Record::state(GROUP.0, state.encode().to_vec().into());
-        write(&mut log, &[state, entry])
+        Ok(())
     }
 }
 

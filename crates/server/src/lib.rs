@@ -53,7 +53,7 @@ mod transport;
 mod user_files;
 
 pub use config::Config;
-pub use disaster_recovery::{RecoverError, SurvivingData};
+pub use disaster_recovery::{Kept, RecoverError, SurvivingData};
 pub use disk::{DiskError, OnFailure};
 pub use error::ServeError;
 pub use founding::{Start, StartOptions, found, has_data, prepare};

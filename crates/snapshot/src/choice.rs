@@ -78,8 +78,21 @@ impl Directory {
         scope: (u64, u64),
         watch: &mut Watch<'_>,
     ) -> Result<Choice<L::State>, SnapshotError> {
+        self.choose_among::<L>(scope, watch, |_| true)
+    }
+
+    /// Works like [`Directory::choose`], but only with the files that end at a wanted entry.
+    pub fn choose_among<L: Load>(
+        &self,
+        scope: (u64, u64),
+        watch: &mut Watch<'_>,
+        is_wanted: impl Fn(Position) -> bool,
+    ) -> Result<Choice<L::State>, SnapshotError> {
         let mut choice = Choice::default();
         for (index, term, path) in self.list()? {
+            if !is_wanted(Position { term, index }) {
+                continue;
+            }
             let loaded = load::<L>(self.vfs().as_ref(), &path, scope, watch);
             let loaded = loaded.and_then(|(state, report)| {
                 match (report.meta.index, report.meta.term) == (index, term) {

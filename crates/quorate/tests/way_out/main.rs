@@ -1,6 +1,7 @@
 //! The way out of a bad write: finding it in the log, and going back to the state before it.
 
 mod dump;
+mod recover;
 
 use std::path::Path;
 
