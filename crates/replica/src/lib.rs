@@ -61,6 +61,7 @@ pub mod inspect;
 pub mod storage;
 
 mod apply;
+mod apply_position;
 mod backup;
 mod batch;
 mod bootstrap;
@@ -115,6 +116,7 @@ mod waits;
 mod watchers;
 mod witness;
 
+pub use apply_position::ApplyPosition;
 pub use backup::{
     BACKUP_PIECE_BYTES_MAX, BackupAnswer, BackupRequest, BackupStep, HeadSummary, adopt, summary,
 };

@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 use buggify::Point;
 use raft::{Entry, NodeId, Raft, ReadRequestId, Recovered, WriteId};
 
+use crate::apply_position::ApplyPosition;
 use crate::commands;
 use crate::config::{ClientId, ClientInfo, Config, Disconnect, HostStats, Now, PeerInfo};
 use crate::deferred::Deferred;
@@ -47,6 +48,7 @@ use self::unfinished::Unfinished;
 pub struct Replica {
     pub(crate) gateway: Gateway,
     pub(crate) group: Group,
+    pub(crate) apply_position: ApplyPosition,
     /// Clients that wait for a membership change, oldest first.
     member_changes: Vec<Waiting>,
     /// Clients in SAVE, with the name of their snapshot.
@@ -85,6 +87,7 @@ impl Replica {
         let mut replica = Replica {
             group: Group::new(config.clone(), recovered, snapshot, now)?,
             gateway: Gateway::new(config, now),
+            apply_position: ApplyPosition::default(),
             member_changes: Vec::new(),
             savers: Vec::new(),
             unapplied: VecDeque::new(),

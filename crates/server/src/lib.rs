@@ -10,6 +10,7 @@
 //! - The **disk thread** (`disk`) owns the log and batches the writes that arrive during a sync.
 //! - The **snapshot threads** (`snapshots`) write, send and receive snapshots.
 //! - The **admin thread** (`admin`) serves the status page, /metrics, /healthz and /readyz.
+//! - The **crash marker** (`crash_marker`) records which entry the replica is applying.
 //! - A **resolver thread** runs if peers have host names, and a **certificate thread** if TLS is
 //!   on.
 //!
@@ -28,6 +29,7 @@ pub mod status;
 
 mod admin;
 mod clock;
+mod crash_marker;
 mod descriptors;
 mod disaster_recovery;
 mod disk;

@@ -73,6 +73,7 @@ fn data_paths(data_dir: &Path) -> Vec<PathBuf> {
         "CHARTER",
         "PEERS",
         crate::receipt::NAME,
+        crate::crash_marker::NAME,
         WAL_NAME,
         SNAPSHOTS_NAME,
     ] {

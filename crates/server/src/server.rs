@@ -27,6 +27,7 @@ use wal::{DataDir, KnownPeers};
 use crate::admin::Admin;
 use crate::clock::{Clock, wall_ms};
 use crate::config::{Address, Config, Origin};
+use crate::crash_marker::CrashMarker;
 use crate::disk::{Disk, GuardedVfs, OnFailure};
 use crate::error::ServeError;
 use crate::identity::Identity;
@@ -121,6 +122,7 @@ pub struct Server {
     stopper: Stopper,
     client_addrs: Vec<SocketAddr>,
     admin_addrs: Vec<SocketAddr>,
+    _crash_marker: Option<CrashMarker>,
     /// Locked until the node has stopped.
     data_dir: DataDir,
     _admin: Option<Admin>,
@@ -238,6 +240,10 @@ impl Server {
             true => Receipts::open(&config.data_dir, directory, &mut replica),
             false => Receipts::default(),
         };
+        let crash_marker = has_real_files.then(|| {
+            let (position, applied) = (replica.apply_position(), replica.metrics().applied_index);
+            CrashMarker::start(&config.data_dir, position, applied, options.has_signals)
+        });
 
         let poll = Poll::new().map_err(ServeError::system("create an event queue"))?;
         let waker = Waker::new(poll.registry(), Source::Waker.token())
@@ -332,6 +338,7 @@ impl Server {
             stopper,
             client_addrs,
             admin_addrs,
+            _crash_marker: crash_marker.flatten(),
             data_dir,
             _admin: admin,
         })

@@ -1,11 +1,12 @@
 //! The way out of a bad write: finding it in the log, and going back to the state before it.
 
+mod deaths;
 mod dump;
 mod recover;
 
 use std::path::Path;
 
-use harness::{Output, Plan, output, quorate};
+use harness::{Connection, Node, Output, Plan, encode, output, quorate, wait_until};
 
 /// A cluster with small files.
 fn plan(nodes: usize) -> Plan {
@@ -27,4 +28,18 @@ fn find(dir: &Path, flags: &[&str]) -> (u64, String) {
         panic!("{found:?}");
     };
     (index.parse().expect("a position"), time.to_owned())
+}
+
+/// Puts a script of the user Ann into the log, which runs until it is killed.
+fn start_endless_script(node: &Node) -> Connection {
+    let mut client = node.connect();
+    client.call(&["CONFIG", "SET", "script-steps-max", "30000000000"]);
+    client.call(&["ACL", "SETUSER", "ann", "on", ">secret", "~*", "+@all"]);
+    client.call(&["AUTH", "ann", "secret"]);
+    let script = encode(&["EVAL", "while true do end", "0"]);
+    client.send(&script).expect("sent");
+    wait_until("the script is in the log", || {
+        dump(node.data_dir(), &["--command", "eval"]).code == 0
+    });
+    client
 }

@@ -108,6 +108,7 @@ impl Replica {
         let retired = std::mem::replace(&mut self.group.machine, machine);
         self.group.consistency.forget(self.gateway.config.node);
         self.group.note_loaded(&meta, bytes);
+        self.apply_position.finish(meta.last.index);
         self.check_own_numbers();
         self.group.forget_changes(meta.last.index);
         self.fail_changes();

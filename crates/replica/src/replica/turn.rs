@@ -184,6 +184,7 @@ impl Replica {
             && !self.is_resting
             && let Some(entry) = self.unapplied.pop_front()
         {
+            self.apply_position.begin(entry.id.index);
             self.apply(&entry);
             self.end_entry(&entry);
         }
@@ -320,6 +321,7 @@ impl Replica {
             self.answer_refused();
             self.group.check_state(entry.id.index);
             self.group.consensus.applied = entry.id.index;
+            self.apply_position.finish(entry.id.index);
         }
     }
 
