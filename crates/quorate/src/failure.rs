@@ -27,7 +27,7 @@ impl Failure {
 
     /// The failure of a node with this configuration.
     pub(crate) fn of_node(error: &server::ServeError, config: &server::Config) -> Self {
-        let line = error.to_string();
+        let line = error.line(&config.data_dir);
         match error.exit_code() {
             2 if error.may_pass() => Self::TooEarly(line, config.retry_exit_code as u8),
             2 => Self::Usage(line),

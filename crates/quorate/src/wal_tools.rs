@@ -14,7 +14,6 @@ use raft::EntryKind;
 use replica::inspect::{BatchStart, DecodedBatch};
 use serde_json::{Value, json};
 use server::inspect::{self, time_text, write_text};
-use vfs::StdVfs;
 use wal::{
     DumpLine, DumpRecord,
     format::{BASE_EMPTIES, DiskKind},
@@ -74,10 +73,11 @@ fn data_directory(dir: &Path) -> Cow<'_, Path> {
 }
 
 fn verify(dir: &Path, format: Format) -> Result<ExitCode, Failure> {
-    let report = wal::verify(&StdVfs::new(), dir).map_err(Failure::usage)?;
+    let report = inspect::verify_log(dir).map_err(Failure::usage)?;
     let text = report.to_string();
     let json = json!({
         "intact": report.is_intact(),
+        "covered_damage": report.healed.is_some(),
         "torn_tail": report.torn.is_some(),
         "segments": report.segments.len(),
         "text": text,

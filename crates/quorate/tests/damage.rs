@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use harness::{Cluster, Exit, Plan, alone, poll, text};
+use harness::{Cluster, Exit, Plan, alone, output, poll, quorate, text};
 use resp::Value;
 
 /// Values that are written, and their size: several segments of the log.
@@ -91,8 +91,8 @@ fn one_flipped_bit_in_any_file_is_named_and_never_served() {
     assert!(logs.len() >= 5, "{logs:?}");
     let snapshots = files(&directory.join("snapshots"));
     let snapshot = snapshots.last().expect("a snapshot was taken");
-    // Damage the middle of the log. Damage at the end would look like a torn write.
-    let in_the_log = &logs[logs.len() / 2];
+    // Damage the log after the snapshot. Damage at its very end would look like a torn write.
+    let in_the_log = &logs[logs.len() * 2 / 3];
     let segment = in_the_log.file_stem().and_then(|name| name.to_str());
     let segment = segment.and_then(|name| name.parse::<u64>().ok());
     let segment = format!("segment {}", segment.expect("a number"));
@@ -146,8 +146,7 @@ fn one_flipped_bit_in_any_file_is_named_and_never_served() {
 
     // Damage the node permanently, then replace it as its error message suggests.
     cluster.node_mut(victim).kill();
-    let logs = files(&directory.join("wal"));
-    flip(&logs[logs.len() / 2], 20);
+    flip(in_the_log, 20);
     refused(&mut cluster, victim);
     let replaced = victim.to_string();
     let new = cluster.join(leader, &[("replace", &replaced)]);
@@ -162,6 +161,72 @@ fn one_flipped_bit_in_any_file_is_named_and_never_served() {
             .node(new)
             .ask(&["GETRANGE", &format!("key:{number}"), "0", "1"]);
         assert_eq!(text(&reply), "2:", "key:{number}");
+    }
+}
+
+/// Flips a bit in the first value of a round that a node's log holds.
+fn flip_in_round(directory: &Path, round: usize) {
+    let needle = format!("{round}:0:xxx");
+    for path in files(&directory.join("wal")) {
+        let bytes = fs::read(&path).expect("a file of the node");
+        let mut places = bytes.windows(needle.len());
+        if let Some(offset) = places.position(|it| it == needle.as_bytes()) {
+            return flip(&path, offset);
+        }
+    }
+    panic!("round {round} is not in the log");
+}
+
+#[test]
+fn damage_before_the_snapshot_heals_and_a_lone_node_is_sent_to_its_backup() {
+    let _alone = alone();
+    let mut cluster = Cluster::start(&Plan {
+        nodes: 1,
+        ..small_files()
+    });
+    write(&cluster, 1, 1);
+    write(&cluster, 1, 2);
+    cluster.node(1).ask(&["SAVE"]);
+    cluster.node(1).ask(&["SET", "later", "3:0:xxx"]);
+    cluster.node(1).ask(&["SET", "last", "1"]);
+    let directory = cluster.node(1).data_dir().to_owned();
+    let verify = || output(quorate().args(["wal", "verify"]).arg(&directory));
+
+    // The running node finds the damage first.
+    flip_in_round(&directory, 2);
+    let Exit { code, stderr } = poll("the node stops", || cluster.node_mut(1).exit());
+    assert!(
+        code == Some(1) && stderr.contains("start this node again"),
+        "{stderr}"
+    );
+    let report = verify();
+    assert!(
+        report.code == 0 && report.stdout.contains("is damaged"),
+        "{report:?}"
+    );
+    for _ in 0..2 {
+        cluster.node_mut(1).start();
+        cluster.await_ready(&[1]);
+        assert_eq!(
+            text(&cluster.node(1).ask(&["GETRANGE", "key:0", "0", "4"])),
+            "2:0:x"
+        );
+        assert_eq!(text(&cluster.node(1).ask(&["GET", "later"])), "3:0:xxx");
+        cluster.node_mut(1).kill();
+    }
+    assert!(cluster.node(1).log().contains("so this node goes on"));
+
+    flip_in_round(&directory, 3);
+    let mut lines = vec![verify().stdout, refused(&mut cluster, 1)];
+    fs::remove_dir_all(directory.join("wal")).expect("removed");
+    lines.push(refused(&mut cluster, 1));
+    flip(&directory.join("IDENTITY"), 20);
+    lines.push(refused(&mut cluster, 1));
+    for line in lines {
+        assert!(
+            line.contains("restore a backup") && !line.contains("--replace"),
+            "{line}"
+        );
     }
 }
 

@@ -100,6 +100,15 @@ pub fn entry(record: Record) -> Result<Entry, StorageError> {
     })
 }
 
+/// Names a verified snapshot to a damaged log: see [`wal::Options::snapshot`].
+pub fn snapshot_end(group: GroupId, last: snapshot::Position) -> wal::SnapshotEnd {
+    wal::SnapshotEnd {
+        group: group.0,
+        term: last.term,
+        index: last.index,
+    }
+}
+
 /// The tag of the records that hold changes of members.
 pub const MEMBERSHIP_TAG: u8 = EntryKind::Membership as u8;
 

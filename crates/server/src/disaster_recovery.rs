@@ -162,19 +162,20 @@ impl SurvivingData {
             cluster: identity.cluster,
             node: identity.node,
         };
-        let (wal, recovery) = ReadOnlyLog::open(
-            Arc::clone(&vfs),
-            &data_dir.wal_path(),
-            owner,
-            storage::KEPT_TAGS,
-        )?;
-        let log = recovery.groups.get(&GROUP.0).cloned().unwrap_or_default();
         let snapshots = Directory::existing(Arc::clone(&vfs), &data_dir.snapshots_path())?;
         let scope = (identity.cluster, GROUP.0);
         let choice = match &snapshots {
             Some(directory) => directory.choose::<SnapshotLoader>(scope, &mut |_, _| true)?,
             None => Choice::default(),
         };
+        let (wal, recovery) = ReadOnlyLog::open_with(
+            Arc::clone(&vfs),
+            &data_dir.wal_path(),
+            owner,
+            storage::KEPT_TAGS,
+            choice.last().map(|last| storage::snapshot_end(GROUP, last)),
+        )?;
+        let log = recovery.groups.get(&GROUP.0).cloned().unwrap_or_default();
         let recovered = storage::recovered(Some(&log))?;
         if choice.found.is_none() && log.last.1 == 0 {
             return Err(empty());

@@ -100,7 +100,7 @@ pub enum DiskError {
 }
 
 impl DiskError {
-    /// Returns true if the log is corrupt, in which case a restart would fail too.
+    /// Returns true if the log is corrupt. A restart then fails too, unless a snapshot covers the damage.
     pub fn is_damage(&self) -> bool {
         matches!(
             self,

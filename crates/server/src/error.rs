@@ -2,9 +2,10 @@
 //! and what to do.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use thiserror::Error;
+use wal::{DataDirError, OpenError};
 
 use crate::disk::DiskError;
 use crate::peer::handshake::Refused;
@@ -44,7 +45,7 @@ pub enum ServeError {
     /// The data directory belongs to another cluster or node, or is in use, too new, damaged or
     /// unreadable.
     #[error("{0}")]
-    DataDir(#[from] wal::DataDirError),
+    DataDir(#[from] DataDirError),
     /// This process lacks permission to use its data directory.
     #[error(
         "cannot use the data directory: {} belongs to user {owner}, and this process of user {user} is denied \
@@ -63,7 +64,7 @@ pub enum ServeError {
     #[error("{0}")]
     Snapshot(#[from] SnapshotStartError),
     #[error("{0}")]
-    Log(#[from] wal::OpenError),
+    Log(#[from] OpenError),
     /// The log contains a record that this release cannot decode.
     #[error("{}: {source}; if a newer release wrote it, start that one", dir.display())]
     Storage {
@@ -115,7 +116,7 @@ impl ServeError {
     /// removal.
     pub fn exit_code(&self) -> i32 {
         match self {
-            ServeError::DataDir(wal::DataDirError::Removed { .. }) => EXIT_REMOVED,
+            ServeError::DataDir(DataDirError::Removed { .. }) => EXIT_REMOVED,
             ServeError::Bind { .. }
             | ServeError::Tls { .. }
             | ServeError::DataDir(_)
@@ -142,10 +143,48 @@ impl ServeError {
         match self {
             ServeError::Bind { source, .. } => source.kind() == io::ErrorKind::AddrNotAvailable,
             ServeError::Tls { path, .. } => matches!(path.try_exists(), Ok(false)),
-            ServeError::DataDir(wal::DataDirError::Io { source, .. }) => vfs::is_no_space(source),
-            ServeError::Log(wal::OpenError::Full { .. }) => true,
+            ServeError::DataDir(DataDirError::Io { source, .. }) => vfs::is_no_space(source),
+            ServeError::Log(OpenError::Full { .. }) => true,
             _ => false,
         }
+    }
+
+    /// Returns the line for the operator. The usual remedy for lost data needs other nodes, so a
+    /// node without any gets another.
+    pub fn line(&self, data_dir: &Path) -> String {
+        match self.loss() {
+            None => self.to_string(),
+            Some(loss) if wal::KnownPeers::are_absent(&vfs::StdVfs, data_dir) => {
+                format!("{loss}; {}", wal::RESTORE_ADVICE)
+            }
+            // The cluster may have shrunk since this node met others.
+            Some(_) => format!("{self}; if no other node is left, restore a backup"),
+        }
+    }
+
+    /// Describes the lost data, if that is the error.
+    fn loss(&self) -> Option<String> {
+        let (path, loss) = match self {
+            ServeError::Log(OpenError::Damaged { dir, damage }) => (dir, damage.to_string()),
+            ServeError::Log(OpenError::LogMissing { dir }) => (dir, "the log is gone".into()),
+            ServeError::DataDir(DataDirError::Damaged { path }) => (path, "is damaged".into()),
+            ServeError::DataDir(DataDirError::IdentityMissing { path }) => {
+                (path, "is missing although there is a log beside it".into())
+            }
+            ServeError::Snapshot(SnapshotStartError::Gap { dir, base, held }) => (
+                dir,
+                format!(
+                    "the log begins after entry {base}, and {held}: the entries between are missing"
+                ),
+            ),
+            ServeError::Snapshot(SnapshotStartError::CannotRead(error)) => {
+                return Some(format!(
+                    "cannot read a snapshot: {error}; try again before you give it up"
+                ));
+            }
+            _ => return None,
+        };
+        Some(format!("{}: {loss}", path.display()))
     }
 
     pub(crate) fn system(what: &'static str) -> impl FnOnce(io::Error) -> ServeError {

@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use raft::{Entry, EntryId, EntryKind};
 use replica::inspect::{DecodedBatch, DecodedWrite, DecoderLoader, LogDecoder};
+use replica::storage::snapshot_end;
 use snapshot::{Choice, Directory};
 use vfs::{StdVfs, Vfs};
 use wal::data_dir::{SNAPSHOTS_NAME, WAL_NAME, read_identity};
 use wal::format::DiskKind;
-use wal::{DumpLine, DumpRecord, OfflineError};
+use wal::{DumpLine, DumpRecord, OfflineError, Problem, Report};
 
 use crate::server::GROUP;
 
@@ -61,6 +62,20 @@ pub fn read_log(
         let batch = entry.as_ref().and_then(|entry| decoder.decode(entry));
         visit(&line, batch.as_ref());
     })
+}
+
+/// Checks the log of a data directory as a start does: damage that the snapshot covers is no problem.
+///
+/// # Errors
+/// If there is no log, or it cannot be read.
+pub fn verify_log(dir: &Path) -> Result<Report, OfflineError> {
+    let report = wal::verify(&StdVfs::new(), dir)?;
+    if matches!(report.problem, Some(Problem::Damaged(_)))
+        && let Some(last) = newest_snapshot(dir).last()
+    {
+        return wal::verify_with(&StdVfs::new(), dir, Some(snapshot_end(GROUP, last)));
+    }
+    Ok(report)
 }
 
 /// Returns the newest snapshot whose checksums are right, if one can be read.

@@ -259,7 +259,7 @@ pub(crate) fn registry(
     );
     registry.register(
         "wal_damage_found",
-        "Damaged places found in the log; the node stops at the first",
+        "Damaged places found in the log; the node stops, or has started despite one",
         disk.damage.clone(),
     );
     registry.register_with_unit(

@@ -199,7 +199,11 @@ impl Server {
             feature_level,
             founders,
             is_new,
+            is_healed,
         } = open_storage(config, cluster, &vfs, &mut data_dir, &published)?;
+        if is_healed {
+            disk_metrics.count_damage();
+        }
 
         identity.prove(config, founders)?;
         if identity.is_unwritten {

@@ -55,8 +55,7 @@ fn a_byte_that_changed_stops_the_node_and_no_other() {
     for part in [
         wal.to_str().expect("a name"),
         "segment 2 is damaged at offset ",
-        "quorate wal verify",
-        "replace the node",
+        "start this node again",
     ] {
         assert!(line.contains(part), "no `{part}` in: {line}");
     }

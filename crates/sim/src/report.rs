@@ -74,6 +74,8 @@ pub struct RunReport {
     pub transfers: u64,
     /// Snapshots of others that took the place of a node's state.
     pub installs: u64,
+    /// Starts on a damaged log that a snapshot covers.
+    pub healed_starts: u64,
     /// Changes of members that were committed, those that leave a joint configuration included.
     pub changes: u64,
     /// The failure, if any.

@@ -7,6 +7,10 @@ use thiserror::Error;
 
 use crate::{Damage, RecordKind};
 
+/// The remedy for lost data in a cluster of one.
+pub const RESTORE_ADVICE: &str = "no other node has this data: restore a backup into a new \
+    --data-dir with `quorate restore`";
+
 /// The reason why a log cannot be opened.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -104,9 +108,8 @@ pub enum WalError {
     },
     /// Disk: an entry has been damaged since it was written or recovered.
     #[error(
-        "{0}; this node must not run on it: inspect it with `quorate wal verify`, then replace \
-         the node by `quorate serve --join HOST:PORT --replace ID` with a new --data-dir: the \
-         other nodes have its data"
+        "{0}; check the disk and start this node again: it goes on if its snapshot holds all that \
+         is lost, and says what to do if not"
     )]
     Damaged(Damage),
 }

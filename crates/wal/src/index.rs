@@ -56,8 +56,8 @@ pub(crate) struct Base {
     pub(crate) stamp: u64,
 }
 
-/// Entries after the base whose segments were deleted. In a healthy log, later records drop all of
-/// them.
+/// Entries after the base whose segments were deleted or are damaged. In a healthy log, later records
+/// drop all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Absent {
     last: u64,
@@ -175,7 +175,11 @@ impl GroupIndex {
             Some(DiskKind::Entry) => self.push(segment, offset, header),
             Some(DiskKind::Truncate) => self.truncate(header.index),
             Some(DiskKind::State) => self.state = Some(body),
-            Some(DiskKind::Base) => self.rebase(header),
+            Some(DiskKind::Base) => {
+                let (term, index, stamp) = (header.term, header.index, header.stamp);
+                let id = Id { term, index };
+                self.rebase(Base { id, stamp }, header.tag == BASE_EMPTIES);
+            }
             Some(DiskKind::Carry) | None => {
                 unreachable!("a record of kind {} was checked before", header.kind)
             }
@@ -190,6 +194,51 @@ impl GroupIndex {
             known: Some((carried.last.term, carried.stamp)),
         });
         self.state = carried.state.clone();
+    }
+
+    /// Begins an unknown log whose next entry has this index. The earlier ones are absent.
+    pub(crate) fn begin_before(&mut self, index: u64) {
+        self.base = Some(Base::default());
+        let last = index.saturating_sub(1);
+        self.absent = (last > 0).then_some(Absent { last, known: None });
+    }
+
+    /// Counts all entries as absent, because the last one cannot be read.
+    pub(crate) fn lose_entries(&mut self) {
+        let last = self.last();
+        self.absent = Some(Absent {
+            last: last.index,
+            known: Some((last.term, self.last_stamp())),
+        });
+        self.runs.clear();
+        self.term_runs.clear();
+        self.bytes = 0;
+    }
+
+    /// Returns the first entry that could be the base without leaving any entry absent.
+    pub(crate) fn first_known(&self) -> Option<Base> {
+        let absent = self.absent?;
+        let (index, (term, stamp)) = match absent.known {
+            Some(known) => (absent.last, known),
+            None => {
+                let run = self.runs.first()?;
+                (
+                    run.first,
+                    (self.term_at(run.first)?, run.spots.first()?.stamp),
+                )
+            }
+        };
+        let id = Id { term, index };
+        Some(Base { id, stamp })
+    }
+
+    /// Drops the entries up to a held or absent one.
+    pub(crate) fn move_base(&mut self, base: Base) {
+        self.rebase(base, false);
+    }
+
+    pub(crate) fn set_state(&mut self, state: Option<Bytes>) {
+        self.state = state;
     }
 
     /// Returns true if a carry agrees with the index. It may supply the term and stamp of an absent
@@ -338,17 +387,10 @@ impl GroupIndex {
         };
     }
 
-    /// Moves the base to the entry that `header` names.
-    fn rebase(&mut self, header: &RecordHeader) {
-        let id = Id {
-            term: header.term,
-            index: header.index,
-        };
-        self.base = Some(Base {
-            id,
-            stamp: header.stamp,
-        });
-        if header.tag == BASE_EMPTIES {
+    fn rebase(&mut self, base: Base, is_emptied: bool) {
+        let id = base.id;
+        self.base = Some(base);
+        if is_emptied {
             self.absent = None;
             self.runs.clear();
             self.term_runs.clear();

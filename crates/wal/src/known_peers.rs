@@ -86,6 +86,11 @@ impl KnownPeers {
         Ok(())
     }
 
+    /// Returns true if a data directory has no such file: its node has never met another.
+    pub fn are_absent(vfs: &dyn Vfs, data_dir: &Path) -> bool {
+        matches!(vfs.exists(&data_dir.join(PEERS_NAME)), Ok(false))
+    }
+
     /// The newest known run of a member.
     pub fn run(&self, node: u64) -> Option<PeerRun> {
         self.runs.get(&node).copied()

@@ -52,7 +52,8 @@
 //! - *The power fails.* Unsynced data may survive in part. Recovery cuts it off and reports
 //!   [`Recovery::torn_bytes_cut`].
 //! - *Synced data is damaged.* [`OpenError::Damaged`] gives the segment, offset and reason, and the
-//!   node does not start. [`decision`] explains how damage differs from a torn write.
+//!   node does not start. [`decision`] explains how damage differs from a torn write. With
+//!   [`Options::snapshot`], the log opens if nothing after that snapshot is lost.
 //! - *The disk is full.* If the next segment cannot be preallocated, [`Wal::space`] returns
 //!   [`Space::Low`], and the caller should refuse new work. A call that does not fit returns
 //!   [`WalError::Full`] and writes nothing. The last space is reserved for small records such as
@@ -62,7 +63,7 @@
 //!
 //! The log does not manage snapshots: a [`RecordKind::Base`] tells it which segments
 //! [`Wal::remove_obsolete`] may delete. It has no compression, encryption or threads. It does not
-//! repair damage; the data must come from the node's peers.
+//! repair damage; the data must come from a snapshot or the node's peers.
 
 pub mod charter;
 pub mod data_dir;
@@ -94,11 +95,13 @@ pub use crate::charter::Charter;
 pub use crate::damage::{Damage, Why};
 pub use crate::data_dir::{DataDir, DataDirError, LockedToRead};
 pub use crate::dump::{DumpLine, DumpRecord, dump};
-pub use crate::error::{OpenError, WalError};
+pub use crate::error::{OpenError, RESTORE_ADVICE, WalError};
 pub use crate::known_peers::{KnownPeers, PeerRun};
 pub use crate::log::{Options, Preparation, SMALL_ENTRY_BYTES, Space, Wal};
 pub use crate::read_only::ReadOnlyLog;
 pub use crate::record::{Identity, Record, RecordKind};
-pub use crate::recovery::{GroupLog, Recovery, TornTail};
+pub use crate::recovery::{GroupLog, Recovery, SnapshotEnd, TornTail};
 pub use crate::scrub::ScrubStep;
-pub use crate::verify::{OfflineError, Problem, Report, SegmentReport, SegmentState, verify};
+pub use crate::verify::{
+    OfflineError, Problem, Report, SegmentReport, SegmentState, verify, verify_with,
+};

@@ -15,7 +15,7 @@ use crate::format::{
 use crate::index::{GroupIndex, Id};
 use crate::order::OrderCheck;
 use crate::readback::Readback;
-use crate::recovery::{self, Examination, failed};
+use crate::recovery::{self, Examination, Healing, Place, SnapshotEnd, failed};
 use crate::remove::Segments;
 use crate::reserve::{PrepareError, Reserve};
 use crate::rotate::create_first;
@@ -53,6 +53,9 @@ pub struct Options {
     /// The tags of entries that recovery returns in [`GroupLog::tagged`](crate::GroupLog::tagged).
     /// Use this for the few entries needed at startup, such as membership changes.
     pub keep_tags: &'static [u8],
+    /// Lets the log open despite damage, if its intact records prove that this snapshot holds all
+    /// that is lost. The log then begins after the damage.
+    pub snapshot: Option<SnapshotEnd>,
 }
 
 impl Default for Options {
@@ -63,6 +66,7 @@ impl Default for Options {
             sync: true,
             must_exist: false,
             keep_tags: &[],
+            snapshot: None,
         }
     }
 }
@@ -100,6 +104,8 @@ pub struct Wal {
     pub(crate) batch: Batch,
     pub(crate) readback: Readback,
     pub(crate) scrub: Option<Cursor>,
+    /// The end of the damage that the log was opened with. Nothing before it is read again.
+    pub(crate) intact_from: Option<Place>,
     pub(crate) space_wait: SpaceWait,
     /// Set by the first failed write or sync, and never cleared.
     pub(crate) is_latched: bool,
@@ -123,7 +129,7 @@ impl Wal {
                 segment_bytes: bytes,
             });
         }
-        let mut examination = Examination::keeping(options.keep_tags);
+        let mut examination = Examination::new(options.keep_tags, options.snapshot);
         if vfs.exists(dir).map_err(failed("look up", dir))? {
             recovery::examine(vfs.as_ref(), dir, identity, Some(bytes), &mut examination)
                 .map_err(|error| error.into_open_error(dir))?;
@@ -153,11 +159,32 @@ impl Wal {
             groups: examination.groups,
             batch: Batch::default(),
             scrub: None,
+            intact_from: None,
             space_wait: SpaceWait::never(),
             is_latched: false,
         };
         wal.complete_carries(&examination.carried)?;
+        if let Some(healing) = examination.healing {
+            wal.record_healing(healing).map_err(|error| match error {
+                WalError::Full => OpenError::Full {
+                    dir: dir.to_path_buf(),
+                    segment_bytes: bytes,
+                },
+                other => failed("heal", dir)(std::io::Error::other(other)),
+            })?;
+        }
         Ok((wal, recovery))
+    }
+
+    /// Records that the damaged part is not needed, so that its segments are removed as usual.
+    fn record_healing(&mut self, healing: Healing) -> Result<(), WalError> {
+        self.intact_from = healing.intact_from;
+        self.append(healing.base.as_slice())?;
+        self.sync()?;
+        if healing.oldest > 0 {
+            self.write_oldest(self.segments.oldest)?;
+        }
+        Ok(())
     }
 
     /// Sets the function that waits when a write or a sync finds no space inside its segment, as on

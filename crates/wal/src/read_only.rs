@@ -11,7 +11,7 @@ use crate::index::GroupIndex;
 use crate::readback::Readback;
 use crate::recovery::{self, Examination, ExamineError, failed};
 use crate::segment::writer::{Batch, Writer};
-use crate::{Identity, OpenError, Record, Recovery, WalError};
+use crate::{Identity, OpenError, Record, Recovery, SnapshotEnd, WalError};
 
 /// A log opened without repairs. Torn writes and leftover files are skipped but not removed.
 pub struct ReadOnlyLog {
@@ -31,7 +31,18 @@ impl ReadOnlyLog {
         identity: Identity,
         keep_tags: &'static [u8],
     ) -> Result<(ReadOnlyLog, Recovery), OpenError> {
-        let mut examination = Examination::keeping(keep_tags);
+        ReadOnlyLog::open_with(vfs, dir, identity, keep_tags, None)
+    }
+
+    /// Opens the log despite the damage that a snapshot covers: see [`crate::Options::snapshot`].
+    pub fn open_with(
+        vfs: Arc<dyn Vfs>,
+        dir: &Path,
+        identity: Identity,
+        keep_tags: &'static [u8],
+        snapshot: Option<SnapshotEnd>,
+    ) -> Result<(ReadOnlyLog, Recovery), OpenError> {
+        let mut examination = Examination::new(keep_tags, snapshot);
         if vfs.exists(dir).map_err(failed("look up", dir))? {
             let examined = recovery::examine(vfs.as_ref(), dir, identity, None, &mut examination);
             examined.map_err(|error: ExamineError| error.into_open_error(dir))?;

@@ -1,6 +1,7 @@
 //! Reads a log at startup. This module collects the facts, and `decision` judges them.
 
 mod files;
+mod heal;
 mod repair;
 mod take_in;
 
@@ -11,11 +12,13 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use vfs::Vfs;
 
-use crate::decision::{Behind, Next, Stop, StopSeen, StopVerdict, judge_stop};
+use crate::decision::{Next, Stop, StopSeen, StopVerdict, judge_stop};
 use crate::format::{FORMAT_VERSION, SegmentHeader, segment_seed};
 use crate::index::GroupIndex;
 use crate::oldest::{self, OLDEST_NAME};
 use crate::recovery::files::{SegmentFile, judge_files, list_files, oldest_needed};
+pub use crate::recovery::heal::SnapshotEnd;
+pub(crate) use crate::recovery::heal::{Healing, Place};
 pub(crate) use crate::recovery::repair::repair;
 use crate::remove::Closed;
 use crate::segment::reader::{Reader, Step};
@@ -34,6 +37,8 @@ pub struct Recovery {
     /// Unused segments whose bytes changed after they were prepared. No data is lost, but the disk
     /// may be failing.
     pub rotten_spares: Vec<u64>,
+    /// The first damage, if [`crate::Options::snapshot`] covers all of it.
+    pub healed: Option<Damage>,
     /// Segments in use.
     pub segments: u64,
     /// Records read.
@@ -123,6 +128,9 @@ pub(crate) struct Examination {
     pub(crate) obsolete: Vec<(u64, u64)>,
     /// The carries of the segment that was read last.
     pub(crate) carried: Carries,
+    /// The progress behind damage, if the log has any.
+    pub(crate) healing: Option<Healing>,
+    snapshot: Option<SnapshotEnd>,
     /// The tags of the entries to collect in `tagged`.
     keep_tags: &'static [u8],
     tagged: BTreeMap<u64, Vec<Record>>,
@@ -192,13 +200,31 @@ pub(crate) fn examine(
     spare_bytes: Option<u64>,
     examination: &mut Examination,
 ) -> Result<(), ExamineError> {
+    let examined = examine_once(vfs, dir, identity, spare_bytes, examination);
+    if let Err(ExamineError::Damaged(damage)) = examined
+        && let Some(healed) = heal::examine(vfs, dir, identity, spare_bytes, examination, damage)?
+    {
+        *examination = healed;
+        return Ok(());
+    }
+    examined
+}
+
+fn examine_once(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    identity: Identity,
+    spare_bytes: Option<u64>,
+    examination: &mut Examination,
+) -> Result<(), ExamineError> {
     let files = list_files(vfs, dir, examination)?;
     let said = oldest::read(vfs, dir, identity).map_err(|source| ExamineError::Io {
         operation: "read",
         path: dir.join(OLDEST_NAME),
         source,
     })?;
-    examination.oldest = oldest_needed(&files, said);
+    let healing = examination.healing.as_ref();
+    examination.oldest = oldest_needed(&files, said).max(healing.map_or(0, |it| it.oldest));
     let in_use = judge_files(&files, identity, spare_bytes, examination)?;
     if let (Some(segment), []) = (said, in_use.as_slice()) {
         return Err(damaged(segment, 0, Why::Missing));
@@ -214,7 +240,8 @@ pub(crate) fn examine(
             examination,
         )?;
     }
-    let is_lacking = examination.groups.values().any(GroupIndex::lacks_entries);
+    let is_lacking =
+        examination.healing.is_none() && examination.groups.values().any(GroupIndex::lacks_entries);
     match in_use.first() {
         Some(first) if is_lacking => Err(damaged(first.number - 1, 0, Why::Missing)),
         _ => Ok(()),
@@ -241,20 +268,30 @@ fn read_segment(
     let groups_before = examination.groups.len();
     examination.carried = Carries::default();
     let mut records = 0;
-    let stop = loop {
-        match reader.look().map_err(io)? {
-            Step::Stop(stop) => break stop,
+    let verdict = loop {
+        let stop = match reader.look().map_err(io)? {
+            Step::Stop(stop) => stop,
             Step::Record(found) => {
                 let body = match examination.wants_body(&found) {
                     true => reader.body(&found).map_err(io)?,
                     false => Bytes::new(),
                 };
-                if !examination.take_in(&header, is_first, &found, body) {
-                    break Stop::Content;
+                if examination.take_in(&header, is_first, &found, body) {
+                    reader.advance(&found);
+                    records += 1;
+                    continue;
                 }
-                reader.advance(&found);
-                records += 1;
+                Stop::Content
             }
+        };
+        let verdict = judge(&mut reader, stop, next).map_err(io)?;
+        let is_damaged = matches!(verdict, StopVerdict::Damaged(_));
+        if !(is_damaged
+            && examination
+                .skip_damage(&mut reader, &header, stop)
+                .map_err(io)?)
+        {
+            break verdict;
         }
     };
     let carried = &mut examination.carried;
@@ -267,26 +304,12 @@ fn read_segment(
         chain: reader.chain(),
         durable: reader.durable(),
     });
-    let next = match next {
-        None => Next::None,
-        Some(next) if next.previous_end == end && next.previous_chain == reader.chain() => {
-            Next::Continues
-        }
-        Some(_) => Next::Contradicts,
-    };
-    let is_torn_shape = reader.is_torn_shape(stop).map_err(io)?;
-    let behind = reader.behind().map_err(io)?;
-    match judge_stop(StopSeen {
-        stop,
-        is_torn_shape,
-        behind,
-        next,
-    }) {
+    match verdict {
         StopVerdict::Clean => Ok(()),
         StopVerdict::Damaged(why) => Err(damaged(header.segment, end, why)),
         StopVerdict::CutTornTail => {
-            debug_assert_ne!(behind, Behind::Zeros, "something is torn");
             let bytes = reader.content_end().map_err(io)? - end;
+            debug_assert_ne!(bytes, 0, "something is torn");
             examination.torn = Some(TornTail {
                 segment: header.segment,
                 offset: end,
@@ -295,6 +318,26 @@ fn read_segment(
             Ok(())
         }
     }
+}
+
+/// Collects the facts about the place where a segment's intact records stop, and judges them.
+fn judge(
+    reader: &mut Reader<'_>,
+    stop: Stop,
+    next: Option<&SegmentHeader>,
+) -> io::Result<StopVerdict> {
+    let here = (reader.offset(), reader.chain());
+    let next = match next {
+        None => Next::None,
+        Some(next) if (next.previous_end, next.previous_chain) == here => Next::Continues,
+        Some(_) => Next::Contradicts,
+    };
+    Ok(judge_stop(StopSeen {
+        stop,
+        is_torn_shape: reader.is_torn_shape(stop)?,
+        behind: reader.behind()?,
+        next,
+    }))
 }
 
 /// Returns a closure for `map_err` that adds the operation and the path.
@@ -369,6 +412,7 @@ impl Examination {
             groups: groups.collect(),
             torn_bytes_cut: self.torn,
             rotten_spares: self.rotten_spares.clone(),
+            healed: self.healing.as_ref().map(|healing| healing.damage),
             segments: self.segments.len() as u64,
             records: self.segments.iter().map(|segment| segment.records).sum(),
             is_new: self.segments.is_empty(),

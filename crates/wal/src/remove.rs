@@ -124,16 +124,23 @@ impl Wal {
         }
         // Make the base records and the current segment's carries durable first.
         self.sync()?;
+        let is_written = self.write_oldest(oldest)?;
+        if is_written {
+            self.segments.advance(oldest);
+        }
+        Ok(is_written)
+    }
+
+    /// Durably names the oldest needed segment. Returns false if there is no space for that.
+    pub(crate) fn write_oldest(&self, oldest: u64) -> Result<bool, WalError> {
         match oldest::write(self.vfs.as_ref(), &self.dir, self.identity, oldest) {
-            Ok(()) => {}
-            Err(error) if vfs::is_no_space(&error) => return Ok(false),
+            Ok(()) => Ok(true),
+            Err(error) if vfs::is_no_space(&error) => Ok(false),
             Err(source) => {
                 let segment = self.segments.oldest;
-                return Err(WalError::Remove { segment, source });
+                Err(WalError::Remove { segment, source })
             }
         }
-        self.segments.advance(oldest);
-        Ok(true)
     }
 
     /// Frees the end of a segment's file. Returns false if the file is missing, or if cutting it needs space.

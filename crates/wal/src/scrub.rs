@@ -81,7 +81,7 @@ impl Wal {
         self.check_latch()?;
         let mut cursor = match self.scrub.take() {
             Some(cursor) if self.is_in_use(cursor.segment) => cursor,
-            _ => self.cursor_at(self.oldest_in_use()),
+            _ => self.first_cursor(),
         };
         let result = self.scrub_piece(&mut cursor, bytes_max);
         if !matches!(&result, Ok(step) if step.is_pass_complete) {
@@ -132,6 +132,17 @@ impl Wal {
     fn oldest_in_use(&self) -> u64 {
         let closed = self.segments.closed.front();
         closed.map_or(self.writer.segment, |closed| closed.segment)
+    }
+
+    fn first_cursor(&self) -> Cursor {
+        match self.intact_from.filter(|from| self.is_in_use(from.segment)) {
+            Some(from) => Cursor {
+                offset: from.offset,
+                chain: from.chain,
+                ..self.cursor_at(from.segment)
+            },
+            None => self.cursor_at(self.oldest_in_use()),
+        }
     }
 
     fn cursor_at(&self, segment: u64) -> Cursor {

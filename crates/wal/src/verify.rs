@@ -8,9 +8,10 @@ use thiserror::Error;
 use vfs::Vfs;
 
 use crate::data_dir::{self, DataDirError};
+use crate::error::RESTORE_ADVICE;
 use crate::format::{SEGMENT_HEADER_BYTES, SegmentHeader, segment_number};
 use crate::recovery::{Examination, ExamineError, examine};
-use crate::{Damage, GroupLog, Identity, TornTail};
+use crate::{Damage, GroupLog, Identity, KnownPeers, SnapshotEnd, TornTail};
 
 /// The reason why a log cannot be inspected.
 #[derive(Debug, Error)]
@@ -41,6 +42,10 @@ pub struct Report {
     pub groups: Vec<(u64, GroupLog)>,
     /// A torn write at the end, which the next start will cut off.
     pub torn: Option<TornTail>,
+    /// Damage that the given snapshot covers, so that a node starts.
+    pub healed: Option<Damage>,
+    /// True if the data directory shows that its node has never met another.
+    pub is_only_copy: bool,
     /// The first problem found.
     pub problem: Option<Problem>,
 }
@@ -98,9 +103,18 @@ impl Report {
 /// `path` is a data directory or its `wal` directory. On a running node, a write in progress looks
 /// torn. The check needs 16 bytes of memory per entry.
 pub fn verify(vfs: &dyn Vfs, path: &Path) -> Result<Report, OfflineError> {
+    verify_with(vfs, path, None)
+}
+
+/// Checks a log like [`verify`], but accepts the damage that a snapshot covers.
+pub fn verify_with(
+    vfs: &dyn Vfs,
+    path: &Path,
+    snapshot: Option<SnapshotEnd>,
+) -> Result<Report, OfflineError> {
     let dir = log_dir(vfs, path)?;
     let (identity, identity_problem) = identity_of(vfs, &dir)?;
-    let mut examination = Examination::default();
+    let mut examination = Examination::new(&[], snapshot);
     let examined = match identity {
         Some(identity) => examine(vfs, &dir, identity, None, &mut examination),
         // No header is intact, so no segment is in use and the identity does not matter.
@@ -137,7 +151,11 @@ pub fn verify(vfs: &dyn Vfs, path: &Path) -> Result<Report, OfflineError> {
         segment: *segment,
         state: state_of(&examination, *segment),
     });
+    let data_dir = vfs::parent_of(&dir);
+    let has_identity = matches!(data_dir::read_identity(vfs, &data_dir), Ok(Some(_)));
     Ok(Report {
+        healed: examination.healing.as_ref().map(|healing| healing.damage),
+        is_only_copy: has_identity && KnownPeers::are_absent(vfs, &data_dir),
         segments: segments.collect(),
         groups: examination.recovery().groups.into_iter().collect(),
         torn: examination.torn,
@@ -302,8 +320,18 @@ impl fmt::Display for Report {
         if let Some(torn) = self.torn {
             writeln!(formatter, "{torn}; the next start cuts it off")?;
         }
+        if let Some(damage) = self.healed {
+            writeln!(
+                formatter,
+                "{damage}; a snapshot holds all that is lost; check the disk"
+            )?;
+        }
         match &self.problem {
+            None if self.healed.is_some() => write!(formatter, "usable"),
             None => write!(formatter, "intact"),
+            Some(Problem::Damaged(damage)) if self.is_only_copy => {
+                write!(formatter, "NOT INTACT: {damage}; {RESTORE_ADVICE}")
+            }
             Some(problem) => write!(formatter, "NOT INTACT: {problem}"),
         }
     }

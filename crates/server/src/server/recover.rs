@@ -9,7 +9,7 @@ use std::thread;
 use raft::{ClusterId, NodeId};
 use replica::storage;
 use snapshot::Directory;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 use vfs::{LossyVfs, StdVfs, SyncMode, Vfs};
 use wal::{DataDir, OpenError, Recovery, Wal};
 
@@ -37,6 +37,8 @@ pub(super) struct Storage {
     pub(super) founders: Option<Vec<(NodeId, String)>>,
     /// True if there was neither a log nor a snapshot.
     pub(super) is_new: bool,
+    /// True if the log has damage that the snapshot covers.
+    pub(super) is_healed: bool,
 }
 
 pub(super) fn choose_vfs(choice: TestVfs) -> Arc<dyn Vfs> {
@@ -68,8 +70,21 @@ pub(super) fn open_storage(
         keep_tags: storage::KEPT_TAGS,
         ..wal::Options::default()
     };
-    let open_log = || data_dir.open_wal(options);
-    let (snapshots, (wal, recovery)) = load_beside_log(directory, scope, published, open_log)?;
+    let open_log = || data_dir.open_wal(options.clone());
+    let (snapshots, opened) = load_beside_log(directory, scope, published, open_log)?;
+    let (wal, recovery) = match (opened, snapshots.choice.last()) {
+        (Err(OpenError::Damaged { .. }), Some(last)) => {
+            info!(
+                "the log is damaged; reading it again to see if the snapshot holds all that is lost"
+            );
+            let snapshot = Some(storage::snapshot_end(GROUP, last));
+            data_dir.open_wal(wal::Options {
+                snapshot,
+                ..options
+            })?
+        }
+        (opened, _) => opened?,
+    };
     log_recovery(&recovery);
     let log = recovery.groups.get(&GROUP.0);
     snapshots.settle(log)?;
@@ -98,16 +113,20 @@ pub(super) fn open_storage(
         feature_level,
         founders,
         is_new,
+        is_healed: recovery.healed.is_some(),
     })
 }
 
-/// Loads the snapshot while another thread reads and checks the log.
+type OpenedLog = Result<(Wal, Recovery), OpenError>;
+
+/// Loads the snapshot while another thread reads and checks the log. Damage to the log is returned
+/// beside the snapshot, which may cover it.
 fn load_beside_log(
     directory: Directory,
     scope: Scope,
     published: &Published,
-    open_log: impl FnOnce() -> Result<(Wal, Recovery), OpenError> + Send,
-) -> Result<(snapshots::Start, (Wal, Recovery)), ServeError> {
+    open_log: impl FnOnce() -> OpenedLog + Send,
+) -> Result<(snapshots::Start, OpenedLog), ServeError> {
     let mut progress = LoadProgress::new(published);
     let has_log_failed = AtomicBool::new(false);
     let (running, ended) = channel::<()>();
@@ -115,7 +134,13 @@ fn load_beside_log(
         let log = thread::Builder::new().name("log-recovery".into());
         let log = log.spawn_scoped(threads, || {
             let _running = running;
-            open_log().inspect_err(|_| has_log_failed.store(true, Ordering::Relaxed))
+            match open_log() {
+                opened @ (Ok(_) | Err(OpenError::Damaged { .. })) => Ok(opened),
+                Err(error) => {
+                    has_log_failed.store(true, Ordering::Relaxed);
+                    Err(error)
+                }
+            }
         });
         let log = log.map_err(ServeError::system("start the thread that reads the log"))?;
         let snapshots = snapshots::load(directory, scope, &mut |done, total| {
@@ -140,6 +165,11 @@ fn log_recovery(recovery: &Recovery) {
             offset = torn.offset,
             bytes = torn.bytes,
             "a write that was cut short by a crash was removed; nothing acknowledged was in it"
+        );
+    }
+    if let Some(damage) = &recovery.healed {
+        error!(
+            "the log's {damage}; the snapshot holds all that is lost, so this node goes on; check the disk"
         );
     }
     for segment in &recovery.rotten_spares {

@@ -118,6 +118,11 @@ pub enum Fact<'a> {
         /// The node.
         node: NodeId,
     },
+    /// A process has just started on a damaged log, because its snapshot covers the damage.
+    Healed {
+        /// The node.
+        node: NodeId,
+    },
     /// A process refused to start on what its disk held. Not for disks that just cannot be read now.
     Refused {
         /// The node.
@@ -264,6 +269,7 @@ impl Fact<'_> {
             | Fact::Received { to: node, .. }
             | Fact::Started { node, .. }
             | Fact::Damaged { node }
+            | Fact::Healed { node }
             | Fact::Refused { node, .. }
             | Fact::Retired { node }
             | Fact::Ended { node }

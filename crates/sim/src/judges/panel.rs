@@ -96,7 +96,7 @@ impl Judges {
             }
             Fact::Clocks { .. } => self.time_to_live.see(fact, shadow),
             Fact::Started { .. } => self.started(fact, shadow),
-            Fact::Refused { .. } => self.wal_recovery.see(fact, shadow),
+            Fact::Healed { .. } | Fact::Refused { .. } => self.wal_recovery.see(fact, shadow),
             Fact::Ended { .. } => {
                 self.leader_append_only.see(fact, shadow)?;
                 self.duties.see(fact, shadow)

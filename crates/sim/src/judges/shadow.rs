@@ -135,6 +135,7 @@ impl Shadow {
             | Fact::Received { .. }
             | Fact::Clocks { .. }
             | Fact::Retired { .. }
+            | Fact::Healed { .. }
             | Fact::Refused { .. }
             | Fact::Answered { .. }
             | Fact::History { .. }

@@ -173,6 +173,8 @@ pub(super) struct Found {
     pub(super) snapshot: Option<EntryId>,
     /// The hash of that snapshot's state.
     pub(super) state: Option<(LogIndex, u64)>,
+    /// True if the log has damage that the snapshot covers.
+    pub(super) is_healed: bool,
 }
 
 /// A process did not start.
@@ -234,7 +236,17 @@ impl Node {
             keep_tags: storage::KEPT_TAGS,
             ..Options::default()
         };
-        let (mut wal, recovery) = dir.open_wal(options)?;
+        let (mut wal, recovery) = match dir.open_wal(options.clone()) {
+            Err(OpenError::Damaged { .. }) => {
+                let last = Snapshots::newest(Arc::new(self.vfs.clone()))?;
+                let snapshot = last.map(|last| storage::snapshot_end(GroupId(GROUP), last));
+                dir.open_wal(Options {
+                    snapshot,
+                    ..options
+                })?
+            }
+            opened => opened?,
+        };
         let group = recovery.groups.get(&GROUP);
         let recovered = storage::recovered(group).map_err(refused)?;
         let mut records = Vec::new();
@@ -318,6 +330,7 @@ impl Node {
             records,
             snapshot,
             state,
+            is_healed: recovery.healed.is_some(),
         })
     }
 

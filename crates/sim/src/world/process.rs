@@ -128,6 +128,12 @@ impl World {
             snapshot: found.snapshot,
             view,
         });
+        let place = &self.nodes[node];
+        // An old or foreign disk has lost more than its damaged bytes.
+        if found.is_healed && place.rolled_back.is_none() && place.wrong_directory.is_none() {
+            self.report.healed_starts += 1;
+            self.see(&Fact::Healed { node: id });
+        }
         if let Some((index, hash)) = found.state {
             self.see(&Fact::State {
                 node: id,

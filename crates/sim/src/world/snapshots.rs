@@ -39,6 +39,13 @@ pub(super) struct Opened {
 }
 
 impl Snapshots {
+    /// Returns the last entry of a node's newest good snapshot.
+    pub(super) fn newest(vfs: std::sync::Arc<dyn Vfs>) -> Result<Option<Position>, StartFailure> {
+        let directory = Directory::open(vfs, &Path::new(DATA_DIR).join("snapshots"))?;
+        let choice = directory.choose::<SnapshotLoader>((CLUSTER, GROUP), &mut |_, _| true)?;
+        Ok(choice.last())
+    }
+
     /// Opens a node's snapshots and loads one that the log continues. The log begins after `base`
     /// (term and index) and ends at `log_last`. No snapshot is skipped on an undamaged disk.
     pub(super) fn open(

@@ -8,14 +8,16 @@ use crate::format::{
     SegmentHeader, VERSION_WITH_BASES,
 };
 use crate::index::{Base, Carried, GroupIndex, Id};
-use crate::recovery::Examination;
+use crate::recovery::{Examination, SnapshotEnd};
 use crate::segment::reader::Found;
 
 impl Examination {
-    /// Creates an examination that collects the entries with these tags.
-    pub(crate) fn keeping(keep_tags: &'static [u8]) -> Examination {
+    /// Creates an examination that collects the entries with these tags, and accepts the damage that
+    /// the snapshot covers.
+    pub(crate) fn new(keep_tags: &'static [u8], snapshot: Option<SnapshotEnd>) -> Examination {
         Examination {
             keep_tags,
+            snapshot,
             ..Examination::default()
         }
     }
@@ -43,6 +45,11 @@ impl Examination {
             _ => {}
         }
         let group = self.groups.entry(header.group).or_default();
+        if let Some(healing) = &mut self.healing
+            && !healing.meet(group, found.kind, header)
+        {
+            return true;
+        }
         if group.check(found.kind, header.index).is_err() {
             return false;
         }
@@ -70,7 +77,12 @@ impl Examination {
         let has_base = segment.version >= VERSION_WITH_BASES;
         self.carried.groups.insert(header.group);
         match self.groups.get_mut(&header.group) {
-            Some(group) => group.agrees(&carried, has_base),
+            Some(group) => {
+                if let Some(healing) = &mut self.healing {
+                    healing.meet_carry(group, &carried);
+                }
+                group.agrees(&carried, has_base)
+            }
             None if is_first && segment.segment > 1 => {
                 let group = self.groups.entry(header.group).or_default();
                 group.begin(&carried);

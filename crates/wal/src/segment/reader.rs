@@ -143,6 +143,21 @@ impl<'a> Reader<'a> {
         }))
     }
 
+    /// Returns the record at the current offset if its header is intact, whatever its body holds.
+    pub(crate) fn header(&mut self) -> io::Result<Option<Found>> {
+        let offset = self.offset;
+        let bytes = self.header_bytes(offset)?;
+        let decoded = bytes.and_then(|bytes| RecordHeader::decode(&bytes, self.seed, offset));
+        Ok(decoded.and_then(|(header, _)| {
+            let kind = DiskKind::from_number(header.kind)?;
+            Some(Found {
+                offset,
+                kind,
+                header,
+            })
+        }))
+    }
+
     /// Moves past a record that [`Reader::look`] found.
     pub(crate) fn advance(&mut self, found: &Found) {
         let (_, checksum) = found.header.encode(self.seed, found.offset);
@@ -189,10 +204,8 @@ impl<'a> Reader<'a> {
             Stop::Zeros => return Ok(true),
             Stop::Header => RECORD_HEADER_BYTES as u64,
             Stop::Body => {
-                let header = self.header_bytes(offset)?;
-                let header =
-                    header.and_then(|bytes| RecordHeader::decode(&bytes, self.seed, offset));
-                header.map_or(0, |(header, _)| record_bytes(u64::from(header.body_bytes)))
+                let found = self.header()?;
+                found.map_or(0, |found| record_bytes(u64::from(found.header.body_bytes)))
             }
             Stop::End | Stop::Chain | Stop::Content => return Ok(false),
         };

@@ -1,5 +1,6 @@
 //! Recovery drops no synced record, and invents none. It finds all confirmed records, followed by
-//! any prefix of the unconfirmed ones. It never refuses a valid log.
+//! any prefix of the unconfirmed ones. It never refuses a valid log. A log that heals has lost
+//! nothing either, although its disk is damaged.
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
@@ -13,11 +14,16 @@ impl Judge for WalRecovery {
 
     fn see(&mut self, fact: &Fact<'_>, shadow: &Shadow) -> Result<(), Violation> {
         match *fact {
-            Fact::Started { node, .. } => {
+            Fact::Healed { node } if !shadow.node(node).last_life.damaged => {
+                violation(self, || format!("{node} found damage on an intact disk"))
+            }
+            Fact::Started { node, .. } | Fact::Healed { node } => {
+                let is_healed = matches!(fact, Fact::Healed { .. });
                 let node_shadow = shadow.node(node);
                 let life = &node_shadow.last_life;
                 let found = &node_shadow.durable;
-                if life.damaged || life.may_leave(found, shadow.ledger()) {
+                if (life.damaged && !is_healed) || life.may_leave(found, is_healed, shadow.ledger())
+                {
                     return Ok(());
                 }
                 violation(self, || {
@@ -112,6 +118,24 @@ mod tests {
         let found = [state, entry(1, 1, "a"), entry(1, 2, "b"), entry(1, 3, "x")];
         made_up.restart(1, &found, view(1, 3, 0));
         made_up.fired("n1 found");
+    }
+
+    #[test]
+    fn damage_excuses_no_loss_in_a_log_that_heals() {
+        let heal = |is_damaged: bool, vote: Option<u64>| {
+            let mut made_up = made_up();
+            if is_damaged {
+                made_up.damage(1);
+            }
+            let found = [state(1, vote, 0), entry(1, 1, "a"), entry(1, 2, "b")];
+            made_up.restart(1, &found, view(1, 2, 0));
+            made_up.assert_passes();
+            made_up.show(&Fact::Healed { node: NodeId(1) });
+            made_up
+        };
+        heal(true, Some(1)).assert_passes();
+        heal(true, None).fired("n1 found");
+        heal(false, Some(1)).fired("n1 found damage on an intact disk");
     }
 
     #[test]

@@ -170,8 +170,8 @@ impl LastLife {
     }
 
     /// Returns true if the disk may hold `found` after this life: all confirmed records, followed
-    /// by any prefix of the unconfirmed ones.
-    pub fn may_leave(&self, found: &Disk, ledger: &Ledger) -> bool {
+    /// by any prefix of the unconfirmed ones. Healing may have moved the base on.
+    pub fn may_leave(&self, found: &Disk, is_healed: bool, ledger: &Ledger) -> bool {
         let mut disk = self.durable.clone();
         let agreement = |disk: &Disk| {
             let same = disk.log.iter().zip(&found.log);
@@ -182,7 +182,7 @@ impl LastLife {
             agree == found.log.len()
                 && disk.log.len() == agree
                 && disk.state == found.state
-                && disk.base == found.base
+                && (disk.base == found.base || (is_healed && disk.base.index < found.base.index))
         };
         if is_found(&disk, agree) {
             return true;
@@ -252,7 +252,10 @@ mod tests {
             disk(&[(1, 10)], 2),
             disk(&[(1, 10), (2, 22)], 2),
         ] {
-            assert!(life().may_leave(&kept, &Ledger::default()), "{kept:?}");
+            assert!(
+                life().may_leave(&kept, false, &Ledger::default()),
+                "{kept:?}"
+            );
         }
         for wrong in [
             disk(&[], 1),
@@ -261,7 +264,10 @@ mod tests {
             disk(&[(1, 10), (2, 22)], 1),
             disk(&[(1, 10), (2, 22), (2, 23)], 2),
         ] {
-            assert!(!life().may_leave(&wrong, &Ledger::default()), "{wrong:?}");
+            assert!(
+                !life().may_leave(&wrong, false, &Ledger::default()),
+                "{wrong:?}"
+            );
         }
     }
 
