@@ -23,11 +23,14 @@ use crate::{
     local::ClusterArguments,
     outcome::{Format, cluster_id},
     progress::{Progress, bytes_text, grouped, per_second},
+    status,
 };
 
 /// The timeout for finding a node and for short requests.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The delay when the node is busy with another snapshot.
+/// The timeout for asking a node about its script.
+const SCRIPT_PATIENCE: Duration = Duration::from_secs(5);
+/// The delay when the node is busy with a script or another snapshot.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// The interval between progress updates while the node writes the snapshot.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
@@ -92,7 +95,7 @@ pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
     }
     let (addresses, login) = arguments.cluster.resolve()?;
     let mut cluster = Cluster::new(addresses, login);
-    let offer = obtain_from_any(&mut cluster)?;
+    let offer = obtain_between_scripts(&mut cluster)?;
     let connection = cluster.connection().expect("the node of the offer");
     let file = match is_directory {
         true => to.join(finished_name(offer.index, offer.term)),
@@ -161,6 +164,34 @@ fn check_name(file: &Path) -> Result<(), Failure> {
         ));
     }
     Ok(())
+}
+
+/// Obtains a snapshot, and waits while a script keeps every node from taking one.
+fn obtain_between_scripts(cluster: &mut Cluster) -> Result<Offer, Failure> {
+    let mut progress = Progress::new();
+    loop {
+        let failure = match obtain_from_any(cluster) {
+            Ok(offer) => return Ok(offer),
+            Err(failure) => failure,
+        };
+        let mut was_busy = matches!(&failure, Failure::Running(line) if line.contains(": BUSY "));
+        // A request that has timed out may still get its reply.
+        cluster.close();
+        let (address, login) = (cluster.address(), cluster.login());
+        let look = || status::ask(address, login, SCRIPT_PATIENCE).ok()?.script;
+        while let Some(script) = look() {
+            was_busy = true;
+            progress.show(|| {
+                format!("waiting, because {script}; `quorate status` says what can be done")
+            });
+            std::thread::sleep(LOOK_INTERVAL);
+        }
+        if !was_busy {
+            return Err(failure);
+        }
+        progress.show(|| format!("waiting, because {address} runs a script"));
+        std::thread::sleep(BUSY_PAUSE);
+    }
 }
 
 /// Asks each node once until one offers a snapshot. Returns the first failure if none does.

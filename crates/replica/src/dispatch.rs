@@ -263,7 +263,7 @@ impl Node<'_> {
             Some((spec, args)) => (*spec, &args[..]),
             None => (spec, args),
         };
-        let refusal = match self.refusal(client, spec) {
+        let refusal = match self.refusal(client, spec, args) {
             Some(refusal) => Some(refusal),
             None => match self.check_level(client, run, spec, args) {
                 Level::Suffices if !self.lacks_memory(spec) => None,
@@ -350,7 +350,7 @@ impl Node<'_> {
     }
 
     /// Returns the error reply if the client may not run this command now.
-    fn refusal(&mut self, client: ClientId, spec: &CommandSpec) -> Option<String> {
+    fn refusal(&mut self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> Option<String> {
         let session = self.session(client);
         if !session.authenticated && !commands::allowed_without_authentication(spec) {
             return Some(commands::NOAUTH.to_owned());
@@ -364,7 +364,7 @@ impl Node<'_> {
         {
             return Some(limits::BEHIND_ON_FULL_DISK.to_owned());
         }
-        if self.gateway.busy.is_some() && !spec.flags.contains(CommandFlags::ALLOW_BUSY) {
+        if self.gateway.busy.is_some() && !commands::allowed_while_busy(spec, args) {
             return self.gateway.busy_error().map(str::to_owned);
         }
         None

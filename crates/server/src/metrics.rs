@@ -184,6 +184,8 @@ impl Published {
                 "no leader: {} of {} members are connected",
                 metrics.members_connected, metrics.members
             ))
+        } else if let Some(script) = snapshot.own.as_ref().and_then(|own| own.script.as_ref()) {
+            Some(script.to_string())
         } else {
             Some(format!(
                 "catching up: applied {} of {} entries",

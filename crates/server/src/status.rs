@@ -19,7 +19,7 @@ use std::fmt;
 
 use self::events::Event;
 use self::load::Load;
-pub use self::node_info::{MemberInfo, NodeInfo};
+pub use self::node_info::{LongScript, MemberInfo, NodeInfo};
 pub(crate) use self::observer::Observer;
 pub use self::text::aligned;
 use crate::clock::wall_ms;
@@ -255,6 +255,9 @@ impl Status {
         };
         if !self.takes_writes() {
             return format!("Refusing writes for lack of disk space: node {leader} leads; {count}");
+        }
+        if self.nodes().all(|node| node.script.is_some()) {
+            return format!("Busy with a script: node {leader} leads; {count}");
         }
         let spare = match self.failures_tolerated() {
             0 => "none".to_owned(),

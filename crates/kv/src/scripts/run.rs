@@ -239,6 +239,14 @@ impl Store {
         })
     }
 
+    /// Returns the digest or function name of the paused script, and true if it may still be killed.
+    pub fn paused_script(&self) -> Option<(Vec<u8>, bool)> {
+        let job = self.work().job();
+        let Job::Script(run) = job.as_ref()?;
+        let has_written = run.written_bytes > 0 || run.verdict == Some(Verdict::Proceed);
+        Some((run.name.to_vec(), run.is_served || !has_written))
+    }
+
     /// Returns the paused script if it is killable and has no verdict.
     pub fn killable_script(&self) -> Option<KillableScript> {
         match self.work().job().as_ref() {

@@ -178,6 +178,11 @@ fn absence(error: ClientError) -> Absence {
             "does not let this user run INFO",
             "allow it with ACL SETUSER NAME +info",
         ),
+        // Earlier releases refuse INFO during a script.
+        ClientError::Refused { reason, .. } if reason.starts_with("BUSY") => (
+            "is busy with a script",
+            "wait, or end it with `quorate cli script kill`",
+        ),
         ClientError::Unreachable { reason, .. }
         | ClientError::Lost { reason, .. }
         | ClientError::Refused { reason, .. } => return Absence::Unreachable(reason),

@@ -1,5 +1,6 @@
 //! The way out of a bad write: finding it in the log, and going back to the state before it.
 
+mod busy;
 mod deaths;
 mod dump;
 mod recover;

@@ -10,6 +10,14 @@ pub(crate) fn allowed_without_authentication(spec: &CommandSpec) -> bool {
     spec.flags.contains(CommandFlags::NO_AUTH)
 }
 
+/// Returns true if a request is answered while others get BUSY. INFO gets BUSY as in Redis, unless it
+/// names the section `status`, which describes the script.
+pub(crate) fn allowed_while_busy(spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    let is_status = |arg: &&[u8]| arg.eq_ignore_ascii_case(b"status");
+    spec.flags.contains(CommandFlags::ALLOW_BUSY)
+        || ((spec.container, spec.name) == ("", "info") && args.iter().any(is_status))
+}
+
 /// Returns true if a subscribed RESP2 client may run the command. Few qualify, because RESP2 cannot
 /// distinguish replies from messages.
 pub(crate) fn allowed_in_subscriber_mode(spec: &CommandSpec) -> bool {

@@ -38,7 +38,8 @@ pub(crate) mod testing;
 mod tests;
 
 pub(crate) use admission::{
-    NOAUTH, allowed_in_subscriber_mode, allowed_without_authentication, subscriber_mode_error,
+    NOAUTH, allowed_in_subscriber_mode, allowed_while_busy, allowed_without_authentication,
+    subscriber_mode_error,
 };
 pub(crate) use client::{close_idle, resume_paused, unblocked_wait};
 pub(crate) use cluster::Link;

@@ -49,6 +49,24 @@ pub(super) fn section(node: &Node, fields: &mut Fields) {
             ),
         );
     }
+    if let Some((command, since_us)) = node.gateway.busy
+        && let Some((name, is_killable)) = node.group.machine.store.paused_script()
+    {
+        fields.add(
+            "running_script",
+            format_args!(
+                "kind={},name={},ms={},killable={}",
+                if command.is_function {
+                    "function"
+                } else {
+                    "script"
+                },
+                name.escape_ascii(),
+                node.gateway.now.mono_us.saturating_sub(since_us) / 1_000,
+                u8::from(is_killable)
+            ),
+        );
+    }
     for (name, value) in &node.gateway.stats.status_fields {
         fields.add(name, value);
     }

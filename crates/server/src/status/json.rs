@@ -48,6 +48,12 @@ impl Status {
                 "reachable": true,
                 "role": node.role,
                 "state": node.state,
+                "script": node.script.as_ref().map(|script| json!({
+                    "name": script.name,
+                    "function": script.is_function,
+                    "seconds": script.seconds,
+                    "killable": script.is_killable,
+                })),
                 "term": node.term,
                 "commit": node.commit,
                 "applied": node.applied,

@@ -1,9 +1,11 @@
 //! A node's description of itself, parsed from fields of INFO.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use super::events::Event;
 use super::load::Load;
+use super::text::duration_text;
 use crate::config::Address;
 
 /// A node's description of itself. Fields that an older release lacks are `None` or empty.
@@ -25,6 +27,8 @@ pub struct NodeInfo {
     pub members: BTreeMap<u64, MemberInfo>,
     /// True while a change of the members is under way.
     pub is_changing: bool,
+    /// The script that holds up its clients.
+    pub script: Option<LongScript>,
     pub(crate) cluster_name: String,
     /// Wall-clock time of its start.
     pub(crate) started_ms: u64,
@@ -69,6 +73,17 @@ pub struct NodeInfo {
     pub(super) load: Load,
 }
 
+/// A script or function that is running.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LongScript {
+    pub is_function: bool,
+    /// The script's digest, or the function's name.
+    pub name: String,
+    pub seconds: u64,
+    /// False once it has written.
+    pub is_killable: bool,
+}
+
 /// A member as another node sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberInfo {
@@ -98,6 +113,11 @@ impl NodeInfo {
                 Some((key.strip_prefix(prefix)?.parse::<u64>().ok()?, value))
             })
         };
+        let script = script(text("running_script"));
+        let state = match fields.get("node_state").copied() {
+            Some("ready" | "catching up") if script.is_some() => Some("running a script"),
+            state => state,
+        };
         Some(NodeInfo {
             id: number("raft_node_id")?,
             role: (*fields.get("raft_role")?).to_owned(),
@@ -109,6 +129,7 @@ impl NodeInfo {
                 .map(|(id, value)| (id, member(value)))
                 .collect(),
             is_changing: text("members_changing") == "1",
+            script,
             cluster_name: text("cluster_name").to_owned(),
             started_ms: number("started_ms").unwrap_or(0),
             disk_free_bytes: number("node_disk_free_bytes"),
@@ -128,7 +149,7 @@ impl NodeInfo {
                 .split(',')
                 .filter_map(pair)
                 .collect(),
-            state: fields.get("node_state").map(|state| (*state).to_owned()),
+            state: state.map(str::to_owned),
             admin_address: text("node_admin_address").parse().ok(),
             is_disk_full: text("node_disk_full") == "1",
             has_snapshot_failed: text("node_snapshot_failed") == "1",
@@ -157,20 +178,45 @@ impl NodeInfo {
     }
 }
 
+impl fmt::Display for LongScript {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = if self.is_function {
+            "function"
+        } else {
+            "script"
+        };
+        let (name, time) = (&self.name, duration_text(self.seconds));
+        write!(formatter, "{kind} {name} has run for {time}")
+    }
+}
+
 /// Parses `peer=HOST:PORT,client=HOST:PORT,matched=7,intent=`.
 fn member(value: &str) -> MemberInfo {
-    let part = |prefix| {
-        value
-            .split(',')
-            .find_map(|it| it.strip_prefix(prefix))
-            .unwrap_or_default()
-    };
+    let part = |prefix| part(value, prefix);
     MemberInfo {
         peer_addr: part("peer=").to_owned(),
         address: part("client=").parse().ok(),
         matched: part("matched=").parse().unwrap_or(0),
         intent: part("intent=").to_owned(),
     }
+}
+
+/// Parses `kind=script,name=DIGEST,ms=7000,killable=1`. A script of less than a second is ordinary.
+fn script(value: &str) -> Option<LongScript> {
+    let seconds = part(value, "ms=").parse::<u64>().ok()? / 1_000;
+    (seconds > 0).then(|| LongScript {
+        is_function: part(value, "kind=") == "function",
+        name: part(value, "name=").to_owned(),
+        seconds,
+        is_killable: part(value, "killable=") == "1",
+    })
+}
+
+fn part<'a>(value: &'a str, prefix: &str) -> &'a str {
+    let mut parts = value.split(',');
+    parts
+        .find_map(|it| it.strip_prefix(prefix))
+        .unwrap_or_default()
 }
 
 /// Parses `2@4096`.

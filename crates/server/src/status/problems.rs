@@ -1,9 +1,9 @@
 //! The problems of a cluster, each with the command that helps.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::text::size_text;
-use super::{Absence, NodeInfo, Row, Status, node_list};
+use super::{Absence, LongScript, NodeInfo, Row, Status, node_list};
 
 // These limits equal those of the alerts in packaging/monitoring.
 const CERTIFICATE_WARNING_DAYS: u64 = 21;
@@ -76,6 +76,7 @@ impl Status {
             problems.extend(clock(node));
         }
         problems.extend(self.authority().and_then(memory));
+        problems.extend(self.long_scripts());
         problems.extend(self.unfinished_upgrade());
         problems.sort_by_key(|problem| problem.severity);
         problems
@@ -140,6 +141,47 @@ impl Status {
             "Replace its files; the node reads them without a restart. To make new ones",
             "quorate cert --help",
         ))
+    }
+
+    /// Returns one problem for each script, however many nodes run it.
+    fn long_scripts(&self) -> Vec<Problem> {
+        let mut runners: BTreeMap<&str, Vec<(&Row, &LongScript)>> = BTreeMap::new();
+        for row in &self.rows {
+            if let Ok(NodeInfo {
+                script: Some(script),
+                ..
+            }) = &row.node
+            {
+                runners.entry(&script.name).or_default().push((row, script));
+            }
+        }
+        let problem = |runners: &Vec<(&Row, &LongScript)>| {
+            let nodes = node_list(runners.iter().filter_map(|(row, _)| row.id))?;
+            let (row, script) = runners
+                .iter()
+                .max_by_key(|(_, it)| (!it.is_killable, it.seconds))?;
+            let text = format!("{script} on {nodes}, whose clients wait or get BUSY");
+            if !script.is_killable {
+                return Some(Severity::Alarm.problem(
+                    text,
+                    "It has written, so it cannot be killed, and a restart repeats it. Wait until \
+                     it ends or reaches script-steps-max. The last resort drops it and all later writes",
+                    "quorate recover --help",
+                ));
+            }
+            let kind = if script.is_function {
+                "function"
+            } else {
+                "script"
+            };
+            let node = row.address.as_ref().map(|it| format!(" --cluster {it}"));
+            Some(Severity::Alarm.problem(
+                text,
+                "It has not written yet. Wait, or end it",
+                format!("quorate cli{} {kind} kill", node.unwrap_or_default()),
+            ))
+        };
+        runners.values().filter_map(problem).collect()
     }
 
     fn unfinished_upgrade(&self) -> Option<Problem> {

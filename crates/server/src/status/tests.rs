@@ -340,3 +340,29 @@ fn durations_and_sizes_are_short() {
         ["0B", "1.5KiB", "3.0GiB"]
     );
 }
+
+#[test]
+fn a_long_script_is_one_problem_with_the_remedy_that_still_works() {
+    let running = |fields: &str| format!("node_state:catching up\nrunning_script:name=f,{fields}");
+    let brief = three(&running("kind=script,ms=999,killable=1"), "");
+    assert!(brief.problems().is_empty());
+    let killable = running("kind=function,ms=7000,killable=1");
+    let has_written = running("kind=function,ms=6000,killable=0");
+    for (second, time, command) in [
+        (
+            &killable,
+            "7s",
+            "quorate cli --cluster 127.0.0.1:7000 function kill",
+        ),
+        (&has_written, "6s", "quorate recover --help"),
+    ] {
+        let status = three(&killable, second);
+        let [problem] = &status.problems()[..] else {
+            panic!("{:?}", status.problems());
+        };
+        let text = format!("function f has run for {time} on nodes 1, 2,");
+        assert!(problem.text.starts_with(&text), "{problem:?}");
+        assert_eq!(problem.command, command);
+        assert!(status.sentence().starts_with("Serving") && !status.has_applied(0));
+    }
+}
