@@ -24,12 +24,6 @@ const MARKS_PER_TAIL: u64 = 16;
 /// The most log kept for lagging followers, as a multiple of the snapshot threshold.
 const HELD_PARTS: u64 = 2;
 
-/// The largest state for which a clean exit takes a snapshot.
-const CHEAP_STATE_BYTES_MAX: u64 = 32 << 20;
-
-/// A clean exit takes a snapshot if the log exceeds the threshold divided by this.
-const EXIT_PARTS: u64 = 8;
-
 /// The fewest entries between the extra snapshots that the simulator triggers.
 const ENTRIES_UNASKED: u64 = 5;
 
@@ -193,12 +187,6 @@ impl Compaction {
         let is_due = self.log_bytes() > self.log_bytes_max(config)
             || (entries >= ENTRIES_UNASKED && buggify::point(Point::SnapshotUnasked));
         self.is_wanted || (is_due && now.mono_us >= self.retry_at_us)
-    }
-
-    /// Returns true if a snapshot at exit would save more startup time than it costs.
-    pub(crate) fn is_cheap_at_exit(&self, config: &Config, state_bytes: u64) -> bool {
-        let bytes = state_bytes.max(self.last.map_or(0, |last| last.bytes));
-        bytes <= CHEAP_STATE_BYTES_MAX && self.log_bytes() > self.log_bytes_max(config) / EXIT_PARTS
     }
 
     /// Records the start of a snapshot, which satisfies any pending request.

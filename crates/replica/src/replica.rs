@@ -70,8 +70,6 @@ pub struct Replica {
     clients_checked_us: u64,
     /// True while the node stops: it takes no more client input.
     draining: bool,
-    /// The snapshot that must end before the process exits.
-    exit_snapshot: Option<u64>,
 }
 
 impl Replica {
@@ -98,7 +96,6 @@ impl Replica {
             deferred: Plan::default(),
             clients_checked_us: now.mono_us,
             draining: false,
-            exit_snapshot: None,
         };
         replica.gateway.stats.entries_by_snapshot = replica.group.consensus.applied.0;
         replica.check_own_numbers();

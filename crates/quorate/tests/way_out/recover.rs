@@ -163,6 +163,29 @@ fn a_whole_log_or_a_backup_reaches_behind_the_newest_snapshot() {
 }
 
 #[test]
+fn a_stop_keeps_the_way_back() {
+    let _alone = alone();
+    let plan = plan(1).set("log-tail-size", "0");
+    let mut cluster = Cluster::start(&plan.set("snapshot-log-size-min", "2MiB"));
+    let mut client = cluster.node(1).connect();
+    for _ in 0..4 {
+        client.call(&["APPEND", "key", &"x".repeat(200_000)]);
+    }
+    client.call(&["FLUSHALL"]);
+    cluster.node(1).terminate();
+    poll("the node stops", || cluster.node_mut(1).exit());
+    let (dir, to) = (cluster.node(1).data_dir(), cluster.directory().join("new"));
+    let (index, _) = find(dir, &["--command", "flushall"]);
+    let done = recover(&[dir], &index.to_string(), &to, &["--yes"]);
+    assert_eq!(done.code, 0, "{done:?}");
+    serve(cluster.node_mut(1), &to);
+    assert_eq!(
+        cluster.node(1).ask(&["STRLEN", "key"]),
+        Value::Integer(800_000)
+    );
+}
+
+#[test]
 fn a_killed_script_stays_killed_although_its_verdict_is_cut_off() {
     let _alone = alone();
     let mut cluster = Cluster::start(&plan(1).set("max-batch-size", "1KiB"));

@@ -129,15 +129,6 @@ impl Replica {
         Retired(retired)
     }
 
-    /// Before a clean exit: a snapshot, if it costs less than it saves at the next start.
-    pub(super) fn request_snapshot_at_exit(&mut self) {
-        let state_bytes = self.group.machine.store.keyspace_bytes() as u64;
-        let compaction = &mut self.group.compaction;
-        if compaction.is_cheap_at_exit(&self.gateway.config, state_bytes) {
-            self.exit_snapshot = compaction.request();
-        }
-    }
-
     /// Stops the replica if the state has batches under its numbers that it did not send.
     pub(super) fn check_own_numbers(&mut self) {
         let (node, incarnation) = (self.gateway.config.node, self.gateway.config.incarnation);

@@ -15,11 +15,10 @@ use super::Replica;
 
 impl Replica {
     /// Stops reading from clients and transfers leadership. Requests already received are still
-    /// answered.
+    /// answered. A stop takes no snapshot, which could replace the state before a mistaken write.
     pub fn begin_shutdown(&mut self, now: Now) {
         self.set_now(now);
         if !std::mem::replace(&mut self.draining, true) {
-            self.request_snapshot_at_exit();
             self.group.raft.begin_stop();
             self.gateway.end_waits();
             let readers: Vec<ClientId> = self.gateway.read_waits.clients().collect();
@@ -31,9 +30,8 @@ impl Replica {
     }
 
     /// Returns true if the process may exit. All clients are answered, here and at other stopping
-    /// nodes. Another node leads, if one can. The snapshot that [`Replica::begin_shutdown`]
-    /// requested has ended. The shell needs its own deadline, because a leader cannot hand over to
-    /// peers that lag far behind.
+    /// nodes. Another node leads, if one can. The shell needs its own deadline, because a leader
+    /// cannot hand over to peers that lag far behind.
     pub fn shutdown_finished(&self) -> bool {
         let own = self.gateway.config.node;
         let others = || {
@@ -46,14 +44,7 @@ impl Replica {
             let stopping = member.stopping;
             stopping.is_some_and(|stopping| stopping.has_waiting_clients)
         });
-        let compaction = &self.group.compaction;
-        !must_hand_over
-            && !others_answer
-            && !self.has_waiting_clients()
-            && self
-                .exit_snapshot
-                .is_none_or(|name| compaction.has_ended(name))
-            && self.savers.is_empty()
+        !must_hand_over && !others_answer && !self.has_waiting_clients() && self.savers.is_empty()
     }
 
     /// Says that this node stops, and tries to hand leadership over, to whoever is the best choice now.
