@@ -84,7 +84,7 @@ pub use footprint::Footprint;
 pub use job::{PausedCommand, Suspended};
 pub use key_spec::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use keyspace::{Key, SLOT_COUNT, key_slot};
-pub use memory::{EVICT_PER_ENTRY_MAX, MEMORY_ROOM_LEVEL, MemoryRoom, OUT_OF_MEMORY};
+pub use memory::{EVICT_PER_ENTRY_MAX, MEMORY_ROOM_LEVEL, MemoryRoom, OUT_OF_MEMORY, OUT_OF_ROOM};
 pub use notifications::Notifications;
 pub use parts::PARTS_KEPT_MS;
 pub use request_keys::{KeysError, command_keys, command_keys_and_flags};

@@ -1,4 +1,7 @@
-//! The memory limit: counts the data, refuses writes above `maxmemory`, and evicts keys.
+//! The memory limit: counts the data, refuses writes when the store is full, and evicts keys.
+//!
+//! The store is *full* while the data exceeds `maxmemory`, or has used up the room that the members'
+//! memory leaves. Only `maxmemory` evicts.
 //!
 //! Every replica must refuse the same writes and evict the same keys. So the count depends only on
 //! the data, never on allocations, and a replica that loads a snapshot arrives at the same number.
@@ -9,13 +12,14 @@
 //! begins, and keys are evicted when it ends. No unit is cut off halfway or sees a key vanish.
 
 mod count;
+mod reserve;
 mod room;
 
 use std::cell::Cell;
 
 use script::Flags;
 
-use crate::command::{CommandFlags, CommandSpec};
+use crate::command::{CommandFlags, CommandId, CommandSpec};
 use crate::context::Effects;
 use crate::database::Database;
 use crate::events::KeyEvent;
@@ -30,6 +34,12 @@ pub use room::{MEMORY_ROOM_LEVEL, MemoryRoom};
 
 /// The reply to a write that is refused because the data exceeds `maxmemory`.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+
+/// The reply to a write that is refused because the data has used up the room.
+pub const OUT_OF_ROOM: &str = "OOM a node of the cluster has too little free memory, nothing was written; \
+    try again, delete keys, or add memory to the node that `quorate status` names";
+
+const SET: CommandId = CommandId(101);
 
 /// Keys that an entry may evict, beyond those that make room for its own arguments.
 pub const EVICT_PER_ENTRY_MAX: usize = 1_000;
@@ -53,9 +63,13 @@ const ALLKEYS_RANDOM: u64 = 3;
 pub(crate) struct MemoryLimit {
     /// A copy of the room in the system database.
     room: Option<MemoryRoom>,
+    /// A copy of the ceiling in the system database: see [`reserve`].
+    ceiling: Option<u64>,
+    /// The room was not used up at the last check in this entry, and only SETs have run since.
+    has_room: bool,
     /// A unit has begun and not ended.
     is_in_unit: bool,
-    /// The data exceeded the limit when that unit began.
+    /// The store was full when that unit began.
     was_full: bool,
     /// The running script declares `allow-oom`.
     script_allows_oom: Cell<bool>,
@@ -69,6 +83,7 @@ impl MemoryLimit {
     pub(crate) fn of(system: &Database) -> Self {
         MemoryLimit {
             room: MemoryRoom::stored(system),
+            ceiling: reserve::stored_ceiling(system),
             ..MemoryLimit::default()
         }
     }
@@ -76,7 +91,7 @@ impl MemoryLimit {
     /// Returns the number of keys that hold this state. Counts of keys omit them, because no client
     /// has made them.
     pub(crate) fn key_count(&self) -> usize {
-        usize::from(self.room.is_some())
+        usize::from(self.room.is_some()) + usize::from(self.ceiling.is_some())
     }
 }
 
@@ -89,28 +104,72 @@ impl Store {
         bytes - self.parts_bytes()
     }
 
-    /// Returns true if the data exceeds `maxmemory`.
-    #[inline]
+    /// Returns true if writes that can add data are refused.
     pub fn is_full(&self) -> bool {
+        self.exceeds_maxmemory() || self.memory_room() == Some(0)
+    }
+
+    /// Returns true if the store is full, unless a new room is likely to end that at once. This costs
+    /// nothing without `maxmemory`, so gateways check every write with it.
+    #[inline]
+    pub fn stays_full(&self) -> bool {
+        self.exceeds_maxmemory() || self.memory.room.is_some_and(|room| room.bytes == 0)
+    }
+
+    /// Returns the reply to a write that a full store refuses.
+    pub fn memory_error(&self) -> &'static str {
         let limit = self.setting(&MAXMEMORY);
-        limit != 0 && self.data_bytes() > limit
+        match limit == 0 || (self.memory_room() == Some(0) && self.data_bytes() <= limit) {
+            true => OUT_OF_ROOM,
+            false => OUT_OF_MEMORY,
+        }
     }
 
     /// Returns true if the next entry will evict keys. An idle leader must then append one.
     pub fn needs_eviction(&self) -> bool {
-        self.is_full() && (0..DATABASE_COUNT).any(|number| self.candidate_count(number) > 0)
+        self.exceeds_maxmemory()
+            && (0..DATABASE_COUNT).any(|number| self.candidate_count(number) > 0)
     }
 
     /// Begins a unit, unless one is under way. Returns false if the write must be refused. The
-    /// caller of a transaction has checked all its commands before the first one runs.
-    pub(crate) fn admit_write(&mut self, spec: &CommandSpec) -> bool {
-        if self.memory.is_in_unit {
+    /// caller of a transaction has checked the flags of all its commands before the first one runs.
+    #[inline]
+    pub(crate) fn admit_write(&mut self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
+        if !self.memory.is_in_unit {
+            let is_full = self.exceeds_maxmemory() || !self.check_room(spec);
+            self.memory.was_full = is_full;
+            if is_full != self.is_rationed() {
+                self.set_rationed(is_full);
+            }
+            if is_full && spec.flags.contains(CommandFlags::DENYOOM) {
+                return false;
+            }
+        }
+        // A paused command was checked when it began.
+        if self.is_rationed() && !self.is_paused() && self.refuses_consumer(spec, number, args) {
+            return false;
+        }
+        self.memory.is_in_unit = true;
+        true
+    }
+
+    /// Returns true if there is room for a new unit. Consecutive SETs of an entry share one check:
+    /// they add little more than the entry's bytes, and the count would slow each of them down.
+    #[inline]
+    fn check_room(&mut self, spec: &CommandSpec) -> bool {
+        let is_plain = spec.id == SET && !self.waits.is_in_transaction;
+        if is_plain && self.memory.has_room {
             return true;
         }
-        self.memory.was_full = self.is_full();
-        let is_refused = self.memory.was_full && spec.flags.contains(CommandFlags::DENYOOM);
-        self.memory.is_in_unit = !is_refused;
-        !is_refused
+        let has_room = self.memory_room() != Some(0);
+        self.memory.has_room = has_room && is_plain;
+        has_room
+    }
+
+    #[inline]
+    fn exceeds_maxmemory(&self) -> bool {
+        let limit = self.setting(&MAXMEMORY);
+        limit != 0 && self.data_bytes() > limit
     }
 
     /// Returns the error for a script that may not start. A script without a `#!` line has no
@@ -119,16 +178,22 @@ impl Store {
         let has = |flag| flags.is_some_and(|flags| flags.contains(flag));
         self.memory.script_allows_oom.set(has(Flags::ALLOW_OOM));
         let may_start = flags.is_none() || has(Flags::ALLOW_OOM) || has(Flags::NO_WRITES);
-        (self.memory.was_full && !may_start).then_some(OUT_OF_MEMORY)
+        (self.memory.was_full && !may_start).then(|| self.memory_error())
     }
 
     /// Returns true if the running script may not call a command. As in Redis, a script that has
     /// written already runs to its end.
-    pub(crate) fn refuses_script_write(&self, spec: &CommandSpec) -> bool {
+    pub(crate) fn refuses_script_write(
+        &self,
+        spec: &CommandSpec,
+        number: u8,
+        args: &[&[u8]],
+    ) -> bool {
         self.memory.was_full
-            && spec.flags.contains(CommandFlags::DENYOOM)
             && !self.memory.script_allows_oom.get()
             && !self.has_changes()
+            && (spec.flags.contains(CommandFlags::DENYOOM)
+                || self.refuses_consumer(spec, number, args))
     }
 
     /// Ends a write. The write pays for the evictions that its arguments can cause, so that a large
@@ -145,7 +210,7 @@ impl Store {
 
     /// Ends the unit that is under way, if there is one.
     pub(crate) fn evict_after_unit(&mut self, effects: &mut dyn Effects) {
-        if std::mem::take(&mut self.memory.is_in_unit) && self.is_full() {
+        if std::mem::take(&mut self.memory.is_in_unit) && self.exceeds_maxmemory() {
             while let Some((database, key)) = self.evict_one() {
                 effects.key_event(KeyEvent::Evicted, database, &key);
             }
@@ -155,7 +220,7 @@ impl Store {
 
     /// Begins an entry by evicting keys that earlier entries had to leave. Returns their events.
     pub(crate) fn evict_before_entry(&mut self) -> Vec<(KeyEvent, u8, Key)> {
-        self.memory.is_in_unit = false;
+        (self.memory.is_in_unit, self.memory.has_room) = (false, false);
         self.memory.evictions_left = EVICT_PER_ENTRY_MAX;
         let evicted = std::iter::from_fn(|| self.evict_one());
         evicted
@@ -164,7 +229,7 @@ impl Store {
     }
 
     fn evict_one(&mut self) -> Option<(u8, Key)> {
-        if self.memory.evictions_left == 0 || !self.is_full() {
+        if self.memory.evictions_left == 0 || !self.exceeds_maxmemory() {
             return None;
         }
         let (number, key) = self.choose_victim()?;

@@ -47,6 +47,9 @@ const WRITTEN_BYTES_MAX: u64 = 1 << 30;
 /// The bytes of source that an engine compiles before it is replaced.
 const COMPILED_BYTES_MAX: usize = 16 << 20;
 
+/// The bytes that each program adds to its source. Even the shortest takes several allocations.
+const PROGRAM_BYTES: usize = 512;
+
 /// The reply to a program that the engine cannot read, by a fault of its own.
 pub(crate) const ENGINE_FAILED: &str = "ERR the script engine has failed: nothing was kept";
 
@@ -110,7 +113,7 @@ impl Scripts {
         })?;
         let compiled = (program.clone(), flags);
         self.programs.insert(*digest, compiled);
-        self.compiled_bytes += source.len();
+        self.compiled_bytes += PROGRAM_BYTES + source.len();
         Ok((self.engine.get_or_insert_default(), program, flags))
     }
 }

@@ -220,6 +220,8 @@ fn growth_uses_up_the_room_and_deletions_do_not_enlarge_it() {
     assert_eq!(replica.reloaded().store.memory_room(), Some(9_000));
     replica.run("DEL k old");
     assert_eq!(replica.store.memory_room(), Some(10_000));
+    report_room(&mut replica, MemoryRoom::UNLIMITED_BYTES);
+    assert_eq!(replica.reloaded().store.memory_room(), None);
 }
 
 #[test]
@@ -230,4 +232,167 @@ fn neither_a_client_nor_an_older_level_sets_the_room() {
     replica.store.set_feature_level(4);
     assert!(report_room(&mut replica, 0).starts_with("-ERR Unknown option"));
     assert_eq!(replica.store.memory_room(), None);
+}
+
+#[test]
+fn a_store_without_room_refuses_growth_and_evicts_nothing() {
+    let no_room = &format!("-{}|", kv::OUT_OF_ROOM);
+    let mut replica = Replica::new();
+    replica.run("MSET a 1 b 2");
+    limit(&mut replica, 1 << 30, "allkeys-random");
+    report_room(&mut replica, 0);
+    replica.expect(&[
+        ("SET k v", no_room),
+        ("DEL a", ":1|"),
+        ("INCR b", no_room),
+        ("GET b", "$1|2|"),
+    ]);
+    for script in ["return redis.call('incr', 'b')", "#!lua\nreturn 1"] {
+        let reply = replica.run_args(&[b"EVAL", script.as_bytes(), b"0"]);
+        assert!(reply.starts_with("-OOM a node of the cluster"), "{reply}");
+    }
+    assert!(!replica.store.needs_eviction() && evicted(&replica).is_empty());
+    report_room(&mut replica, 1_000);
+    replica.expect(&[("SET k v", "+OK|")]);
+}
+
+#[test]
+fn the_writes_of_one_entry_stop_when_they_have_used_up_the_room() {
+    let mut replica = Replica::new();
+    report_room(&mut replica, 2_500);
+    replica.begin_entry();
+    let mut accepted = 0;
+    for key in ["a", "b", "c", "d", "e"] {
+        for args in [&["SET", "plain", "v"][..], &["SETRANGE", key, "999", "x"]] {
+            let args = Vec::from_iter(args.iter().map(|arg| arg.as_bytes()));
+            accepted += usize::from(!replica.run_in_entry(&args).starts_with("-OOM"));
+        }
+    }
+    assert_eq!(accepted, 6);
+}
+
+/// Returns a store that is full for either reason, with a stream of 5,000 entries and its group.
+fn full_stores() -> [Replica; 2] {
+    [true, false].map(|has_maxmemory| {
+        let mut replica = Replica::new();
+        replica.run("XGROUP CREATE s g 0 MKSTREAM");
+        (1..=5_000).for_each(|id| drop(replica.run(&format!("XADD s {id}-1 f v"))));
+        replica.write_as(&kv::users::CHANGE, &[b"ACL", b"SETUSER", b"known"]);
+        match has_maxmemory {
+            true => limit(&mut replica, 1, "noeviction"),
+            false => drop(report_room(&mut replica, 0)),
+        }
+        replica
+    })
+}
+
+/// Repeats a command with a long name for `#` until the store refuses it. Returns the growth.
+fn growth_until_refused(replica: &mut Replica, line: &str) -> u64 {
+    let before = replica.store.data_bytes();
+    let refused = (0..2_000).find(|number| {
+        let reply = replica.run(&line.replace('#', &format!("{number:01000}")));
+        reply.starts_with("-OOM")
+    });
+    assert!(refused > Some(400), "{line}: {refused:?}");
+    replica.store.data_bytes() - before
+}
+
+#[test]
+fn scripts_and_consumers_stop_growing_in_a_full_store() {
+    for line in [
+        "SCRIPT LOAD return(#)",
+        "XREADGROUP GROUP g # COUNT 1 STREAMS s >",
+        "XREADGROUP GROUP g # STREAMS s 0",
+        "XCLAIM s g # 0 1-1",
+        "XAUTOCLAIM s g # 0 0",
+        "EVAL return(redis.call('xclaim','s','g',ARGV[1],0,'1-1')) 0 #",
+    ] {
+        for mut replica in full_stores() {
+            let growth = growth_until_refused(&mut replica, line);
+            assert!((1_040_000..1_060_000).contains(&growth), "{line}: {growth}");
+            let again = line.replace('#', &"7".repeat(2_000));
+            assert!(replica.reloaded().run(&again).starts_with("-OOM"), "{line}");
+            replica.begin_entry();
+            replica.store.begin_transaction();
+            replica.run_in_entry(&[b"DEL", b"other"]);
+            let args = Vec::from_iter(again.split(' ').map(str::as_bytes));
+            let is_refused = replica.run_in_entry(&args).starts_with("-OOM");
+            assert!(is_refused, "{line} in a transaction");
+        }
+    }
+}
+
+#[test]
+fn workers_drain_a_full_store_and_get_nothing_more_while_they_acknowledge_nothing() {
+    for mut replica in full_stores() {
+        let reply = replica.run("XREADGROUP GROUP g worker STREAMS s >");
+        assert!(reply.starts_with("*1|*2|$1|s|*1000|"), "{}", &reply[..30]);
+        growth_until_refused(&mut replica, "XAUTOCLAIM s g # 99999 0 COUNT 1");
+        for (line, start) in [
+            ("XREADGROUP GROUP g worker STREAMS s >", "-OOM"),
+            ("XCLAIM s g worker 0 4000-1 FORCE", "-OOM"),
+            ("XCLAIM s g worker 0 1-1", "*1|"),
+            ("XREADGROUP GROUP g worker COUNT 1 STREAMS s 0", "*1|"),
+            ("XREADGROUP GROUP g worker COUNT 1 NOACK STREAMS s >", "*1|"),
+        ] {
+            assert!(replica.run(line).starts_with(start), "{line}");
+        }
+        for first in (1..=5_000).step_by(500) {
+            let ids = Vec::from_iter((first..first + 500).map(|id| format!("{id}-1"))).join(" ");
+            replica.run(&format!("XACK s g {ids}"));
+            let reply = replica.run("XREADGROUP GROUP g worker COUNT 500 STREAMS s >");
+            assert!(reply.starts_with('*'), "{reply}");
+        }
+        replica.expect(&[("XREADGROUP GROUP g worker STREAMS s >", "*-1|")]);
+        assert!(replica.run("XPENDING s g").starts_with("*4|:0|"));
+    }
+}
+
+#[test]
+fn a_full_store_runs_a_new_script_without_keeping_it() {
+    for mut replica in full_stores() {
+        let before = replica.store.data_bytes();
+        replica.expect(&[("EVAL return(7) 0", ":7|")]);
+        assert_eq!(replica.store.data_bytes(), before);
+    }
+}
+
+#[test]
+fn a_full_store_takes_no_new_user_but_lets_operators_change_and_delete_users() {
+    let password = format!("#{}", "a".repeat(64));
+    let pattern = format!("~{}", "k".repeat(2_000));
+    for mut replica in full_stores() {
+        for (args, start) in [
+            (&["SETUSER", "new"][..], "-OOM"),
+            (&["SETUSER", "known", &pattern], "-OOM"),
+            (&["SETUSER", "known", "on", &password], "+OK"),
+            (&["SETUSER", "default", &password], "+OK"),
+            (&["DELUSER", "known"], ":1"),
+        ] {
+            let args = Vec::from_iter(["ACL"].iter().chain(args).map(|arg| arg.as_bytes()));
+            let reply = replica.write_as(&kv::users::CHANGE, &args);
+            assert!(reply.starts_with(start), "{reply}");
+        }
+    }
+}
+
+#[test]
+fn the_reserve_begins_anew_each_time_and_does_not_exist_below_level_5() {
+    let line = "XAUTOCLAIM s g # 0 0";
+    let [mut replica, _] = full_stores();
+    growth_until_refused(&mut replica, line);
+    limit(&mut replica, 0, "noeviction");
+    limit(&mut replica, 1, "noeviction");
+    growth_until_refused(&mut replica, &line.replace('#', "x#"));
+
+    let mut old = Replica::new();
+    old.store.set_feature_level(4);
+    old.run("XGROUP CREATE s g 0 MKSTREAM");
+    limit(&mut old, 1, "noeviction");
+    for number in 0..600 {
+        let reply = old.run(&line.replace('#', &format!("{number:01000}")));
+        assert!(reply.starts_with('*'), "{reply}");
+    }
+    old.run("EVAL return(7) 0");
+    assert_eq!(old.store.script_count(), 1);
 }

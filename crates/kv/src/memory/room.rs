@@ -27,6 +27,9 @@ pub struct MemoryRoom {
 }
 
 impl MemoryRoom {
+    /// The room of a member that does not measure its memory. In the log it removes the room.
+    pub const UNLIMITED_BYTES: u64 = u64::MAX;
+
     /// Returns the room that is left when the data has this size. Deletions add nothing to the
     /// measured room, because a shared or sparse value frees less than it counts.
     pub fn left(self, data_bytes: u64) -> u64 {
@@ -77,15 +80,18 @@ impl Store {
         if room.is_none() || self.feature_level() < MEMORY_ROOM_LEVEL {
             return false;
         }
-        self.set_bookkeeping(KEY, value);
-        self.memory.room = room;
+        self.memory.room = room.filter(|room| room.bytes != MemoryRoom::UNLIMITED_BYTES);
+        self.set_bookkeeping(KEY, self.memory.room.map(|_| value));
         true
     }
 
-    /// Sets a key of the system database that no client can watch or undo.
-    pub(super) fn set_bookkeeping(&mut self, key: &[u8], value: &[u8]) {
+    /// Sets or removes a key of the system database that no client can watch or undo.
+    pub(super) fn set_bookkeeping(&mut self, key: &[u8], value: Option<&[u8]>) {
         let (version, time_ms) = (self.current_version(), self.time_ms());
         let system = self.database_mut(SYSTEM_DATABASE);
-        system.set(key, value.into(), Expiry::Clear, version, time_ms);
+        match value {
+            Some(value) => system.set(key, value.into(), Expiry::Clear, version, time_ms),
+            None => system.remove(key, time_ms),
+        };
     }
 }

@@ -74,6 +74,11 @@ pub(crate) fn evalsha_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: 
 /// `SCRIPT LOAD script`
 pub(crate) fn load(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let digest = digest_of_source(args[2]);
+    if let Some(error) = context.store().script_load_refusal(args[2].len())
+        && sources::find(context.store().database(SYSTEM_DATABASE), &digest).is_none()
+    {
+        return out.error(error);
+    }
     let mut scripts = context.store().take_scripts();
     let compiled = scripts.compile(context.feature_level(), &digest, || args[2].to_vec());
     let compiled = compiled.map(drop);

@@ -256,8 +256,8 @@ impl Target for Applied<'_, '_> {
         if self.is_read_only {
             return out.error("ERR Write commands are not allowed from read-only scripts.");
         }
-        if self.store().refuses_script_write(spec) {
-            return out.error(crate::OUT_OF_MEMORY);
+        if self.store().refuses_script_write(spec, database, args) {
+            return out.error(self.store().memory_error());
         }
         if let Handler::Write(handler) = spec.handler {
             handler(

@@ -76,9 +76,10 @@ pub(super) fn keep(context: &mut WriteContext<'_>, digest: &Digest, source: &[u8
     }
 }
 
-/// Stores a script that EVAL has run, evicting the least recently used one if necessary.
+/// Stores a script that EVAL has run, evicting the least recently used one if necessary. A full
+/// store keeps no new one.
 pub(super) fn keep_evaluated(context: &mut WriteContext<'_>, digest: &Digest, source: &[u8]) {
-    if use_source(context, digest).is_some() {
+    if use_source(context, digest).is_some() || context.store().is_rationed() {
         return;
     }
     let mut system = context.in_database(SYSTEM_DATABASE);

@@ -7,7 +7,6 @@ use crate::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, W
 use crate::error_text;
 use crate::errors;
 use crate::job::Suspended;
-use crate::memory::OUT_OF_MEMORY;
 use crate::settings::{MAXMEMORY, MAXMEMORY_POLICY};
 use crate::task::steps;
 
@@ -49,8 +48,8 @@ impl Store {
             out.error(error_text::feature_level(spec, args, level));
             return WriteOutcome::Done;
         }
-        if !self.admit_write(spec) {
-            out.error(OUT_OF_MEMORY);
+        if !self.admit_write(spec, database, args) {
+            out.error(self.memory_error());
             return WriteOutcome::Done;
         }
         let version = self.current_version();

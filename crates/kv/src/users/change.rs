@@ -144,10 +144,15 @@ fn apply(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) 
     match (&args[1].to_ascii_lowercase()[..], &args[2..]) {
         (b"setuser", [name, rules @ ..]) => {
             let mut user = editor.user(name);
+            let exists = *name == DEFAULT_NAME || editor.users().named(name).is_some();
+            let before = exists.then(|| user.encode().len());
             for rule in rules {
                 if let Err(error) = user.apply(table, rule) {
                     return out.error(rule_reply(rule, error));
                 }
+            }
+            if let Some(error) = editor.0.store().user_refusal(before, user.encode().len()) {
+                return out.error(error);
             }
             editor.save(user);
         }

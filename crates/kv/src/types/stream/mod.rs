@@ -6,6 +6,7 @@ mod dump;
 mod encoding;
 mod fields;
 mod groups;
+mod growth;
 mod id;
 mod info;
 mod layouts;
@@ -19,6 +20,7 @@ mod trim;
 mod value;
 mod xgroup;
 
+pub(crate) use growth::enlarges_group;
 pub(crate) use read::read_again;
 pub(crate) use read::waits;
 pub(crate) use rows::ROWS;

@@ -97,7 +97,11 @@ fn read(
     let (mut task, mut found) = context.task::<Vec<Option<Found>>>();
     found.resize_with(asked.len(), || None);
     for ((key, asked), found) in request.keys.iter().zip(asked).zip(&mut found) {
-        task.repeat_until(0..request.count, steps::CHANGE, |part| {
+        let count = match asked {
+            Asked::New if member.acknowledges => context.store().deliveries_max(),
+            _ => usize::MAX,
+        };
+        task.repeat_until(0..request.count.min(count), steps::CHANGE, |part| {
             deliver(context, key, part.len(), member, asked, found);
             found.as_ref().map_or(0, Found::len) < part.end
         });
