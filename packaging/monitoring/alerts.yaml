@@ -98,6 +98,16 @@ groups:
           summary: The leader of {{ $labels.cluster }} changes often.
           first_command: quorate status
 
+      - alert: QuorateMemoryFull
+        expr: |
+          (quorate_memory_full == 1)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The memory of node {{ $labels.node }} of {{ $labels.cluster }} is nearly full, so new data is refused.
+          first_command: quorate cli --bigkeys
+
       # A cache that evicts stays near maxmemory by design.
       - alert: QuorateMemoryHigh
         expr: |

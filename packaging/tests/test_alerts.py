@@ -17,7 +17,7 @@ HEALTHY = {
     "disk_full": "0*", "disk_free_bytes": "100000-1*", "raft_leader_changes_total": "1*",
     f'{SYNCS} le="0.1"': "0+100*", f'{SYNCS} le="1"': "0+100*", f'{SYNCS} le="+Inf"': "0+100*",
     "data_bytes": "90*", "max_memory_bytes": "0*", "process_resident_memory_bytes": "100*",
-    "memory_limit_bytes": "1000*", EXPIRY: "9000000*", BACKUP: "0*",
+    "memory_limit_bytes": "1000*", "memory_full": "0*", EXPIRY: "9000000*", BACKUP: "0*",
 }
 
 # The name, the minute of the check, the number of affected nodes, their series, the firing alerts.
@@ -39,6 +39,7 @@ CASES = [
     ("slow disk", 15, 1, {f'{SYNCS} le="0.1"': "0+90*"}, ["SlowDisk warning"]),
     ("rolling update", 12, 3, {"raft_leader_changes_total": "1 2 3 4*"}, []),
     ("flapping leader", 12, 3, {"raft_leader_changes_total": "1+1*"}, ["LeaderChanges warning"]),
+    ("full memory", 2, 1, {"memory_full": "1*"}, ["MemoryFull critical"]),
     ("near maxmemory", 11, 3, {"max_memory_bytes": "100*"}, ["MemoryHigh warning"]),
     ("a full cache", 11, 3, {"max_memory_bytes": "100*", "evicted_keys_total": "0+9*"}, []),
     ("near the cgroup's limit", 11, 1, {"memory_limit_bytes": "105*"}, ["MemoryHigh warning"]),

@@ -51,8 +51,8 @@ use self::runs::LostHistory;
 
 /// The newest peer protocol of this release. Version 2 added snapshots, and version 3 feature
 /// levels. Version 4 added remembered runs, [`Purpose::Question`] and the notice that a node is
-/// stopping. Version 5 added compressed batches.
-pub const PROTOCOL_VERSION: u32 = 5;
+/// stopping. Version 5 added compressed batches, and version 6 reports of free memory.
+pub const PROTOCOL_VERSION: u32 = 6;
 
 /// The oldest peer protocol that supports questions from nodes without data.
 pub const PROTOCOL_VERSION_QUESTION: u32 = 4;

@@ -72,8 +72,8 @@ pub(crate) enum Start {
     Runs,
     /// A watched key has changed.
     Overtaken,
-    /// The transaction can add data, and the data exceeds `maxmemory`.
-    OutOfMemory,
+    /// The transaction can add data, and the store is full. Holds the reason.
+    OutOfMemory(&'static str),
 }
 
 /// The place in a batch at which its application continues.
@@ -164,7 +164,7 @@ fn begin_transaction(
         can_grow |= spec.is_some_and(|spec| spec.flags.contains(CommandFlags::DENYOOM));
     }
     if can_grow && store.is_full() {
-        return Ok(Start::OutOfMemory);
+        return Ok(Start::OutOfMemory(store.memory_error()));
     }
     if !watches_hold(store, watches) {
         return Ok(Start::Overtaken);

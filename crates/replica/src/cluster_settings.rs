@@ -1,4 +1,4 @@
-//! Writes the cluster's settings from the leader's configuration into the log.
+//! Writes the cluster's settings from the leader's configuration, and the members' room, into the log.
 
 use kv::{CONFIGURED_PREFIX, CommandId, Setting};
 
@@ -65,10 +65,25 @@ impl Replica {
             // The empty name marks a write of the node itself, which needs no user's rights.
             let mut args: Vec<&[u8]> = vec![b"", b"SET"];
             args.extend(pairs.iter().map(String::as_bytes));
-            let gathering = self.gateway.outbox.gathering();
-            gathering.plan.write(NOBODY);
-            push_command(gathering.records(), QUORATE_SET, 0, args.iter().copied());
+            self.write_set(&args);
         }
+    }
+
+    /// Called every tick. Writes a new room, unless the last one is still on its way.
+    pub(crate) fn write_memory_room(&mut self) {
+        let (room, outbox) = (self.group.changed_room(), &self.gateway.outbox);
+        let is_pending = outbox.last_applied() < self.group.memories.written_sequence
+            && outbox.unapplied_bytes() > 0;
+        if let Some(room) = room.filter(|_| !is_pending && !self.group.consensus.disk_full) {
+            self.group.memories.written_sequence = outbox.next_sequence();
+            self.write_set(&room.to_args().each_ref().map(Vec::as_slice));
+        }
+    }
+
+    fn write_set(&mut self, args: &[&[u8]]) {
+        let gathering = self.gateway.outbox.gathering();
+        gathering.plan.write(NOBODY);
+        push_command(gathering.records(), QUORATE_SET, 0, args.iter().copied());
     }
 
     fn changed_settings(&self) -> impl Iterator<Item = &ClusterSetting> {

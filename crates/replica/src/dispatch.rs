@@ -268,7 +268,7 @@ impl Node<'_> {
             None => match self.check_level(client, run, spec, args) {
                 Level::Suffices if !self.lacks_memory(spec) => None,
                 Level::Suffices if self.confirm_full(client, run) => {
-                    Some(kv::OUT_OF_MEMORY.to_owned())
+                    Some(self.group.machine.store.memory_error().to_owned())
                 }
                 Level::Suffices | Level::Unknown => return Taken::No,
                 Level::TooLow(refusal) => Some(refusal),
@@ -466,7 +466,7 @@ impl Node<'_> {
         let outbox = &self.gateway.outbox;
         let full = outbox.unapplied_bytes() + bytes > self.gateway.config.unapplied_bytes_max
             && outbox.unapplied_count() > 0;
-        if full {
+        if full || self.outruns_samples() {
             return Some(self.wait_for_room(client, run));
         }
         let gathered = self.gateway.outbox.gathering().bytes();

@@ -9,6 +9,7 @@ mod disks;
 mod levels;
 mod members;
 mod membership;
+mod memory;
 mod snapshots;
 mod start;
 
@@ -38,6 +39,8 @@ use self::levels::Raise;
 pub(crate) use self::members::{Consensus, Member};
 use self::membership::Changes;
 pub(crate) use self::membership::{Answer, Begun, Goal};
+use self::memory::Memories;
+pub use self::memory::MemorySample;
 pub use self::start::StartError;
 
 /// A forwarded batch may be twice this node's `max-entry-size`, but at most this much more: it must fit a frame.
@@ -70,6 +73,8 @@ pub(crate) struct Group {
     pub(crate) consistency: Consistency,
     /// The members' full disks.
     pub(crate) disks: Disks,
+    /// The members' free memory.
+    pub(crate) memories: Memories,
     /// Messages that leave at the next drain.
     pub(crate) messages: Vec<(NodeId, PeerMessage)>,
     /// Messages that wait for a write to become durable, oldest first.
@@ -137,6 +142,7 @@ impl Group {
             compaction: Compaction::default(),
             consistency: Consistency::default(),
             disks: Disks::default(),
+            memories: Memories::default(),
             messages: Vec::new(),
             held: VecDeque::new(),
             sending: BTreeMap::new(),

@@ -127,7 +127,7 @@ pub use config::{
 };
 pub use consistency::StateHash;
 pub use features::{FeatureLevelError, FeatureLevels};
-pub use group::StartError;
+pub use group::{MemorySample, StartError};
 pub use kv::is_panic_caught;
 pub use kv::users::UsersFile;
 pub use kv::{DecodedBlock, compression};

@@ -23,6 +23,8 @@ pub enum PeerMessage {
     ClockResponse(ClockResponse),
     /// The sender's disk is full, or has space again.
     DiskState(DiskState),
+    /// A member tells the leader the bytes by which its data may still grow. 0 means that it is full.
+    MemoryRoom(u64),
     /// A client of the sender wants to count subscribers.
     AskSubscribers(AskSubscribers),
     /// The answer.

@@ -99,6 +99,10 @@ pub struct Metrics {
     pub keyspace_misses: u64,
     /// True while writes are refused for lack of disk space.
     pub disk_full: bool,
+    /// True while this node's memory is nearly full, so that the cluster refuses new data.
+    pub memory_full: bool,
+    /// The bytes by which the data may still grow on the tightest member, if the log says so.
+    pub memory_room_bytes: Option<u64>,
     /// The newest entry after which a majority was found to have this node's data.
     pub state_agreed_index: u64,
     /// Differences found between this node's data and other members'.
@@ -179,6 +183,8 @@ impl Metrics {
             keyspace_hits: keyspace.keyspace_hits,
             keyspace_misses: keyspace.keyspace_misses,
             disk_full: group.consensus.disk_full,
+            memory_full: group.memories.is_full(),
+            memory_room_bytes: store.memory_room(),
             state_agreed_index: group.consistency.agreed().0,
             state_mismatches: group.consistency.mismatches(),
             members_differing: group.consistency.differing().len() as u64,

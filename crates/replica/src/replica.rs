@@ -20,7 +20,7 @@ use crate::config::{ClientId, ClientInfo, Config, Disconnect, HostStats, Now, Pe
 use crate::deferred::Deferred;
 use crate::execute;
 use crate::gateway::Gateway;
-use crate::group::{Group, StartError};
+use crate::group::{Group, MemorySample, StartError};
 use crate::message::PeerMessage;
 use crate::metrics::Metrics;
 use crate::node::Node;
@@ -128,6 +128,7 @@ impl Replica {
         self.tick_waits();
         self.tick_users();
         self.write_configured_settings();
+        self.write_memory_room();
         self.answer_subscriber_counts();
         if !self.draining {
             self.gateway.check_freshness();
@@ -176,6 +177,7 @@ impl Replica {
             PeerMessage::Forward(forward) => self.group.forwarded(from, forward),
             PeerMessage::StateHash(told) => self.group.on_state_hash(from, told),
             PeerMessage::DiskState(state) => self.group.on_disk_state(from, state),
+            PeerMessage::MemoryRoom(bytes) => self.group.on_memory_report(from, bytes),
             PeerMessage::AskSubscribers(ask) => self.on_ask_subscribers(from, &ask),
             PeerMessage::Subscribers(answer) => self.on_subscribers(from, &answer),
             PeerMessage::Stopping(stopping) => self.peer_stops(from, stopping),
@@ -215,6 +217,15 @@ impl Replica {
     /// Reports the bytes of entries that the log still takes on a disk that is short of space.
     pub fn disk_room(&mut self, bytes: u64) {
         self.group.disks.room_bytes = bytes;
+    }
+
+    /// Calls `measure` if the last sample of the node's memory is outdated. Call it before each
+    /// [`tick`](Self::tick). A replica without samples sets no limit for the others.
+    pub fn sample_memory(&mut self, now: Now, measure: impl FnOnce() -> MemorySample) {
+        self.set_now(now);
+        if self.group.wants_memory_sample() {
+            self.group.on_memory_sample(measure());
+        }
     }
 
     /// Reports how many clients the limit of open files allows.

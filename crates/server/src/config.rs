@@ -145,6 +145,10 @@ settings! {
     /// Size at which a batch of commands is closed.
     "max-batch-size" max_batch_size: ByteSize, "SIZE", "1MiB";
 
+    /// Free memory that this node keeps. When it has less, the cluster refuses new data. The default
+    /// is a tenth of the memory, from 64MiB to 1GiB; 0 turns the check off.
+    "memory-reserve" memory_reserve: Option<ByteSize>, "SIZE", "";
+
     /// Limit for the data of the cluster; 0 for none. Use about 40 % of a node's memory. Like the next
     /// four settings, it takes effect when it has changed and this node leads.
     "maxmemory" maxmemory: Option<MemoryLimit>, "SIZE", "";

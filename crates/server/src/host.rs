@@ -2,10 +2,13 @@
 //!
 //! They are read from /proc about once a second. An unreadable value is reported as zero.
 
+pub(crate) mod memory;
+
 use std::fs;
-use std::path::Path;
 
 use replica::HostStats;
+
+pub(crate) use memory::cgroup_bytes;
 
 /// The unit of CPU times in /proc/self/stat: `USER_HZ`, which Linux fixes at 100 for user space on
 /// every architecture, in microseconds.
@@ -29,35 +32,10 @@ pub(crate) fn system_memory_bytes() -> u64 {
     fs::read_to_string("/proc/meminfo").map_or(0, |text| kib_field(&text, "MemTotal:"))
 }
 
-/// Returns the memory of the machine, or the limit of this process's cgroup if that is less.
+/// Returns the memory of the machine, or this process's cgroup or resource limit if that is less.
 pub(crate) fn usable_memory_bytes() -> u64 {
-    system_memory_bytes().min(cgroup_bytes().unwrap_or(u64::MAX))
-}
-
-/// Reads the memory limit of this process's cgroup.
-pub(crate) fn cgroup_bytes() -> Option<u64> {
-    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-    cgroup_limit(&groups, |path| fs::read_to_string(path).ok())
-}
-
-/// Returns the lowest memory limit of this process's cgroup and its parents, in version 1 or 2.
-/// `groups` is the text of /proc/self/cgroup.
-fn cgroup_limit(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
-    let limit_of = |line: &str| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-        let (root, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
-            "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
-            _ => return None,
-        };
-        let paths = Path::new(group)
-            .ancestors()
-            .map(|group| Path::new(root).join(group).join(file));
-        paths
-            .filter_map(|path| read(&path)?.trim().parse::<u64>().ok())
-            .min()
-    };
-    groups.lines().filter_map(limit_of).min()
+    let limits = cgroup_bytes().into_iter().chain(memory::resource_bytes());
+    limits.fold(system_memory_bytes(), u64::min)
 }
 
 /// Operating system, release and machine, as INFO's `os` shows them.
@@ -106,19 +84,6 @@ mod tests {
         let stat = "42 (a (b) c) S 1 2 3 4 5 6 7 8 9 10 150 25 0 0 20 0";
         assert_eq!(cpu_times(stat), (1_500_000, 250_000));
         assert_eq!(cpu_times("nonsense"), (0, 0));
-    }
-
-    #[test]
-    fn the_limit_of_a_parent_cgroup_counts() {
-        let read = |path: &Path| match path.to_str()? {
-            "/sys/fs/cgroup/a/b/memory.max" => Some("max\n".to_owned()),
-            "/sys/fs/cgroup/a/memory.max" => Some("500\n".to_owned()),
-            "/sys/fs/cgroup/memory/memory.limit_in_bytes" => Some("700\n".to_owned()),
-            _ => None,
-        };
-        assert_eq!(cgroup_limit("0::/a/b\n", read), Some(500));
-        assert_eq!(cgroup_limit("3:cpu:/a\n2:memory:/x\n", read), Some(700));
-        assert_eq!(cgroup_limit("0::/\n", read), None);
     }
 
     #[test]

@@ -296,6 +296,11 @@ impl Collector for SnapshotCollector {
         for (name, help, value) in gauges(&snapshot) {
             gauge(&mut encoder, name, help, value)?;
         }
+        if let Some(bytes) = snapshot.replica.memory_room_bytes {
+            let help =
+                "Bytes by which the data may still grow on the member with the least free memory";
+            gauge(&mut encoder, "memory_room_bytes", help, bytes)?;
+        }
         gauge(
             &mut encoder,
             "clock_off_milliseconds",
@@ -397,6 +402,11 @@ fn gauges(snapshot: &Snapshot) -> Vec<Figure> {
             "disk_full",
             "1 while writes are refused for lack of space",
             replica.disk_full.into(),
+        ),
+        (
+            "memory_full",
+            "1 while the cluster refuses new data because this node's memory is nearly full",
+            replica.memory_full.into(),
         ),
         (
             "clocks_off",

@@ -333,6 +333,7 @@ impl Server {
             on_failure: options.on_failure,
             tick: config.tick,
             shutdown_timeout: config.shutdown_timeout,
+            memory_reserve_bytes: config.memory_reserve.map(|size| size.0),
             poll,
         });
         drop(loading);

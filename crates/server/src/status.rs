@@ -259,6 +259,9 @@ impl Status {
         if self.nodes().all(|node| node.script.is_some()) {
             return format!("Busy with a script: node {leader} leads; {count}");
         }
+        if self.nodes().any(|node| node.is_memory_full) {
+            return format!("Refusing new data for lack of memory: node {leader} leads; {count}");
+        }
         let spare = match self.failures_tolerated() {
             0 => "none".to_owned(),
             1 => "one".to_owned(),

@@ -486,6 +486,12 @@ fn frames(version: u32) -> Vec<(&'static str, Frame)> {
     if version >= 4 {
         frames.extend(of_protocol_4());
     }
+    if version >= 6 {
+        frames.extend([
+            ("memory-room", other(PeerMessage::MemoryRoom(5_000_000_000))),
+            ("memory-full", other(PeerMessage::MemoryRoom(0))),
+        ]);
+    }
     frames
 }
 

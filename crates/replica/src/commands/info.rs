@@ -254,6 +254,9 @@ fn memory(node: &Node, fields: &mut Fields) {
         "maxmemory_policy",
         node.group.machine.store.setting_text(&kv::MAXMEMORY_POLICY),
     );
+    if let Some(bytes) = node.group.machine.store.memory_room() {
+        fields.add_bytes("memory_room", bytes);
+    }
     fields.add("mem_fragmentation_ratio", "1.00");
     fields.add("mem_fragmentation_bytes", 0);
     fields.add("mem_clients_normal", clients);

@@ -1,4 +1,4 @@
-//! Refuses writes at their gateway while the data exceeds `maxmemory`, so that they do not fill the
+//! Refuses writes at their gateway while the store is full, so that they do not fill the
 //! log. Writes that pass are checked again when they are applied.
 //!
 //! A lagging node may not have seen the DEL that made room. So it refuses only after a read index.
@@ -14,7 +14,14 @@ impl Node<'_> {
     /// Returns true if the command can add data and this node's replica is full.
     #[inline]
     pub(super) fn lacks_memory(&self, spec: &CommandSpec) -> bool {
-        spec.flags.contains(CommandFlags::DENYOOM) && self.group.machine.store.is_full()
+        spec.flags.contains(CommandFlags::DENYOOM) && self.group.machine.store.stays_full()
+    }
+
+    /// Returns true if a write must wait until the memory that earlier ones take has been measured.
+    #[inline]
+    pub(super) fn outruns_samples(&self) -> bool {
+        let window = self.group.memories.window_bytes;
+        window.is_some_and(|bytes| self.gateway.outbox.unapplied_bytes() > bytes)
     }
 
     /// Returns true if the node has caught up for this input. Otherwise the request must wait.

@@ -52,8 +52,8 @@ impl Runner<'_> {
                 });
             }
             (_, Start::Overtaken) => self.encoder().null_array(),
-            (_, Start::OutOfMemory) => {
-                let error = refused_exec(kv::OUT_OF_MEMORY.as_bytes());
+            (_, Start::OutOfMemory(reason)) => {
+                let error = refused_exec(reason.as_bytes());
                 self.encoder().error(error);
             }
             (_, Start::Runs) => self.encoder().array(steps_left as usize),

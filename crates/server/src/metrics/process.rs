@@ -35,7 +35,6 @@ impl Collector for ProcessCollector {
         let open = fs::read_dir("/proc/self/fd")
             .ok()
             .map(|files| files.count() as u64);
-        let cgroup = host::cgroup_bytes().unwrap_or(u64::MAX);
         for (name, help, value) in [
             (
                 "process_resident_memory_bytes",
@@ -55,8 +54,8 @@ impl Collector for ProcessCollector {
             ),
             (
                 "quorate_memory_limit_bytes",
-                "Memory that the machine or the cgroup allows",
-                Some(host::system_memory_bytes().min(cgroup)),
+                "Memory that the machine, the cgroup or ulimit allows",
+                Some(host::usable_memory_bytes()),
             ),
         ] {
             if let Some(value) = value {

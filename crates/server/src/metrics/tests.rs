@@ -9,6 +9,7 @@ fn scrape() -> String {
         peers: vec![PeerStatistics::default()],
         ..Snapshot::default()
     };
+    snapshot.replica.memory_room_bytes = Some(1);
     snapshot.traffic.commands.push(("get".into(), 1, 1));
     let (published, certificates) = (Published::new(""), CertificateMetrics::default());
     published.publish(snapshot);

@@ -173,6 +173,7 @@ pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError
         Body::Stopping(it) => PeerMessage::Stopping(Stopping {
             has_waiting_clients: it.has_waiting_clients,
         }),
+        Body::MemoryRoom(bytes) => PeerMessage::MemoryRoom(bytes),
         Body::KillScript(script) => PeerMessage::KillScript(script),
         Body::AskCopies(it) => PeerMessage::AskCopies(AskCopies {
             until: LogIndex(it.until),
@@ -311,6 +312,7 @@ pub(super) fn message_body(message: &PeerMessage) -> Body {
         PeerMessage::Stopping(stopping) => Body::Stopping(wire::Stopping {
             has_waiting_clients: stopping.has_waiting_clients,
         }),
+        PeerMessage::MemoryRoom(bytes) => Body::MemoryRoom(*bytes),
         PeerMessage::KillScript(script) => Body::KillScript(*script),
         PeerMessage::AskCopies(asked) => Body::AskCopies(wire::AskCopies {
             until: asked.until.0,
@@ -437,6 +439,7 @@ fn raft_from_wire(body: Body) -> Result<Message, DecodeError> {
         | Body::DiskState(_)
         | Body::Stopping(_)
         | Body::KillScript(_)
+        | Body::MemoryRoom(_)
         | Body::AskCopies(_)
         | Body::AskSubscribers(_)
         | Body::Subscribers(_)

@@ -218,7 +218,8 @@ fn copies() -> impl Strategy<Value = PeerMessage> {
         })
     });
     let kill = any::<u64>().prop_map(PeerMessage::KillScript);
-    prop_oneof![copies, asked, kill, ask_subscribers, subscribers]
+    let room = any::<u64>().prop_map(PeerMessage::MemoryRoom);
+    prop_oneof![copies, asked, kill, room, ask_subscribers, subscribers]
 }
 
 fn clocks() -> impl Strategy<Value = PeerMessage> {

@@ -147,7 +147,7 @@ pub(crate) struct Frame {
     pub(crate) group: u64,
     #[prost(
         oneof = "Body",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 32, 33, 34, 35, 36, 37, 38, 39, 44, 45, 47, 48, 49, 50, 58"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 32, 33, 34, 35, 36, 37, 38, 39, 44, 45, 47, 48, 49, 50, 58, 59"
     )]
     pub(crate) body: Option<Body>,
 }
@@ -204,6 +204,9 @@ pub(crate) enum Body {
     AskCopies(AskCopies),
     #[prost(uint64, tag = "58")]
     KillScript(u64),
+    /// From protocol 6 on.
+    #[prost(uint64, tag = "59")]
+    MemoryRoom(u64),
     #[prost(message, tag = "37")]
     Copies(Copies),
     #[prost(message, tag = "38")]

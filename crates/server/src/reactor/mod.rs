@@ -121,6 +121,8 @@ pub(crate) struct Parts {
     pub(crate) on_failure: OnFailure,
     pub(crate) tick: Duration,
     pub(crate) shutdown_timeout: Duration,
+    /// `memory-reserve`, if it is set.
+    pub(crate) memory_reserve_bytes: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -366,6 +368,8 @@ impl Reactor {
         }
         let tick_us = self.parts.tick.as_micros() as u64;
         let late = (now.mono_us - self.next_tick_us) / tick_us;
+        let measure = || host::memory::sample(self.parts.memory_reserve_bytes);
+        self.parts.replica.sample_memory(now, measure);
         for _ in 0..(late + 1).min(TICKS_PER_TURN_MAX) {
             self.parts.replica.tick(now);
         }

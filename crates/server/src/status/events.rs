@@ -43,6 +43,7 @@ struct Seen {
     votes: bool,
     run_id: String,
     is_disk_full: bool,
+    is_memory_full: bool,
 }
 
 impl EventLog {
@@ -122,6 +123,8 @@ impl Seen {
         if let Ok(node) = &row.node {
             let (full, free) = ("ran out of disk space", "has disk space again");
             toggle(&mut self.is_disk_full, node.is_disk_full, full, free);
+            let (full, free) = ("ran short of memory", "has free memory again");
+            toggle(&mut self.is_memory_full, node.is_memory_full, full, free);
             if !self.run_id.is_empty() && self.run_id != node.run_id {
                 news.push(format!("restarted with version {}", node.version));
             }

@@ -65,6 +65,7 @@ impl Status {
                 "clock_off_ms": node.clock_off_ms,
                 "disk_free_bytes": node.disk_free_bytes,
                 "memory_bytes": node.memory_bytes,
+                "memory_full": node.is_memory_full,
                 "data_bytes": node.data_bytes,
                 "max_memory_bytes": node.max_memory_bytes,
                 "certificate_expiry_timestamp_seconds": node.certificate_expiry_seconds,

@@ -60,6 +60,7 @@ pub struct NodeInfo {
     pub(super) has_snapshot_failed: bool,
     pub(super) damage_count: u64,
     pub(super) memory_bytes: Option<u64>,
+    pub(super) is_memory_full: bool,
     pub(super) data_bytes: Option<u64>,
     pub(super) max_memory_bytes: Option<u64>,
     /// True if it has evicted keys and can evict more. Older releases report only the first.
@@ -155,6 +156,7 @@ impl NodeInfo {
             has_snapshot_failed: text("node_snapshot_failed") == "1",
             damage_count: number("node_damage_found").unwrap_or(0),
             memory_bytes: number("node_memory_bytes"),
+            is_memory_full: text("node_memory_full") == "1",
             data_bytes: number("node_data_bytes"),
             max_memory_bytes: number("node_max_memory_bytes").filter(|bytes| *bytes != 0),
             is_evicting: number("node_keys_evicted").unwrap_or(0) > 0

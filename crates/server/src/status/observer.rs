@@ -149,6 +149,7 @@ impl Observer {
             ),
             ("node_damage_found", Some(snapshot.snapshots.damage_found)),
             ("node_memory_bytes", Some(snapshot.host.rss_bytes)),
+            ("node_memory_full", Some(metrics.memory_full.into())),
             ("node_data_bytes", Some(metrics.data_bytes)),
             ("node_max_memory_bytes", Some(metrics.max_memory_bytes)),
             ("node_keys_evicted", Some(metrics.keys_evicted)),

@@ -69,6 +69,7 @@ impl Status {
         for node in self.nodes() {
             problems.extend(differences(node));
             problems.extend(full_disk(node).or_else(|| low_disk(node)));
+            problems.extend(full_memory(node));
             problems.extend(damage(node));
             problems.extend(failed_snapshot(node));
             problems.extend(failed_reloads(node));
@@ -232,6 +233,16 @@ fn full_disk(node: &NodeInfo) -> Option<Problem> {
             "Free or add space, but delete nothing in the data directory. The node resumes by \
              itself. On its machine",
             "df -h",
+        )
+    })
+}
+
+fn full_memory(node: &NodeInfo) -> Option<Problem> {
+    node.is_memory_full.then(|| {
+        Severity::Alarm.problem(
+            format!("the memory of node {} is nearly full, so the cluster refuses new data", node.id),
+            "Delete keys, or give the node more memory. Writes resume by themselves. To find large keys",
+            "quorate cli --bigkeys",
         )
     })
 }

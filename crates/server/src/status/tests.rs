@@ -126,6 +126,10 @@ fn each_fault_is_one_problem() {
             "ALARM: the disk of node 1 is full",
         ),
         (
+            "node_memory_full:1",
+            "ALARM: the memory of node 1 is nearly full",
+        ),
+        (
             "node_damage_found:1",
             "ALARM: node 1 has found damaged files",
         ),

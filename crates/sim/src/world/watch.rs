@@ -229,6 +229,7 @@ pub(super) fn message_text(message: &PeerMessage) -> String {
             true => "Stopping, clients wait".to_owned(),
             false => "Stopping".to_owned(),
         },
+        PeerMessage::MemoryRoom(bytes) => format!("MemoryRoom {bytes}"),
         PeerMessage::KillScript(script) => format!("KillScript {script}"),
         PeerMessage::AskCopies(asked) => format!("AskCopies {}", asked.until),
         PeerMessage::Copies(copies) => format!("Copies {:?}", copies.held),

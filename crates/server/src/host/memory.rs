@@ -1,0 +1,179 @@
+//! Measures the memory that the machine, the cgroups and the resource limits leave to this process.
+
+use std::fs;
+use std::path::Path;
+
+use replica::MemorySample;
+use rustix::process::{Resource, getrlimit};
+
+use super::kib_field;
+
+/// The files of one version of cgroups.
+struct Version {
+    root: &'static str,
+    limit: &'static str,
+    usage: &'static str,
+    /// The fields of `memory.stat` that the kernel reclaims before it kills a process. They exclude
+    /// tmpfs and shared memory.
+    reclaimable: &'static [&'static str],
+}
+
+const VERSION_1: Version = Version {
+    root: "/sys/fs/cgroup/memory",
+    limit: "memory.limit_in_bytes",
+    usage: "memory.usage_in_bytes",
+    reclaimable: &["total_active_file", "total_inactive_file"],
+};
+
+const VERSION_2: Version = Version {
+    root: "/sys/fs/cgroup",
+    limit: "memory.max",
+    usage: "memory.current",
+    reclaimable: &["active_file", "inactive_file", "slab_reclaimable"],
+};
+
+/// Writable memory that a node maps and does not fill: its stacks and the allocator's slack.
+const UNFILLED_BYTES: u64 = 96 << 20;
+
+/// A bound on this process's memory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Limit {
+    total_bytes: u64,
+    free_bytes: u64,
+}
+
+/// Measures the limit that leaves the least memory. `reserve_bytes` is `memory-reserve`.
+pub(crate) fn sample(reserve_bytes: Option<u64>) -> MemorySample {
+    let status = read(Path::new("/proc/self/status")).unwrap_or_default();
+    let resident_bytes = kib_field(&status, "VmRSS:");
+    let machine = machine(&read);
+    let cgroups = cgroups(machine.map_or(u64::MAX, |it| it.total_bytes), &read);
+    // The allocator maps its memory in advance, so the size of its mappings says little.
+    let data_bytes = resident_bytes + UNFILLED_BYTES;
+    let other_bytes = kib_field(&status, "VmSize:").saturating_sub(kib_field(&status, "VmData:"));
+    let resources = [
+        (Resource::Data, data_bytes),
+        (Resource::As, data_bytes + other_bytes),
+    ];
+    let resources = resources.into_iter().filter_map(|(resource, used_bytes)| {
+        getrlimit(resource).current.map(|total_bytes| Limit {
+            total_bytes,
+            free_bytes: total_bytes.saturating_sub(used_bytes),
+        })
+    });
+    let limits = machine.into_iter().chain(cgroups).chain(resources);
+    let tightest = limits.min_by_key(|limit| limit.free_bytes);
+    MemorySample {
+        total_bytes: tightest.map_or(0, |it| it.total_bytes),
+        free_bytes: tightest.map_or(0, |it| it.free_bytes),
+        resident_bytes,
+        reserve_bytes,
+    }
+}
+
+/// Returns the lowest memory limit of this process's cgroup and its parents.
+pub(crate) fn cgroup_bytes() -> Option<u64> {
+    let limits = cgroups(u64::MAX, &read).into_iter();
+    limits.map(|limit| limit.total_bytes).min()
+}
+
+/// Returns the lower of `ulimit -v` and `ulimit -d`.
+pub(super) fn resource_bytes() -> Option<u64> {
+    let limits = [Resource::As, Resource::Data].into_iter();
+    limits.filter_map(|it| getrlimit(it).current).min()
+}
+
+fn read(path: &Path) -> Option<String> {
+    fs::read_to_string(path).ok()
+}
+
+fn machine(read: &impl Fn(&Path) -> Option<String>) -> Option<Limit> {
+    let text = read(Path::new("/proc/meminfo")).filter(|text| text.contains("MemAvailable:"))?;
+    Some(Limit {
+        total_bytes: kib_field(&text, "MemTotal:"),
+        free_bytes: kib_field(&text, "MemAvailable:"),
+    })
+}
+
+/// Returns the limits below `bytes_max` of this process's cgroup and its parents.
+fn cgroups(bytes_max: u64, read: &impl Fn(&Path) -> Option<String>) -> Vec<Limit> {
+    let mut limits = Vec::new();
+    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    for line in groups.lines() {
+        let (version, group) = match line.split_once(':').and_then(|it| it.1.split_once(":/")) {
+            Some(("", group)) => (&VERSION_2, group),
+            Some((names, group)) if names.split(',').any(|it| it == "memory") => {
+                (&VERSION_1, group)
+            }
+            _ => continue,
+        };
+        for group in Path::new(group).ancestors() {
+            let file = |name: &str| read(&Path::new(version.root).join(group).join(name));
+            let number = |name: &str| file(name)?.trim().parse::<u64>().ok();
+            let Some(total_bytes) = number(version.limit).filter(|it| *it < bytes_max) else {
+                continue;
+            };
+            let statistics = file("memory.stat").unwrap_or_default();
+            let fields = statistics.lines().filter_map(|line| line.split_once(' '));
+            let reclaimable: u64 = fields
+                .filter(|(name, _)| version.reclaimable.contains(name))
+                .filter_map(|(_, bytes)| bytes.parse::<u64>().ok())
+                .sum();
+            let used_bytes = number(version.usage).unwrap_or(0);
+            limits.push(Limit {
+                total_bytes,
+                free_bytes: total_bytes.saturating_sub(used_bytes.saturating_sub(reclaimable)),
+            });
+        }
+    }
+    limits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limits(groups: &str) -> Vec<(u64, u64)> {
+        let read = |path: &Path| {
+            let text = match path.to_str()? {
+                "/proc/self/cgroup" => groups,
+                "/sys/fs/cgroup/a/b/memory.max" => "max\n",
+                "/sys/fs/cgroup/a/memory.max" => "500\n",
+                "/sys/fs/cgroup/a/memory.current" => "490\n",
+                "/sys/fs/cgroup/a/memory.stat" => {
+                    "anon 300\nfile 180\nshmem 60\ninactive_file 100\nactive_file 20\nslab_reclaimable 5\n"
+                }
+                "/sys/fs/cgroup/memory/x/memory.limit_in_bytes" => "9223372036854771712\n",
+                "/sys/fs/cgroup/memory/memory.limit_in_bytes" => "700\n",
+                "/sys/fs/cgroup/memory/memory.usage_in_bytes" => "700\n",
+                "/sys/fs/cgroup/memory/memory.stat" => {
+                    "inactive_file 1\ntotal_cache 90\ntotal_inactive_file 50\ntotal_active_file 30\n"
+                }
+                _ => return None,
+            };
+            Some(text.to_owned())
+        };
+        let limits = cgroups(1 << 40, &read).into_iter();
+        limits.map(|it| (it.total_bytes, it.free_bytes)).collect()
+    }
+
+    #[test]
+    fn a_parent_cgroup_counts_and_its_page_cache_is_free() {
+        assert_eq!(limits("0::/a/b\n"), [(500, 135)]);
+        assert_eq!(limits("3:cpu:/a\n2:memory:/x\n"), [(700, 80)]);
+        assert_eq!(limits("2:cpu,memory:/x\n"), [(700, 80)]);
+        assert_eq!(limits("0::/\n"), []);
+    }
+
+    #[test]
+    fn a_kernel_that_does_not_tell_the_available_memory_sets_no_limit() {
+        assert_eq!(machine(&|_| Some("MemTotal: 8 kB\n".into())), None);
+    }
+
+    #[test]
+    fn this_process_has_free_memory() {
+        let sample = sample(None);
+        assert!((1..sample.total_bytes).contains(&sample.free_bytes));
+        assert!((1..sample.total_bytes).contains(&sample.resident_bytes));
+    }
+}
