@@ -42,22 +42,30 @@ impl Pool {
 
     /// Shares a string if it is long, and otherwise makes sure that it has one owner.
     pub(crate) fn share_string(&mut self, string: &mut Arc<[u8]>) {
-        if string.len() < SHARED_BYTES_MIN {
-            unshare(string);
-        } else if self.is_open() {
-            self.share_bytes(hash_of(string), string, string.len());
+        const END_BYTES: usize = 32;
+        let length = string.len();
+        if length < SHARED_BYTES_MIN {
+            return unshare(string);
+        }
+        // The ends tell most strings apart, so most are not read in full.
+        let ends = [&string[..END_BYTES], &string[length - END_BYTES..]].map(hash_of);
+        let hash = hash_of_parts(ends.into_iter().chain([length as u64]));
+        if !self.share_bytes(hash, string, length) {
+            self.share_bytes(hash_of(string), string, length);
         }
     }
 
-    /// Replaces `part` with a known one that has the same first `length` bytes, or keeps it.
-    pub(crate) fn share_bytes(&mut self, hash: u64, part: &mut Arc<[u8]>, length: usize) {
+    /// Replaces `part` with a known one that has the same first `length` bytes, or keeps it. Returns
+    /// false if a different part has this hash.
+    pub(crate) fn share_bytes(&mut self, hash: u64, part: &mut Arc<[u8]>, length: usize) -> bool {
         let Some(key) = self.key(hash) else {
-            return;
+            return true;
         };
         let known = first_with(&mut self.bytes, key, || Arc::clone(part));
         if !Arc::ptr_eq(known, part) && known.starts_with(&part[..length]) {
             *part = Arc::clone(known);
         }
+        Arc::ptr_eq(known, part)
     }
 
     /// Replaces `part` with an equal known one, or keeps it.

@@ -160,6 +160,18 @@ fn copies_of_strings_and_of_large_elements_load_in_their_memory() {
 }
 
 #[test]
+fn copies_of_strings_that_differ_only_in_their_middle_load_in_their_memory() {
+    let mut text = vec![b'x'; 20_000];
+    assert_loads("similar strings", 0, |replica| {
+        for byte in 0..5 {
+            text[10_000] = byte;
+            replica.run_args(&[b"SET", b"k", &text]);
+            (0..40).for_each(|copy| run(replica, "COPY k @-#", &byte.to_string(), copy));
+        }
+    });
+}
+
+#[test]
 fn zeros_take_next_to_no_memory_however_they_were_made() {
     const LENGTH: usize = 8 << 20;
     let zeros = vec![0; LENGTH];

@@ -117,7 +117,8 @@ impl<L: Layout> Sharer<L> {
     /// Counts an unknown leaf. Returns true if it must be searched.
     fn count_miss(&mut self) -> bool {
         self.miss_count += 1;
-        self.miss_count.is_power_of_two() || (self.has_hit && self.miss_count < SEARCHED_AFTER_HIT)
+        let is_sampled = self.miss_count.is_power_of_two() && !self.waiting.is_empty();
+        is_sampled || (self.has_hit && self.miss_count < SEARCHED_AFTER_HIT)
     }
 
     /// Returns the index in `leaf` of the first record at which a known full leaf begins.
