@@ -227,7 +227,7 @@ fn growth_uses_up_the_room_and_deletions_do_not_enlarge_it() {
 #[test]
 fn neither_a_client_nor_an_older_level_sets_the_room() {
     let mut replica = Replica::new();
-    let reply = replica.run("QUORATE SET memory-room 0123456789abcdef");
+    let reply = replica.run("QUORATE SET memory-room 0/0");
     assert!(reply.starts_with("-ERR Unknown option"), "{reply}");
     replica.store.set_feature_level(4);
     assert!(report_room(&mut replica, 0).starts_with("-ERR Unknown option"));

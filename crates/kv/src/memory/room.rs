@@ -40,8 +40,8 @@ impl MemoryRoom {
     /// Returns the arguments of the QUORATE SET that stores this room. No client can send its
     /// empty command name.
     pub fn to_args(self) -> [Vec<u8>; 4] {
-        let value = [self.bytes, self.data_bytes].map(u64::to_le_bytes).concat();
-        [Vec::new(), b"SET".into(), NAME.into(), value]
+        let value = format!("{}/{}", self.bytes, self.data_bytes);
+        [Vec::new(), b"SET".into(), NAME.into(), value.into()]
     }
 
     /// Reads the room from the system database.
@@ -50,10 +50,10 @@ impl MemoryRoom {
     }
 
     fn decode(value: &[u8]) -> Option<MemoryRoom> {
-        let (bytes, data_bytes) = value.split_first_chunk()?;
+        let (bytes, data_bytes) = str::from_utf8(value).ok()?.split_once('/')?;
         Some(MemoryRoom {
-            bytes: u64::from_le_bytes(*bytes),
-            data_bytes: u64::from_le_bytes(data_bytes.try_into().ok()?),
+            bytes: bytes.parse().ok()?,
+            data_bytes: data_bytes.parse().ok()?,
         })
     }
 }
