@@ -109,7 +109,7 @@ fn a_script_does_the_same_however_often_it_pauses() {
 
 #[test]
 fn a_late_first_write_needs_a_verdict_or_not_however_often_the_script_pauses() {
-    for (turns, verdicts) in [(199_990, 0), (200_010, 1)] {
+    for (turns, verdicts) in [(199_950, 0), (200_010, 1)] {
         let source = format!(
             "for i = 1, {turns} do end pcall(redis.call, 'incr', 'n') return {{redis.call('get', 'n')}}"
         );

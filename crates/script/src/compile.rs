@@ -12,8 +12,22 @@ use std::sync::Arc;
 use crate::code::{
     CaptureSource, Constant, NameKind, Op, Operand, OperandName, Prototype, Register,
 };
-use crate::syntax::SyntaxError;
 use crate::syntax::tree::{ExpressionId, ExpressionKind, FunctionBody, Name, OldVarargs, Tree};
+use crate::syntax::{SyntaxError, parse};
+use crate::vm::{Stop, Vm};
+use crate::{Rules, cost};
+
+/// The most tokens of a source under the metered rules. Compiling cannot pause, so this bounds its
+/// time and memory. A string is one token, whatever its length.
+const TOKENS_MAX: usize = 1_000_000;
+
+/// The most bytes that compiling needs for a token, and for a byte of the source.
+const TOKEN_SCRATCH_BYTES: usize = 256;
+const SOURCE_SCRATCH_BYTES: usize = 8;
+
+/// The bytes of compiled code for a token, and for a whole program.
+const TOKEN_BYTES: usize = 96;
+const PROGRAM_BYTES: usize = 1_024;
 
 /// The register limit per function, as in PUC Lua.
 const REGISTERS_MAX: usize = 250;
@@ -23,12 +37,49 @@ const CAPTURES_MAX: usize = 60;
 /// as `a == b == c …`.
 const NESTING_MAX: u32 = 220;
 
-/// Compiles a program. `source` is its name in errors.
-pub(crate) fn compile(tree: &Tree, source: &str) -> Result<Arc<Prototype>, SyntaxError> {
+/// Compiles a program outside of a run. `source` is its name in errors.
+pub(crate) fn compile(text: &[u8], source: &str, rules: Rules) -> Compiled {
+    compile_within(text, source, &mut tokens_max(rules))
+}
+
+/// Compiles a program, and charges the machine's run for the work. Also returns the bytes of the code.
+pub(crate) fn compile_charged(
+    vm: &Vm,
+    text: &[u8],
+    source: &str,
+) -> Result<(Compiled, usize), Stop> {
+    let meter = &vm.heap.meter;
+    let source_bytes = PROGRAM_BYTES + text.len() * SOURCE_SCRATCH_BYTES;
+    meter.fit(source_bytes)?;
+    let affordable = (meter.room() - source_bytes) / TOKEN_SCRATCH_BYTES;
+    let allowed = affordable.min(tokens_max(meter.rules));
+    let mut left = allowed;
+    let compiled = compile_within(text, source, &mut left);
+    let tokens = allowed - left;
+    meter.charge((4 + tokens) as u64 * cost::TOKEN + cost::digesting(text.len()));
+    match compiled {
+        Err(_) if tokens == affordable => Err(Stop::Memory),
+        Err(_) => Ok((compiled, 0)),
+        Ok(_) => Ok((compiled, PROGRAM_BYTES + text.len() + tokens * TOKEN_BYTES)),
+    }
+}
+
+type Compiled = Result<Arc<Prototype>, SyntaxError>;
+
+fn tokens_max(rules: Rules) -> usize {
+    match rules {
+        Rules::Coarse => usize::MAX,
+        Rules::Metered => TOKENS_MAX,
+    }
+}
+
+fn compile_within(text: &[u8], source: &str, tokens_left: &mut usize) -> Compiled {
+    let tree = parse(text, source, tokens_left)?;
     let mut compiler = Compiler {
-        tree,
+        tree: &tree,
         source: source.into(),
         functions: Vec::new(),
+        declared: BTreeMap::new(),
         line: 1,
         nesting: 0,
     };
@@ -40,10 +91,15 @@ struct Compiler<'a> {
     source: Arc<str>,
     /// The functions being compiled, innermost last.
     functions: Vec<FunctionState>,
+    /// The variables in scope by name, innermost last.
+    declared: BTreeMap<Name, Vec<Place>>,
     /// The current source line.
     line: u32,
     nesting: u32,
 }
+
+/// A local variable: the level of its function, and its register there.
+type Place = (usize, Register);
 
 /// A function that is being compiled.
 #[derive(Default)]
@@ -55,6 +111,8 @@ struct FunctionState {
     constant_places: BTreeMap<ConstantKey, u32>,
     functions: Vec<Arc<Prototype>>,
     captures: Vec<CaptureSource>,
+    /// The variable behind each of `captures`.
+    captured: Vec<Place>,
     names: Vec<OperandName>,
     /// The variables in scope, indexed by register.
     locals: Vec<Local>,
@@ -119,6 +177,7 @@ impl Compiler<'_> {
         self.leave_scope();
         self.emit(Op::Return { first: 0, count: 0 });
         self.line = outer_line;
+        self.forget_locals(0);
         let state = self.functions.pop().unwrap_or_default();
         Ok(Arc::new(Prototype {
             code: state.code,
@@ -217,6 +276,11 @@ impl Compiler<'_> {
 
     /// Declares a variable. Its value must already be in the register after the last variable.
     fn declare(&mut self, name: &Name) -> Result<(), SyntaxError> {
+        let place = (
+            self.functions.len() - 1,
+            self.state().locals.len() as Register,
+        );
+        self.declared.entry(name.clone()).or_default().push(place);
         let state = self.state();
         state.locals.push(Local {
             name: name.clone(),
@@ -242,10 +306,16 @@ impl Compiler<'_> {
             return Vec::new();
         };
         self.close_captured(scope.locals);
-        let state = self.state();
-        state.locals.truncate(scope.locals);
-        state.free = scope.locals;
+        self.forget_locals(scope.locals);
+        self.state().free = scope.locals;
         scope.breaks.unwrap_or_default()
+    }
+
+    /// Removes the variables in register `first` and above.
+    fn forget_locals(&mut self, first: usize) {
+        for local in self.state().locals.split_off(first) {
+            self.declared.get_mut(&local.name).and_then(Vec::pop);
+        }
     }
 
     /// Closes the captured variables in register `first` and above.
@@ -293,38 +363,34 @@ impl Compiler<'_> {
 
     fn variable(&mut self, name: &Name) -> Result<Variable, SyntaxError> {
         let level = self.functions.len() - 1;
-        if let Some(register) = self.functions[level].find_local(name) {
-            return Ok(Variable::Local(register));
+        match self.declared.get(name).and_then(|places| places.last()) {
+            None => Ok(Variable::Global),
+            Some(&(owner, register)) if owner == level => Ok(Variable::Local(register)),
+            Some(&place) => self.capture(level, place).map(Variable::Capture),
         }
-        let capture = self.capture(level, name)?;
-        Ok(capture.map_or(Variable::Global, Variable::Capture))
     }
 
     /// Returns the index under which the function at `level` captures an enclosing function's
     /// variable.
-    fn capture(&mut self, level: usize, name: &Name) -> Result<Option<u8>, SyntaxError> {
-        let Some(outer) = level.checked_sub(1) else {
-            return Ok(None);
-        };
-        let source = match self.functions[outer].find_local(name) {
-            Some(register) => {
-                self.functions[outer].locals[usize::from(register)].is_captured = true;
+    fn capture(&mut self, level: usize, place: Place) -> Result<u8, SyntaxError> {
+        let captured = &self.functions[level].captured;
+        if let Some(index) = captured.iter().position(|known| *known == place) {
+            return Ok(index as u8);
+        }
+        let (owner, register) = place;
+        let source = match owner + 1 == level {
+            true => {
+                self.functions[owner].locals[usize::from(register)].is_captured = true;
                 CaptureSource::Register(register)
             }
-            None => match self.capture(outer, name)? {
-                Some(index) => CaptureSource::Capture(index),
-                None => return Ok(None),
-            },
+            false => CaptureSource::Capture(self.capture(level - 1, place)?),
         };
-        let captures = &mut self.functions[level].captures;
-        let known = captures.iter().position(|known| *known == source);
-        let index = known.unwrap_or_else(|| {
-            captures.push(source);
-            captures.len() - 1
-        });
-        match index >= CAPTURES_MAX {
-            true => Err(self.too_many(CAPTURES_MAX, "upvalues")),
-            false => Ok(Some(index as u8)),
+        let state = &mut self.functions[level];
+        state.captures.push(source);
+        state.captured.push(place);
+        match state.captures.len() {
+            count if count > CAPTURES_MAX => Err(self.too_many(CAPTURES_MAX, "upvalues")),
+            count => Ok(count as u8 - 1),
         }
     }
 
@@ -355,12 +421,5 @@ impl Compiler<'_> {
             kind,
             name: name.cloned(),
         });
-    }
-}
-
-impl FunctionState {
-    fn find_local(&self, name: &Name) -> Option<Register> {
-        let place = self.locals.iter().rposition(|local| local.name == *name);
-        place.map(|place| place as Register)
     }
 }

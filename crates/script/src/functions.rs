@@ -1,8 +1,9 @@
 //! Engines for function libraries (`FUNCTION LOAD`).
 
 use crate::flags::Flags;
-use crate::vm::{Exit, Vm};
-use crate::{BASE_BYTES, Engine, Rules, compile, library, syntax};
+use crate::library::Registry;
+use crate::vm::{Exit, Vm, unlimited};
+use crate::{BASE_BYTES, Engine, Rules, compile, cost, library};
 
 /// The name of a library's source in errors.
 const SOURCE: &str = "user_function";
@@ -36,7 +37,7 @@ impl Engine {
     /// Creates an engine for one library by running the program that registers its functions.
     ///
     /// Each call starts from the heap that this program left, so a recreated engine gives the same
-    /// results.
+    /// results. `steps_max` bounds the program's run; [`Engine::steps`] also includes compiling it.
     ///
     /// # Errors
     /// Returns the error message if the program fails or exceeds its step or memory limit.
@@ -46,25 +47,23 @@ impl Engine {
         steps_max: u64,
         memory_max: usize,
     ) -> Result<(Engine, Vec<Function>), Vec<u8>> {
-        let compiled =
-            syntax::parse(source, SOURCE).and_then(|tree| compile::compile(&tree, SOURCE));
-        let prototype =
-            compiled.map_err(|error| format!("Error compiling function: {error}").into_bytes())?;
         let mut vm = Vm::new();
-        let inner = library::install(&mut vm);
-        library::remove_tools_of_eval(&mut vm);
-        library::install_prelude(&mut vm, &inner);
-        let loading = library::loading_globals(&mut vm, &inner);
+        let loading = unlimited(library::install_for_functions(&mut vm));
         vm.heap.set_mark();
         vm.reset();
+        vm.heap.meter.rules = rules;
+        vm.charge(cost::ENGINE);
+        let (compiled, code_bytes) = unlimited(compile::compile_charged(&vm, source, SOURCE));
+        let prototype =
+            compiled.map_err(|error| format!("Error compiling function: {error}").into_bytes())?;
         let globals = std::mem::replace(&mut vm.globals, loading);
-        vm.rules = rules;
-        vm.registered = Some(Vec::new());
-        vm.limit_memory(memory_max);
+        vm.registered = Some(Registry::default());
+        // The heap becomes permanent, so the program never collects garbage.
+        vm.heap.meter.limit(memory_max, false);
         let loaded = vm.load(&prototype);
-        let main = vm.main_function(&loaded);
-        vm.start(main, &[]);
-        let exit = vm.run(&mut library::NoHost, steps_max);
+        let main = loaded.and_then(|loaded| vm.main_function(&loaded));
+        vm.start(main.map(|main| (main, [])));
+        let exit = vm.run(&mut library::NoHost, vm.steps().saturating_add(steps_max));
         let registered = vm.registered.take().unwrap_or_default();
         vm.globals = globals;
         let mut engine = Engine {
@@ -76,9 +75,9 @@ impl Engine {
         let reason = match exit {
             Exit::Done => {
                 // Every call starts from this heap.
-                engine.base_bytes += engine.vm.heap.allocated();
+                engine.base_bytes += code_bytes + engine.bytes();
                 engine.vm.heap.set_mark();
-                let functions = registered.into_iter().map(|registered| {
+                let functions = registered.all.into_iter().map(|registered| {
                     engine.callbacks.push(registered.callback);
                     registered.function
                 });
@@ -118,8 +117,8 @@ impl Engine {
             return false;
         };
         self.begin(seed, memory_max);
-        let arguments = [keys, arguments].map(|texts| self.list(texts));
-        self.vm.start(callback, &arguments);
+        let lists = self.lists(keys, arguments);
+        self.vm.start(lists.map(|lists| (callback, lists)));
         true
     }
 }

@@ -4,19 +4,37 @@
 //! Objects before the mark belong to the engine or to a library of functions. Changes to them are
 //! recorded and undone. So every run begins with the same state, and gives the same result on every
 //! replica. A run that allocates a lot also collects garbage: see [`collect`].
+//!
+//! The heap charges the [`Meter`] for all that it does, and refuses to grow beyond the run's limit.
 
+mod arena;
 mod collect;
 mod strings;
 mod table;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
+use crate::cost;
+use crate::meter::Meter;
 use crate::value::{FunctionId, StringId, TableId, ThreadId, Value};
-use crate::vm::Loaded;
-pub(crate) use strings::Strings;
-use strings::StringsMark;
-pub(crate) use table::Table;
+use crate::vm::{Loaded, Stop};
+use arena::Arena;
+use collect::Collection;
+pub(crate) use strings::Source;
+use strings::{Found, INLINE_BYTES, Strings};
+use table::{Context, Displaced, Sizes, Table};
+
+/// Bytes counted for each object, in addition to its contents. They are constants, because they
+/// must be equal on every platform and in every release.
+const TABLE_BYTES: usize = 104;
+const FUNCTION_BYTES: usize = 56;
+const CAPTURE_BYTES: usize = 16;
+
+/// Bytes that stay allocated when a table or a string is collected.
+const TABLE_SLOT_BYTES: usize = 80;
+const STRING_SLOT_BYTES: usize = 56;
 
 /// A Lua function: code, and the variables of outer functions that it uses.
 #[derive(Clone, Debug)]
@@ -39,206 +57,371 @@ pub(crate) enum Capture {
     Closed(Value),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Heap {
+    pub(crate) meter: Meter,
     pub(crate) strings: Strings,
-    tables: Vec<Table>,
+    /// The number of strings that the collector has dropped, and that no others have replaced.
+    spare_strings: usize,
+    tables: Arena<Table>,
     /// Tables that the collector has freed.
     free_tables: Vec<TableId>,
-    functions: Vec<Function>,
-    captures: Vec<Capture>,
+    functions: Arena<Function>,
+    captures: Arena<Capture>,
     /// [`Heap::reset`] restores everything before it.
     mark: Mark,
     /// The original values of the tables and captures before the mark that this run changed.
     changed_tables: BTreeMap<u32, Table>,
     changed_captures: BTreeMap<u32, Capture>,
-    /// Bytes allocated since the last reset.
-    allocated: usize,
+    /// Unfinished work: see [`Heap::tidy`].
+    resize: Option<(TableId, Displaced)>,
+    collection: Option<Collection>,
 }
 
 /// The sizes of a heap at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 struct Mark {
-    strings: StringsMark,
     tables: usize,
     functions: usize,
     captures: usize,
 }
 
-/// Bytes charged for each string, table or function, in addition to its contents.
-const OVERHEAD: usize = 32;
-
 impl Heap {
     pub(crate) fn new() -> Heap {
         Heap {
+            meter: Meter::new(),
             strings: Strings::new(),
-            tables: Vec::new(),
+            spare_strings: 0,
+            tables: Arena::new(),
             free_tables: Vec::new(),
-            functions: Vec::new(),
-            captures: Vec::new(),
+            functions: Arena::new(),
+            captures: Arena::new(),
             mark: Mark::default(),
             changed_tables: BTreeMap::new(),
             changed_captures: BTreeMap::new(),
-            allocated: 0,
+            resize: None,
+            collection: None,
         }
     }
 
     /// Makes the current heap the starting state of every run.
     pub(crate) fn set_mark(&mut self) {
+        self.strings.keep_all();
         self.mark = Mark {
-            strings: self.strings.mark(),
             tables: self.tables.len(),
             functions: self.functions.len(),
             captures: self.captures.len(),
         };
         self.changed_tables.clear();
         self.changed_captures.clear();
-        self.allocated = 0;
     }
 
-    /// Goes back to the state at the last [`Heap::set_mark`].
+    /// Goes back to the state at the last [`Heap::set_mark`], and clears the meter.
     pub(crate) fn reset(&mut self) {
+        (self.resize, self.collection) = (None, None);
         while let Some((at, table)) = self.changed_tables.pop_first() {
-            self.tables[at as usize] = table;
+            self.tables[at] = table;
         }
         while let Some((at, capture)) = self.changed_captures.pop_first() {
-            self.captures[at as usize] = capture;
+            self.captures[at] = capture;
         }
-        self.strings.truncate(self.mark.strings);
+        self.strings.reset();
+        self.spare_strings = 0;
         self.tables.truncate(self.mark.tables);
-        self.free_tables.clear();
+        self.free_tables = Vec::new();
         self.functions.truncate(self.mark.functions);
         self.captures.truncate(self.mark.captures);
-        self.allocated = 0;
+        self.meter.reset();
     }
 
-    /// Bytes allocated since the last reset, and not collected.
-    pub(crate) fn allocated(&self) -> usize {
-        self.allocated
+    /// Returns true during a resize or a collection. The program must not continue then.
+    #[inline]
+    pub(crate) fn is_untidy(&self) -> bool {
+        self.resize.is_some() || self.collection.is_some()
     }
 
-    /// Counts memory that a run takes outside of the heap.
-    pub(crate) fn count(&mut self, bytes: usize) {
-        self.allocated += bytes;
-    }
-
-    pub(crate) fn string(&mut self, bytes: &[u8]) -> Value {
-        Value::String(self.intern(bytes))
-    }
-
-    pub(crate) fn intern(&mut self, bytes: &[u8]) -> StringId {
-        let (id, counts) = self.strings.intern(bytes);
-        if counts {
-            self.allocated += OVERHEAD + bytes.len();
+    /// Does the next piece of a resize or a collection.
+    pub(crate) fn tidy(&mut self) {
+        if let Some((table, displaced)) = self.resize.take() {
+            self.take_back(table, displaced);
+        } else if let Some(collection) = self.collection.take() {
+            self.collect(collection);
         }
-        id
     }
 
+    #[inline]
+    pub(crate) fn tidy_all(&mut self) {
+        while self.is_untidy() {
+            self.tidy();
+        }
+    }
+
+    pub(crate) fn string(&mut self, bytes: &[u8]) -> Result<Value, Stop> {
+        self.intern(Source::Bytes(bytes)).map(Value::String)
+    }
+
+    pub(crate) fn substring(&mut self, id: StringId, range: Range<usize>) -> Result<Value, Stop> {
+        self.meter.charge(cost::copying(range.len()));
+        self.intern(Source::Part(id, range)).map(Value::String)
+    }
+
+    #[inline(always)]
+    pub(crate) fn intern(&mut self, source: Source<'_>) -> Result<StringId, Stop> {
+        let bytes = self.strings.view(&source);
+        let (length, found) = (bytes.len(), self.strings.find(bytes));
+        self.meter.charge(cost::interning(length));
+        self.meter.charge_access(1);
+        if let Found::Used(id) = found {
+            return Ok(id);
+        }
+        self.meter.charge_access(1);
+        if self.spare_strings > 0 {
+            self.spare_strings -= 1;
+            self.meter.reuse(STRING_SLOT_BYTES);
+        }
+        self.meter.allocate(self.string_bytes(length))?;
+        Ok(self.strings.add(source, found))
+    }
+
+    fn string_bytes(&self, length: usize) -> usize {
+        match length {
+            _ if self.meter.is_coarse() => 32 + length,
+            ..=INLINE_BYTES => STRING_SLOT_BYTES,
+            _ => STRING_SLOT_BYTES + length,
+        }
+    }
+
+    #[inline]
     pub(crate) fn bytes(&self, id: StringId) -> &[u8] {
         self.strings.get(id)
     }
 
-    pub(crate) fn new_table(&mut self, table: Table) -> TableId {
-        self.allocated += OVERHEAD + size_of::<Table>() + table.heap_bytes();
-        if let Some(id) = self.free_tables.pop() {
-            self.tables[id.0 as usize] = table;
-            return id;
+    /// Creates a table with room for `array` elements and `hash` other keys.
+    pub(crate) fn new_table(&mut self, array: usize, hash: usize) -> Result<TableId, Stop> {
+        let sizes = Sizes::new(array, hash);
+        let free = self.free_tables.pop();
+        if free.is_some() {
+            self.meter.reuse(TABLE_SLOT_BYTES);
         }
-        self.tables.push(table);
-        TableId(self.tables.len() as u32 - 1)
+        self.meter.allocate(TABLE_BYTES + sizes.bytes())?;
+        self.meter.charge(cost::OBJECT);
+        let table = Table::new(&self.meter, sizes);
+        let Some(id) = free else {
+            return Ok(TableId(self.tables.push(table)));
+        };
+        self.tables[id.0] = table;
+        Ok(id)
     }
 
+    /// Creates an array of strings. No table may have been collected in this run.
+    pub(crate) fn new_list(&mut self, texts: &[&[u8]]) -> Result<TableId, Stop> {
+        self.meter
+            .allocate(TABLE_BYTES + Sizes::new(texts.len(), 0).bytes())?;
+        self.meter.charge(2 * cost::OBJECT);
+        let mut elements = Vec::with_capacity(texts.len());
+        for text in texts {
+            elements.push(self.string(text)?);
+        }
+        Ok(TableId(self.tables.push(Table::of_elements(elements))))
+    }
+
+    #[inline]
     pub(crate) fn table(&self, id: TableId) -> &Table {
-        &self.tables[id.0 as usize]
+        &self.tables[id.0]
     }
 
-    /// Returns a table for writing. A table before the mark is saved first, for the reset.
-    pub(crate) fn table_mut(&mut self, id: TableId) -> &mut Table {
-        let at = id.0 as usize;
-        if at < self.mark.tables {
-            let changed = self.changed_tables.entry(id.0);
-            changed.or_insert_with(|| self.tables[at].clone());
+    pub(crate) fn table_mut(&mut self, id: TableId) -> Result<&mut Table, Stop> {
+        self.save(id)?;
+        Ok(&mut self.tables[id.0])
+    }
+
+    /// Saves a table before the mark, for the reset.
+    #[inline]
+    fn save(&mut self, id: TableId) -> Result<(), Stop> {
+        match (id.0 as usize) < self.mark.tables {
+            true => self.save_permanent(id),
+            false => Ok(()),
         }
-        &mut self.tables[at]
     }
 
+    fn save_permanent(&mut self, id: TableId) -> Result<(), Stop> {
+        self.meter.charge(cost::OBJECT);
+        if !self.changed_tables.contains_key(&id.0) {
+            let table = &self.tables[id.0];
+            if !self.meter.is_coarse() {
+                self.meter.allocate(2 * TABLE_BYTES + table.heap_bytes())?;
+            }
+            self.meter
+                .charge(4 * cost::OBJECT + cost::copying(table.heap_bytes()));
+            self.changed_tables.insert(id.0, table.clone());
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn context(&self) -> Context<'_> {
+        Context {
+            strings: &self.strings,
+            meter: &self.meter,
+        }
+    }
+
+    /// Returns a table together with the context for changing it.
+    #[inline]
+    fn split(&mut self, id: TableId) -> (&mut Table, Context<'_>) {
+        let (strings, meter) = (&self.strings, &self.meter);
+        (&mut self.tables[id.0], Context { strings, meter })
+    }
+
+    #[inline]
     pub(crate) fn get(&self, table: TableId, key: Value) -> Value {
-        self.table(table).get(&self.strings, key)
+        self.table(table).get(self.context(), key)
     }
 
     pub(crate) fn get_index(&self, table: TableId, index: usize) -> Value {
-        self.table(table).get_index(&self.strings, index)
+        self.table(table).get_index(self.context(), index)
     }
 
     /// The value of a string key.
-    pub(crate) fn get_field(&mut self, table: TableId, name: &str) -> Value {
-        let key = self.string(name.as_bytes());
-        self.get(table, key)
+    pub(crate) fn get_field(&mut self, table: TableId, name: &str) -> Result<Value, Stop> {
+        let key = self.string(name.as_bytes())?;
+        Ok(self.get(table, key))
+    }
+
+    /// Returns the result of `#`.
+    pub(crate) fn border(&self, table: TableId) -> usize {
+        self.table(table).border(self.context())
+    }
+
+    /// Returns the slot at which `next` continues after `key`; `None` if the key is not in the table.
+    pub(crate) fn slot_after(&self, table: TableId, key: Value) -> Option<usize> {
+        self.table(table).slot_after(self.context(), key)
+    }
+
+    /// Returns the first pair at or after `slot`, and moves `slot` past it.
+    #[inline]
+    pub(crate) fn next(&self, table: TableId, slot: &mut usize) -> Option<(Value, Value)> {
+        self.table(table).next(&self.meter, slot)
+    }
+
+    /// Returns all pairs in the order of `next`.
+    pub(crate) fn pairs(&self, table: TableId) -> impl Iterator<Item = (Value, Value)> {
+        let (table, mut slot) = (self.table(table), 0);
+        std::iter::from_fn(move || table.next(&self.meter, &mut slot))
     }
 
     /// Sets a key that is neither nil nor NaN.
-    pub(crate) fn set(&mut self, table: TableId, key: Value, value: Value) {
-        self.change(table, |table, strings| table.set(strings, key, value));
+    pub(crate) fn set(&mut self, table: TableId, key: Value, value: Value) -> Result<(), Stop> {
+        self.set_lazily(table, key, value)?;
+        self.tidy_all();
+        Ok(())
     }
 
-    pub(crate) fn set_index(&mut self, table: TableId, index: usize, value: Value) {
-        self.change(table, |table, strings| {
-            table.set_index(strings, index, value);
-        });
+    /// Like [`Heap::set`], but leaves the resize of a large table to [`Heap::tidy`]. So this must be
+    /// the last access to tables in an instruction or a [piece](crate::vm::Vm::in_pieces).
+    #[inline]
+    pub(crate) fn set_lazily(&mut self, id: TableId, key: Value, value: Value) -> Result<(), Stop> {
+        self.save(id)?;
+        let (table, context) = self.split(id);
+        if table.set(context, key, value) {
+            return Ok(());
+        }
+        let sizes = table.sizes_for_key(context.meter, key);
+        self.begin_resize(id, sizes, Some((key, value)))
     }
 
-    pub(crate) fn set_field(&mut self, table: TableId, name: &str, value: Value) {
-        let key = self.string(name.as_bytes());
-        self.set(table, key, value);
+    pub(crate) fn set_index(
+        &mut self,
+        id: TableId,
+        index: usize,
+        value: Value,
+    ) -> Result<(), Stop> {
+        self.set(id, Value::Number(index as f64), value)
+    }
+
+    pub(crate) fn set_field(&mut self, id: TableId, name: &str, value: Value) -> Result<(), Stop> {
+        let key = self.string(name.as_bytes())?;
+        self.set(id, key, value)
     }
 
     /// Replaces the value of an existing key without recording the change, which would copy the table.
     /// The value dangles after a reset, so the caller must replace it at the start of every run.
-    pub(crate) fn set_for_run(&mut self, table: TableId, key: Value, value: Value) {
-        self.tables[table.0 as usize].set(&self.strings, key, value);
+    pub(crate) fn set_for_run(&mut self, id: TableId, key: Value, value: Value) {
+        let (table, context) = self.split(id);
+        table.set(context, key, value);
     }
 
-    pub(crate) fn reserve_array(&mut self, table: TableId, count: usize) {
-        self.change(table, |table, strings| table.reserve_array(strings, count));
-    }
-
-    /// Changes a table and counts its growth.
-    fn change(&mut self, id: TableId, change: impl FnOnce(&mut Table, &Strings)) {
-        if (id.0 as usize) < self.mark.tables {
-            self.table_mut(id);
+    /// Makes room for `count` elements, as a table constructor does.
+    pub(crate) fn reserve_array(&mut self, id: TableId, count: usize) -> Result<(), Stop> {
+        self.save(id)?;
+        if let Some(sizes) = self.table(id).sizes_for_elements(count) {
+            self.begin_resize(id, sizes, None)?;
+            self.tidy_all();
         }
-        let table = &mut self.tables[id.0 as usize];
-        let before = table.heap_bytes();
-        change(table, &self.strings);
-        self.allocated += table.heap_bytes().saturating_sub(before);
+        Ok(())
     }
 
-    pub(crate) fn new_function(&mut self, function: Function) -> FunctionId {
-        self.allocated += OVERHEAD + size_of::<Function>() + 4 * function.captures.len();
-        self.functions.push(function);
-        FunctionId(self.functions.len() as u32 - 1)
+    fn begin_resize(
+        &mut self,
+        id: TableId,
+        sizes: Sizes,
+        extra: Option<(Value, Value)>,
+    ) -> Result<(), Stop> {
+        let table = &mut self.tables[id.0];
+        self.meter.fit(table.resize_bytes(sizes))?;
+        let (before, after) = (table.heap_bytes(), sizes.bytes());
+        if after >= before {
+            self.meter.allocate(after - before)?;
+        } else if !self.meter.is_coarse() {
+            self.meter.free(before - after, 0);
+        }
+        self.meter.charge(cost::OBJECT);
+        let displaced = table.resize(&self.meter, sizes, extra);
+        self.take_back(id, displaced);
+        if self.meter.is_coarse() {
+            self.tidy_all();
+        }
+        Ok(())
     }
 
+    fn take_back(&mut self, id: TableId, mut displaced: Displaced) {
+        let (table, context) = self.split(id);
+        if !table.take_back(context, &mut displaced) {
+            self.resize = Some((id, displaced));
+            self.meter.alarm = 0;
+        }
+    }
+
+    pub(crate) fn new_function(&mut self, function: Function) -> Result<FunctionId, Stop> {
+        let captures = function.captures.len();
+        self.meter.allocate(FUNCTION_BYTES + 4 * captures)?;
+        self.meter
+            .charge(2 * cost::OBJECT + captures as u64 * cost::ARGUMENT);
+        Ok(FunctionId(self.functions.push(function)))
+    }
+
+    #[inline]
     pub(crate) fn function(&self, id: FunctionId) -> &Function {
-        &self.functions[id.0 as usize]
+        &self.functions[id.0]
     }
 
-    pub(crate) fn new_capture(&mut self, capture: Capture) -> CaptureId {
-        self.allocated += size_of::<Capture>();
-        self.captures.push(capture);
-        CaptureId(self.captures.len() as u32 - 1)
+    pub(crate) fn new_capture(&mut self, capture: Capture) -> Result<CaptureId, Stop> {
+        self.meter.allocate(CAPTURE_BYTES)?;
+        self.meter.charge(cost::ITEM);
+        Ok(CaptureId(self.captures.push(capture)))
     }
 
+    #[inline]
     pub(crate) fn capture(&self, id: CaptureId) -> Capture {
-        self.captures[id.0 as usize]
+        self.captures[id.0]
     }
 
     pub(crate) fn set_capture(&mut self, id: CaptureId, capture: Capture) {
-        let at = id.0 as usize;
-        if at < self.mark.captures {
+        if (id.0 as usize) < self.mark.captures {
+            self.meter.charge(cost::OBJECT);
             let changed = self.changed_captures.entry(id.0);
-            changed.or_insert(self.captures[at]);
+            changed.or_insert(self.captures[id.0]);
         }
-        self.captures[at] = capture;
+        self.captures[id.0] = capture;
     }
 }

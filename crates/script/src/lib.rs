@@ -14,7 +14,9 @@
 //! - a faulty script must not harm the process. This crate has no `unsafe` code.
 //!
 //! # Limits
-//! A run is counted in steps and bytes, never in time: each replica stops it at the same place.
+//! A run is counted in steps and bytes, never in time: each replica stops it at the same place. A step is
+//! about 30 ns of work. The heap and the buffers charge a meter themselves, and refuse memory before they allocate it.
+//! A library function either works in pieces, between which the run can pause, or fails after about 100 ms.
 //!
 //! # Known differences from Redis
 //! `string.dump` returns only the header of a compiled chunk. A library function's changes to outer
@@ -24,10 +26,12 @@
 
 mod code;
 mod compile;
+mod cost;
 mod flags;
 mod functions;
 mod heap;
 mod library;
+mod meter;
 mod number;
 mod syntax;
 mod value;
@@ -44,7 +48,7 @@ pub use syntax::SyntaxError;
 pub use vm::Stop;
 
 use value::Value;
-use vm::{Exit, Loaded, Vm};
+use vm::{Exit, Loaded, Vm, unlimited};
 
 /// The name of a script's source in errors.
 const SCRIPT: &str = "user_script";
@@ -76,6 +80,10 @@ pub trait Host {
     ) -> Result<Option<u64>, Stop> {
         self.call(arguments, protocol, reply).map(Some)
     }
+
+    /// Receives the bytes that the run may still allocate, before each command. A longer reply stops
+    /// the run, so the host need not produce more. The coarse rules never call this.
+    fn limit_reply(&mut self, _bytes_max: usize) {}
 
     /// Returns true to pause the run before this command. The run repeats the call when it resumes.
     /// This takes steps, so every replica must postpone the same calls.
@@ -143,10 +151,10 @@ impl Engine {
     /// Creates an engine with the standard library.
     pub fn new() -> Engine {
         let mut vm = Vm::new();
-        let inner = library::install(&mut vm);
-        library::install_prelude(&mut vm, &inner);
+        let inner = unlimited(library::install(&mut vm));
+        unlimited(library::install_prelude(&mut vm, &inner));
         for name in [vm.names.keys, vm.names.arguments] {
-            vm.heap.set(vm.globals, name, Value::Boolean(false));
+            unlimited(vm.heap.set(vm.globals, name, Value::Boolean(false)));
         }
         vm.heap.set_mark();
         Engine {
@@ -159,18 +167,17 @@ impl Engine {
 
     /// Sets the rules for the next compilations and runs.
     pub fn set_rules(&mut self, rules: Rules) {
-        self.vm.rules = rules;
+        self.vm.heap.meter.rules = rules;
     }
 
     /// Compiles a script and discards the previous run.
     ///
     /// # Errors
-    /// Fails on a syntax error.
+    /// Fails on a syntax error, or if the source has more than a million tokens.
     pub fn compile(&mut self, source: &[u8]) -> Result<Program, SyntaxError> {
-        let tree = syntax::parse(source, SCRIPT)?;
-        let prototype = compile::compile(&tree, SCRIPT)?;
+        let prototype = compile::compile(source, SCRIPT, self.vm.heap.meter.rules)?;
         self.vm.reset();
-        let loaded = self.vm.load(&prototype);
+        let loaded = unlimited(self.vm.load(&prototype));
         self.vm.heap.set_mark();
         Ok(Program(loaded))
     }
@@ -186,16 +193,14 @@ impl Engine {
         memory_max: usize,
     ) {
         self.begin(seed, memory_max);
-        for (name, texts) in [
-            (self.vm.names.keys, keys),
-            (self.vm.names.arguments, arguments),
-        ] {
-            let list = self.list(texts);
-            let globals = self.vm.globals;
-            self.vm.heap.set_for_run(globals, name, list);
-        }
-        let main = self.vm.main_function(&program.0);
-        self.vm.start(main, &[]);
+        let main = self.lists(keys, arguments).and_then(|lists| {
+            let names = [self.vm.names.keys, self.vm.names.arguments];
+            for (name, list) in names.into_iter().zip(lists) {
+                self.vm.heap.set_for_run(self.vm.globals, name, list);
+            }
+            self.vm.main_function(&program.0)
+        });
+        self.vm.start(main.map(|main| (main, [])));
     }
 
     /// Continues the run until it ends or its total step count reaches `steps`.
@@ -219,6 +224,15 @@ impl Engine {
         }
     }
 
+    /// Frees the memory of a large run that has ended, instead of keeping it until the next run.
+    /// Read its reply and its counts first.
+    pub fn release(&mut self) {
+        // The next run drops the objects of a small run anyway.
+        if self.bytes() > BASE_BYTES {
+            self.vm.reset();
+        }
+    }
+
     /// Returns the approximate size of a library's engine between calls.
     pub fn base_bytes(&self) -> usize {
         self.base_bytes
@@ -227,7 +241,7 @@ impl Engine {
     /// Returns the bytes that the run holds, including garbage that is not collected yet. The count
     /// is equal on every replica.
     pub fn bytes(&self) -> usize {
-        self.vm.heap.allocated()
+        self.vm.heap.meter.bytes()
     }
 
     /// The name of the source in errors.
@@ -242,45 +256,46 @@ impl Engine {
 
     /// The steps that the run has taken.
     pub fn steps(&self) -> u64 {
-        self.vm.steps
+        self.vm.steps()
     }
 
-    /// Writes the value that the script returned as a reply.
-    pub fn reply(&mut self, out: &mut Encoder<'_>) {
+    /// Writes the value that the script returned as a reply, or an error if that would exceed the
+    /// run's memory limit. The counts of steps and bytes do not change.
+    pub fn reply(&self, out: &mut Encoder<'_>) {
         let value = self.vm.results.first().copied().unwrap_or(Value::Nil);
-        library::redis::write_reply(&mut self.vm, value, out);
+        library::redis::write_reply(&self.vm, value, out);
     }
 
     /// Forgets the last run.
     fn begin(&mut self, seed: u32, memory_max: usize) {
         self.vm.reset();
-        self.vm.limit_memory(memory_max);
+        self.vm.heap.meter.limit(memory_max, true);
         self.vm.random = library::random_state(seed);
     }
 
-    /// Creates an array of strings.
-    fn list(&mut self, texts: &[&[u8]]) -> Value {
+    /// Creates the arrays of keys and of arguments.
+    fn lists(&mut self, keys: &[&[u8]], arguments: &[&[u8]]) -> Result<[Value; 2], Stop> {
         let heap = &mut self.vm.heap;
-        let elements = texts.iter().map(|text| heap.string(text)).collect();
-        Value::Table(heap.new_table(heap::Table::of_elements(elements)))
+        let lists = [heap.new_list(keys)?, heap.new_list(arguments)?];
+        Ok(lists.map(Value::Table))
     }
 
-    fn message(&mut self, value: Value) -> Vec<u8> {
+    fn message(&self, value: Value) -> Vec<u8> {
+        let heap = &self.vm.heap;
+        let mut number = Vec::new();
         let text = match value {
-            Value::Table(table) => match self.vm.heap.get_field(table, "err") {
-                Value::String(text) => return self.vm.heap.bytes(text).to_vec(),
-                _ => b"the script failed with a table that has no field 'err'".into(),
+            Value::Table(table) => match heap.get(table, self.vm.names.error) {
+                Value::String(text) => return heap.bytes(text).to_vec(),
+                _ => b"the script failed with a table that has no field 'err'",
             },
-            Value::String(text) => self.vm.heap.bytes(text).to_vec(),
-            other => {
-                let mut text = Vec::new();
-                if !self.vm.append_text(&mut text, other) {
-                    text.extend_from_slice(other.type_name().as_bytes());
-                }
-                text
+            Value::String(text) => heap.bytes(text),
+            Value::Number(value) => {
+                number::write(&mut number, value);
+                &number
             }
+            other => other.type_name().as_bytes(),
         };
-        [b"ERR ", &text[..]].concat()
+        [b"ERR ", text].concat()
     }
 }
 

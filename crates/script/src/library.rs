@@ -1,4 +1,9 @@
 //! The standard library: the parts of Lua 5.1's library that Redis offers, and Redis's additions.
+//!
+//! # Limits
+//! A function reads its arguments with the methods of this module, and builds strings in a
+//! [`Text`]. Those and the heap charge for their work, and fail at the run's limits. Any other loop
+//! calls [`Vm::spend`]. A function whose input can be large runs [`Vm::in_pieces`].
 
 mod base;
 mod bits;
@@ -16,13 +21,11 @@ mod tables;
 
 pub(crate) use json::JsonSettings;
 pub(crate) use math::random_state;
-pub(crate) use register::Registered;
+pub(crate) use register::Registry;
 
-use crate::heap::Table;
-use crate::syntax::parse;
 use crate::value::{NativeId, StringId, TableId, Value};
-use crate::vm::{Arguments, BYTES_PER_STEP, Exit, Next, Raise, Stop, Vm};
-use crate::{Host, compile, number};
+use crate::vm::{Arguments, Exit, Next, Raise, Stop, Text, Vm};
+use crate::{Host, Rules, compile, cost, number};
 
 /// A library function written in Rust.
 pub(crate) struct Native {
@@ -202,60 +205,53 @@ pub(crate) enum Prelude {
 }
 
 /// Creates the library's tables. Returns the prelude's private functions with their names.
-pub(crate) fn install(vm: &mut Vm) -> Vec<(&'static str, Value)> {
+pub(crate) fn install(vm: &mut Vm) -> Result<Vec<(&'static str, Value)>, Stop> {
     let mut inner = Vec::new();
     for (at, native) in NATIVES.iter().enumerate() {
         let function = Value::Native(NativeId(at as u16));
         match native.table {
             PRELUDE => inner.push((native.name, function)),
-            "" => vm.heap.set_field(vm.globals, native.name, function),
+            "" => vm.heap.set_field(vm.globals, native.name, function)?,
             name => {
-                let table = library_table(vm, name);
-                vm.heap.set_field(table, native.name, function);
+                let table = library_table(vm, name)?;
+                vm.heap.set_field(table, native.name, function)?;
             }
         }
     }
-    vm.next_pair = vm.heap.get_field(vm.globals, "next");
-    constants(vm);
-    inner
+    vm.next_pair = vm.heap.get_field(vm.globals, "next")?;
+    constants(vm)?;
+    Ok(inner)
 }
 
 /// Runs the prelude, the part of the library that is written in Lua, with its private functions.
-pub(crate) fn install_prelude(vm: &mut Vm, inner: &[(&'static str, Value)]) {
+pub(crate) fn install_prelude(vm: &mut Vm, inner: &[(&'static str, Value)]) -> Result<(), Stop> {
     let function = |wanted: &str| find(inner, wanted);
     vm.next_index = function("next_index");
     let source = include_bytes!("prelude.lua");
-    let tree = parse(source, "").expect("the prelude is a Lua program");
-    let prototype = compile::compile(&tree, "").expect("the prelude compiles");
-    let loaded = vm.load(&prototype);
-    let main = vm.main_function(&loaded);
-    vm.start(main, &[function("search"), function("resume_wrapped")]);
+    let prototype = compile::compile(source, "", Rules::Metered).expect("the prelude compiles");
+    let loaded = vm.load(&prototype)?;
+    let main = vm.main_function(&loaded)?;
+    vm.start(Ok((main, [function("search"), function("resume_wrapped")])));
     let exit = vm.run(&mut NoHost, u64::MAX);
     assert!(matches!(exit, Exit::Done), "the prelude runs: {exit:?}");
     vm.prelude = std::mem::take(&mut vm.results);
-    protect(vm, function("missing_global"));
+    protect(vm, function("missing_global"))
 }
 
-/// Returns the globals that a function library sees while it loads.
-pub(crate) fn loading_globals(vm: &mut Vm, inner: &[(&'static str, Value)]) -> TableId {
-    let log = redis_field(vm, "log");
+/// Installs the library without the functions that only EVAL offers. Returns the globals that a
+/// function library sees while it loads.
+pub(crate) fn install_for_functions(vm: &mut Vm) -> Result<TableId, Stop> {
+    let inner = install(vm)?;
+    let redis = library_table(vm, "redis")?;
+    for name in ["breakpoint", "debug", "replicate_commands"] {
+        vm.heap.set_field(redis, name, Value::Nil)?;
+    }
+    install_prelude(vm, &inner)?;
+    let log = vm.heap.get_field(redis, "log")?;
     register::globals(vm, |wanted| match wanted {
         "log" => log,
-        _ => find(inner, wanted),
+        _ => find(&inner, wanted),
     })
-}
-
-/// Removes the functions that only EVAL offers.
-pub(crate) fn remove_tools_of_eval(vm: &mut Vm) {
-    let redis = library_table(vm, "redis");
-    for name in ["breakpoint", "debug", "replicate_commands"] {
-        vm.heap.set_field(redis, name, Value::Nil);
-    }
-}
-
-fn redis_field(vm: &mut Vm, name: &str) -> Value {
-    let redis = library_table(vm, "redis");
-    vm.heap.get_field(redis, name)
 }
 
 /// Looks up a private function of the library.
@@ -279,9 +275,9 @@ impl Host for NoHost {
     fn log(&mut self, _: u8, _: &[u8]) {}
 }
 
-fn library_table(vm: &mut Vm, name: &str) -> TableId {
-    if let Value::Table(table) = vm.heap.get_field(vm.globals, name) {
-        return table;
+fn library_table(vm: &mut Vm, name: &str) -> Result<TableId, Stop> {
+    if let Value::Table(table) = vm.heap.get_field(vm.globals, name)? {
+        return Ok(table);
     }
     // Use the same capacity as PUC Lua, because the order of `pairs` depends on it.
     let functions = NATIVES.iter().filter(|native| native.table == name);
@@ -289,16 +285,16 @@ fn library_table(vm: &mut Vm, name: &str) -> TableId {
         "redis" => 0,
         _ => functions.count(),
     };
-    let table = vm.heap.new_table(Table::with_room(0, room));
-    vm.heap.set_field(vm.globals, name, Value::Table(table));
-    table
+    let table = vm.heap.new_table(0, room)?;
+    vm.heap.set_field(vm.globals, name, Value::Table(table))?;
+    Ok(table)
 }
 
-fn constants(vm: &mut Vm) {
+fn constants(vm: &mut Vm) -> Result<(), Stop> {
     let globals = vm.globals;
-    vm.heap.set_field(globals, "_G", Value::Table(globals));
-    let version = vm.heap.string(b"Lua 5.1");
-    vm.heap.set_field(globals, "_VERSION", version);
+    vm.heap.set_field(globals, "_G", Value::Table(globals))?;
+    let version = vm.heap.string(b"Lua 5.1")?;
+    vm.heap.set_field(globals, "_VERSION", version)?;
     let numbers = [
         ("math", "pi", std::f64::consts::PI),
         ("math", "huge", f64::INFINITY),
@@ -314,8 +310,8 @@ fn constants(vm: &mut Vm) {
         ("redis", "REDIS_VERSION_NUM", redis::VERSION_NUMBER),
     ];
     for (table, name, number) in numbers {
-        let table = library_table(vm, table);
-        vm.heap.set_field(table, name, Value::Number(number));
+        let table = library_table(vm, table)?;
+        vm.heap.set_field(table, name, Value::Number(number))?;
     }
     let texts = [
         ("redis", "REDIS_VERSION", redis::VERSION),
@@ -331,37 +327,39 @@ fn constants(vm: &mut Vm) {
         ("cmsgpack", "_COPYRIGHT", ""),
     ];
     for (table, name, text) in texts {
-        let table = library_table(vm, table);
-        let text = vm.heap.string(text.as_bytes());
-        vm.heap.set_field(table, name, text);
+        let table = library_table(vm, table)?;
+        let text = vm.heap.string(text.as_bytes())?;
+        vm.heap.set_field(table, name, text)?;
     }
-    let json = library_table(vm, "cjson");
-    vm.heap.set_field(json, "null", Value::Null);
+    let json = library_table(vm, "cjson")?;
+    vm.heap.set_field(json, "null", Value::Null)?;
     // Methods of strings: `text:upper()`.
-    let strings = library_table(vm, "string");
-    let metatable = vm.heap.new_table(Table::default());
+    let strings = library_table(vm, "string")?;
+    let metatable = vm.heap.new_table(0, 0)?;
     vm.heap
-        .set_field(metatable, "__index", Value::Table(strings));
+        .set_field(metatable, "__index", Value::Table(strings))?;
     vm.string_metatable = Some(metatable);
+    Ok(())
 }
 
 /// Protects the library's tables, and makes unknown globals an error.
-fn protect(vm: &mut Vm, missing_global: Value) {
-    let metatable = vm.heap.new_table(Table::default());
-    vm.heap.set_field(metatable, "__index", missing_global);
+fn protect(vm: &mut Vm, missing_global: Value) -> Result<(), Stop> {
+    let metatable = vm.heap.new_table(0, 0)?;
+    vm.heap.set_field(metatable, "__index", missing_global)?;
     let globals = vm.globals;
-    vm.heap.table_mut(globals).metatable = Some(metatable);
+    vm.heap.table_mut(globals)?.metatable = Some(metatable);
     let mut tables = vec![globals, metatable];
     tables.extend(vm.string_metatable);
     for native in NATIVES
         .iter()
         .filter(|native| !matches!(native.table, "" | PRELUDE))
     {
-        tables.push(library_table(vm, native.table));
+        tables.push(library_table(vm, native.table)?);
     }
     for table in tables {
-        vm.heap.table_mut(table).is_readonly = true;
+        vm.heap.table_mut(table)?.is_readonly = true;
     }
+    Ok(())
 }
 
 /// Access to the arguments of library functions, counted from 1.
@@ -387,8 +385,14 @@ impl Vm {
     }
 
     pub(crate) fn number(&self, arguments: Arguments, index: usize) -> Result<f64, Raise> {
-        self.to_number(self.argument(arguments, index))
-            .ok_or_else(|| self.wrong_type(arguments, index, "number"))
+        match self.argument(arguments, index) {
+            Value::Number(number) => Ok(number),
+            other => {
+                self.spend(0)?;
+                let number = self.to_number(other);
+                number.ok_or_else(|| self.wrong_type(arguments, index, "number"))
+            }
+        }
     }
 
     pub(crate) fn integer(&self, arguments: Arguments, index: usize) -> Result<i64, Raise> {
@@ -431,13 +435,18 @@ impl Vm {
     pub(crate) fn text(&mut self, arguments: Arguments, index: usize) -> Result<StringId, Raise> {
         match self.argument(arguments, index) {
             Value::String(text) => Ok(text),
-            Value::Number(number) => {
-                let mut text = Vec::new();
-                number::write(&mut text, number);
-                Ok(self.heap.intern(&text))
-            }
+            Value::Number(number) => self.number_text(number, number::DIGITS),
             _ => Err(self.wrong_type(arguments, index, "string")),
         }
+    }
+
+    /// Returns a string for an error message, with invalid UTF-8 replaced.
+    pub(crate) fn quoted(&self, text: StringId) -> Result<String, Raise> {
+        // Replacing can triple the text, and each layer of the message copies it.
+        let text = self.heap.bytes(text);
+        self.heap.meter.fit(16 * text.len())?;
+        self.charge(4 * cost::digesting(text.len()));
+        Ok(String::from_utf8_lossy(text).into_owned())
     }
 
     pub(crate) fn table(&self, arguments: Arguments, index: usize) -> Result<TableId, Raise> {
@@ -469,10 +478,16 @@ impl Vm {
     }
 
     pub(crate) fn give_text(&mut self, text: &[u8]) -> Result<Next, Raise> {
-        self.check_memory(text.len())?;
-        self.charge(1 + text.len() / BYTES_PER_STEP);
-        let text = self.heap.string(text);
+        self.coarse_result(text.len())?;
+        let text = self.heap.string(text)?;
         self.give(text)
+    }
+
+    /// Returns a text that the function has built.
+    pub(crate) fn give_built(&mut self, text: Text) -> Result<Next, Raise> {
+        self.coarse_result(text.len())?;
+        let text = self.finish(text)?;
+        self.give(Value::String(text))
     }
 
     /// Calls a function of the prelude with the same arguments, in place of this one.

@@ -3,18 +3,19 @@
 use std::io::Write as _;
 
 /// The precision of a number converted to a string: `%.14g`.
-const DIGITS: usize = 14;
+pub(crate) const DIGITS: usize = 14;
 
 /// Appends a number as Lua prints it.
 pub(crate) fn write(out: &mut Vec<u8>, number: f64) {
-    if number.trunc() == number
-        && number.abs() < 1e14
-        && (number != 0.0 || number.is_sign_positive())
-    {
-        out.extend_from_slice(itoa::Buffer::new().format(number as i64).as_bytes());
-        return;
-    }
     write_general(out, number, DIGITS, false);
+}
+
+/// Returns true for an integer of at most `digits` digits, except -0. `%g` prints it like `%d`.
+#[inline]
+pub(crate) fn is_short_integer(number: f64, digits: usize) -> bool {
+    let integer = number as i64;
+    (integer as f64).to_bits() == number.to_bits()
+        && integer.unsigned_abs() < 10_u64.pow(digits.min(18) as u32)
 }
 
 /// Appends `inf` or `nan` as C does. Returns false for a finite number.
@@ -33,23 +34,39 @@ fn write_special(out: &mut Vec<u8>, number: f64) -> bool {
 
 /// Appends `%.{precision}g`; with `keeps_zeros`, `%#.{precision}g`.
 pub(crate) fn write_general(out: &mut Vec<u8>, number: f64, precision: usize, keeps_zeros: bool) {
+    let precision = precision.max(1);
+    if !keeps_zeros && is_short_integer(number, precision) {
+        return out.extend_from_slice(itoa::Buffer::new().format(number as i64).as_bytes());
+    }
     if write_special(out, number) {
         return;
     }
-    let precision = precision.max(1);
-    let text = format!("{number:.*e}", precision - 1);
+    let text = format!("{:.*e}", precision - 1, number.abs());
     let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
     let is_exponential = exponent < -4 || exponent >= precision as i32;
-    let text = match is_exponential {
-        true => digits.to_owned(),
-        false => format!("{number:.*}", (precision as i32 - 1 - exponent) as usize),
+    let (first, rest) = digits.split_once('.').unwrap_or((digits, ""));
+    if number.is_sign_negative() {
+        out.push(b'-');
+    }
+    // The fixed form has the same digits, with the point at another place.
+    let (whole, fraction) = rest.split_at(if is_exponential {
+        0
+    } else {
+        exponent.max(0) as usize
+    });
+    let fraction = match keeps_zeros {
+        true => fraction,
+        false => fraction.trim_end_matches('0'),
     };
-    let text = match text.contains('.') && !keeps_zeros {
-        true => text.trim_end_matches('0').trim_end_matches('.'),
-        false => &text,
+    let parts = match exponent {
+        -4..0 => [&"0.000"[..(1 - exponent) as usize], first, fraction, ""],
+        _ if fraction.is_empty() => [first, whole, "", ""],
+        _ => [first, whole, ".", fraction],
     };
-    out.extend_from_slice(text.as_bytes());
+    for part in parts {
+        out.extend_from_slice(part.as_bytes());
+    }
     if is_exponential {
         write_exponent(out, exponent);
     }
@@ -99,6 +116,40 @@ pub(crate) fn parse(text: &[u8]) -> Option<f64> {
         digits => std::str::from_utf8(digits).ok()?.parse().ok()?,
     };
     Some(if is_negative { -number } else { number })
+}
+
+/// Returns the longest prefix that [`parse`] accepts, with its length, as `strtod` does. The text
+/// must not begin with whitespace.
+pub(crate) fn prefix(text: &[u8]) -> Option<(f64, usize)> {
+    let run = |from: usize, is_part: fn(&u8) -> bool| {
+        from + text[from..].iter().take_while(|byte| is_part(byte)).count()
+    };
+    let skip = |at: usize, bytes: &[u8]| {
+        at + usize::from(text.get(at).is_some_and(|it| bytes.contains(it)))
+    };
+    let start = skip(0, b"+-");
+    let is_hexadecimal = matches!(text[start..], [b'0', b'x' | b'X', ..]);
+    let (first, is_digit, marks): (usize, fn(&u8) -> bool, _) = match is_hexadecimal {
+        true => (start + 2, u8::is_ascii_hexdigit, b"pP"),
+        false => (start, u8::is_ascii_digit, b"eE"),
+    };
+    let mut end = run(skip(run(first, is_digit), b"."), is_digit);
+    if matches!(text[first..end], [] | [b'.']) {
+        // Without digits, only "0" or a word such as "infinity" can match.
+        end = text.len().min(start + 8);
+    } else if skip(end, marks) > end {
+        let significant = run(skip(end + 1, b"+-"), |byte| *byte == b'0');
+        end = run(significant, u8::is_ascii_digit);
+        if is_hexadecimal {
+            // A binary exponent must fit in 32 bits.
+            end = end.min(significant + 10);
+        }
+    }
+    // A few bytes at the end may be too many, as in "1e+".
+    let lengths = (1..=end).rev().filter(|length| text[length - 1] > b' ');
+    lengths
+        .take(9)
+        .find_map(|length| Some((parse(&text[..length])?, length)))
 }
 
 /// Trims whitespace. C includes the vertical tab, and Rust does not.
@@ -176,6 +227,37 @@ mod tests {
         ];
         for (number, expected) in cases {
             assert_eq!(text(number), expected);
+        }
+    }
+
+    #[test]
+    fn a_prefix_is_the_longest_that_parses() {
+        let parts = [
+            "-",
+            "+",
+            "0",
+            "0x",
+            "17",
+            "99999999999",
+            ".",
+            "e",
+            "p",
+            "inf",
+            "inity",
+            "nan",
+            " ",
+        ];
+        for mut choices in 0..parts.len().pow(5) {
+            let mut text = String::new();
+            for _ in 0..5 {
+                text += parts[choices % parts.len()];
+                choices /= parts.len();
+            }
+            let text = text.trim_start().as_bytes();
+            let word = text.split(|byte| *byte == b' ').next().expect("a part");
+            let longest = (1..=word.len()).rfind(|length| parse(&word[..*length]).is_some());
+            let found = prefix(text).map(|(_, length)| length);
+            assert_eq!(found, longest, "{}", text.escape_ascii());
         }
     }
 

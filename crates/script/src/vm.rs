@@ -7,43 +7,37 @@
 //! written in Lua (`prelude.lua`).
 //!
 //! # Steps
-//! A step is a call or a loop iteration. Library functions charge extra steps for long work. A
-//! program's length bounds the work between two steps. The count depends only on the program, so
-//! every replica stops it at the same instruction.
+//! Each instruction and all other work is charged to the [meter](crate::meter), which converts it to
+//! steps. The count depends only on the program, so every replica stops it at the same place. See
+//! [`pause`] for those places.
 
 mod call;
+pub(crate) mod coarse;
 mod execute;
 mod operators;
+mod pause;
+mod text;
 
 use std::sync::Arc;
 
 use crate::code::{Constant, Op, Prototype};
-use crate::heap::{Capture, CaptureId, Function, Heap, Table};
-use crate::library::{JsonSettings, Registered};
+use crate::heap::{Capture, CaptureId, Function, Heap, Source};
+use crate::library::{JsonSettings, Registry};
 use crate::value::{FunctionId, StringId, TableId, ThreadId, Value};
-use crate::{Host, Rules};
+use crate::{Host, cost};
+use coarse::ERROR_STEPS;
+pub(crate) use pause::Piece;
+use pause::Pieces;
+pub(crate) use text::Text;
 
 /// The call depth limit, as in PUC Lua.
 const CALLS_MAX: usize = 20_000;
 
-/// Bytes of text read or written per step.
-pub(crate) const BYTES_PER_STEP: usize = 16;
-
-/// Values that are copied in one step.
-pub(crate) const VALUES_PER_STEP: usize = 8;
-
-/// The cost of raising an error.
-const ERROR_STEPS: usize = 10;
-
-/// The first collection happens when a run has allocated this fraction of its limit.
-const FIRST_COLLECTION_DIVISOR: usize = 32;
-
-/// Bytes of the heap that the collector visits in one step.
-const COLLECTED_BYTES_PER_STEP: usize = 64;
+/// Between runs, the machine's vectors keep room for at most this many elements.
+const KEPT_ELEMENTS_MAX: usize = 1_024;
 
 pub(crate) struct Vm {
     pub(crate) heap: Heap,
-    pub(crate) rules: Rules,
     pub(crate) globals: TableId,
     pub(crate) string_metatable: Option<TableId>,
     pub(crate) events: Events,
@@ -60,19 +54,24 @@ pub(crate) struct Vm {
     threads: Vec<Option<Thread>>,
     /// The Lua function that runs next, while the machine is paused.
     paused: Option<LuaFrame>,
-    /// The call to repeat first, if the host paused within a command.
+    /// The call to repeat first, if the run has paused within it.
     interrupted: Option<Call>,
-    /// An error is being caught. That cannot be resumed, so the host must not pause.
+    /// An error is being caught. The host must not pause then, because the coarse rules would count
+    /// an error of the repeated call differently.
     pub(crate) is_unwinding: bool,
     /// The end of a variable-length list of values on the stack.
     top: usize,
-    /// Steps since the run began.
-    pub(crate) steps: u64,
-    /// The step count at which the run pauses.
-    pause_at: u64,
-    memory_max: usize,
-    /// The run collects garbage when it has allocated more than this. Invariant: at most `memory_max`.
-    collect_at: usize,
+    /// The rest of the interrupted call, if a library function has paused.
+    pieces: Option<Pieces>,
+    /// The count at which the run pauses, in steps and as work of the meter.
+    pause_at_steps: u64,
+    pause_at_work: u64,
+    /// The running library function fails when the meter's work exceeds this.
+    deadline: u64,
+    /// The steps under the [`coarse`] rules.
+    coarse_step_count: u64,
+    /// The limit that the run has reached before its first instruction.
+    early_stop: Option<Stop>,
     /// The constants of code that this run has loaded: roots for the collector.
     loaded_constants: Vec<Value>,
     /// A buffer for replies of commands and for concatenations, kept between uses.
@@ -86,7 +85,7 @@ pub(crate) struct Vm {
     pub(crate) protocol: u8,
     pub(crate) json: JsonSettings,
     /// The functions that a library has registered so far, while it is loaded.
-    pub(crate) registered: Option<Vec<Registered>>,
+    pub(crate) registered: Option<Registry>,
     idle: Arc<Loaded>,
 }
 
@@ -106,6 +105,8 @@ struct Thread {
     frames: Vec<Frame>,
     /// Captured variables that are still in registers, lowest first.
     open: Vec<(usize, CaptureId)>,
+    /// The most frames that the thread has had.
+    depth_max: usize,
     state: ThreadState,
 }
 
@@ -210,13 +211,15 @@ pub(crate) enum Raise {
     Value(Value, usize),
     /// Ends the run and cannot be caught.
     Stop(Stop),
-    /// The host paused within a command. This leaves the interpreter loop without unwinding.
+    /// The run pauses within a call. This leaves the interpreter loop without unwinding.
     Interrupt,
 }
 
-/// An error that ends the run.
+/// The reason why unwinding has ended without a catch.
 enum Uncaught {
     Error(Value),
+    /// The run pauses within an error handler.
+    Interrupt,
     Stop(Stop),
 }
 
@@ -250,6 +253,18 @@ impl Call {
             is_direct,
             delegations: 0,
         }
+    }
+}
+
+impl From<Stop> for Raise {
+    fn from(stop: Stop) -> Raise {
+        Raise::Stop(stop)
+    }
+}
+
+impl From<Stop> for Uncaught {
+    fn from(stop: Stop) -> Uncaught {
+        Uncaught::Stop(stop)
     }
 }
 
@@ -293,13 +308,20 @@ enum Flow {
     Done,
 }
 
-/// Table keys that most runs use.
+/// Table keys that most runs or their replies use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Names {
     pub(crate) keys: Value,
     pub(crate) arguments: Value,
     pub(crate) ok: Value,
     pub(crate) error: Value,
+    pub(crate) double: Value,
+    pub(crate) map: Value,
+    pub(crate) set: Value,
+    pub(crate) big_number: Value,
+    pub(crate) verbatim_string: Value,
+    pub(crate) string: Value,
+    pub(crate) format: Value,
 }
 
 /// The names of metamethods.
@@ -320,7 +342,7 @@ pub(crate) struct Events {
 
 impl Events {
     fn new(heap: &mut Heap) -> Events {
-        let mut name = |name: &str| heap.intern(name.as_bytes());
+        let mut name = |name: &str| unlimited(heap.intern(Source::Bytes(name.as_bytes())));
         Events {
             index: name("__index"),
             new_index: name("__newindex"),
@@ -342,13 +364,21 @@ impl Vm {
     pub(crate) fn new() -> Vm {
         let mut heap = Heap::new();
         let events = Events::new(&mut heap);
+        let mut name = |name: &str| unlimited(heap.string(name.as_bytes()));
         let names = Names {
-            keys: heap.string(b"KEYS"),
-            arguments: heap.string(b"ARGV"),
-            ok: heap.string(b"ok"),
-            error: heap.string(b"err"),
+            keys: name("KEYS"),
+            arguments: name("ARGV"),
+            ok: name("ok"),
+            error: name("err"),
+            double: name("double"),
+            map: name("map"),
+            set: name("set"),
+            big_number: name("big_number"),
+            verbatim_string: name("verbatim_string"),
+            string: name("string"),
+            format: name("format"),
         };
-        let globals = heap.new_table(Table::default());
+        let globals = unlimited(heap.new_table(0, 0));
         let prototype = Prototype {
             code: vec![Op::Return { first: 0, count: 0 }],
             lines: Vec::new(),
@@ -368,7 +398,6 @@ impl Vm {
         });
         Vm {
             heap,
-            rules: Rules::default(),
             globals,
             string_metatable: None,
             events,
@@ -383,10 +412,12 @@ impl Vm {
             interrupted: None,
             is_unwinding: false,
             top: 0,
-            steps: 0,
-            pause_at: 0,
-            memory_max: usize::MAX,
-            collect_at: usize::MAX,
+            pieces: None,
+            pause_at_steps: 0,
+            pause_at_work: 0,
+            deadline: u64::MAX,
+            coarse_step_count: 0,
+            early_stop: None,
             loaded_constants: Vec::new(),
             buffer: Vec::new(),
             names,
@@ -400,90 +431,103 @@ impl Vm {
     }
 
     /// Puts the constants of a prototype into the heap.
-    pub(crate) fn load(&mut self, prototype: &Arc<Prototype>) -> Arc<Loaded> {
-        let constants = prototype.constants.iter().map(|constant| match constant {
-            Constant::Nil => Value::Nil,
-            Constant::Boolean(boolean) => Value::Boolean(*boolean),
-            Constant::Number(number) => Value::Number(*number),
-            Constant::String(text) => self.heap.string(text),
-        });
-        let constants: Vec<Value> = constants.collect();
+    pub(crate) fn load(&mut self, prototype: &Arc<Prototype>) -> Result<Arc<Loaded>, Stop> {
+        let mut constants = Vec::with_capacity(prototype.constants.len());
+        for constant in &prototype.constants {
+            constants.push(match constant {
+                Constant::Nil => Value::Nil,
+                Constant::Boolean(boolean) => Value::Boolean(*boolean),
+                Constant::Number(number) => Value::Number(*number),
+                Constant::String(text) => self.heap.string(text)?,
+            });
+        }
         self.loaded_constants.extend(&constants);
         let functions = prototype.functions.iter().map(|inner| self.load(inner));
-        Arc::new(Loaded {
+        Ok(Arc::new(Loaded {
             constants,
-            functions: functions.collect(),
+            functions: functions.collect::<Result<_, _>>()?,
             prototype: Arc::clone(prototype),
-        })
+        }))
     }
 
     /// The main function of a program.
-    pub(crate) fn main_function(&mut self, loaded: &Arc<Loaded>) -> Value {
-        Value::Function(self.heap.new_function(Function {
+    pub(crate) fn main_function(&mut self, loaded: &Arc<Loaded>) -> Result<Value, Stop> {
+        let function = self.heap.new_function(Function {
             loaded: Arc::clone(loaded),
             captures: Box::default(),
-        }))
+        });
+        function.map(Value::Function)
     }
 
     /// Forgets the last run: the next one begins with the state at [`Heap::set_mark`].
     pub(crate) fn reset(&mut self) {
         self.heap.reset();
-        self.loaded_constants.clear();
-        self.results.clear();
-        self.thread.stack.clear();
-        self.thread.frames.clear();
-        self.thread.open.clear();
+        empty(&mut self.loaded_constants);
+        empty(&mut self.results);
+        empty(&mut self.thread.stack);
+        empty(&mut self.thread.frames);
+        empty(&mut self.thread.open);
+        self.thread.depth_max = 0;
         self.thread.state = ThreadState::New;
         if self.current != ThreadId(0) {
             self.thread = Thread::default();
         }
         self.current = ThreadId(0);
-        self.threads.truncate(1);
-        self.threads[0] = None;
+        empty(&mut self.threads);
+        self.threads.push(None);
         self.paused = None;
-        self.interrupted = None;
-        self.buffer.clear();
-        (self.steps, self.pause_at, self.random) = (0, 0, 0);
+        (self.interrupted, self.pieces, self.early_stop) = (None, None, None);
+        let buffer = self.take_buffer();
+        self.keep_buffer(buffer);
+        (self.coarse_step_count, self.random, self.deadline) = (0, 0, u64::MAX);
         self.protocol = 2;
         self.json = JsonSettings::default();
     }
 
-    /// Prepares the call of a function. [`Vm::run`] executes it.
-    pub(crate) fn start(&mut self, function: Value, arguments: &[Value]) {
-        let Value::Function(id) = function else {
-            return;
+    /// Prepares the call of a function, or else the stop that building its values has met.
+    /// [`Vm::run`] executes it.
+    pub(crate) fn start<const N: usize>(&mut self, call: Result<(Value, [Value; N]), Stop>) {
+        let (id, arguments) = match call {
+            Ok((Value::Function(id), arguments)) => (id, arguments),
+            Ok(_) => return,
+            Err(stop) => return self.early_stop = Some(stop),
         };
         self.thread.stack.clear();
-        self.thread.stack.push(function);
-        self.thread.stack.extend_from_slice(arguments);
+        self.thread.stack.push(Value::Function(id));
+        self.thread.stack.extend(arguments);
         self.thread.state = ThreadState::Running;
         let then = Then::Results { to: 0, wanted: 0 };
-        self.paused = self.enter(id, 0, arguments.len(), then).ok();
+        match self.enter(id, 0, N, then) {
+            Ok(frame) => self.paused = Some(frame),
+            Err(_) => self.early_stop = Some(Stop::Memory),
+        }
     }
 
     /// Runs until the program ends or has taken `pause_at` steps in all.
     pub(crate) fn run(&mut self, host: &mut dyn Host, pause_at: u64) -> Exit {
-        self.pause_at = pause_at;
+        self.pause_at(pause_at);
         let Some(mut frame) = self.paused.take() else {
-            return Exit::Done;
+            return self.early_stop.map_or(Exit::Done, Exit::Stopped);
         };
         loop {
-            let raise = match self.execute(host, &mut frame) {
+            let executed = match self.heap.meter.is_coarse() {
+                true => self.execute::<true>(host, &mut frame),
+                false => self.execute::<false>(host, &mut frame),
+            };
+            let raise = match executed {
                 Ok(true) => return Exit::Done,
-                Ok(false) | Err(Raise::Interrupt) => {
-                    self.paused = Some(frame);
-                    return Exit::Paused;
-                }
+                Ok(false) | Err(Raise::Interrupt) => break,
                 Err(Raise::Stop(stop)) => return Exit::Stopped(stop),
                 Err(raise) => raise,
             };
-            self.charge(ERROR_STEPS);
+            self.coarse_steps(ERROR_STEPS);
             self.is_unwinding = true;
             let flow = self.unwind(host, &mut frame, raise);
             self.is_unwinding = false;
             match flow {
                 Ok(Flow::Same | Flow::Other) => {}
                 Ok(Flow::Done) => return Exit::Done,
+                Err(Uncaught::Interrupt) => break,
                 Err(Uncaught::Stop(stop)) => return Exit::Stopped(stop),
                 Err(Uncaught::Error(value)) => {
                     let line = self.error_line;
@@ -491,77 +535,21 @@ impl Vm {
                 }
             }
         }
+        self.paused = Some(frame);
+        Exit::Paused
     }
 
-    /// Counts steps for long work in a function of the library.
-    pub(crate) fn charge(&mut self, steps: usize) {
-        self.steps += steps as u64;
+    /// Counts work, in the unit of [`cost`].
+    #[inline]
+    pub(crate) fn charge(&self, work: u64) {
+        self.heap.meter.charge(work);
     }
 
-    /// Counts steps for reading a value, if it is a string.
-    pub(crate) fn charge_text(&mut self, value: Value) {
-        if let Value::String(text) = value {
-            self.charge(self.heap.strings.length(text) / BYTES_PER_STEP);
-        }
-    }
-
-    /// Pauses the run at its next step.
-    pub(crate) fn pause(&mut self) {
-        self.pause_at = 0;
-    }
-
-    /// Takes the empty buffer. [`Vm::keep_buffer`] returns it.
-    pub(crate) fn take_buffer(&mut self) -> Vec<u8> {
-        std::mem::take(&mut self.buffer)
-    }
-
-    /// Keeps a partial reply for the repeated call's [`Vm::take_buffer`].
-    pub(crate) fn interrupt(&mut self, reply: Vec<u8>) -> Raise {
-        self.buffer = reply;
-        Raise::Interrupt
-    }
-
-    pub(crate) fn keep_buffer(&mut self, mut buffer: Vec<u8>) {
-        const KEPT_BYTES_MAX: usize = 16 << 10;
-        if buffer.capacity() <= KEPT_BYTES_MAX {
-            buffer.clear();
-            self.buffer = buffer;
-        }
-    }
-
-    /// Bounds the memory of the run. A library that is loading never collects: its heap becomes permanent.
-    pub(crate) fn limit_memory(&mut self, bytes_max: usize) {
-        self.memory_max = bytes_max;
-        self.collect_at = match self.registered {
-            Some(_) => bytes_max,
-            None => bytes_max / FIRST_COLLECTION_DIVISOR,
-        };
-    }
-
-    pub(crate) fn memory_max(&self) -> usize {
-        self.memory_max
-    }
-
-    /// Collects garbage. Call it only between instructions, when all live values are on the stacks.
-    #[cold]
-    fn collect(&mut self) -> Result<(), Raise> {
-        self.check_memory(0)?;
-        self.charge(self.heap.allocated() / COLLECTED_BYTES_PER_STEP);
-        let threads = self.threads.iter().flatten().chain([&self.thread]);
-        let stacks = threads.flat_map(|thread| &thread.stack);
-        self.heap
-            .collect(stacks.chain(&self.loaded_constants).copied());
-        let least = self.memory_max / FIRST_COLLECTION_DIVISOR;
-        self.collect_at = (2 * self.heap.allocated()).clamp(least, self.memory_max);
-        Ok(())
-    }
-
-    /// Fails if the run has allocated too much, or would with `bytes` more.
-    pub(crate) fn check_memory(&self, bytes: usize) -> Result<(), Raise> {
-        let allocated = self.heap.allocated().saturating_add(bytes);
-        match allocated > self.memory_max {
-            true => Err(Raise::Stop(Stop::Memory)),
-            false => Ok(()),
+    /// Returns the steps since the run began.
+    pub(crate) fn steps(&self) -> u64 {
+        match self.heap.meter.is_coarse() {
+            true => self.coarse_step_count,
+            false => self.heap.meter.work.get() / cost::STEP,
         }
     }
 
@@ -577,20 +565,22 @@ impl Vm {
     }
 
     /// Returns the capture of a register's variable. All closures over that variable share it.
-    fn capture_register(&mut self, register: usize) -> CaptureId {
+    fn capture_register(&mut self, register: usize) -> Result<CaptureId, Stop> {
         let open = &self.thread.open;
         let place = open.partition_point(|(at, _)| *at < register);
         if let Some((at, capture)) = open.get(place)
             && *at == register
         {
-            return *capture;
+            return Ok(*capture);
         }
         let capture = self.heap.new_capture(Capture::Open {
             thread: self.current,
             register: register as u32,
-        });
+        })?;
+        let moved = self.thread.open.len() - place;
+        self.heap.meter.charge_each(moved, cost::VALUE);
         self.thread.open.insert(place, (register, capture));
-        capture
+        Ok(capture)
     }
 
     fn get_capture(&self, capture: CaptureId) -> Value {
@@ -620,6 +610,16 @@ impl Vm {
             }
         }
     }
+}
+
+/// Unwraps the result of work that no memory limit applies to, such as creating an engine.
+pub(crate) fn unlimited<T>(result: Result<T, Stop>) -> T {
+    result.expect("no limit is set")
+}
+
+fn empty<T>(elements: &mut Vec<T>) {
+    elements.clear();
+    elements.shrink_to(KEPT_ELEMENTS_MAX);
 }
 
 impl LuaFrame {

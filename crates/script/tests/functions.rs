@@ -81,6 +81,15 @@ fn a_library_that_cannot_be_loaded_says_why() {
             "Error registering functions: ERR not enough memory",
         ),
         (
+            "local s = ('x'):rep(1e5) for i = 1, 20 do
+                redis.register_function{function_name='f' .. i, description=s, callback=s.len} end",
+            "Error registering functions: ERR not enough memory",
+        ),
+        (
+            "redis.register_function('f', ('').len) redis.register_function('F', ('').len)",
+            "Error registering functions: ERR Function already exists in the library",
+        ),
+        (
             "a = 1",
             "Error registering functions: ERR user_function:1: Attempt to modify a readonly table",
         ),
@@ -102,6 +111,23 @@ fn a_library_that_cannot_be_loaded_says_why() {
     ] {
         assert_eq!(load(source).map(|_| ()), Err(error.into()), "{source}");
     }
+}
+
+#[test]
+fn a_library_is_recreated_whatever_the_rules_were() {
+    let source = b"local t = {} for i = 1, 50000 do t[i % 7] = i .. '' end
+        redis.register_function('f', function() return {t[3], tostring(t)} end)";
+    let load = |rules| Engine::load_library(source, rules, 400_000, 8 << 20);
+    assert!(load(Rules::Metered).is_err());
+    let (mut old, _) = load(Rules::Coarse).expect("a library");
+    let mut recreated = Engine::reload_library(source).expect("a library");
+    old.set_rules(Rules::Metered);
+    recreated.set_rules(Rules::Metered);
+    assert_eq!(call(&mut old, 0), call(&mut recreated, 0));
+    assert_eq!(
+        (old.steps(), old.bytes()),
+        (recreated.steps(), recreated.bytes())
+    );
 }
 
 #[test]

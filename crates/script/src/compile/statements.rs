@@ -1,5 +1,7 @@
 //! Code for statements.
 
+use std::collections::BTreeSet;
+
 use super::{Compiler, Variable};
 use crate::code::{OPEN, Op, Operand, Register};
 use crate::syntax::SyntaxError;
@@ -277,7 +279,7 @@ impl Compiler<'_> {
     /// Copies variables that are both assigned and indexed. In `t, t[i] = …` the index must use the
     /// old values.
     fn keep_assigned_variables(&mut self, targets: &mut [Target]) -> Result<(), SyntaxError> {
-        let assigned: Vec<Register> = targets
+        let assigned: BTreeSet<Register> = targets
             .iter()
             .filter_map(|target| match target {
                 Target::Variable(Variable::Local(register), _) => Some(*register),

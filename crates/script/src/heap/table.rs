@@ -7,6 +7,8 @@
 //! address: the order is then the same on every replica.
 
 use super::strings::Strings;
+use crate::cost;
+use crate::meter::Meter;
 use crate::value::{TableId, Value};
 
 /// Marks the end of a chain.
@@ -14,6 +16,16 @@ const NONE: u32 = u32::MAX;
 
 /// The number of bits of the largest array part.
 const ARRAY_BITS_MAX: usize = 26;
+
+/// The bytes of a slot of the array part and of a node.
+const ELEMENT_BYTES: usize = 16;
+const NODE_BYTES: usize = 40;
+
+/// The nodes of a larger hash part probably miss the processor's caches.
+const CACHED_NODES: usize = 16 << 10;
+
+/// The pairs that a resize moves in one piece.
+const PAIRS_PER_PIECE: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
 struct Node {
@@ -40,6 +52,47 @@ pub(crate) struct Table {
     pub(crate) is_readonly: bool,
 }
 
+/// The parts of the heap that tables need.
+#[derive(Clone, Copy)]
+pub(super) struct Context<'a> {
+    pub(super) strings: &'a Strings,
+    pub(super) meter: &'a Meter,
+}
+
+/// The number of slots in each part of a table.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sizes {
+    array: usize,
+    nodes: usize,
+}
+
+impl Sizes {
+    /// Returns the sizes for `array` elements and `hash` other keys.
+    pub(super) fn new(array: usize, hash: usize) -> Sizes {
+        let nodes = match hash {
+            0 => 0,
+            hash => hash.next_power_of_two(),
+        };
+        Sizes { array, nodes }
+    }
+
+    pub(super) fn bytes(self) -> usize {
+        self.array * ELEMENT_BYTES + self.nodes * NODE_BYTES
+    }
+}
+
+/// The pairs that a resized table has yet to take back, in this order.
+#[derive(Debug)]
+pub(super) struct Displaced {
+    /// The elements beyond the new array part, and the number of those that were moved.
+    elements: Vec<Value>,
+    elements_moved: usize,
+    /// The old hash part. The last node moves first.
+    nodes: Vec<Node>,
+    /// The pair that did not fit.
+    extra: Option<(Value, Value)>,
+}
+
 /// The location of a key.
 #[derive(Clone, Copy, Debug)]
 enum Slot {
@@ -48,39 +101,115 @@ enum Slot {
 }
 
 impl Table {
-    /// A table with room for `array` elements and `hash` other keys.
-    pub(crate) fn with_room(array: usize, hash: usize) -> Table {
-        let mut table = Table {
-            array: vec![Value::Nil; array],
-            ..Table::default()
-        };
-        table.make_nodes(hash);
+    pub(super) fn new(meter: &Meter, sizes: Sizes) -> Table {
+        let mut table = Table::default();
+        table.grow_array(meter, sizes.array);
+        table.make_nodes(meter, sizes.nodes);
         table
     }
 
-    pub(crate) fn of_elements(array: Vec<Value>) -> Table {
+    pub(super) fn of_elements(array: Vec<Value>) -> Table {
         Table {
             array,
             ..Table::default()
         }
     }
 
-    /// All keys and values, and the metatable. Keys of removed values count: `next` still finds them.
-    pub(super) fn references(&self) -> impl Iterator<Item = Value> {
-        let pairs = self.nodes.iter().flat_map(|node| [node.key, node.value]);
-        self.array
-            .iter()
-            .copied()
-            .chain(pairs)
-            .chain(self.metatable.map(Value::Table))
+    /// Sets a key that is neither nil nor NaN. Returns false if the table must grow first.
+    #[inline]
+    pub(super) fn set(&mut self, context: Context<'_>, key: Value, value: Value) -> bool {
+        match self.find(context, key) {
+            Some(Slot::Array(at)) => self.array[at] = value,
+            Some(Slot::Node(at)) => self.nodes[at].value = value,
+            None => return self.insert(context, key, value),
+        }
+        true
     }
 
-    pub(crate) fn heap_bytes(&self) -> usize {
-        self.array.len() * size_of::<Value>() + self.nodes.len() * size_of::<Node>()
+    /// Gives both parts new sizes. The table is incomplete until [`Table::take_back`] has finished.
+    pub(super) fn resize(
+        &mut self,
+        meter: &Meter,
+        sizes: Sizes,
+        extra: Option<(Value, Value)>,
+    ) -> Displaced {
+        let nodes = std::mem::take(&mut self.nodes);
+        let mut elements = Vec::new();
+        if sizes.array < self.array.len() {
+            meter.charge_each(self.array.len(), cost::SLOT);
+            elements = self.array.split_off(sizes.array);
+            self.array.shrink_to_fit();
+        }
+        self.grow_array(meter, sizes.array);
+        self.make_nodes(meter, sizes.nodes);
+        Displaced {
+            elements,
+            elements_moved: 0,
+            nodes,
+            extra,
+        }
     }
 
-    pub(crate) fn get(&self, strings: &Strings, key: Value) -> Value {
-        match self.find(strings, key) {
+    /// Moves some displaced pairs back. Returns true when none are left.
+    pub(super) fn take_back(&mut self, context: Context<'_>, rest: &mut Displaced) -> bool {
+        for _ in 0..PAIRS_PER_PIECE {
+            let (key, value) = if let Some(value) = rest.elements.get(rest.elements_moved) {
+                rest.elements_moved += 1;
+                let index = self.array.len() + rest.elements_moved;
+                (Value::Number(index as f64), *value)
+            } else if let Some(node) = rest.nodes.pop() {
+                (node.key, node.value)
+            } else if let Some(pair) = rest.extra.take() {
+                pair
+            } else {
+                return true;
+            };
+            context.meter.charge(cost::SLOT);
+            match self.array_slot(key) {
+                Some(at) => self.array[at] = value,
+                None => assert!(self.insert(context, key, value), "a resized table is full"),
+            }
+        }
+        false
+    }
+
+    /// Returns the number of slots of both parts.
+    pub(super) fn slots(&self) -> usize {
+        self.array.len() + self.nodes.len()
+    }
+
+    /// Returns the key and the value of a slot. The key of a removed value stays: `next` finds it.
+    #[inline]
+    pub(super) fn slot(&self, slot: usize) -> (Value, Value) {
+        match self.array.get(slot) {
+            Some(value) => (Value::Number((slot + 1) as f64), *value),
+            None => {
+                let node = &self.nodes[slot - self.array.len()];
+                (node.key, node.value)
+            }
+        }
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.array.len() * ELEMENT_BYTES + self.nodes.len() * NODE_BYTES
+    }
+
+    /// Returns the bytes that a resize allocates while the old parts still exist.
+    pub(super) fn resize_bytes(&self, sizes: Sizes) -> usize {
+        let array = match sizes.array == self.array.len() {
+            true => 0,
+            false => sizes.array.max(self.array.len()),
+        };
+        Sizes { array, ..sizes }.bytes()
+    }
+
+    pub(crate) fn has_nodes(&self) -> bool {
+        !self.nodes.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn get(&self, context: Context<'_>, key: Value) -> Value {
+        match self.find(context, key) {
             Some(Slot::Array(at)) => self.array[at],
             Some(Slot::Node(at)) => self.nodes[at].value,
             None => Value::Nil,
@@ -88,115 +217,131 @@ impl Table {
     }
 
     /// The element at `index`, counted from 1.
-    pub(crate) fn get_index(&self, strings: &Strings, index: usize) -> Value {
+    pub(super) fn get_index(&self, context: Context<'_>, index: usize) -> Value {
         match self.array.get(index.wrapping_sub(1)) {
             Some(value) => *value,
             None if self.nodes.is_empty() => Value::Nil,
-            None => self.get(strings, Value::Number(index as f64)),
-        }
-    }
-
-    /// Sets a key that is neither nil nor NaN.
-    pub(crate) fn set(&mut self, strings: &Strings, key: Value, value: Value) {
-        match self.find(strings, key) {
-            Some(Slot::Array(at)) => self.array[at] = value,
-            Some(Slot::Node(at)) => self.nodes[at].value = value,
-            None => self.insert(strings, key, value),
-        }
-    }
-
-    pub(crate) fn set_index(&mut self, strings: &Strings, index: usize, value: Value) {
-        match self.array.get_mut(index.wrapping_sub(1)) {
-            Some(slot) => *slot = value,
-            None => self.set(strings, Value::Number(index as f64), value),
+            None => self.get(context, Value::Number(index as f64)),
         }
     }
 
     /// Returns the result of `#`: an index `n` where `t[n]` has a value and `t[n + 1]` is nil, or
     /// 0.
-    pub(crate) fn border(&self, strings: &Strings) -> usize {
+    pub(super) fn border(&self, context: Context<'_>) -> usize {
+        let is_nil = |index: usize| {
+            context.meter.charge(cost::NODE);
+            self.get_index(context, index).is_nil()
+        };
         let size = self.array.len();
         if size > 0 && self.array[size - 1].is_nil() {
-            return border_between(0, size, |index| self.array[index - 1].is_nil());
+            return border_between(0, size, is_nil);
         }
         if self.nodes.is_empty() {
             return size;
         }
         let (mut low, mut high) = (size, size + 1);
-        while !self.get_index(strings, high).is_nil() {
+        while !is_nil(high) {
             low = high;
-            high *= 2;
+            let Some(doubled) = high.checked_mul(2) else {
+                // The keys are powers of two. PUC Lua also starts over and counts.
+                return (1..).take_while(|index| !is_nil(*index)).count();
+            };
+            high = doubled;
         }
-        border_between(low, high, |index| self.get_index(strings, index).is_nil())
+        border_between(low, high, is_nil)
     }
 
-    /// Returns the pair after `key`, or `None` at the end. `Nil` yields the first pair.
-    ///
-    /// # Errors
-    /// Fails if the key is not in the table.
-    pub(crate) fn next(
-        &self,
-        strings: &Strings,
-        key: Value,
-    ) -> Result<Option<(Value, Value)>, UnknownKey> {
-        self.next_counting(strings, key, &mut 0)
+    /// Returns the slot at which `next` continues after `key`; `None` if the key is not in the table.
+    pub(super) fn slot_after(&self, context: Context<'_>, key: Value) -> Option<usize> {
+        if key.is_nil() {
+            return Some(0);
+        }
+        Some(match self.find(context, key)? {
+            Slot::Array(at) => at + 1,
+            Slot::Node(at) => self.array.len() + at + 1,
+        })
     }
 
-    /// Like [`Table::next`], but adds the number of visited slots to `slots`.
-    pub(crate) fn next_counting(
-        &self,
-        strings: &Strings,
-        key: Value,
-        slots: &mut usize,
-    ) -> Result<Option<(Value, Value)>, UnknownKey> {
-        let begin = match key {
-            Value::Nil => 0,
-            key => match self.find(strings, key).ok_or(UnknownKey)? {
-                Slot::Array(at) => at + 1,
-                Slot::Node(at) => self.array.len() + at + 1,
-            },
+    /// Returns the first pair at or after `slot`, and moves `slot` past it.
+    #[inline]
+    pub(super) fn next(&self, meter: &Meter, slot: &mut usize) -> Option<(Value, Value)> {
+        let (first, end) = (*slot, self.slots());
+        let found = (first..end).find(|at| !self.slot(*at).1.is_nil());
+        *slot = found.map_or(end, |at| at + 1);
+        meter.charge_each(*slot - first, cost::SLOT);
+        found.map(|at| self.slot(at))
+    }
+
+    /// Returns the sizes that a table constructor needs for `count` elements, if they are new.
+    pub(super) fn sizes_for_elements(&self, count: usize) -> Option<Sizes> {
+        (count > self.array.len()).then(|| Sizes::new(count, self.nodes.len()))
+    }
+
+    #[inline]
+    fn array_slot(&self, key: Value) -> Option<usize> {
+        let Value::Number(number) = key else {
+            return None;
         };
-        let in_array = self.array.iter().enumerate().skip(begin);
-        if let Some((at, value)) = in_array
-            .inspect(|_| *slots += 1)
-            .find(|(_, value)| !value.is_nil())
-        {
-            return Ok(Some((Value::Number((at + 1) as f64), *value)));
-        }
-        let begin = begin.saturating_sub(self.array.len());
-        let mut in_nodes = self.nodes.iter().skip(begin).inspect(|_| *slots += 1);
-        let found = in_nodes.find(|node| !node.value.is_nil());
-        Ok(found.map(|node| (node.key, node.value)))
+        let index = number as u32;
+        let at = (index as usize).wrapping_sub(1);
+        (f64::from(index) == number && at < self.array.len()).then_some(at)
     }
 
-    /// Makes room for `count` elements, as a table constructor does.
-    pub(crate) fn reserve_array(&mut self, strings: &Strings, count: usize) {
-        if count > self.array.len() {
-            let hash = self.nodes.len();
-            self.resize(strings, count, hash);
-        }
-    }
-
-    fn find(&self, strings: &Strings, key: Value) -> Option<Slot> {
-        if let Value::Number(number) = key {
-            let index = number as usize;
-            if index as f64 == number && index.wrapping_sub(1) < self.array.len() {
-                return Some(Slot::Array(index - 1));
-            }
+    #[inline(always)]
+    fn find(&self, context: Context<'_>, key: Value) -> Option<Slot> {
+        if let Some(at) = self.array_slot(key) {
+            return Some(Slot::Array(at));
         }
         if self.nodes.is_empty() {
             return None;
         }
-        let mut at = self.main_position(strings, key);
+        let node = match key {
+            // Most keys are strings.
+            Value::String(id) => {
+                let first = context.strings.hash(id) as usize & (self.nodes.len() - 1);
+                self.find_node(
+                    context.meter,
+                    first,
+                    |key| matches!(key, Value::String(it) if *it == id),
+                )
+            }
+            _ => self.find_other(context, key),
+        };
+        node.map(Slot::Node)
+    }
+
+    fn find_other(&self, context: Context<'_>, key: Value) -> Option<usize> {
+        context.meter.charge(cost::LOOKUP);
+        let first = self.main_position(context.strings, key);
+        self.find_node(context.meter, first, |other| *other == key)
+    }
+
+    /// Walks the chain that begins at the node `at`.
+    #[inline(always)]
+    fn find_node(
+        &self,
+        meter: &Meter,
+        mut at: usize,
+        is_key: impl Fn(&Value) -> bool,
+    ) -> Option<usize> {
+        let price = self.node_price();
         loop {
+            meter.charge(price);
             let node = &self.nodes[at];
-            if node.key == key {
-                return Some(Slot::Node(at));
+            if is_key(&node.key) {
+                return Some(at);
             }
             if node.next == NONE {
                 return None;
             }
             at = node.next as usize;
+        }
+    }
+
+    fn node_price(&self) -> u64 {
+        match self.nodes.len() > CACHED_NODES {
+            true => cost::NODE + cost::MISS,
+            false => cost::NODE,
         }
     }
 
@@ -220,21 +365,23 @@ impl Table {
         }
     }
 
-    /// Adds a key that is not in the table.
-    fn insert(&mut self, strings: &Strings, key: Value, value: Value) {
+    /// Adds a key that is not in the table. Returns false if no node is free.
+    fn insert(&mut self, context: Context<'_>, key: Value, value: Value) -> bool {
         if value.is_nil() {
-            return;
+            return true;
         }
         if self.nodes.is_empty() {
-            self.rehash(strings, key);
-            return self.set(strings, key, value);
+            return false;
         }
+        let Context { strings, meter } = context;
+        let price = self.node_price();
+        meter.charge(cost::ITEM + price);
         let mut at = self.main_position(strings, key);
         if !self.nodes[at].value.is_nil() {
             let Some(free) = self.free_node() else {
-                self.rehash(strings, key);
-                return self.set(strings, key, value);
+                return false;
             };
+            meter.charge(cost::ITEM + price);
             let mut other = self.main_position(strings, self.nodes[at].key);
             if other == at {
                 self.nodes[free].next = self.nodes[at].next;
@@ -243,6 +390,7 @@ impl Table {
             } else {
                 // The colliding node belongs to another chain, so it moves to the free slot.
                 while self.nodes[other].next as usize != at {
+                    meter.charge(price);
                     other = self.nodes[other].next as usize;
                 }
                 self.nodes[other].next = free as u32;
@@ -252,6 +400,7 @@ impl Table {
         }
         self.nodes[at].key = key;
         self.nodes[at].value = value;
+        true
     }
 
     fn free_node(&mut self) -> Option<usize> {
@@ -264,8 +413,9 @@ impl Table {
         None
     }
 
-    /// Resizes both parts to fit one more key.
-    fn rehash(&mut self, strings: &Strings, extra: Value) {
+    /// Returns the sizes that fit one more key.
+    pub(super) fn sizes_for_key(&self, meter: &Meter, extra: Value) -> Sizes {
+        meter.charge_each(self.slots(), cost::SLOT);
         // Element `bits` counts the integer keys in 2^(bits-1) + 1 ..= 2^bits.
         let mut counts = [0_usize; ARRAY_BITS_MAX + 1];
         let mut count = |key: Value| -> usize {
@@ -276,57 +426,52 @@ impl Table {
             1
         };
         let (mut total, mut integers) = (1, count(extra));
-        for (at, _) in self.array.iter().enumerate().filter(|(_, it)| !it.is_nil()) {
-            total += 1;
-            integers += count(Value::Number((at + 1) as f64));
-        }
         for node in self.nodes.iter().filter(|node| !node.value.is_nil()) {
             total += 1;
             integers += count(node.key);
         }
+        let mut rest = &self.array[..];
+        for (bits, count) in counts.iter_mut().enumerate() {
+            let slots;
+            (slots, rest) = rest.split_at(rest.len().min(1 << bits.saturating_sub(1)));
+            let used = slots.iter().filter(|value| !value.is_nil()).count();
+            *count += used;
+            (total, integers) = (total + used, integers + used);
+            if rest.is_empty() {
+                break;
+            }
+        }
+        total += rest.iter().filter(|value| !value.is_nil()).count();
         let (array, in_array) = array_size(&counts, integers);
-        self.resize(strings, array, total - in_array);
+        Sizes::new(array, total - in_array)
     }
 
-    fn resize(&mut self, strings: &Strings, array: usize, hash: usize) {
-        let old_nodes = std::mem::take(&mut self.nodes);
-        let vanishing = match array < self.array.len() {
-            true => self.array.split_off(array),
-            false => {
-                self.array.resize(array, Value::Nil);
-                Vec::new()
-            }
-        };
-        self.array.shrink_to_fit();
-        self.make_nodes(hash);
-        for (at, value) in vanishing.into_iter().enumerate() {
-            self.set(strings, Value::Number((array + at + 1) as f64), value);
+    fn grow_array(&mut self, meter: &Meter, length: usize) {
+        let missing = length - self.array.len();
+        if missing == 0 {
+            return;
         }
-        for node in old_nodes.into_iter().rev() {
-            if !node.value.is_nil() {
-                self.set(strings, node.key, node.value);
-            }
+        meter.charge(cost::OBJECT + 2 * missing as u64 * cost::SLOT);
+        if length > self.array.capacity() {
+            // A long constructor grows its table by a few elements at a time.
+            self.array.reserve_exact(missing.max(length / 16));
         }
+        self.array.resize(length, Value::Nil);
     }
 
-    fn make_nodes(&mut self, count: usize) {
-        let size = match count {
-            0 => 0,
-            count => count.next_power_of_two(),
-        };
-        self.nodes = vec![FREE; size];
-        self.last_free = size;
+    fn make_nodes(&mut self, meter: &Meter, count: usize) {
+        self.last_free = count;
+        if count > 0 {
+            meter.charge(cost::OBJECT + 3 * count as u64 * cost::SLOT);
+            self.nodes = vec![FREE; count];
+        }
     }
 }
-
-/// The key that `next` was given is not in the table.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct UnknownKey;
 
 /// Finds a border between `low`, which has a value or is 0, and `high`, which has none.
 fn border_between(mut low: usize, mut high: usize, is_nil: impl Fn(usize) -> bool) -> usize {
     while high - low > 1 {
-        let middle = (low + high) / 2;
+        let middle = low.midpoint(high);
         match is_nil(middle) {
             true => high = middle,
             false => low = middle,
@@ -368,34 +513,44 @@ fn array_size(counts: &[usize], integers: usize) -> (usize, usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::heap::Heap;
 
-    fn walk(table: &Table, strings: &Strings) -> Vec<Value> {
-        let (mut keys, mut key) = (Vec::new(), Value::Nil);
-        while let Some((next, _)) = table.next(strings, key).expect("a key of the table") {
-            keys.push(next);
-            key = next;
-        }
-        keys
+    /// Counts the keys as `pairs` does.
+    fn walk(heap: &Heap, table: TableId) -> usize {
+        let next = |key: &Value| {
+            let mut slot = heap.slot_after(table, *key).expect("a key of the table");
+            heap.next(table, &mut slot).map(|(key, _)| key)
+        };
+        std::iter::successors(Some(Value::Nil), next).count() - 1
     }
 
     #[test]
     fn a_table_holds_what_was_set_and_walks_each_key_once() {
-        let strings = Strings::new();
-        let mut table = Table::default();
+        let mut heap = Heap::new();
+        let table = heap.new_table(0, 0).expect("no limit");
+        let set = |heap: &mut Heap, key: f64, value| {
+            heap.set(table, Value::Number(key), value)
+                .expect("no limit");
+        };
         for index in 1..=1_000 {
-            table.set_index(&strings, index, Value::Boolean(true));
+            set(&mut heap, f64::from(index), Value::Boolean(true));
         }
         for index in 1_000..2_000 {
-            table.set(&strings, Value::Number(index as f64 + 0.5), Value::Null);
+            set(&mut heap, f64::from(index) + 0.5, Value::Null);
         }
-        assert_eq!(table.border(&strings), 1_000);
-        assert_eq!(walk(&table, &strings).len(), 2_000);
+        assert_eq!(heap.border(table), 1_000);
+        assert_eq!(walk(&heap, table), 2_000);
         for index in (1..=1_000).rev() {
-            table.set_index(&strings, index, Value::Nil);
-            assert_eq!(table.border(&strings), index - 1);
+            set(&mut heap, index as f64, Value::Nil);
+            assert_eq!(heap.border(table), index - 1);
         }
-        assert_eq!(walk(&table, &strings).len(), 1_000);
-        let unknown = table.next(&strings, Value::Boolean(true));
-        assert_eq!(unknown, Err(UnknownKey));
+        assert_eq!(walk(&heap, table), 1_000);
+        assert_eq!(heap.slot_after(table, Value::Boolean(true)), None);
+    }
+
+    #[test]
+    fn the_counted_sizes_cover_the_real_ones() {
+        assert!(size_of::<Value>() <= ELEMENT_BYTES && size_of::<Node>() <= NODE_BYTES);
+        assert!(size_of::<Table>() <= crate::heap::TABLE_SLOT_BYTES);
     }
 }

@@ -1,11 +1,9 @@
 //! The global functions.
 
 use super::Prelude;
-use crate::number;
-use crate::syntax::parse;
 use crate::value::Value;
 use crate::vm::{Arguments, Next, Raise, Vm};
-use crate::{Host, compile};
+use crate::{Host, SyntaxError, compile, cost};
 
 /// The constant result of `collectgarbage("count")`.
 const KILOBYTES: f64 = 46.0;
@@ -21,7 +19,9 @@ pub(super) fn assert(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
             return Err(Raise::message("assertion failed!"));
         }
         let message = vm.text(arguments, 2)?;
-        return Err(Raise::Message(vm.heap.bytes(message).into()));
+        let message = vm.heap.bytes(message);
+        vm.heap.meter.fit(message.len())?;
+        return Err(Raise::Message(message.into()));
     }
     for index in 1..=arguments.count {
         let value = vm.argument(arguments, index);
@@ -31,19 +31,16 @@ pub(super) fn assert(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
 }
 
 pub(super) fn collect_garbage(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
-    let option = match vm.argument(arguments, 1) {
-        Value::Nil => b"collect".to_vec(),
-        _ => {
-            let option = vm.text(arguments, 1)?;
-            vm.heap.bytes(option).to_vec()
-        }
-    };
-    match &option[..] {
+    if vm.argument(arguments, 1).is_nil() {
+        return vm.give_number(0.0);
+    }
+    let option = vm.text(arguments, 1)?;
+    match vm.heap.bytes(option) {
         b"count" => vm.give_number(KILOBYTES),
         b"step" => vm.give(Value::Boolean(true)),
         b"collect" | b"stop" | b"restart" | b"setpause" | b"setstepmul" => vm.give_number(0.0),
-        other => {
-            let option = String::from_utf8_lossy(other);
+        _ => {
+            let option = vm.quoted(option)?;
             Err(Raise::Argument(1, format!("invalid option '{option}'")))
         }
     }
@@ -85,7 +82,7 @@ pub(super) fn set_metatable(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments)
     if !protected.is_nil() {
         return Err(Raise::message("cannot change a protected metatable"));
     }
-    vm.heap.table_mut(table).metatable = metatable;
+    vm.heap.table_mut(table)?.metatable = metatable;
     vm.give(Value::Table(table))
 }
 
@@ -117,17 +114,15 @@ pub(super) fn pairs(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outc
 pub(super) fn next(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let table = vm.table(arguments, 1)?;
     let key = vm.argument(arguments, 2);
-    let mut slots = 0;
-    let next = vm
-        .heap
-        .table(table)
-        .next_counting(&vm.heap.strings, key, &mut slots);
-    vm.charge(slots / 32);
-    match next {
-        Ok(Some((key, value))) => vm.results.extend([key, value]),
-        Ok(None) => vm.results.push(Value::Nil),
-        Err(_) => return Err(Raise::Plain(b"invalid key to 'next'".into())),
+    let Some(first) = vm.heap.slot_after(table, key) else {
+        return Err(Raise::Plain(b"invalid key to 'next'".into()));
+    };
+    let mut slot = first;
+    match vm.heap.next(table, &mut slot) {
+        Some((key, value)) => vm.results.extend([key, value]),
+        None => vm.results.push(Value::Nil),
     }
+    vm.coarse_steps((slot - first) / 32);
     Ok(Next::Return)
 }
 
@@ -143,25 +138,30 @@ pub(super) fn load_string(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -
         _ => vm.text(arguments, 2)?,
     };
     let name = source_name(vm.heap.bytes(name));
-    let text = vm.heap.bytes(text).to_vec();
-    vm.charge(text.len() / 16);
-    // Code takes more memory than its source.
-    vm.check_memory(text.len().saturating_mul(32))?;
-    vm.heap.count(text.len() * 32);
-    if text.first() == Some(&0x1b) {
-        let message = vm.heap.string(b"attempt to load chunk with wrong mode");
-        vm.results.extend([Value::Nil, message]);
-        return Ok(Next::Return);
-    }
-    let compiled = parse(&text, &name).and_then(|tree| compile::compile(&tree, &name));
+    let length = vm.heap.strings.length(text);
+    vm.coarse_steps(length / 16);
+    vm.coarse_fit(length * 32)?;
+    let (compiled, code_bytes) = match vm.heap.bytes(text) {
+        [0x1b, ..] => (
+            Err(SyntaxError("attempt to load chunk with wrong mode".into())),
+            0,
+        ),
+        text => compile::compile_charged(vm, text, &name)?,
+    };
+    let meter = &mut vm.heap.meter;
+    meter.allocate(if meter.is_coarse() {
+        length * 32
+    } else {
+        code_bytes
+    })?;
     match compiled {
         Ok(prototype) => {
-            let loaded = vm.load(&prototype);
-            let function = vm.main_function(&loaded);
+            let loaded = vm.load(&prototype)?;
+            let function = vm.main_function(&loaded)?;
             vm.results.push(function);
         }
         Err(error) => {
-            let message = vm.heap.string(error.0.as_bytes());
+            let message = vm.heap.string(error.0.as_bytes())?;
             vm.results.extend([Value::Nil, message]);
         }
     }
@@ -175,6 +175,7 @@ fn source_name(name: &[u8]) -> String {
     if let [b'=' | b'@', name @ ..] = name {
         return String::from_utf8_lossy(&name[..name.len().min(LENGTH_MAX)]).into_owned();
     }
+    let name = &name[..name.len().min(LENGTH_MAX)];
     let first_line = name.split(|byte| matches!(byte, b'\n' | b'\r')).next();
     let first_line = first_line.unwrap_or_default();
     // Room for `[string "..."]` and C's terminating NUL.
@@ -207,6 +208,7 @@ pub(super) fn raw_equal(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> 
 pub(super) fn raw_get(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let table = vm.table(arguments, 1)?;
     let key = vm.any(arguments, 2)?;
+    vm.charge_lookup(table, key);
     let value = vm.heap.get(table, key);
     vm.give(value)
 }
@@ -214,6 +216,7 @@ pub(super) fn raw_get(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Ou
 pub(super) fn raw_set(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let table = vm.table(arguments, 1)?;
     let (key, value) = (vm.any(arguments, 2)?, vm.any(arguments, 3)?);
+    vm.charge_lookup(table, key);
     vm.raw_set(table, key, value)?;
     vm.give(Value::Table(table))
 }
@@ -242,7 +245,7 @@ pub(super) fn select(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
 pub(super) fn to_number(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let base = vm.int_or(arguments, 2, 10)?;
     let value = vm.any(arguments, 1)?;
-    vm.charge_text(value);
+    vm.coarse_text(value);
     if base == 10 {
         let number = vm.to_number(value);
         return vm.give(number.map_or(Value::Nil, Value::Number));
@@ -251,6 +254,7 @@ pub(super) fn to_number(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> 
     if !(2..=36).contains(&base) {
         return Err(Raise::Argument(2, "base out of range".into()));
     }
+    vm.charge(cost::digesting(vm.heap.strings.length(text)));
     let number = digits(vm.heap.bytes(text), base as u32);
     vm.give(number.map_or(Value::Nil, Value::Number))
 }
@@ -292,23 +296,22 @@ pub(super) fn to_string(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> 
     if let Value::String(_) = value {
         return vm.give(value);
     }
-    let text = text_of(value);
-    vm.give_text(&text)
+    let mut text = vm.new_text();
+    if !text.push_value(vm, value)? {
+        vm.charge(4 * cost::OBJECT);
+        text.push(vm, &text_of(value))?;
+    }
+    vm.give_built(text)
 }
 
-/// Formats a value that is not a string. Tables and functions show their id instead of an address.
+/// Formats a value that is neither a string nor a number. Tables and functions show their id instead of an address.
 fn text_of(value: Value) -> Vec<u8> {
     let kind = value.type_name();
     let place = match value {
         Value::Nil => return b"nil".into(),
         Value::Boolean(boolean) => return boolean.to_string().into_bytes(),
-        Value::Number(number) => {
-            let mut text = Vec::new();
-            number::write(&mut text, number);
-            return text;
-        }
         Value::Null => return b"userdata: (nil)".into(),
-        Value::String(id) => id.0,
+        Value::Number(_) | Value::String(_) => 0,
         Value::Table(id) => id.0,
         Value::Function(id) => id.0,
         Value::Native(id) => u32::from(id.0),
@@ -330,7 +333,7 @@ pub(super) fn type_name(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> 
 pub(super) fn unpack(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let table = vm.table(arguments, 1)?;
     let first = vm.int_or(arguments, 2, 1)?;
-    let border = vm.heap.table(table).border(&vm.heap.strings) as i64;
+    let border = vm.heap.border(table) as i64;
     let last = vm.int_or(arguments, 3, border)?;
     if first > last {
         return Ok(Next::Return);
@@ -339,6 +342,7 @@ pub(super) fn unpack(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
         return Err(Raise::message("too many results to unpack"));
     }
     for index in first..=last {
+        vm.spend(cost::LOOKUP)?;
         let value = vm.heap.get(table, Value::Number(index as f64));
         vm.results.push(value);
     }

@@ -1,7 +1,7 @@
 //! The table `bit`: LuaBitOp's operations on 32-bit numbers.
 
-use crate::Host;
 use crate::vm::{Arguments, Next, Raise, Vm};
+use crate::{Host, cost};
 
 type Outcome = Result<Next, Raise>;
 
@@ -82,6 +82,7 @@ pub(super) fn tohex(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outc
         true => bits(vm, arguments, 2)?,
         false => 8,
     };
+    vm.charge(3 * cost::OBJECT);
     let text = format!("{number:08x}");
     let count = digits.unsigned_abs().min(8) as usize;
     let mut text = text.into_bytes().split_off(8 - count);

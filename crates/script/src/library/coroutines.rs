@@ -9,7 +9,7 @@ type Outcome = Result<Next, Raise>;
 
 pub(super) fn create(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let function = function(vm, arguments)?;
-    let thread = vm.new_thread(function);
+    let thread = vm.new_thread(function)?;
     vm.give(Value::Thread(thread))
 }
 

@@ -1,8 +1,10 @@
 //! `string.format`, by the rules of C's `printf`.
 
-use crate::Host;
-use crate::number;
-use crate::vm::{Arguments, Next, Raise, Vm};
+use crate::vm::{Arguments, Next, Raise, Text, Vm};
+use crate::{Host, cost, number};
+
+/// The longest conversion of a number: `%.99f` of 1e308.
+const CONVERSION_BYTES_MAX: usize = 420;
 
 /// The flags, width and precision of a conversion such as `%-5.2f`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -18,30 +20,27 @@ struct Specification {
 
 pub(super) fn format(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Result<Next, Raise> {
     let template = vm.text(arguments, 1)?;
-    let template = vm.heap.bytes(template).to_vec();
-    let (mut out, mut at, mut index) = (Vec::new(), 0, 1);
-    while let Some(&byte) = template.get(at) {
-        at += 1;
-        if byte != b'%' {
-            out.push(byte);
-            continue;
-        }
-        if template.get(at) == Some(&b'%') {
-            out.push(b'%');
-            at += 1;
+    let (mut out, mut at, mut index) = (vm.new_text(), 0, 1);
+    loop {
+        let rest = vm.heap.bytes(template).get(at..).unwrap_or_default();
+        let literal = memchr::memchr(b'%', rest).unwrap_or(rest.len());
+        vm.charge(cost::ITEM);
+        out.push(vm, &rest[..literal])?;
+        let Some(rest) = rest.get(literal + 1..) else {
+            return vm.give_built(out);
+        };
+        if rest.first() == Some(&b'%') {
+            out.push(vm, b"%")?;
+            at += literal + 2;
             continue;
         }
         index += 1;
-        let (specification, length) = parse(&template[at..])?;
-        at += length;
-        let conversion = template.get(at).copied();
-        at += 1;
+        let (specification, length) = parse(rest)?;
+        at += literal + length + 2;
+        let conversion = rest.get(length).copied();
         convert(vm, arguments, index, conversion, specification, &mut out)?;
-        if out.len() > 1 << 20 {
-            vm.check_memory(out.len())?;
-        }
+        vm.coarse_fit_large(out.len())?;
     }
-    vm.give_text(&out)
 }
 
 fn parse(text: &[u8]) -> Result<(Specification, usize), Raise> {
@@ -102,11 +101,44 @@ fn convert(
     index: usize,
     conversion: Option<u8>,
     specification: Specification,
-    out: &mut Vec<u8>,
+    text: &mut Text,
 ) -> Result<(), Raise> {
     if !vm.has(arguments, index) {
         return Err(Raise::Argument(index, "no value".into()));
     }
+    match conversion {
+        Some(b'q') => {
+            let quoted = vm.text(arguments, index)?;
+            quote(vm, vm.heap.bytes(quoted), text)
+        }
+        Some(b's') => {
+            let string = vm.text(arguments, index)?;
+            let string = vm.heap.bytes(string);
+            let length = specification
+                .precision
+                .unwrap_or(usize::MAX)
+                .min(string.len());
+            let out = text.reserve(vm, length.max(specification.width))?;
+            specification.pad(out, b"", &string[..length], false);
+            Ok(())
+        }
+        _ => {
+            let out = text.reserve(vm, CONVERSION_BYTES_MAX)?;
+            convert_number(vm, arguments, index, conversion, specification, out)
+        }
+    }
+}
+
+fn convert_number(
+    vm: &Vm,
+    arguments: Arguments,
+    index: usize,
+    conversion: Option<u8>,
+    specification: Specification,
+    out: &mut Vec<u8>,
+) -> Result<(), Raise> {
+    let precision = specification.precision.unwrap_or(6);
+    vm.charge(cost::scanning(precision + specification.width));
     match conversion {
         Some(b'c') => {
             let byte = vm.integer(arguments, index)? as u8;
@@ -135,20 +167,13 @@ fn convert(
         }
         Some(letter @ (b'e' | b'E' | b'f' | b'g' | b'G')) => {
             let number = vm.number(arguments, index)?;
+            // `%f` also prints every digit before the point.
+            let whole = match letter {
+                b'f' => libm::frexp(number).1.max(0) as usize / 3,
+                _ => 0,
+            };
+            vm.charge(cost::formatting(number, whole + precision));
             specification.float(out, letter, number);
-        }
-        Some(b'q') => {
-            let text = vm.text(arguments, index)?;
-            quote(vm.heap.bytes(text), out);
-        }
-        Some(b's') => {
-            let text = vm.text(arguments, index)?;
-            let text = vm.heap.bytes(text);
-            let length = specification
-                .precision
-                .unwrap_or(text.len())
-                .min(text.len());
-            specification.pad(out, b"", &text[..length], false);
         }
         other => {
             let other = other.map_or_else(String::new, |other| char::from(other).to_string());
@@ -230,15 +255,18 @@ impl Specification {
 }
 
 /// Appends a string as Lua source.
-fn quote(text: &[u8], out: &mut Vec<u8>) {
-    out.push(b'"');
-    for byte in text {
-        match byte {
-            b'"' | b'\\' | b'\n' => out.extend([b'\\', *byte]),
-            b'\r' => out.extend(b"\\r"),
-            0 => out.extend(b"\\000"),
-            other => out.push(*other),
+fn quote(vm: &Vm, text: &[u8], quoted: &mut Text) -> Result<(), Raise> {
+    quoted.push(vm, b"\"")?;
+    for part in text.chunks(4_096) {
+        let out = quoted.reserve(vm, 4 * part.len())?;
+        for byte in part {
+            match byte {
+                b'"' | b'\\' | b'\n' => out.extend([b'\\', *byte]),
+                b'\r' => out.extend(b"\\r"),
+                0 => out.extend(b"\\000"),
+                other => out.push(*other),
+            }
         }
     }
-    out.push(b'"');
+    quoted.push(vm, b"\"")
 }

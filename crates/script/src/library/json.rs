@@ -8,7 +8,6 @@ pub(super) use encode::encode;
 
 use super::library_table;
 use crate::Host;
-use crate::heap::Table;
 use crate::value::Value;
 use crate::vm::{Arguments, Next, Raise, Vm};
 
@@ -126,8 +125,8 @@ pub(super) fn encode_invalid_numbers(
                 b"null" => Invalid::Null,
                 b"on" => Invalid::Write,
                 b"off" => Invalid::Error,
-                other => {
-                    let option = String::from_utf8_lossy(other);
+                _ => {
+                    let option = vm.quoted(option)?;
                     return Err(Raise::Argument(1, format!("invalid option '{option}'")));
                 }
             };
@@ -153,12 +152,11 @@ pub(super) fn decode_invalid_numbers(
 
 /// Returns a copy of the `cjson` table that shares its settings.
 pub(super) fn new(vm: &mut Vm, _: &mut dyn Host, _: Arguments) -> Outcome {
-    let original = library_table(vm, "cjson");
-    let copy = vm.heap.new_table(Table::default());
-    let mut key = Value::Nil;
-    while let Ok(Some((next, value))) = vm.heap.table(original).next(&vm.heap.strings, key) {
-        vm.heap.set(copy, next, value);
-        key = next;
+    let original = library_table(vm, "cjson")?;
+    let copy = vm.heap.new_table(0, 0)?;
+    let mut slot = 0;
+    while let Some((key, value)) = vm.heap.next(original, &mut slot) {
+        vm.heap.set(copy, key, value)?;
     }
     vm.give(Value::Table(copy))
 }

@@ -1,42 +1,60 @@
 //! The table `math`. Functions that processors and C libraries compute differently come from `libm`.
 
-use crate::Host;
 use crate::number::to_integer;
 use crate::value::Value;
 use crate::vm::{Arguments, Next, Raise, Vm};
+use crate::{Host, cost};
 
 type Outcome = Result<Next, Raise>;
 
-/// Functions of one number.
+/// Functions of one number, with their prices.
 macro_rules! functions {
-    ($($name:ident: $function:expr;)*) => {$(
+    ($($name:ident: $function:expr, $price:expr;)*) => {$(
         pub(super) fn $name(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
             let function: fn(f64) -> f64 = $function;
             let number = vm.number(arguments, 1)?;
+            let price: fn(f64) -> u64 = $price;
+            vm.charge(price(number));
             vm.give_number(function(number))
         }
     )*};
 }
 
 functions! {
-    abs: f64::abs;
-    acos: libm::acos;
-    asin: libm::asin;
-    atan: libm::atan;
-    ceil: f64::ceil;
-    cos: libm::cos;
-    cosh: libm::cosh;
-    deg: |number| number / (std::f64::consts::PI / 180.0);
-    exp: libm::exp;
-    floor: f64::floor;
-    log: libm::log;
-    log10: libm::log10;
-    rad: |number| number * (std::f64::consts::PI / 180.0);
-    sin: libm::sin;
-    sinh: libm::sinh;
-    sqrt: f64::sqrt;
-    tan: libm::tan;
-    tanh: libm::tanh;
+    abs: f64::abs, simple;
+    acos: libm::acos, series;
+    asin: libm::asin, series;
+    atan: libm::atan, series;
+    ceil: f64::ceil, simple;
+    cos: libm::cos, periodic;
+    cosh: libm::cosh, series;
+    deg: |number| number / (std::f64::consts::PI / 180.0), simple;
+    exp: libm::exp, series;
+    floor: f64::floor, simple;
+    log: libm::log, series;
+    log10: libm::log10, series;
+    rad: |number| number * (std::f64::consts::PI / 180.0), simple;
+    sin: libm::sin, periodic;
+    sinh: libm::sinh, series;
+    sqrt: f64::sqrt, simple;
+    tan: libm::tan, periodic;
+    tanh: libm::tanh, series;
+}
+
+fn simple(_: f64) -> u64 {
+    0
+}
+
+fn series(_: f64) -> u64 {
+    cost::MATH
+}
+
+/// Reducing a large angle needs long arithmetic.
+fn periodic(angle: f64) -> u64 {
+    match angle.abs() < 1e6 {
+        true => cost::MATH,
+        false => 6 * cost::MATH,
+    }
 }
 
 /// Functions of two numbers.
@@ -47,6 +65,7 @@ macro_rules! functions_of_two {
             // PUC Lua on x86 checks the second argument first.
             let other = vm.number(arguments, 2)?;
             let one = vm.number(arguments, 1)?;
+            vm.charge(2 * cost::MATH);
             vm.give_number(function(one, other))
         }
     )*};
@@ -54,9 +73,16 @@ macro_rules! functions_of_two {
 
 functions_of_two! {
     atan2: libm::atan2;
-    fmod: libm::fmod;
     ldexp: |number, exponent| libm::ldexp(number, to_integer(exponent) as i32);
     pow: libm::pow;
+}
+
+pub(super) fn fmod(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
+    let (divisor, number) = (vm.number(arguments, 2)?, vm.number(arguments, 1)?);
+    // The long division takes a round for each bit of the quotient.
+    let bits = libm::frexp(number).1.saturating_sub(libm::frexp(divisor).1);
+    vm.charge(cost::MATH + bits.max(0) as u64);
+    vm.give_number(libm::fmod(number, divisor))
 }
 
 pub(super) fn frexp(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {

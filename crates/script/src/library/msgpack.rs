@@ -1,9 +1,10 @@
 //! The table `cmsgpack`: MessagePack as lua-cmsgpack 0.4 writes and reads it.
 
-use crate::Host;
-use crate::heap::Table;
-use crate::value::{TableId, Value};
-use crate::vm::{Arguments, Next, Raise, Vm};
+use std::ops::Range;
+
+use crate::value::{StringId, TableId, Value};
+use crate::vm::{Arguments, Next, Raise, Text, Vm};
+use crate::{Host, cost};
 
 type Outcome = Result<Next, Raise>;
 
@@ -11,29 +12,86 @@ type Outcome = Result<Next, Raise>;
 const DEPTH_MAX: usize = 16;
 /// The nesting limit when unpacking.
 const READ_DEPTH_MAX: usize = 1_000;
+/// The longest number, or tag with a length.
+const HEAD_BYTES_MAX: usize = 9;
 
 pub(super) fn pack(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     if arguments.count == 0 {
         return Err(Raise::Argument(0, "MessagePack pack needs input.".into()));
     }
-    let mut out = Vec::new();
-    for index in 1..=arguments.count {
-        write(vm, vm.argument(arguments, index), 0, &mut out)?;
-    }
-    vm.charge(out.len() / 4);
-    vm.give_text(&out)
+    let (mut out, mut rests, mut index) = (vm.new_text(), Vec::new(), 0);
+    vm.charge(cost::OBJECT);
+    vm.in_pieces(move |vm| {
+        let value = match rests.last_mut().map(|rest| next_value(vm, rest)) {
+            Some(Some(value)) => value,
+            Some(None) => {
+                rests.pop();
+                return vm.coarse_fit(out.len()).map(|()| None);
+            }
+            None if index < arguments.count => {
+                index += 1;
+                vm.argument(arguments, index)
+            }
+            None => {
+                vm.coarse_steps(out.len() / 4);
+                return vm.give_built(std::mem::take(&mut out)).map(Some);
+            }
+        };
+        match value {
+            Value::Table(table) if rests.len() < DEPTH_MAX => {
+                rests.push(begin_table(vm, table, &mut out)?);
+            }
+            _ => write_scalar(vm, value, &mut out)?,
+        }
+        Ok(None)
+    })
 }
 
-fn write(vm: &Vm, value: Value, depth: usize, out: &mut Vec<u8>) -> Result<(), Raise> {
-    match value {
-        Value::Boolean(boolean) => out.push(0xc2 + u8::from(boolean)),
-        Value::Number(number) => write_number(number, out),
-        Value::String(text) => write_string(vm.heap.bytes(text), out),
-        Value::Table(_) if depth == DEPTH_MAX => out.push(0xc0),
-        Value::Table(table) => write_table(vm, table, depth, out)?,
-        _ => out.push(0xc0),
+/// The part of a table that is not packed yet.
+enum Rest {
+    /// The elements after `index`.
+    Array {
+        table: TableId,
+        index: usize,
+        count: usize,
+    },
+    /// A value whose key is packed, and the pairs from `slot` on.
+    Map {
+        table: TableId,
+        value: Option<Value>,
+        slot: usize,
+    },
+}
+
+fn next_value(vm: &Vm, rest: &mut Rest) -> Option<Value> {
+    match rest {
+        Rest::Array {
+            table,
+            index,
+            count,
+        } => {
+            *index += 1;
+            (index <= count).then(|| vm.heap.get_index(*table, *index))
+        }
+        Rest::Map { table, value, slot } => value.take().or_else(|| {
+            let pair = vm.heap.next(*table, slot)?;
+            *value = Some(pair.1);
+            Some(pair.0)
+        }),
     }
-    vm.check_memory(out.len())
+}
+
+fn write_scalar(vm: &Vm, value: Value, out: &mut Text) -> Result<(), Raise> {
+    match value {
+        Value::Boolean(boolean) => out.push(vm, &[0xc2 + u8::from(boolean)])?,
+        Value::Number(number) => write_number(number, out.reserve(vm, HEAD_BYTES_MAX)?),
+        Value::String(text) => {
+            let text = vm.heap.bytes(text);
+            write_string(text, out.reserve(vm, HEAD_BYTES_MAX + text.len())?);
+        }
+        _ => out.push(vm, &[0xc0])?,
+    }
+    vm.coarse_fit(out.len())
 }
 
 fn write_number(number: f64, out: &mut Vec<u8>) {
@@ -98,34 +156,34 @@ fn write_string(text: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(text);
 }
 
-fn write_table(vm: &Vm, table: TableId, depth: usize, out: &mut Vec<u8>) -> Result<(), Raise> {
-    let (mut key, mut count, mut largest) = (Value::Nil, 0, 0);
-    let mut is_array = true;
-    while let Ok(Some((next, _))) = vm.heap.table(table).next(&vm.heap.strings, key) {
-        match next {
+/// Writes a table's tag and length.
+fn begin_table(vm: &Vm, table: TableId, out: &mut Text) -> Result<Rest, Raise> {
+    let (mut count, mut largest, mut is_array) = (0, 0, true);
+    vm.heap.meter.charge_access(1);
+    for (key, _) in vm.heap.pairs(table) {
+        match key {
             Value::Number(number) if number >= 1.0 && number.floor() == number => {
                 largest = largest.max(number as usize);
             }
             _ => is_array = false,
         }
         count += 1;
-        key = next;
     }
+    let out = out.reserve(vm, HEAD_BYTES_MAX)?;
     if is_array && largest == count {
         write_length(count, (0x90, 15), [None, Some(0xdc), Some(0xdd)], out);
-        for index in 1..=count {
-            write(vm, vm.heap.get_index(table, index), depth + 1, out)?;
-        }
-    } else {
-        write_length(count, (0x80, 15), [None, Some(0xde), Some(0xdf)], out);
-        key = Value::Nil;
-        while let Ok(Some((next, value))) = vm.heap.table(table).next(&vm.heap.strings, key) {
-            write(vm, next, depth + 1, out)?;
-            write(vm, value, depth + 1, out)?;
-            key = next;
-        }
+        return Ok(Rest::Array {
+            table,
+            index: 0,
+            count,
+        });
     }
-    Ok(())
+    write_length(count, (0x80, 15), [None, Some(0xde), Some(0xdf)], out);
+    Ok(Rest::Map {
+        table,
+        value: None,
+        slot: 0,
+    })
 }
 
 pub(super) fn unpack(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
@@ -147,133 +205,147 @@ pub(super) fn unpack_limit(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) 
 /// next value.
 fn read_values(vm: &mut Vm, arguments: Arguments, limit: i64, offset: i64) -> Outcome {
     let text = vm.text(arguments, 1)?;
-    let data = vm.heap.bytes(text).to_vec();
+    let length = vm.heap.strings.length(text);
     if offset < 0 || limit < 0 {
-        let message = format!(
-            "Invalid request to unpack with offset of {offset} and limit of {}.",
-            data.len()
-        );
+        let message =
+            format!("Invalid request to unpack with offset of {offset} and limit of {length}.");
         return Err(Raise::message(message));
     }
-    let offset = offset as usize;
-    if offset > data.len() {
-        let length = data.len();
+    let at = offset as usize;
+    if at > length {
         let message = format!("Start offset {offset} greater than input length {length}.");
         return Err(Raise::message(message));
     }
-    vm.charge(data.len() / 16);
-    let mut reader = Reader {
-        vm,
-        data: &data,
-        at: offset,
-        depth: 0,
-    };
-    let mut values = Vec::new();
-    while reader.at < data.len() && (limit == 0 || (values.len() as i64) < limit) {
-        values.push(reader.value()?);
-    }
-    let at = reader.at;
-    if limit != 0 {
-        let next = if at == data.len() { -1.0 } else { at as f64 };
-        vm.results.push(Value::Number(next));
-    }
-    vm.results.extend(values);
-    Ok(Next::Return)
+    vm.coarse_steps(length / 16);
+    vm.charge(cost::OBJECT);
+    let open = Vec::new();
+    let mut reader = Reader { text, at, open };
+    let mut count = 0;
+    vm.in_pieces(move |vm| {
+        if reader.open.is_empty() && (reader.at == length || (limit != 0 && count == limit)) {
+            if limit != 0 {
+                let next = if reader.at == length {
+                    -1.0
+                } else {
+                    reader.at as f64
+                };
+                vm.results.insert(0, Value::Number(next));
+            }
+            return Ok(Some(Next::Return));
+        }
+        if let Some(value) = reader.advance(vm)? {
+            vm.push_result(value)?;
+            count += 1;
+        }
+        Ok(None)
+    })
 }
 
-struct Reader<'a> {
-    vm: &'a mut Vm,
-    data: &'a [u8],
+struct Reader {
+    text: StringId,
     at: usize,
-    depth: usize,
+    /// The unfinished tables, innermost last.
+    open: Vec<Open>,
 }
 
-impl Reader<'_> {
-    fn take(&mut self, count: usize) -> Result<&[u8], Raise> {
-        let rest = &self.data[self.at..];
-        let taken = rest
-            .get(..count)
-            .ok_or_else(|| Raise::message("Missing bytes in input."))?;
+struct Open {
+    table: TableId,
+    is_map: bool,
+    /// The key of a map whose value comes next.
+    key: Option<Value>,
+    /// The numbers of all elements or pairs, and of those that are stored.
+    count: usize,
+    stored: usize,
+}
+
+impl Reader {
+    /// Reads or finishes one value, and stores it in its table. Returns it if no table is open.
+    fn advance(&mut self, vm: &mut Vm) -> Result<Option<Value>, Raise> {
+        vm.charge(cost::ITEM);
+        let value = match self.open.pop_if(|open| open.stored == open.count) {
+            Some(open) => Some(Value::Table(open.table)),
+            None => self.value(vm)?,
+        };
+        let (Some(value), Some(parent)) = (value, self.open.last_mut()) else {
+            return Ok(value);
+        };
+        let key = match parent.key.take() {
+            Some(key) => key,
+            None if parent.is_map => {
+                parent.key = Some(value);
+                return Ok(None);
+            }
+            None => Value::Number((parent.stored + 1) as f64),
+        };
+        parent.stored += 1;
+        vm.raw_set_lazily(parent.table, key, value)?;
+        Ok(None)
+    }
+
+    fn take(&mut self, vm: &Vm, count: usize) -> Result<Range<usize>, Raise> {
+        if count > vm.heap.strings.length(self.text) - self.at {
+            return Err(Raise::message("Missing bytes in input."));
+        }
         self.at += count;
-        Ok(taken)
+        Ok(self.at - count..self.at)
     }
 
     /// A big-endian number of up to 8 bytes.
-    fn unsigned(&mut self, size: usize) -> Result<u64, Raise> {
-        let bytes = self.take(size)?;
-        Ok(bytes
-            .iter()
-            .fold(0, |number, byte| number << 8 | u64::from(*byte)))
+    fn unsigned(&mut self, vm: &Vm, size: usize) -> Result<u64, Raise> {
+        let bytes = vm.heap.bytes(self.text)[self.take(vm, size)?].iter();
+        Ok(bytes.fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
-    fn signed(&mut self, size: usize) -> Result<i64, Raise> {
+    fn signed(&mut self, vm: &Vm, size: usize) -> Result<i64, Raise> {
         let shift = 64 - 8 * size as u32;
-        Ok((self.unsigned(size)? << shift) as i64 >> shift)
+        Ok((self.unsigned(vm, size)? << shift) as i64 >> shift)
     }
 
-    fn value(&mut self) -> Result<Value, Raise> {
-        let tag = self.unsigned(1)? as u8;
+    /// Reads a value. Returns `None` if it begins a table.
+    fn value(&mut self, vm: &mut Vm) -> Result<Option<Value>, Raise> {
+        let tag = self.unsigned(vm, 1)? as u8;
         let value = match tag {
             0x00..=0x7f => Value::Number(f64::from(tag)),
             0xe0..=0xff => Value::Number(f64::from(tag as i8)),
             0xc0 => Value::Nil,
             0xc2 | 0xc3 => Value::Boolean(tag == 0xc3),
-            0xca => Value::Number(f64::from(f32::from_bits(self.unsigned(4)? as u32))),
-            0xcb => Value::Number(f64::from_bits(self.unsigned(8)?)),
-            0xcc..=0xcf => Value::Number(self.unsigned(1 << (tag - 0xcc))? as f64),
-            0xd0..=0xd3 => Value::Number(self.signed(1 << (tag - 0xd0))? as f64),
-            0xa0..=0xbf => self.string(usize::from(tag & 0x1f))?,
+            0xca => Value::Number(f64::from(f32::from_bits(self.unsigned(vm, 4)? as u32))),
+            0xcb => Value::Number(f64::from_bits(self.unsigned(vm, 8)?)),
+            0xcc..=0xcf => Value::Number(self.unsigned(vm, 1 << (tag - 0xcc))? as f64),
+            0xd0..=0xd3 => Value::Number(self.signed(vm, 1 << (tag - 0xd0))? as f64),
+            0xa0..=0xbf => self.string(vm, usize::from(tag & 0x1f))?,
             0xc4..=0xc6 | 0xd9..=0xdb => {
                 let size = if tag < 0xd0 { tag - 0xc4 } else { tag - 0xd9 };
-                let length = self.unsigned(1 << size)? as usize;
-                self.string(length)?
+                let length = self.unsigned(vm, 1 << size)? as usize;
+                self.string(vm, length)?
             }
-            0x90..=0x9f => self.array(usize::from(tag & 0xf))?,
-            0xdc | 0xdd => {
-                let length = self.unsigned(2 << (tag - 0xdc))? as usize;
-                self.array(length)?
-            }
-            0x80..=0x8f => self.map(usize::from(tag & 0xf))?,
-            0xde | 0xdf => {
-                let length = self.unsigned(2 << (tag - 0xde))? as usize;
-                self.map(length)?
+            0x80..=0x9f => return self.begin(vm, tag < 0x90, usize::from(tag & 0xf)),
+            0xdc..=0xdf => {
+                let count = self.unsigned(vm, 2 << (tag & 1))? as usize;
+                return self.begin(vm, tag >= 0xde, count);
             }
             _ => return Err(Raise::message("Bad data format in input.")),
         };
-        Ok(value)
+        Ok(Some(value))
     }
 
-    fn string(&mut self, length: usize) -> Result<Value, Raise> {
-        let text = self.take(length)?.to_vec();
-        Ok(self.vm.heap.string(&text))
+    fn string(&mut self, vm: &mut Vm, length: usize) -> Result<Value, Raise> {
+        let range = self.take(vm, length)?;
+        Ok(vm.heap.substring(self.text, range)?)
     }
 
-    fn enter(&mut self) -> Result<TableId, Raise> {
-        self.depth += 1;
-        if self.depth > READ_DEPTH_MAX {
+    fn begin(&mut self, vm: &mut Vm, is_map: bool, count: usize) -> Result<Option<Value>, Raise> {
+        if self.open.len() >= READ_DEPTH_MAX {
             return Err(Raise::message("Bad data format in input."));
         }
-        self.vm.check_memory(0)?;
-        Ok(self.vm.heap.new_table(Table::default()))
-    }
-
-    fn array(&mut self, length: usize) -> Result<Value, Raise> {
-        let table = self.enter()?;
-        for index in 1..=length {
-            let value = self.value()?;
-            self.vm.heap.set_index(table, index, value);
-        }
-        self.depth -= 1;
-        Ok(Value::Table(table))
-    }
-
-    fn map(&mut self, length: usize) -> Result<Value, Raise> {
-        let table = self.enter()?;
-        for _ in 0..length {
-            let (key, value) = (self.value()?, self.value()?);
-            self.vm.raw_set(table, key, value)?;
-        }
-        self.depth -= 1;
-        Ok(Value::Table(table))
+        vm.coarse_fit(0)?;
+        self.open.push(Open {
+            table: vm.heap.new_table(0, 0)?,
+            is_map,
+            key: None,
+            count,
+            stored: 0,
+        });
+        Ok(None)
     }
 }

@@ -1,16 +1,22 @@
 //! Lua patterns.
 //!
-//! The matcher backtracks by recursion, one level per quantifier or capture, so the pattern bounds
-//! its depth. [`STEPS_MAX`] bounds its time, because a pattern such as `.-.-.-x` can run almost
-//! forever.
+//! The matcher backtracks, with one [`Choice`] per quantifier or capture, so the pattern bounds its
+//! memory. [`STEPS_MAX`] bounds its time, because a pattern such as `.-.-.-x` can run almost
+//! forever. It works in pieces, so that a run can pause within a search.
 
+use smallvec::SmallVec;
+
+use crate::cost;
 use crate::vm::Raise;
 
 pub(super) const CAPTURES_MAX: usize = 32;
-/// The recursion limit.
+/// The limit on open choices, which is PUC Lua's recursion limit.
 const DEPTH_MAX: usize = 200;
 /// The most characters that one search examines. They take a few tenths of a second.
 pub(super) const STEPS_MAX: usize = 30_000_000;
+
+/// The work after which a piece ends.
+const PIECE_WORK: u64 = 20_000;
 
 const ESCAPE: u8 = b'%';
 const SPECIALS: &[u8] = b"^$*+?.([%-";
@@ -28,142 +34,255 @@ pub(super) enum Capture {
     Position(usize),
 }
 
-/// The position of a match.
-#[derive(Clone, Debug)]
-pub(super) struct Match {
+/// A search for the first match. Its text and its pattern are passed to each piece.
+pub(super) struct Search {
+    /// The start of the current attempt, and of the match in the end.
     pub(super) start: usize,
-    pub(super) end: usize,
-    pub(super) captures: Vec<Capture>,
-}
-
-pub(super) struct Matcher<'a> {
-    text: &'a [u8],
-    pattern: &'a [u8],
-    captures: Vec<Capture>,
-    depth: usize,
+    pub(super) captures: SmallVec<[Capture; 4]>,
+    /// The characters examined so far.
     pub(super) steps: usize,
+    is_anchored: bool,
+    choices: SmallVec<[Choice; 4]>,
+    action: Action,
 }
 
-type Found = Result<Option<usize>, Raise>;
+/// The result of one piece of a search.
+#[derive(Clone, Copy)]
+pub(super) enum Progress {
+    Found { end: usize },
+    NotFound,
+    Unfinished,
+}
 
-impl<'a> Matcher<'a> {
-    pub(super) fn new(text: &'a [u8], pattern: &'a [u8]) -> Matcher<'a> {
-        Matcher {
+/// The next move of a search. `at` is an offset in the text, the others are offsets in the pattern.
+#[derive(Clone, Copy)]
+enum Action {
+    /// Begins an attempt at [`Search::start`].
+    Attempt,
+    /// Matches the rest of the pattern.
+    Follow {
+        at: usize,
+        item: usize,
+    },
+    /// Skips all characters that match an item. A match needs those before `least`.
+    Repeat {
+        at: usize,
+        item: usize,
+        item_end: usize,
+        least: usize,
+    },
+    /// Looks for the end of `%b`, within `depth` pairs.
+    Balance {
+        at: usize,
+        item: usize,
+        depth: usize,
+    },
+    /// Returns to the last choice.
+    Backtrack,
+    Succeed {
+        end: usize,
+    },
+    Fail,
+}
+
+/// A place to return to if the rest of the pattern does not match.
+#[derive(Clone, Copy)]
+enum Choice {
+    /// `?` matches nothing instead.
+    Optional { at: usize, next: usize },
+    /// `*` or `+` gives a character back.
+    Longest {
+        at: usize,
+        least: usize,
+        next: usize,
+    },
+    /// `-` takes one more character.
+    Shortest {
+        at: usize,
+        item: usize,
+        item_end: usize,
+    },
+    /// The last capture is dropped.
+    Opened,
+    /// A capture is opened again.
+    Closed { level: usize, open: Capture },
+}
+
+impl Search {
+    /// Begins a search at `from`. If `is_anchored`, the pattern's first byte is skipped, and the match
+    /// must start there.
+    pub(super) fn new(from: usize, is_anchored: bool) -> Search {
+        Search {
+            start: from,
+            captures: SmallVec::new(),
+            steps: 0,
+            is_anchored,
+            choices: SmallVec::new(),
+            action: Action::Attempt,
+        }
+    }
+
+    /// Does one piece of the search. Also returns its work.
+    pub(super) fn advance(
+        &mut self,
+        text: &[u8],
+        pattern: &[u8],
+    ) -> (Result<Progress, Raise>, u64) {
+        let mut matcher = Matcher {
             text,
             pattern,
-            captures: Vec::new(),
-            depth: 0,
-            steps: 0,
+            search: self,
+            work: 0,
+        };
+        (matcher.advance(), matcher.work)
+    }
+}
+
+struct Matcher<'a> {
+    text: &'a [u8],
+    pattern: &'a [u8],
+    search: &'a mut Search,
+    /// The work of this piece.
+    work: u64,
+}
+
+type Move = Result<Action, Raise>;
+
+impl Matcher<'_> {
+    fn advance(&mut self) -> Result<Progress, Raise> {
+        let mut action = self.search.action;
+        while self.work < PIECE_WORK {
+            action = match action {
+                Action::Attempt => {
+                    self.count(1)?;
+                    let (at, item) = (self.search.start, usize::from(self.search.is_anchored));
+                    self.follow(at, item)?
+                }
+                Action::Follow { at, item } => self.follow(at, item)?,
+                Action::Repeat {
+                    at,
+                    item,
+                    item_end,
+                    least,
+                } => self.repeat(at, item, item_end, least)?,
+                Action::Balance { at, item, depth } => self.balance(at, item, depth)?,
+                Action::Backtrack => self.backtrack()?,
+                Action::Succeed { end } => return Ok(Progress::Found { end }),
+                Action::Fail => return Ok(Progress::NotFound),
+            };
         }
+        self.search.action = action;
+        Ok(Progress::Unfinished)
     }
 
-    /// Returns the first match at or after `from`. If `has_anchor`, a leading `^` anchors it at
-    /// `from`.
-    pub(super) fn search(&mut self, from: usize, has_anchor: bool) -> Result<Option<Match>, Raise> {
-        let is_anchored = has_anchor && self.pattern.first() == Some(&b'^');
-        for start in from..=self.text.len() {
-            self.captures.clear();
-            if let Some(end) = self.run(start, usize::from(is_anchored))? {
-                let captures = std::mem::take(&mut self.captures);
-                return Ok(Some(Match {
-                    start,
-                    end,
-                    captures,
-                }));
-            }
-            if is_anchored {
-                break;
-            }
-        }
-        Ok(None)
-    }
-
+    #[inline]
     fn count(&mut self, steps: usize) -> Result<(), Raise> {
-        self.steps += steps;
-        if self.steps > STEPS_MAX {
-            return Err(Raise::message("pattern too complex"));
+        self.search.steps += steps;
+        self.work += steps as u64 * cost::MATCH;
+        match self.search.steps > STEPS_MAX {
+            true => Err(too_complex()),
+            false => Ok(()),
         }
-        Ok(())
     }
 
-    fn run(&mut self, at: usize, pattern_at: usize) -> Found {
+    /// Records a choice, and continues with the rest of the pattern.
+    #[inline]
+    fn choose(&mut self, choice: Choice, at: usize, item: usize) -> Move {
         self.count(1)?;
-        self.depth += 1;
-        if self.depth > DEPTH_MAX {
-            return Err(Raise::message("pattern too complex"));
+        self.work += cost::MATCH;
+        self.search.choices.push(choice);
+        match self.search.choices.len() >= DEPTH_MAX {
+            true => Err(too_complex()),
+            false => Ok(Action::Follow { at, item }),
         }
-        let found = self.follow(at, pattern_at)?;
-        self.depth -= 1;
-        Ok(found)
     }
 
-    /// Matches `pattern[at_pattern..]` against `text[at..]`. Returns the end of the match.
-    fn follow(&mut self, mut at: usize, mut pattern_at: usize) -> Found {
-        loop {
-            let rest = &self.pattern[pattern_at..];
-            match rest {
-                [] => return Ok(Some(at)),
-                [b'(', b')', ..] => return self.open(at, pattern_at + 2, Capture::Position(at)),
-                [b'(', ..] => return self.open(at, pattern_at + 1, Capture::Open(at)),
-                [b')', ..] => return self.close(at, pattern_at + 1),
-                [b'$'] => return Ok((at == self.text.len()).then_some(at)),
-                [ESCAPE, b'b', ..] => {
-                    let Some(end) = self.balanced(at, pattern_at + 2)? else {
-                        return Ok(None);
-                    };
-                    (at, pattern_at) = (end, pattern_at + 4);
-                    continue;
-                }
-                [ESCAPE, b'f', ..] => {
-                    let set = pattern_at + 2;
-                    if self.pattern.get(set) != Some(&b'[') {
-                        let message = "missing '[' after '%f' in pattern";
-                        return Err(Raise::message(message));
-                    }
-                    let end = self.item_end(set)?;
-                    self.count(end - set)?;
-                    let before = at.checked_sub(1).map_or(0, |before| self.text[before]);
-                    let here = self.text.get(at).copied().unwrap_or(0);
-                    if self.in_set(before, set, end - 1) || !self.in_set(here, set, end - 1) {
-                        return Ok(None);
-                    }
-                    pattern_at = end;
-                    continue;
-                }
-                [ESCAPE, digit @ b'0'..=b'9', ..] => {
-                    let Some(end) = self.repeated(at, *digit)? else {
-                        return Ok(None);
-                    };
-                    (at, pattern_at) = (end, pattern_at + 2);
-                    continue;
-                }
-                _ => {}
+    #[inline]
+    fn backtrack(&mut self) -> Move {
+        let Some(choice) = self.search.choices.pop() else {
+            if self.search.is_anchored || self.search.start >= self.text.len() {
+                return Ok(Action::Fail);
             }
-            let item_end = self.item_end(pattern_at)?;
-            match self.pattern.get(item_end) {
-                Some(b'?') => {
-                    if self.matches(at, pattern_at, item_end)?
-                        && let Some(end) = self.run(at + 1, item_end + 1)?
-                    {
-                        return Ok(Some(end));
-                    }
-                    pattern_at = item_end + 1;
-                }
-                Some(b'*') => return self.longest(at, pattern_at, item_end, 0),
-                Some(b'+') => return self.longest(at, pattern_at, item_end, 1),
-                Some(b'-') => return self.shortest(at, pattern_at, item_end),
-                _ => {
-                    if !self.matches(at, pattern_at, item_end)? {
-                        return Ok(None);
-                    }
-                    (at, pattern_at) = (at + 1, item_end);
+            self.search.start += 1;
+            return Ok(Action::Attempt);
+        };
+        match choice {
+            Choice::Optional { at, next } => return Ok(Action::Follow { at, item: next }),
+            Choice::Longest { at, least, next } if at > least => {
+                let at = at - 1;
+                return self.choose(Choice::Longest { at, least, next }, at, next);
+            }
+            Choice::Shortest { at, item, item_end } => {
+                if self.matches(at, item, item_end)? {
+                    let at = at + 1;
+                    return self.choose(Choice::Shortest { at, item, item_end }, at, item_end + 1);
                 }
             }
+            Choice::Longest { .. } => {}
+            Choice::Opened => drop(self.search.captures.pop()),
+            Choice::Closed { level, open } => self.search.captures[level] = open,
         }
+        Ok(Action::Backtrack)
+    }
+
+    /// Matches the item at `item` against `text[at..]`.
+    #[inline]
+    fn follow(&mut self, at: usize, item: usize) -> Move {
+        match self.pattern[item..] {
+            [] => return Ok(Action::Succeed { end: at }),
+            [b'(', b')', ..] => return self.open(at, item + 2, Capture::Position(at)),
+            [b'(', ..] => return self.open(at, item + 1, Capture::Open(at)),
+            [b')', ..] => return self.close(at, item + 1),
+            [b'$'] => return Ok(follow_if(at == self.text.len(), at, item + 1)),
+            [ESCAPE, b'b', begin, _, ..] => {
+                return Ok(match self.text.get(at) == Some(&begin) {
+                    true => Action::Balance {
+                        at: at + 1,
+                        item,
+                        depth: 1,
+                    },
+                    false => Action::Backtrack,
+                });
+            }
+            [ESCAPE, b'b', ..] => return Err(Raise::message("unbalanced pattern")),
+            [ESCAPE, b'f', ..] => return self.frontier(at, item + 2),
+            [ESCAPE, digit @ b'0'..=b'9', ..] => return self.repeated(at, item + 2, digit),
+            _ => {}
+        }
+        let item_end = self.item_end(item)?;
+        let next = item_end + 1;
+        match self.pattern.get(item_end) {
+            Some(b'?') => match self.matches(at, item, item_end)? {
+                true => self.choose(Choice::Optional { at, next }, at + 1, next),
+                false => Ok(Action::Follow { at, item: next }),
+            },
+            Some(b'*') => self.repeat(at, item, item_end, at),
+            Some(b'+') => self.repeat(at, item, item_end, at + 1),
+            Some(b'-') => self.choose(Choice::Shortest { at, item, item_end }, at, next),
+            _ => Ok(follow_if(
+                self.matches(at, item, item_end)?,
+                at + 1,
+                item_end,
+            )),
+        }
+    }
+
+    /// Matches `%f` with the set at `set`.
+    fn frontier(&mut self, at: usize, set: usize) -> Move {
+        if self.pattern.get(set) != Some(&b'[') {
+            return Err(Raise::message("missing '[' after '%f' in pattern"));
+        }
+        let end = self.item_end(set)?;
+        self.count(end - set)?;
+        let before = at.checked_sub(1).map_or(0, |before| self.text[before]);
+        let here = self.text.get(at).copied().unwrap_or(0);
+        let is_frontier = !self.in_set(before, set, end - 1) && self.in_set(here, set, end - 1);
+        Ok(follow_if(is_frontier, at, end))
     }
 
     /// The end of the single item at `at`: a character, a class or a set.
-    fn item_end(&self, at: usize) -> Result<usize, Raise> {
+    #[inline]
+    fn item_end(&mut self, at: usize) -> Result<usize, Raise> {
         match self.pattern[at] {
             ESCAPE if at + 1 >= self.pattern.len() => {
                 Err(Raise::message("malformed pattern (ends with '%')"))
@@ -180,6 +299,7 @@ impl<'a> Matcher<'a> {
                         return Err(Raise::message("malformed pattern (missing ']')"));
                     };
                     end += 1;
+                    self.work += cost::scanning(1);
                     if *byte == ESCAPE && end < self.pattern.len() {
                         end += 1;
                     }
@@ -193,6 +313,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// Returns true if the item matches the character at `at`.
+    #[inline]
     fn matches(&mut self, at: usize, item: usize, item_end: usize) -> Result<bool, Raise> {
         self.count(1 + (item_end - item) / 8)?;
         let Some(&byte) = self.text.get(at) else {
@@ -207,11 +328,12 @@ impl<'a> Matcher<'a> {
     }
 
     /// Returns true if a character is in the set that begins with `[` at `start` and ends with `]` at `end`.
-    fn in_set(&self, byte: u8, start: usize, end: usize) -> bool {
+    fn in_set(&mut self, byte: u8, start: usize, end: usize) -> bool {
         let mut at = start + 1;
         let is_negated = self.pattern[at] == b'^';
         at += usize::from(is_negated);
         while at < end {
+            self.work += cost::MATCH / 2;
             let set = &self.pattern[at..end];
             let (is_in, length) = match *set {
                 [ESCAPE, class, ..] => (is_in_class(byte, class), 2),
@@ -227,96 +349,92 @@ impl<'a> Matcher<'a> {
         is_negated
     }
 
-    fn longest(&mut self, at: usize, item: usize, item_end: usize, least: usize) -> Found {
-        let mut count = 0;
-        while self.matches(at + count, item, item_end)? {
-            count += 1;
-        }
-        while count >= least {
-            if let Some(end) = self.run(at + count, item_end + 1)? {
-                return Ok(Some(end));
-            }
-            match count {
-                0 => break,
-                _ => count -= 1,
-            }
-        }
-        Ok(None)
-    }
-
-    fn shortest(&mut self, mut at: usize, item: usize, item_end: usize) -> Found {
-        loop {
-            if let Some(end) = self.run(at, item_end + 1)? {
-                return Ok(Some(end));
-            }
-            if !self.matches(at, item, item_end)? {
-                return Ok(None);
-            }
+    fn repeat(&mut self, mut at: usize, item: usize, item_end: usize, least: usize) -> Move {
+        while self.matches(at, item, item_end)? {
             at += 1;
+            if self.work >= PIECE_WORK {
+                return Ok(Action::Repeat {
+                    at,
+                    item,
+                    item_end,
+                    least,
+                });
+            }
+        }
+        let next = item_end + 1;
+        match at >= least {
+            true => self.choose(Choice::Longest { at, least, next }, at, next),
+            false => Ok(Action::Backtrack),
         }
     }
 
-    fn open(&mut self, at: usize, pattern_at: usize, capture: Capture) -> Found {
-        if self.captures.len() >= CAPTURES_MAX {
+    fn open(&mut self, at: usize, next: usize, capture: Capture) -> Move {
+        if self.search.captures.len() >= CAPTURES_MAX {
             return Err(Raise::message("too many captures"));
         }
-        let level = self.captures.len();
-        self.captures.push(capture);
-        let found = self.run(at, pattern_at)?;
-        if found.is_none() {
-            self.captures.truncate(level);
-        }
-        Ok(found)
+        self.search.captures.push(capture);
+        self.choose(Choice::Opened, at, next)
     }
 
-    fn close(&mut self, at: usize, pattern_at: usize) -> Found {
+    fn close(&mut self, at: usize, next: usize) -> Move {
+        let captures = &mut self.search.captures;
         let is_open = |capture: &Capture| matches!(capture, Capture::Open(_));
-        let Some(level) = self.captures.iter().rposition(is_open) else {
+        let Some(level) = captures.iter().rposition(is_open) else {
             return Err(Raise::message("invalid pattern capture"));
         };
-        let open = self.captures[level];
+        let open = captures[level];
         if let Capture::Open(start) = open {
-            self.captures[level] = Capture::Text(start, at);
+            captures[level] = Capture::Text(start, at);
         }
-        let found = self.run(at, pattern_at)?;
-        if found.is_none() {
-            self.captures[level] = open;
-        }
-        Ok(found)
+        self.choose(Choice::Closed { level, open }, at, next)
     }
 
-    fn balanced(&mut self, at: usize, pattern_at: usize) -> Found {
-        let [begin, end, ..] = self.pattern[pattern_at.min(self.pattern.len())..] else {
-            return Err(Raise::message("unbalanced pattern"));
-        };
-        if self.text.get(at) != Some(&begin) {
-            return Ok(None);
-        }
-        let mut depth = 1;
-        for (offset, &byte) in self.text[at + 1..].iter().enumerate() {
+    fn balance(&mut self, mut at: usize, item: usize, mut depth: usize) -> Move {
+        let (begin, end) = (self.pattern[item + 2], self.pattern[item + 3]);
+        while self.work < PIECE_WORK {
+            let Some(&byte) = self.text.get(at) else {
+                return Ok(Action::Backtrack);
+            };
             self.count(1)?;
+            at += 1;
             if byte == end {
                 depth -= 1;
                 if depth == 0 {
-                    return Ok(Some(at + offset + 2));
+                    return Ok(Action::Follow { at, item: item + 4 });
                 }
             } else if byte == begin {
                 depth += 1;
             }
         }
-        Ok(None)
+        Ok(Action::Balance { at, item, depth })
     }
 
     /// Matches a back reference to an earlier capture.
-    fn repeated(&mut self, at: usize, digit: u8) -> Found {
+    fn repeated(&mut self, at: usize, next: usize, digit: u8) -> Move {
         let index = usize::from(digit.wrapping_sub(b'1'));
-        let Some(Capture::Text(start, end)) = self.captures.get(index) else {
+        let Some(&Capture::Text(start, end)) = self.search.captures.get(index) else {
             return Err(Raise::message("invalid capture index"));
         };
-        let text = &self.text[*start..*end];
+        let text = &self.text[start..end];
         self.count(1 + text.len() / 64)?;
-        Ok(self.text[at..].starts_with(text).then(|| at + text.len()))
+        Ok(follow_if(
+            self.text[at..].starts_with(text),
+            at + text.len(),
+            next,
+        ))
     }
+}
+
+fn follow_if(has_matched: bool, at: usize, item: usize) -> Action {
+    match has_matched {
+        true => Action::Follow { at, item },
+        false => Action::Backtrack,
+    }
+}
+
+#[cold]
+pub(super) fn too_complex() -> Raise {
+    Raise::message("pattern too complex")
 }
 
 fn is_in_class(byte: u8, class: u8) -> bool {

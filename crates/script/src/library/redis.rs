@@ -8,45 +8,60 @@ use sha1::{Digest, Sha1};
 use smallvec::SmallVec;
 
 use super::Prelude;
-use crate::Host;
-use crate::heap::Table;
-use crate::number;
+use crate::heap::Source;
 use crate::value::Value;
-use crate::vm::{Arguments, Next, Raise, Vm};
+use crate::vm::{Arguments, Next, Raise, Stop, Vm};
+use crate::{Host, cost};
 
 type Outcome = Result<Next, Raise>;
 
-/// Reply bytes converted to Lua values per step.
+/// Reply bytes converted to Lua values per coarse step.
 const REPLY_BYTES_PER_STEP: usize = 8;
+
+/// A bound on the steps of one command, so that the meter cannot overflow.
+const COMMAND_STEPS_MAX: u64 = 1 << 48;
+
+/// The bytes that `sha1hex` reads in one piece.
+const DIGESTED_BYTES: usize = 16 << 10;
 
 /// The version of Redis that scripts see.
 pub(super) const VERSION: &str = "7.0.15";
 pub(super) const VERSION_NUMBER: f64 = 0x0007_000f as f64;
 
 pub(super) fn call(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Outcome {
-    let Some(value) = command(vm, host, arguments)? else {
-        return vm.delegate(Prelude::Call, arguments);
-    };
-    match value {
-        Value::Table(table) if !vm.heap.get(table, vm.names.error).is_nil() => {
-            Err(Raise::Value(value, 0))
-        }
-        _ => vm.give(value),
-    }
+    command(
+        vm,
+        host,
+        arguments,
+        Prelude::Call,
+        |vm, reply| match reply {
+            Value::Table(table) if !vm.heap.get(table, vm.names.error).is_nil() => {
+                Err(Raise::Value(reply, 0))
+            }
+            _ => vm.give(reply),
+        },
+    )
 }
 
 pub(super) fn protected_call(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Outcome {
-    match command(vm, host, arguments)? {
-        Some(value) => vm.give(value),
-        None => vm.delegate(Prelude::ProtectedCall, arguments),
-    }
+    command(vm, host, arguments, Prelude::ProtectedCall, Vm::give)
 }
 
-/// Executes a command and returns its reply, or `None` if the host postpones it. An error reply is a
-/// table with a field `err`.
-fn command(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Result<Option<Value>, Raise> {
-    if let Err(text) = convert_arguments(vm, arguments) {
-        return Ok(Some(failure(vm, text)));
+/// Executes a command and passes its reply to `finish`. An error reply is a table with a field `err`.
+/// If the host postpones the command, the function `retry` repeats it.
+fn command(
+    vm: &mut Vm,
+    host: &mut dyn Host,
+    arguments: Arguments,
+    retry: Prelude,
+    finish: fn(&mut Vm, Value) -> Outcome,
+) -> Outcome {
+    if let Some(error) = convert_arguments(vm, arguments)? {
+        return finish(vm, error);
+    }
+    // The host may pause, which repeats this part. So it must charge nothing.
+    if !vm.heap.meter.is_coarse() {
+        host.limit_reply(vm.heap.meter.room());
     }
     let mut reply = vm.take_buffer();
     let steps = {
@@ -57,35 +72,47 @@ fn command(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Result<Opt
         })
     };
     let Some(steps) = steps else {
-        vm.pause();
-        return Ok(None);
+        vm.pause_at(0);
+        return vm.delegate(retry, arguments);
     };
-    let Some(steps) = steps.map_err(Raise::Stop)? else {
+    let Some(steps) = steps? else {
         return Err(vm.interrupt(reply));
     };
-    vm.charge(steps as usize + reply.len() / REPLY_BYTES_PER_STEP);
-    vm.check_memory(reply.len())?;
-    let value = replies::read(vm, &reply);
-    vm.keep_buffer(reply);
-    Ok(Some(value))
+    vm.coarse_steps(steps as usize + reply.len() / REPLY_BYTES_PER_STEP);
+    vm.coarse_fit(reply.len())?;
+    vm.charge(
+        steps.min(COMMAND_STEPS_MAX) * cost::STEP + cost::OBJECT + cost::copying(reply.len()),
+    );
+    vm.heap.meter.charge_each(arguments.count, cost::ARGUMENT);
+    vm.heap.meter.hold(reply.len())?;
+    let mut reader = replies::Reader::new(reply);
+    vm.in_pieces(move |vm| match reader.advance(vm)? {
+        Some(reply) => finish(vm, reply).map(Some),
+        None => Ok(None),
+    })
 }
 
-/// Converts the numbers among the arguments of a command to strings, in place. Fails on other types.
-fn convert_arguments(vm: &mut Vm, arguments: Arguments) -> Result<(), &'static str> {
+/// Converts the numbers among the arguments of a command to strings, in place. Returns an error
+/// reply if an argument has another type.
+fn convert_arguments(vm: &mut Vm, arguments: Arguments) -> Result<Option<Value>, Raise> {
     if arguments.count == 0 {
-        return Err("Please specify at least one argument for this redis lib call");
+        let text = "Please specify at least one argument for this redis lib call";
+        return Ok(Some(failure(vm, text)?));
     }
     for index in 1..=arguments.count {
         match vm.argument(arguments, index) {
             Value::String(_) => {}
             Value::Number(number) => {
-                let text = number_argument(vm, number);
+                let text = number_argument(vm, number)?;
                 vm.set_argument(arguments, index, text);
             }
-            _ => return Err("Lua redis lib command arguments must be strings or integers"),
+            _ => {
+                let text = "Lua redis lib command arguments must be strings or integers";
+                return Ok(Some(failure(vm, text)?));
+            }
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// The bytes of the arguments, after [`convert_arguments`].
@@ -101,52 +128,51 @@ fn texts(vm: &Vm, arguments: Arguments) -> SmallVec<[&[u8]; 8]> {
 
 /// Formats a number as a command argument: as an integer if possible, or else with enough digits to
 /// round-trip.
-fn number_argument(vm: &mut Vm, number: f64) -> Value {
+fn number_argument(vm: &mut Vm, number: f64) -> Result<Value, Raise> {
     let integer = number as i64;
     if integer as f64 == number && number.abs() < 2_f64.powi(63) {
-        return vm
+        vm.spend(cost::ITEM)?;
+        return Ok(vm
             .heap
-            .string(itoa::Buffer::new().format(integer).as_bytes());
+            .string(itoa::Buffer::new().format(integer).as_bytes())?);
     }
-    let mut text = Vec::new();
-    number::write_general(&mut text, number, 17, false);
-    vm.heap.string(&text)
+    vm.number_text(number, 17).map(Value::String)
 }
 
 /// Builds an error in the form that `redis.pcall` returns.
-fn failure(vm: &mut Vm, text: &str) -> Value {
-    let table = vm.heap.new_table(Table::default());
-    let text = vm.heap.string(format!("ERR {text}").as_bytes());
-    vm.heap.set_field(table, "err", text);
-    Value::Table(table)
+fn failure(vm: &mut Vm, text: &str) -> Result<Value, Stop> {
+    let table = vm.heap.new_table(0, 0)?;
+    let text = vm.heap.string(format!("ERR {text}").as_bytes())?;
+    vm.heap.set_field(table, "err", text)?;
+    Ok(Value::Table(table))
 }
 
 fn fail(vm: &mut Vm, text: &str) -> Outcome {
-    Err(Raise::Value(failure(vm, text), 0))
+    Err(Raise::Value(failure(vm, text)?, 0))
 }
 
 /// A table with one field, as `error_reply` and `status_reply` return it.
 fn single_field(vm: &mut Vm, arguments: Arguments, field: &str) -> Outcome {
-    let text = match vm.argument(arguments, 1) {
-        Value::String(text) if arguments.count == 1 => vm.heap.bytes(text).to_vec(),
-        _ => {
-            let error = failure(vm, "wrong number or type of arguments");
-            return vm.give(error);
-        }
+    let (Value::String(text), 1) = (vm.argument(arguments, 1), arguments.count) else {
+        let error = failure(vm, "wrong number or type of arguments")?;
+        return vm.give(error);
     };
-    // An error is a C string, which ends at its first NUL.
-    let end = text.iter().position(|byte| *byte == 0);
-    let error = &text[..end.unwrap_or(text.len())];
-    let text = match (field, error.strip_prefix(b"-").unwrap_or(error)) {
+    let (mut line, mut text) = (vm.new_text(), vm.heap.bytes(text));
+    if field == "err" {
+        vm.charge(cost::copying(text.len()));
+        // An error is a C string, which ends at its first NUL.
+        text = &text[..memchr::memchr(0, text).unwrap_or(text.len())];
+        text = text.strip_prefix(b"-").unwrap_or(text);
         // A single word is a message without a code.
-        ("err", word) if !word.contains(&b' ') => [b"ERR ", word].concat(),
-        ("err", error) => error.to_vec(),
-        _ => text,
-    };
-    let table = vm.heap.new_table(Table::default());
-    let text = vm.heap.string(&text);
-    vm.charge_text(text);
-    vm.heap.set_field(table, field, text);
+        if memchr::memchr(b' ', text).is_none() {
+            line.push(vm, b"ERR ")?;
+        }
+    }
+    line.push(vm, text)?;
+    let table = vm.heap.new_table(0, 0)?;
+    let line = Value::String(vm.finish(line)?);
+    vm.coarse_text(line);
+    vm.heap.set_field(table, field, line)?;
     vm.give(Value::Table(table))
 }
 
@@ -164,16 +190,30 @@ pub(super) fn sha1hex(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Ou
     }
     let text = match vm.argument(arguments, 1) {
         Value::String(_) | Value::Number(_) => vm.text(arguments, 1)?,
-        _ => vm.heap.intern(b""),
+        _ => vm.heap.intern(Source::Bytes(b""))?,
     };
-    let digest = sha1_hex(vm.heap.bytes(text));
-    vm.charge(vm.heap.strings.length(text) / 64);
-    vm.give_text(digest.as_bytes())
+    vm.coarse_steps(vm.heap.strings.length(text) / 64);
+    let (mut hasher, mut at) = (Sha1::new(), 0);
+    vm.in_pieces(move |vm| {
+        let rest = &vm.heap.bytes(text)[at..];
+        let part = &rest[..rest.len().min(DIGESTED_BYTES)];
+        vm.charge(cost::digesting(part.len() + 128));
+        hasher.update(part);
+        at += part.len();
+        if part.len() < rest.len() {
+            return Ok(None);
+        }
+        let digest = hexadecimal(&hasher.finalize_reset());
+        vm.give_text(digest.as_bytes()).map(Some)
+    })
 }
 
 /// Returns the SHA-1 of a text in hexadecimal. Scripts are named by it.
 pub fn sha1_hex(text: &[u8]) -> String {
-    let digest = Sha1::digest(text);
+    hexadecimal(&Sha1::digest(text))
+}
+
+fn hexadecimal(digest: &[u8]) -> String {
     let digits = digest.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
     digits
         .map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)]))
@@ -191,14 +231,15 @@ pub(super) fn log(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Out
     if !(0..=3).contains(&level) {
         return fail(vm, "Invalid debug level.");
     }
-    let mut message = Vec::new();
+    vm.charge(cost::LOG);
+    let mut message = vm.new_text();
     for index in 2..=arguments.count {
         if index > 2 {
-            message.push(b' ');
+            message.push(vm, b" ")?;
         }
-        vm.append_text(&mut message, vm.argument(arguments, index));
-        vm.check_memory(message.len())?;
-        vm.charge_text(vm.argument(arguments, index));
+        message.push_value(vm, vm.argument(arguments, index))?;
+        vm.coarse_fit(message.len())?;
+        vm.coarse_text(vm.argument(arguments, index));
     }
     host.log(level as u8, &message);
     Ok(Next::Return)
@@ -217,10 +258,16 @@ pub(super) fn set_protocol(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) 
 }
 
 pub(super) fn acl_check_cmd(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Outcome {
-    if let Err(text) = convert_arguments(vm, arguments) {
-        return fail(vm, text);
+    if let Some(error) = convert_arguments(vm, arguments)? {
+        return Err(Raise::Value(error, 0));
     }
-    let may_call = host.may_call(&texts(vm, arguments));
+    let texts = texts(vm, arguments);
+    // The host matches keys against the user's patterns.
+    for text in &texts {
+        vm.spend(cost::OBJECT + cost::scanning(text.len()))?;
+    }
+    let may_call = host.may_call(&texts);
+    drop(texts);
     match may_call {
         Some(may) => vm.give(Value::Boolean(may)),
         None => fail(vm, "Invalid command passed to redis.acl_check_cmd()"),
@@ -259,9 +306,11 @@ pub(super) fn debug(_: &mut Vm, _: &mut dyn Host, _: Arguments) -> Outcome {
 pub(super) fn missing_global(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let name = match vm.argument(arguments, 2) {
         Value::String(_) | Value::Number(_) => vm.text(arguments, 2)?,
-        other => vm.heap.intern(other.type_name().as_bytes()),
+        other => vm
+            .heap
+            .intern(Source::Bytes(other.type_name().as_bytes()))?,
     };
-    let name = String::from_utf8_lossy(vm.heap.bytes(name)).into_owned();
+    let name = vm.quoted(name)?;
     let message = format!("Script attempted to access nonexistent global variable '{name}'");
     Err(Raise::message(message))
 }

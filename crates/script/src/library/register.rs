@@ -1,11 +1,23 @@
 //! Function libraries: the globals that they see while loading, and `redis.register_function`.
 
+use std::collections::BTreeSet;
+
 use super::redis::{VERSION, VERSION_NUMBER};
 use crate::flags::Flags;
-use crate::heap::Table;
 use crate::value::{TableId, Value};
-use crate::vm::{Arguments, Next, Raise, Vm};
-use crate::{Function, Host};
+use crate::vm::{Arguments, Next, Raise, Stop, Vm};
+use crate::{Function, Host, cost, number};
+
+/// Bytes counted for a registered function, in addition to its texts.
+const REGISTERED_BYTES: usize = 256;
+
+/// The functions that a library has registered so far.
+#[derive(Debug, Default)]
+pub(crate) struct Registry {
+    pub(crate) all: Vec<Registered>,
+    /// Their names in lower case, because calls ignore case.
+    names: BTreeSet<Vec<u8>>,
+}
 
 /// A function that a library has registered.
 #[derive(Debug)]
@@ -22,11 +34,11 @@ const LOG_LEVELS: [(&str, f64); 4] = [
 ];
 
 /// Makes the globals that a library sees while it is loaded: a small table `redis` and nothing else.
-pub(crate) fn globals(vm: &mut Vm, function: impl Fn(&str) -> Value) -> TableId {
-    let metatable = vm.heap.new_table(Table::default());
-    let redis = vm.heap.new_table(Table::default());
-    let globals = vm.heap.new_table(Table::default());
-    let version = vm.heap.string(VERSION.as_bytes());
+pub(crate) fn globals(vm: &mut Vm, function: impl Fn(&str) -> Value) -> Result<TableId, Stop> {
+    let metatable = vm.heap.new_table(0, 0)?;
+    let redis = vm.heap.new_table(0, 0)?;
+    let globals = vm.heap.new_table(0, 0)?;
+    let version = vm.heap.string(VERSION.as_bytes())?;
     for (table, name, value) in [
         (metatable, "__index", function("missing_global")),
         (redis, "register_function", function("register_function")),
@@ -35,18 +47,18 @@ pub(crate) fn globals(vm: &mut Vm, function: impl Fn(&str) -> Value) -> TableId 
         (redis, "REDIS_VERSION_NUM", Value::Number(VERSION_NUMBER)),
         (globals, "redis", Value::Table(redis)),
     ] {
-        vm.heap.set_field(table, name, value);
+        vm.heap.set_field(table, name, value)?;
     }
     for (name, level) in LOG_LEVELS {
-        vm.heap.set_field(redis, name, Value::Number(level));
+        vm.heap.set_field(redis, name, Value::Number(level))?;
     }
     for table in [redis, globals] {
-        vm.heap.table_mut(table).metatable = Some(metatable);
+        vm.heap.table_mut(table)?.metatable = Some(metatable);
     }
     for table in [metatable, redis, globals] {
-        vm.heap.table_mut(table).is_readonly = true;
+        vm.heap.table_mut(table)?.is_readonly = true;
     }
-    globals
+    Ok(globals)
 }
 
 /// `redis.register_function(name, callback)`, or with a table of named arguments.
@@ -59,13 +71,26 @@ pub(super) fn register_function(
         Ok(registered) => registered,
         Err(text) => return Err(Raise::Plain(text.into())),
     };
-    if let Some(all) = &mut vm.registered {
-        all.push(registered);
+    let Function {
+        name, description, ..
+    } = &registered.function;
+    let bytes = REGISTERED_BYTES + 2 * name.len() + description.as_ref().map_or(0, Vec::len);
+    vm.charge(cost::scanning(bytes));
+    if !vm.heap.meter.is_coarse() {
+        vm.heap.meter.allocate(bytes)?;
+    }
+    if let Some(registry) = &mut vm.registered {
+        if !registry.names.insert(name.to_ascii_lowercase()) {
+            return Err(Raise::Plain(
+                b"Function already exists in the library".into(),
+            ));
+        }
+        registry.all.push(registered);
     }
     Ok(Next::Return)
 }
 
-fn register(vm: &mut Vm, arguments: Arguments) -> Result<Registered, &'static str> {
+fn register(vm: &Vm, arguments: Arguments) -> Result<Registered, &'static str> {
     if vm.registered.is_none() {
         return Err("redis.register_function can only be called on FUNCTION LOAD command");
     }
@@ -90,15 +115,10 @@ fn register(vm: &mut Vm, arguments: Arguments) -> Result<Registered, &'static st
              one character long",
         );
     }
-    // Function names are case-insensitive.
-    let is_taken = |other: &Registered| other.function.name.eq_ignore_ascii_case(name);
-    match vm.registered.iter().flatten().any(is_taken) {
-        true => Err("Function already exists in the library"),
-        false => Ok(registered),
-    }
+    Ok(registered)
 }
 
-fn named(vm: &mut Vm, arguments: Value) -> Result<Registered, &'static str> {
+fn named(vm: &Vm, arguments: Value) -> Result<Registered, &'static str> {
     let Value::Table(table) = arguments else {
         return Err(
             "calling redis.register_function with a single argument is only applicable to Lua table \
@@ -107,9 +127,7 @@ fn named(vm: &mut Vm, arguments: Value) -> Result<Registered, &'static str> {
     };
     let (mut name, mut callback) = (None, None);
     let mut function = Function::default();
-    let mut key = Value::Nil;
-    while let Ok(Some((next, value))) = vm.heap.table(table).next(&vm.heap.strings, key) {
-        key = next;
+    for (key, value) in vm.heap.pairs(table) {
         let field = text(vm, key)
             .ok_or("named argument key given to redis.register_function is not a string")?;
         match &field.to_ascii_lowercase()[..] {
@@ -165,10 +183,13 @@ fn flags(vm: &Vm, names: TableId) -> Option<Flags> {
 /// Returns the bytes of a string. A number is converted.
 fn text(vm: &Vm, value: Value) -> Option<Vec<u8>> {
     let mut text = Vec::new();
-    matches!(value, Value::String(_) | Value::Number(_)).then(|| {
-        vm.append_text(&mut text, value);
-        text
-    })
+    match value {
+        Value::String(id) => text.extend_from_slice(vm.heap.bytes(id)),
+        Value::Number(value) => number::write(&mut text, value),
+        _ => return None,
+    }
+    vm.charge(2 * cost::OBJECT + cost::copying(text.len()));
+    Some(text)
 }
 
 fn callable(value: Value) -> Option<Value> {

@@ -1,9 +1,8 @@
 //! The table `struct`: values packed as C structures.
 
-use crate::Host;
-use crate::number;
-use crate::value::Value;
-use crate::vm::{Arguments, Next, Raise, Vm};
+use crate::value::{StringId, Value};
+use crate::vm::{Arguments, Next, Raise, Text, Vm};
+use crate::{Host, cost, number};
 
 type Outcome = Result<Next, Raise>;
 
@@ -29,7 +28,7 @@ struct Item {
 impl<'a> Format<'a> {
     fn new(text: &'a [u8]) -> Format<'a> {
         // A C string ends at its first NUL.
-        let end = text.iter().position(|byte| *byte == 0);
+        let end = memchr::memchr(0, text);
         let text = &text[..end.unwrap_or(text.len())];
         Format {
             text,
@@ -61,8 +60,9 @@ impl<'a> Format<'a> {
         }
     }
 
-    fn next(&mut self) -> Result<Option<Item>, Raise> {
+    fn next(&mut self, vm: &Vm) -> Result<Option<Item>, Raise> {
         while let [letter, rest @ ..] = self.text {
+            vm.spend(cost::ITEM)?;
             self.text = rest;
             let size = match letter {
                 b'b' | b'B' | b'x' => 1,
@@ -120,17 +120,18 @@ pub(super) fn pack(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Ou
 
 fn pack_all(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let text = vm.text(arguments, 1)?;
-    let text = vm.heap.bytes(text).to_vec();
+    let text = copy_format(vm, text)?;
     let mut format = Format::new(&text);
-    let (mut out, mut index) = (Vec::new(), 1);
-    while let Some(item) = format.next()? {
+    let (mut out, mut index) = (vm.new_text(), 1);
+    while let Some(item) = format.next(vm)? {
         let padding = format.padding(out.len(), &item);
-        out.extend(std::iter::repeat_n(0, padding));
+        out.push(vm, &[0; INTEGER_BYTES_MAX][..padding])?;
         if item.letter == b'x' {
-            out.push(0);
+            out.push(vm, &[0])?;
             continue;
         }
         index += 1;
+        vm.charge(cost::OBJECT);
         match item.letter {
             b'c' | b's' => {
                 let value = vm.text(arguments, index)?;
@@ -143,9 +144,9 @@ fn pack_all(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
                 if value.len() < size {
                     return Err(Raise::Argument(index, "string too short".into()));
                 }
-                out.extend_from_slice(&value[..size]);
+                out.push(vm, &value[..size])?;
                 if item.letter == b's' {
-                    out.push(0);
+                    out.push(vm, &[0])?;
                 }
             }
             b'f' | b'd' => {
@@ -157,7 +158,7 @@ fn pack_all(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
                 if !format.is_little {
                     bytes.reverse();
                 }
-                out.extend_from_slice(&bytes);
+                out.push(vm, &bytes)?;
             }
             _ => {
                 let number = vm.number(arguments, index)?;
@@ -170,21 +171,27 @@ fn pack_all(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
                 if !format.is_little {
                     bytes.reverse();
                 }
-                out.extend_from_slice(&bytes);
+                out.push(vm, &bytes)?;
             }
         }
-        vm.check_memory(out.len())?;
+        vm.coarse_fit(out.len())?;
     }
-    vm.give_text(&out)
+    vm.give_built(out)
+}
+
+/// Copies a format, and charges for reading its digits.
+fn copy_format(vm: &Vm, format: StringId) -> Result<Text, Raise> {
+    vm.spend(cost::OBJECT + cost::digesting(vm.heap.strings.length(format)))?;
+    vm.copy(format)
 }
 
 pub(super) fn size(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let text = vm.text(arguments, 1)?;
-    let text = vm.heap.bytes(text).to_vec();
+    let text = copy_format(vm, text)?;
     let mut format = Format::new(&text);
     format.skips_unknown = true;
     let mut total = 0_usize;
-    while let Some(item) = format.next()? {
+    while let Some(item) = format.next(vm)? {
         let message = match item {
             Item { letter: b's', .. } => "option 's' has no fixed size",
             Item {
@@ -203,7 +210,7 @@ pub(super) fn size(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
 
 pub(super) fn unpack(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let (text, data) = (vm.text(arguments, 1)?, vm.text(arguments, 2)?);
-    let (text, data) = (vm.heap.bytes(text).to_vec(), vm.heap.bytes(data).to_vec());
+    let (text, length) = (copy_format(vm, text)?, vm.heap.strings.length(data));
     let first = vm.integer_or(arguments, 3, 1)?;
     if first < 1 {
         return Err(Raise::Argument(3, "offset must be 1 or greater".into()));
@@ -212,10 +219,10 @@ pub(super) fn unpack(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
     let mut format = Format::new(&text);
     let too_short = || Raise::Argument(2, "data string too short".into());
     loop {
-        let item = match format.next() {
+        let item = match format.next(vm) {
             Ok(Some(item)) => item,
             Ok(None) => break,
-            Err(_) if at > data.len() => return Err(too_short()),
+            Err(_) if at > length => return Err(too_short()),
             Err(error) => return Err(error),
         };
         at = at.saturating_add(format.padding(at, &item));
@@ -230,21 +237,24 @@ pub(super) fn unpack(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
             },
             Item { size, .. } => size,
         };
-        let rest = data.get(at..).ok_or_else(too_short)?;
+        let rest = vm.heap.bytes(data).get(at..).ok_or_else(too_short)?;
         let bytes = rest.get(..size).ok_or_else(too_short)?;
+        let start = at;
         at += size;
         let value = match item.letter {
             b'x' => continue,
             b's' => {
-                let length = rest.iter().position(|byte| *byte == 0);
+                let length = memchr::memchr(0, rest);
+                vm.charge(cost::copying(length.unwrap_or(rest.len())));
                 let length = length.ok_or_else(|| Raise::message("unfinished string in data"))?;
                 at += length + 1;
-                vm.heap.string(&rest[..length])
+                vm.heap.substring(data, start..start + length)?
             }
-            b'c' => vm.heap.string(bytes),
+            b'c' => vm.heap.substring(data, start..at)?,
             letter => Value::Number(number_of(letter, bytes, format.is_little)),
         };
-        vm.results.push(value);
+        vm.charge(2 * cost::ITEM);
+        vm.push_result(value)?;
     }
     vm.give_number((at + 1) as f64)
 }

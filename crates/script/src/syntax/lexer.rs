@@ -35,16 +35,18 @@ pub(crate) struct Lexer<'a> {
     /// The offset of the last token.
     token_at: usize,
     name: &'a str,
+    tokens_left: &'a mut usize,
 }
 
 impl<'a> Lexer<'a> {
-    pub(crate) fn new(text: &'a [u8], name: &'a str) -> Lexer<'a> {
+    pub(crate) fn new(text: &'a [u8], name: &'a str, tokens_left: &'a mut usize) -> Lexer<'a> {
         Lexer {
             text,
             at: 0,
             line: 1,
             token_at: 0,
             name,
+            tokens_left,
         }
     }
 
@@ -70,6 +72,11 @@ impl<'a> Lexer<'a> {
     pub(crate) fn next(&mut self) -> Result<Token, SyntaxError> {
         self.skip_blanks_and_comments()?;
         self.token_at = self.at;
+        if *self.tokens_left == 0 {
+            let message = "chunk has too many tokens: pass its data as arguments";
+            return Err(self.error(self.line, message, None));
+        }
+        *self.tokens_left -= 1;
         let Some(first) = self.peek(0) else {
             return Ok(Token::End);
         };
@@ -93,6 +100,7 @@ impl<'a> Lexer<'a> {
         let rest = &self.text[self.at..];
         let operator = OPERATORS
             .into_iter()
+            .filter(|operator| operator.as_bytes()[0] == first)
             .find(|operator| rest.starts_with(operator.as_bytes()));
         self.at += operator.map_or(1, str::len);
         Ok(operator.map_or(Token::Other(first), Token::Symbol))

@@ -14,9 +14,10 @@ const NESTING_MAX: u32 = 200;
 /// The priority of unary operators, above that of all binary ones but `^`.
 const UNARY_PRIORITY: u8 = 8;
 
-/// Parses a program. `name` is the name of the source in errors.
-pub(crate) fn parse(text: &[u8], name: &str) -> Result<Tree, SyntaxError> {
-    let mut lexer = Lexer::new(text, name);
+/// Parses a program. `name` is the name of the source in errors. Each token is subtracted from
+/// `tokens_left`, and parsing fails when none are left.
+pub(crate) fn parse(text: &[u8], name: &str, tokens_left: &mut usize) -> Result<Tree, SyntaxError> {
+    let mut lexer = Lexer::new(text, name, tokens_left);
     let token = lexer.next()?;
     let mut parser = Parser {
         token_range: lexer.token_range(),

@@ -3,17 +3,26 @@
 use std::mem;
 use std::sync::Arc;
 
+use super::coarse::{BYTES_PER_STEP, VALUES_PER_STEP};
 use super::{
-    Arguments, BYTES_PER_STEP, CALLS_MAX, Call, Flow, Frame, LuaFrame, Next, Raise, Then, Thread,
-    ThreadState, Uncaught, VALUES_PER_STEP, Vm,
+    Arguments, CALLS_MAX, Call, Flow, Frame, LuaFrame, Next, Raise, Stop, Then, Thread,
+    ThreadState, Uncaught, Vm,
 };
-use crate::Host;
 use crate::code::OPEN;
+use crate::heap::Source;
 use crate::library::NATIVES;
-use crate::value::{FunctionId, ThreadId, Value};
+use crate::value::{FunctionId, NativeId, StringId, ThreadId, Value};
+use crate::{Host, cost};
 
 /// The longest chain of library functions that call each other, as in PUC Lua.
 const DELEGATIONS_MAX: usize = 200;
+
+/// Bytes counted for a slot of a stack. They cover the vector's doubling and a copy in `results`.
+const SLOT_BYTES: usize = 48;
+
+/// Bytes counted for a frame or an empty thread, which vectors hold that double.
+const FRAME_BYTES: usize = 160;
+const THREAD_BYTES: usize = 512;
 
 impl Vm {
     /// Calls the value at `at` from the running function. The `count` values after it are the
@@ -49,7 +58,7 @@ impl Vm {
                     let entered = self.enter(function, at, count, then)?;
                     let caller = mem::replace(frame, entered);
                     if is_direct {
-                        self.thread.frames.push(Frame::Lua(caller));
+                        self.push_frame(Frame::Lua(caller))?;
                     }
                     return Ok(Flow::Other);
                 }
@@ -60,18 +69,15 @@ impl Vm {
                         return Err(self.call_error(frame, at, is_direct));
                     }
                     let end = at + count + 2;
-                    if self.thread.stack.len() < end {
-                        self.thread.stack.resize(end, Value::Nil);
-                    }
+                    self.grow_stack(end)?;
+                    self.charge(cost::OPERATOR + count as u64 * cost::VALUE);
                     self.thread.stack.copy_within(at..end - 1, at + 1);
                     self.thread.stack[at] = handler;
                     count += 1;
                     continue;
                 }
             };
-            self.results.clear();
-            let native = &NATIVES[usize::from(native.0)];
-            let next = (native.function)(self, host, Arguments { at, count });
+            let next = self.call_native(host, native, Arguments { at, count });
             if matches!(next, Err(Raise::Interrupt)) {
                 self.interrupted = Some(Call {
                     at,
@@ -82,10 +88,10 @@ impl Vm {
                 });
                 return Err(Raise::Interrupt);
             }
-            self.charge(self.results.len() / VALUES_PER_STEP);
+            self.coarse_steps(self.results.len() / VALUES_PER_STEP);
             if next.is_err() {
                 // A failing function may have read its arguments without charging steps.
-                (1..=count).for_each(|index| self.charge_text(self.thread.stack[at + index]));
+                (1..=count).for_each(|index| self.coarse_text(self.thread.stack[at + index]));
             }
             let next = next.map_err(|raise| match is_direct {
                 true => named(raise, frame, at),
@@ -104,9 +110,9 @@ impl Vm {
                     if delegations > DELEGATIONS_MAX {
                         return Err(Raise::Plain(b"C stack overflow".into()));
                     }
-                    self.charge(1);
+                    self.coarse_steps(1);
                     count = self.results.len() - 1;
-                    self.put_results(at);
+                    self.put_results(at)?;
                     continue;
                 }
                 Next::Protect | Next::ProtectWith => {
@@ -118,9 +124,9 @@ impl Vm {
                         },
                         _ => Value::Nil,
                     };
-                    self.suspend(frame, &mut is_direct);
+                    self.suspend(frame, &mut is_direct)?;
                     let protected = Frame::Protected { at, handler, then };
-                    self.thread.frames.push(protected);
+                    self.push_frame(protected)?;
                     if self.thread.frames.len() > CALLS_MAX {
                         return Err(Raise::Plain(b"stack overflow".into()));
                     }
@@ -145,7 +151,7 @@ impl Vm {
                         if wraps {
                             return Err(Raise::message(message));
                         }
-                        let message = self.heap.string(message.as_bytes());
+                        let message = self.heap.string(message.as_bytes())?;
                         self.results.clear();
                         self.results.extend([Value::Boolean(false), message]);
                         return match is_direct {
@@ -153,7 +159,7 @@ impl Vm {
                             false => self.return_to(host, frame, then),
                         };
                     }
-                    self.suspend(frame, &mut is_direct);
+                    self.suspend(frame, &mut is_direct)?;
                     let resumer = self.current;
                     self.switch(thread, ThreadState::Waiting);
                     let resuming = Frame::Resuming {
@@ -163,9 +169,9 @@ impl Vm {
                     };
                     if state == ThreadState::New {
                         // The function is at the bottom of its stack.
-                        self.thread.frames.push(resuming);
+                        self.push_frame(resuming)?;
                         count = self.results.len();
-                        self.put_results(1);
+                        self.put_results(1)?;
                         at = 0;
                         then = Then::Results {
                             to: 0,
@@ -184,8 +190,8 @@ impl Vm {
                         let message = "attempt to yield across metamethod/C-call boundary";
                         return Err(Raise::Plain(message.into()));
                     };
-                    self.suspend(frame, &mut is_direct);
-                    self.thread.frames.push(Frame::Yielding { then });
+                    self.suspend(frame, &mut is_direct)?;
+                    self.push_frame(Frame::Yielding { then })?;
                     let resuming = self.thread.frames.remove(0);
                     return self.back_to_resumer(host, frame, resuming, ThreadState::Yielded);
                 }
@@ -193,13 +199,76 @@ impl Vm {
         }
     }
 
+    /// Begins or continues a library function.
+    #[inline]
+    fn call_native(
+        &mut self,
+        host: &mut dyn Host,
+        native: NativeId,
+        arguments: Arguments,
+    ) -> Result<Next, Raise> {
+        let next = match self.pieces.take() {
+            Some(pieces) => self.resume_pieces(pieces),
+            None => {
+                self.results.clear();
+                self.deadline = self.call_deadline();
+                (NATIVES[usize::from(native.0)].function)(self, host, arguments)
+            }
+        };
+        if !matches!(next, Err(Raise::Interrupt)) {
+            self.deadline = u64::MAX;
+            self.heap.meter.release_all();
+            // `pcall` leaves its arguments in place.
+            let values = match next {
+                Ok(Next::Protect) => 0,
+                _ => arguments.count + self.results.len(),
+            };
+            self.charge(cost::NATIVE + values as u64 * cost::ARGUMENT);
+        }
+        next
+    }
+
+    /// Appends one of a library function's results. Use it if the data decides their number.
+    pub(crate) fn push_result(&mut self, value: Value) -> Result<(), Stop> {
+        self.heap.meter.hold(SLOT_BYTES)?;
+        self.results.push(value);
+        Ok(())
+    }
+
+    /// Makes the stack at least `end` slots long.
+    #[inline]
+    pub(super) fn grow_stack(&mut self, end: usize) -> Result<(), Stop> {
+        let missing = end.saturating_sub(self.thread.stack.len());
+        if missing > 0 {
+            if !self.heap.meter.is_coarse() {
+                self.heap.meter.allocate(missing * SLOT_BYTES)?;
+            }
+            self.charge(cost::OBJECT + missing as u64 * cost::ARGUMENT);
+            self.thread.stack.resize(end, Value::Nil);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn push_frame(&mut self, frame: Frame) -> Result<(), Stop> {
+        if self.thread.frames.len() >= self.thread.depth_max && !self.heap.meter.is_coarse() {
+            self.heap.meter.allocate(FRAME_BYTES)?;
+            self.charge(cost::OBJECT);
+            self.thread.depth_max += 1;
+        }
+        self.thread.frames.push(frame);
+        Ok(())
+    }
+
     /// Pushes the running function onto the call stack, unless it is already there.
-    fn suspend(&mut self, frame: &mut LuaFrame, is_direct: &mut bool) {
+    fn suspend(&mut self, frame: &mut LuaFrame, is_direct: &mut bool) -> Result<(), Stop> {
+        self.charge(cost::CALL);
         if mem::take(is_direct) {
             let idle = self.idle_frame();
             let caller = mem::replace(frame, idle);
-            self.thread.frames.push(Frame::Lua(caller));
+            self.push_frame(Frame::Lua(caller))?;
         }
+        Ok(())
     }
 
     /// Returns a placeholder frame for when no function runs.
@@ -216,12 +285,11 @@ impl Vm {
     }
 
     /// Copies `results` to the stack from `at` on.
-    fn put_results(&mut self, at: usize) {
+    fn put_results(&mut self, at: usize) -> Result<(), Stop> {
         let end = at + self.results.len();
-        if self.thread.stack.len() < end {
-            self.thread.stack.resize(end, Value::Nil);
-        }
+        self.grow_stack(end)?;
         self.thread.stack[at..end].copy_from_slice(&self.results);
+        Ok(())
     }
 
     /// Creates a function's frame. Its arguments follow it on the stack.
@@ -244,12 +312,12 @@ impl Vm {
             _ => (at + 1, 0),
         };
         let end = base + usize::from(prototype.registers) + 1;
-        let stack = &mut self.thread.stack;
-        if stack.len() < end {
-            self.heap
-                .count((end - at) * size_of::<Value>() + size_of::<Frame>());
-            stack.resize(end, Value::Nil);
+        if self.thread.stack.len() < end && self.heap.meter.is_coarse() {
+            self.heap.meter.allocate((end - at) * 16 + 80)?;
         }
+        self.grow_stack(end)?;
+        self.charge(cost::CALL + count.max(parameters) as u64 * cost::VALUE);
+        let stack = &mut self.thread.stack;
         if varargs > 0 {
             stack.copy_within(at + 1..at + 1 + parameters, base);
         } else if count < parameters {
@@ -276,9 +344,10 @@ impl Vm {
         match then {
             Then::Results { to, wanted } => {
                 if wanted == OPEN {
-                    self.put_results(to);
+                    self.put_results(to)?;
                     self.top = to + self.results.len();
                 } else {
+                    self.charge(u64::from(wanted) * cost::VALUE);
                     for at in 0..usize::from(wanted) {
                         let value = self.results.get(at).copied().unwrap_or(Value::Nil);
                         self.thread.stack[to + at] = value;
@@ -307,27 +376,35 @@ impl Vm {
         frame: &mut LuaFrame,
         mut then: Then,
     ) -> Result<Flow, Raise> {
-        loop {
+        // Each protected call puts its status in front. The values are shifted once for all of them.
+        let count = self.results.len();
+        let caller = loop {
             match self.thread.frames.pop() {
-                Some(Frame::Lua(caller)) => {
-                    *frame = caller;
-                    self.deliver(host, frame, then)?;
-                    return Ok(Flow::Other);
-                }
                 Some(Frame::Protected { then: outer, .. }) => {
-                    self.results.insert(0, Value::Boolean(true));
+                    self.results.push(Value::Boolean(true));
                     then = outer;
                 }
                 Some(Frame::Handling { then: outer }) => {
-                    self.results.insert(0, Value::Boolean(false));
+                    self.results.push(Value::Boolean(false));
                     then = outer;
                 }
-                Some(resuming @ Frame::Resuming { .. }) => {
-                    return self.back_to_resumer(host, frame, resuming, ThreadState::Dead);
-                }
-                Some(Frame::Yielding { .. }) => unreachable!("a thread that has yielded runs"),
-                None => return Ok(Flow::Done),
+                caller => break caller,
             }
+        };
+        let statuses = self.results.len() - count;
+        if statuses > 0 {
+            self.heap.meter.charge_each(count, cost::VALUE);
+            self.results[count..].reverse();
+            self.results.rotate_right(statuses);
+        }
+        match caller {
+            Some(Frame::Lua(caller)) => {
+                *frame = caller;
+                self.deliver(host, frame, then)?;
+                Ok(Flow::Other)
+            }
+            Some(resuming) => self.back_to_resumer(host, frame, resuming, ThreadState::Dead),
+            None => Ok(Flow::Done),
         }
     }
 
@@ -357,6 +434,9 @@ impl Vm {
     /// Switches to another thread, and puts this one into `state`.
     fn switch(&mut self, to: ThreadId, state: ThreadState) {
         let thread = self.threads[to.0 as usize].take().unwrap_or_default();
+        // Resuming and yielding shift all frames and values by one.
+        let frames = thread.frames.len() + self.thread.frames.len();
+        self.charge(cost::SWITCH + (2 * frames + self.results.len()) as u64 * cost::VALUE);
         let mut left = mem::replace(&mut self.thread, thread);
         if state == ThreadState::Dead {
             left = Thread::default();
@@ -368,13 +448,19 @@ impl Vm {
     }
 
     /// Makes a thread that runs `function` when it is resumed.
-    pub(crate) fn new_thread(&mut self, function: Value) -> ThreadId {
-        self.heap.count(size_of::<Thread>() + 1_024);
+    pub(crate) fn new_thread(&mut self, function: Value) -> Result<ThreadId, Stop> {
+        let meter = &mut self.heap.meter;
+        meter.allocate(if meter.is_coarse() {
+            1_104
+        } else {
+            THREAD_BYTES
+        })?;
+        meter.charge(2 * cost::OBJECT);
         self.threads.push(Some(Thread {
             stack: vec![function],
             ..Thread::default()
         }));
-        ThreadId(self.threads.len() as u32 - 1)
+        Ok(ThreadId(self.threads.len() as u32 - 1))
     }
 
     pub(crate) fn thread_state(&self, thread: ThreadId) -> ThreadState {
@@ -419,7 +505,7 @@ impl Vm {
                     self.results.clear();
                     if handler.is_nil() {
                         self.results.push(Value::Boolean(false));
-                        self.push_caught(value);
+                        self.push_caught(value)?;
                         match self.return_to(host, frame, then) {
                             Ok(flow) => return Ok(flow),
                             Err(raise) => value = self.error_value(frame, raise)?,
@@ -427,7 +513,7 @@ impl Vm {
                         continue;
                     }
                     if !matches!(handler, Value::Function(_) | Value::Native(_)) {
-                        let message = self.heap.string(b"error in error handling");
+                        let message = self.heap.string(b"error in error handling")?;
                         self.results.extend([Value::Boolean(false), message]);
                         match self.return_to(host, frame, then) {
                             Ok(flow) => return Ok(flow),
@@ -437,7 +523,7 @@ impl Vm {
                     }
                     self.thread.frames.push(Frame::Handling { then });
                     self.results.extend([handler, value]);
-                    self.put_results(at);
+                    self.put_results(at)?;
                     let open = Then::Results {
                         to: at,
                         wanted: OPEN,
@@ -464,7 +550,7 @@ impl Vm {
                     self.close(0);
                     self.switch(resumer, ThreadState::Dead);
                     if wraps {
-                        value = self.with_place(value);
+                        value = self.with_place(value)?;
                         continue;
                     }
                     self.results.clear();
@@ -482,6 +568,10 @@ impl Vm {
 
     /// Converts an error to a value with its source location, and records the line.
     fn error_value(&mut self, frame: &LuaFrame, raise: Raise) -> Result<Value, Uncaught> {
+        if let Raise::Interrupt = raise {
+            return Err(Uncaught::Interrupt);
+        }
+        self.charge(cost::ERROR);
         let callers = self
             .thread
             .frames
@@ -491,49 +581,58 @@ impl Vm {
                 Frame::Lua(caller) => Some(caller),
                 _ => None,
             });
-        let mut frames = std::iter::once(frame).chain(callers);
+        let frames = std::iter::once(frame).chain(callers);
+        let mut frames = frames.inspect(|_| self.charge(cost::VALUE));
         let in_source = frames.find(|frame| !frame.loaded.prototype.source.is_empty());
         let place = in_source.map_or_else(String::new, LuaFrame::place);
         self.error_line = in_source.map_or(0, LuaFrame::line);
-        let text = match raise {
-            Raise::Message(text) => [place.into_bytes(), text].concat(),
-            Raise::Here(text) => [frame.place().into_bytes(), text].concat(),
-            Raise::Plain(text) => text,
+        let (place, text) = match raise {
+            Raise::Message(text) => (place, text),
+            Raise::Here(text) => (frame.place(), text),
+            Raise::Plain(text) => (String::new(), text),
             Raise::Argument(..) => unreachable!("a wrong argument was given its function's name"),
-            Raise::Value(value, level) => match value {
-                Value::String(text) if level > 0 => {
-                    let place = match level {
-                        1 => place,
-                        _ => self.place_of_caller(level - 2),
-                    };
-                    [place.as_bytes(), self.heap.bytes(text)].concat()
-                }
-                other => return Ok(other),
-            },
-            Raise::Interrupt => unreachable!("the host does not pause during unwinding"),
+            Raise::Value(Value::String(text), level @ 1..) => {
+                let place = match level {
+                    1 => place,
+                    _ => self.place_of_caller(level - 2),
+                };
+                let value = self.prefixed(&place, text)?;
+                self.coarse_text(value);
+                return Ok(value);
+            }
+            Raise::Value(value, _) => return Ok(value),
+            Raise::Interrupt => unreachable!("handled above"),
             Raise::Stop(stop) => return Err(Uncaught::Stop(stop)),
         };
-        self.charge(text.len() / BYTES_PER_STEP);
-        Ok(self.heap.string(&text))
+        let length = place.len() + text.len();
+        self.coarse_steps(length / BYTES_PER_STEP);
+        self.heap.meter.fit(text.len() + length)?;
+        self.charge(cost::scanning(length));
+        let text = Source::Owned([place.into_bytes(), text].concat());
+        Ok(Value::String(self.heap.intern(text)?))
+    }
+
+    fn prefixed(&mut self, place: &str, text: StringId) -> Result<Value, Stop> {
+        let text = self.heap.bytes(text);
+        self.heap.meter.fit(place.len() + text.len())?;
+        self.charge(cost::copying(text.len()));
+        let text = Source::Owned([place.as_bytes(), text].concat());
+        self.heap.intern(text).map(Value::String)
     }
 
     /// Prefixes a thread's string error with the location where the thread was resumed.
-    fn with_place(&mut self, value: Value) -> Value {
+    fn with_place(&mut self, value: Value) -> Result<Value, Stop> {
         let Value::String(text) = value else {
-            return value;
+            return Ok(value);
         };
-        let place = self
-            .thread
-            .frames
-            .iter()
-            .rev()
-            .find_map(|frame| match frame {
-                Frame::Lua(caller) => Some(caller.place()).filter(|place| !place.is_empty()),
-                _ => None,
-            });
-        let place = place.unwrap_or_default();
-        let text = [place.as_bytes(), self.heap.bytes(text)].concat();
-        self.heap.string(&text)
+        self.charge(cost::ERROR);
+        let frames = self.thread.frames.iter().rev();
+        let mut frames = frames.inspect(|_| self.charge(cost::VALUE));
+        let place = frames.find_map(|frame| match frame {
+            Frame::Lua(caller) => Some(caller.place()).filter(|place| !place.is_empty()),
+            _ => None,
+        });
+        self.prefixed(&place.unwrap_or_default(), text)
     }
 
     /// The line of the source at which the machine is paused; 0 if it is not known.
@@ -559,14 +658,16 @@ impl Vm {
     /// Appends an error to the results as Redis's `pcall` does. A table is replaced by the message
     /// in its `err` field. If that field holds no message, both the table and the field are
     /// appended.
-    fn push_caught(&mut self, value: Value) {
+    fn push_caught(&mut self, value: Value) -> Result<(), Stop> {
         let Value::Table(table) = value else {
-            return self.results.push(value);
+            self.results.push(value);
+            return Ok(());
         };
-        match self.heap.get_field(table, "err") {
+        match self.heap.get_field(table, "err")? {
             message @ (Value::String(_) | Value::Number(_)) => self.results.push(message),
             other => self.results.extend([value, other]),
         }
+        Ok(())
     }
 
     /// Returns true for a function of the prelude.

@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use super::operators::{Found, calculate};
-use super::{Flow, LuaFrame, Raise, Then, VALUES_PER_STEP, Vm};
-use crate::Host;
+use super::coarse::VALUES_PER_STEP;
+use super::operators::Found;
+use super::{Flow, LuaFrame, Raise, Then, Vm};
 use crate::code::{CaptureSource, OPEN, Op, Operand};
-use crate::heap::{Function, Table};
-use crate::value::Value;
+use crate::heap::Function;
+use crate::value::{TableId, Value};
+use crate::{Host, cost};
 
 impl Vm {
     /// Executes `frame` and what it calls. Returns true if the program has ended, false if it must
-    /// pause.
+    /// pause. `COARSE` is true under the [coarse](super::coarse) rules.
     #[allow(clippy::too_many_lines, reason = "one arm for each instruction")]
-    pub(super) fn execute(
+    pub(super) fn execute<const COARSE: bool>(
         &mut self,
         host: &mut dyn Host,
         frame: &mut LuaFrame,
@@ -29,11 +30,11 @@ impl Vm {
         }
         'function: loop {
             // Metamethods can recurse without a call instruction or a loop, so this is a place to pause too.
-            if !skips_checks {
-                if self.steps >= self.pause_at {
+            if COARSE && !skips_checks {
+                if self.coarse_step_count >= self.pause_at_steps {
                     return Ok(false);
                 }
-                self.check_memory(0)?;
+                self.coarse_fit(0)?;
             }
             skips_checks = false;
             let loaded = Arc::clone(&frame.loaded);
@@ -53,16 +54,19 @@ impl Vm {
                     }
                 };
             }
-            // Each step may pause the program.
+            // The coarse rules count, pause and collect only at calls and loops.
             macro_rules! step {
-                () => {
-                    if self.steps >= self.pause_at {
+                ($work:expr) => {
+                    if !COARSE {
+                        self.charge($work);
+                    } else if self.coarse_step_count >= self.pause_at_steps {
                         frame.next -= 1;
                         return Ok(false);
-                    }
-                    self.steps += 1;
-                    if self.heap.allocated() > self.collect_at {
-                        self.collect()?;
+                    } else {
+                        self.coarse_step_count += 1;
+                        if self.heap.meter.is_collection_due() {
+                            self.coarse_collect()?;
+                        }
                     }
                 };
             }
@@ -77,6 +81,12 @@ impl Vm {
                 };
             }
             loop {
+                if !COARSE {
+                    if self.heap.meter.work.get() >= self.heap.meter.alarm && self.attend() {
+                        return Ok(false);
+                    }
+                    self.charge(cost::INSTRUCTION);
+                }
                 let op = code[frame.next];
                 frame.next += 1;
                 match op {
@@ -84,6 +94,7 @@ impl Vm {
                     Op::Constant { to, index } => register!(to) = constants[index as usize],
                     Op::Nil { to, count } => {
                         let first = base + usize::from(to);
+                        self.charge(u64::from(count));
                         self.thread.stack[first..first + usize::from(count)].fill(Value::Nil);
                     }
                     Op::Boolean { to, value, skips } => {
@@ -119,6 +130,7 @@ impl Vm {
                     Op::GetIndex { to, table, key } => {
                         let (object, key) = (register!(table), operand!(key));
                         if let Value::Table(id) = object {
+                            self.charge_lookup(id, key);
                             let value = self.heap.get(id, key);
                             if !value.is_nil() {
                                 register!(to) = value;
@@ -134,15 +146,16 @@ impl Vm {
                         if let Value::Table(id) = object
                             && self.heap.table(id).metatable.is_none()
                         {
-                            self.raw_set(id, key, value)?;
+                            self.charge_lookup(id, key);
+                            self.raw_set_lazily(id, key, value)?;
                             continue;
                         }
                         let table = Some(usize::from(table));
                         follow!(self.set_index(host, frame, object, key, value, table));
                     }
                     Op::NewTable { to, array, hash } => {
-                        let table = Table::with_room(usize::from(array), usize::from(hash));
-                        register!(to) = Value::Table(self.heap.new_table(table));
+                        let table = self.heap.new_table(array.into(), hash.into())?;
+                        register!(to) = Value::Table(table);
                     }
                     Op::Method { to, object, name } => {
                         let (value, key) = (register!(object), operand!(name));
@@ -158,7 +171,7 @@ impl Vm {
                     } => {
                         let (one, other) = (operand!(left), operand!(right));
                         if let (Value::Number(one), Value::Number(other)) = (one, other) {
-                            register!(to) = Value::Number(calculate(operator, one, other));
+                            register!(to) = Value::Number(self.calculate(operator, one, other));
                             continue;
                         }
                         let to = base + usize::from(to);
@@ -181,7 +194,7 @@ impl Vm {
                     }
                     Op::Jump { distance } => {
                         if distance < 0 {
-                            step!();
+                            step!(cost::ITERATION);
                         }
                         jump(frame, distance);
                     }
@@ -230,7 +243,7 @@ impl Vm {
                         arguments,
                         results,
                     } => {
-                        step!();
+                        step!(0);
                         let at = base + usize::from(function);
                         let count = self.count(arguments, at + 1);
                         let then = Then::Results {
@@ -243,7 +256,7 @@ impl Vm {
                         function,
                         arguments,
                     } => {
-                        step!();
+                        step!(0);
                         let at = base + usize::from(function);
                         let count = self.count(arguments, at + 1);
                         if let Value::Function(function) = self.thread.stack[at] {
@@ -267,11 +280,13 @@ impl Vm {
                         self.results.clear();
                         let values = &self.thread.stack[first..first + count];
                         self.results.extend_from_slice(values);
-                        self.charge(count / VALUES_PER_STEP);
+                        self.coarse_steps(count / VALUES_PER_STEP);
+                        self.heap.meter.charge_each(count, 2 * cost::VALUE);
                         self.close(base);
                         follow!(self.return_to(host, frame, frame.then));
                     }
                     Op::ForPrepare { base: at, distance } => {
+                        self.charge(cost::OPERATOR);
                         let at = base + usize::from(at);
                         for (offset, what) in ["initial", "limit", "step"].into_iter().enumerate() {
                             let value = self.thread.stack[at + offset];
@@ -290,7 +305,7 @@ impl Vm {
                         jump(frame, distance);
                     }
                     Op::ForLoop { base: at, distance } => {
-                        step!();
+                        step!(cost::ITERATION);
                         let at = base + usize::from(at);
                         let [
                             Value::Number(index),
@@ -324,7 +339,7 @@ impl Vm {
                         follow!(self.call(host, frame, at + 3, 2, then));
                     }
                     Op::ForTest { base: at, distance } => {
-                        step!();
+                        step!(0);
                         let at = base + usize::from(at);
                         let first = self.thread.stack[at + 3];
                         if !first.is_nil() {
@@ -341,10 +356,11 @@ impl Vm {
                         let count = self.count(count, at + 1);
                         if let Value::Table(id) = self.thread.stack[at] {
                             let first = first as usize;
-                            self.heap.reserve_array(id, first + count - 1);
+                            self.heap.reserve_array(id, first + count - 1)?;
+                            self.heap.meter.charge_each(count, cost::ARGUMENT);
                             for offset in 0..count {
                                 let value = self.thread.stack[at + 1 + offset];
-                                self.heap.set_index(id, first + offset, value);
+                                self.heap.set_index(id, first + offset, value)?;
                             }
                         }
                     }
@@ -357,25 +373,27 @@ impl Vm {
                             }
                             CaptureSource::Capture(index) => {
                                 let outer = self.heap.function(frame.function);
-                                outer.captures[usize::from(index)]
+                                Ok(outer.captures[usize::from(index)])
                             }
                         });
-                        let captures = captures.collect();
+                        let captures = captures.collect::<Result<_, _>>()?;
                         let function = self.heap.new_function(Function {
                             loaded: inner,
                             captures,
-                        });
+                        })?;
                         register!(to) = Value::Function(function);
                     }
                     Op::Close { from } => self.close(base + usize::from(from)),
                     Op::VarargsTable { to } => {
                         let (count, first) = (frame.varargs, base - frame.varargs);
-                        let table = self.heap.new_table(Table::with_room(count, 1));
+                        let table = self.heap.new_table(count, 1)?;
+                        self.heap.meter.charge_each(count, cost::ARGUMENT);
                         for index in 0..count {
                             let value = self.thread.stack[first + index];
-                            self.heap.set_index(table, index + 1, value);
+                            self.heap.set_index(table, index + 1, value)?;
                         }
-                        self.heap.set_field(table, "n", Value::Number(count as f64));
+                        self.heap
+                            .set_field(table, "n", Value::Number(count as f64))?;
                         register!(to) = Value::Table(table);
                     }
                     Op::Varargs { to, count } => {
@@ -388,17 +406,29 @@ impl Vm {
                             count => usize::from(count),
                         };
                         let end = to + wanted;
-                        if self.thread.stack.len() < end {
-                            self.thread.stack.resize(end, Value::Nil);
-                        }
+                        self.grow_stack(end)?;
                         let copied = wanted.min(frame.varargs);
-                        self.charge(copied / VALUES_PER_STEP);
+                        self.coarse_steps(copied / VALUES_PER_STEP);
+                        self.heap.meter.charge_each(wanted, cost::VALUE);
                         self.thread.stack.copy_within(first..first + copied, to);
                         self.thread.stack[to + copied..end].fill(Value::Nil);
                     }
                 }
             }
         }
+    }
+
+    /// Charges for reading or writing a key of a table, without its hash chain.
+    #[inline]
+    pub(crate) fn charge_lookup(&self, table: TableId, key: Value) {
+        self.charge(cost::LOOKUP);
+        self.heap.meter.charge_region(|| {
+            let index = match key {
+                Value::Number(index) => index as u32,
+                _ => 0,
+            };
+            u64::from(table.0 / 8) << 32 | u64::from(index / 64)
+        });
     }
 
     /// Resolves an instruction's count of values, which start at `first`.

@@ -1,15 +1,15 @@
 //! Operators and their metamethods.
 
-use super::{BYTES_PER_STEP, Flow, LuaFrame, Raise, Then, Vm};
-use crate::Host;
+use super::coarse::BYTES_PER_STEP;
+use super::{Flow, LuaFrame, Raise, Then, Vm};
 use crate::code::{Arithmetic, Register};
-use crate::number;
 use crate::value::{StringId, TableId, Value};
+use crate::{Host, cost, number};
 
 /// The longest chain of metatables, as in PUC Lua.
 const CHAIN_MAX: usize = 100;
 
-/// Bytes of two strings that are compared in one step.
+/// Bytes of two strings that are compared in one coarse step.
 const COMPARED_BYTES_PER_STEP: usize = 256;
 
 /// The result of an index operation.
@@ -32,6 +32,7 @@ impl Vm {
     pub(crate) fn metamethod(&self, value: Value, event: StringId) -> Value {
         let metatable = self.metatable(value);
         metatable.map_or(Value::Nil, |table| {
+            self.charge_lookup(table, Value::Nil);
             self.heap.get(table, Value::String(event))
         })
     }
@@ -68,7 +69,9 @@ impl Vm {
     ) -> Result<Found, Raise> {
         let mut object = object;
         for step in 0..CHAIN_MAX {
+            self.charge(cost::OPERATOR);
             if let Value::Table(table) = object {
+                self.charge_lookup(table, key);
                 let value = self.heap.get(table, key);
                 if !value.is_nil() || self.heap.table(table).metatable.is_none() {
                     return Ok(Found::Value(value));
@@ -97,6 +100,19 @@ impl Vm {
         key: Value,
         value: Value,
     ) -> Result<(), Raise> {
+        self.raw_set_lazily(table, key, value)?;
+        self.heap.tidy_all();
+        Ok(())
+    }
+
+    /// Like [`Vm::raw_set`], with the rule of [`Heap::set_lazily`](crate::heap::Heap::set_lazily).
+    #[inline]
+    pub(crate) fn raw_set_lazily(
+        &mut self,
+        table: TableId,
+        key: Value,
+        value: Value,
+    ) -> Result<(), Raise> {
         match key {
             _ if self.heap.table(table).is_readonly => {
                 return Err(Raise::here("Attempt to modify a readonly table"));
@@ -105,7 +121,7 @@ impl Vm {
             Value::Number(number) if number.is_nan() => {
                 return Err(Raise::here("table index is NaN"));
             }
-            _ => self.heap.set(table, key, value),
+            _ => self.heap.set_lazily(table, key, value)?,
         }
         Ok(())
     }
@@ -121,11 +137,13 @@ impl Vm {
     ) -> Result<Flow, Raise> {
         let mut object = object;
         for step in 0..CHAIN_MAX {
+            self.charge(cost::OPERATOR);
             if let Value::Table(table) = object {
+                self.charge_lookup(table, key);
                 let has_handler = self.heap.table(table).metatable.is_some()
                     && self.heap.get(table, key).is_nil();
                 if !has_handler || self.metamethod(object, self.events.new_index).is_nil() {
-                    self.raw_set(table, key, value)?;
+                    self.raw_set_lazily(table, key, value)?;
                     return Ok(Flow::Same);
                 }
             }
@@ -157,36 +175,49 @@ impl Vm {
         let registers = usize::from(frame.loaded.prototype.registers);
         let at = frame.base + registers + 1;
         let end = at + values.len();
-        if self.thread.stack.len() < end {
-            self.thread.stack.resize(end, Value::Nil);
-        }
+        self.grow_stack(end)?;
         self.thread.stack[at..end].copy_from_slice(values);
-        self.charge(1);
+        self.coarse_steps(1);
+        self.charge(2 * cost::OPERATOR);
         self.call(host, frame, at, values.len() - 1, then)
     }
 
     /// Converts a number or a numeric string to a number.
+    #[inline]
     pub(crate) fn to_number(&self, value: Value) -> Option<f64> {
         match value {
             Value::Number(number) => Some(number),
             Value::String(text) => {
                 // A C string ends at its first NUL.
                 let text = self.heap.bytes(text);
-                let end = text.iter().position(|byte| *byte == 0);
-                number::parse(&text[..end.unwrap_or(text.len())])
+                self.charge(cost::ITEM + 3 * text.len() as u64);
+                let text = &text[..memchr::memchr(0, text).unwrap_or(text.len())];
+                number::parse(text).inspect(|_| self.charge(cost::parsing(text.len())))
             }
             _ => None,
         }
     }
 
-    /// Appends a string or a number to `out`. False for other values.
-    pub(crate) fn append_text(&self, out: &mut Vec<u8>, value: Value) -> bool {
-        match value {
-            Value::String(text) => out.extend_from_slice(self.heap.bytes(text)),
-            Value::Number(number) => number::write(out, number),
-            _ => return false,
+    #[inline]
+    pub(super) fn calculate(&self, operator: Arithmetic, left: f64, right: f64) -> f64 {
+        let result = match operator {
+            Arithmetic::Add => return left + right,
+            Arithmetic::Subtract => return left - right,
+            Arithmetic::Multiply => left * right,
+            Arithmetic::Divide => left / right,
+            Arithmetic::Modulo => {
+                self.charge(cost::INSTRUCTION);
+                left - (left / right).floor() * right
+            }
+            Arithmetic::Power => {
+                self.charge(2 * cost::MATH);
+                libm::pow(left, right)
+            }
+        };
+        if result.is_subnormal() {
+            self.charge(cost::SUBNORMAL);
         }
-        true
+        result
     }
 
     /// Applies an arithmetic operator when an operand is not a number.
@@ -200,10 +231,11 @@ impl Vm {
         (right, right_register): (Value, Option<usize>),
         to: usize,
     ) -> Result<Flow, Raise> {
-        self.charge_text(left);
-        self.charge_text(right);
+        self.coarse_text(left);
+        self.coarse_text(right);
+        self.charge(cost::OPERATOR);
         if let (Some(one), Some(other)) = (self.to_number(left), self.to_number(right)) {
-            self.thread.stack[to] = Value::Number(calculate(operator, one, other));
+            self.thread.stack[to] = Value::Number(self.calculate(operator, one, other));
             return Ok(Flow::Same);
         }
         let event = self.events.arithmetic[operator as usize];
@@ -251,8 +283,8 @@ impl Vm {
         match value {
             Value::String(text) => Ok(Value::Number(self.heap.strings.length(text) as f64)),
             Value::Table(table) => {
-                let border = self.heap.table(table).border(&self.heap.strings);
-                Ok(Value::Number(border as f64))
+                self.charge_lookup(table, Value::Nil);
+                Ok(Value::Number(self.heap.border(table) as f64))
             }
             _ => Err(self.type_error(frame, "get length of", Some(register), value)),
         }
@@ -268,6 +300,7 @@ impl Vm {
         right: Value,
         expected: bool,
     ) -> Result<Flow, Raise> {
+        self.charge(cost::OPERATOR);
         if left != right
             && let (Value::Table(_), Value::Table(_)) = (left, right)
         {
@@ -302,7 +335,9 @@ impl Vm {
                     .strings
                     .length(left)
                     .min(self.heap.strings.length(right));
-                self.charge(shorter / COMPARED_BYTES_PER_STEP);
+                self.coarse_steps(shorter / COMPARED_BYTES_PER_STEP);
+                self.charge(cost::OPERATOR + cost::copying(shorter) / 4);
+                self.heap.meter.charge_access(1);
                 let (left, right) = (self.heap.bytes(left), self.heap.bytes(right));
                 if or_equal {
                     left <= right
@@ -373,14 +408,14 @@ impl Vm {
                 .count();
             if text_count >= 2 {
                 let begin = last + 1 - text_count;
-                let mut text = self.take_buffer();
+                let mut text = self.new_text();
                 for at in begin..=last {
-                    self.append_text(&mut text, self.thread.stack[at]);
-                    self.check_memory(text.len())?;
+                    text.push_value(self, self.thread.stack[at])?;
+                    self.coarse_fit(text.len())?;
                 }
-                self.charge(text_count + text.len() / BYTES_PER_STEP);
-                self.thread.stack[begin] = self.heap.string(&text);
-                self.keep_buffer(text);
+                self.coarse_steps(text_count + text.len() / BYTES_PER_STEP);
+                self.charge(2 * cost::OPERATOR);
+                self.thread.stack[begin] = Value::String(self.finish(text)?);
                 last = begin;
                 continue;
             }
@@ -407,16 +442,5 @@ impl Vm {
         }
         self.thread.stack[to] = self.thread.stack[first];
         Ok(Flow::Same)
-    }
-}
-
-pub(super) fn calculate(operator: Arithmetic, left: f64, right: f64) -> f64 {
-    match operator {
-        Arithmetic::Add => left + right,
-        Arithmetic::Subtract => left - right,
-        Arithmetic::Multiply => left * right,
-        Arithmetic::Divide => left / right,
-        Arithmetic::Modulo => left - (left / right).floor() * right,
-        Arithmetic::Power => libm::pow(left, right),
     }
 }

@@ -1,10 +1,12 @@
 //! JSON to values.
 
-use crate::Host;
-use crate::heap::Table;
-use crate::number;
-use crate::value::{StringId, Value};
-use crate::vm::{Arguments, Next, Raise, Vm};
+use crate::heap::Source;
+use crate::value::{StringId, TableId, Value};
+use crate::vm::{Arguments, Next, Piece, Raise, Text, Vm};
+use crate::{Host, cost, number};
+
+/// The escape sequences of a string that one piece reads.
+const ESCAPES_PER_PIECE: usize = 256;
 
 pub(in crate::library) fn decode(
     vm: &mut Vm,
@@ -15,32 +17,55 @@ pub(in crate::library) fn decode(
         return Err(Raise::Argument(1, "expected 1 argument".into()));
     }
     let text = vm.text(arguments, 1)?;
-    let bytes = vm.heap.bytes(text).to_vec();
+    let bytes = vm.heap.bytes(text);
     if bytes.len() >= 2 && (bytes[0] == 0 || bytes[1] == 0) {
         let message = "JSON parser does not support UTF-16 or UTF-32";
         return Err(Raise::message(message));
     }
-    vm.charge(bytes.len() / 4);
+    vm.coarse_steps(bytes.len() / 4);
+    vm.charge(cost::OBJECT);
     let mut decoder = Decoder {
-        vm,
-        text: &bytes,
+        text,
         at: 0,
-        depth: 0,
+        expected: Expected::Value,
+        open: Vec::new(),
+        string: None,
     };
-    let first = decoder.token()?;
-    let value = decoder.value(first)?;
-    let last = decoder.token()?;
-    if !matches!(last.kind, Kind::End) {
-        return Err(last.unexpected("the end"));
-    }
-    vm.give(value)
+    vm.in_pieces(move |vm| match decoder.token(vm)? {
+        Some(token) => decoder.accept(vm, &token),
+        None => Ok(None),
+    })
 }
 
-struct Decoder<'a> {
-    vm: &'a mut Vm,
-    text: &'a [u8],
+/// A parser that reads one token in each piece.
+struct Decoder {
+    text: StringId,
     at: usize,
-    depth: i64,
+    expected: Expected,
+    /// The unfinished tables, innermost last.
+    open: Vec<Open>,
+    /// The string token that the last piece has not finished, with its offset.
+    string: Option<(Text, usize)>,
+}
+
+#[derive(Clone, Copy)]
+enum Expected {
+    Value,
+    FirstElement,
+    Key,
+    FirstKey,
+    Colon,
+    /// A comma, or the end of the innermost table.
+    Separator,
+    /// The end of the text, after this value.
+    End(Value),
+}
+
+#[derive(Clone, Copy)]
+struct Open {
+    table: TableId,
+    /// The key of the next value: a number in an array, a string in an object.
+    key: Value,
 }
 
 struct Token {
@@ -90,185 +115,196 @@ impl Token {
     }
 }
 
-impl Decoder<'_> {
-    fn value(&mut self, token: Token) -> Result<Value, Raise> {
-        match token.kind {
-            Kind::Value(value) => Ok(value),
-            Kind::Text(text) => Ok(Value::String(text)),
-            Kind::ObjectBegin => self.nested(Self::object),
-            Kind::ArrayBegin => self.nested(Self::array),
-            _ => Err(token.unexpected("value")),
-        }
+impl Decoder {
+    fn accept(&mut self, vm: &mut Vm, token: &Token) -> Piece {
+        let is_array = matches!(
+            self.open.last(),
+            Some(Open {
+                key: Value::Number(_),
+                ..
+            })
+        );
+        self.expected = match (self.expected, token.kind) {
+            (Expected::FirstElement | Expected::Separator, Kind::ArrayEnd) if is_array => {
+                self.close(vm)?
+            }
+            (Expected::FirstKey | Expected::Separator, Kind::ObjectEnd) if !is_array => {
+                self.close(vm)?
+            }
+            (Expected::Value | Expected::FirstElement, kind) => match kind {
+                Kind::Value(value) => self.store(vm, value)?,
+                Kind::Text(text) => self.store(vm, Value::String(text))?,
+                Kind::ObjectBegin => self.begin(vm, Value::Nil, Expected::FirstKey)?,
+                Kind::ArrayBegin => self.begin(vm, Value::Number(1.0), Expected::FirstElement)?,
+                _ => return Err(token.unexpected("value")),
+            },
+            (Expected::Key | Expected::FirstKey, Kind::Text(key)) => {
+                if let Some(object) = self.open.last_mut() {
+                    object.key = Value::String(key);
+                }
+                Expected::Colon
+            }
+            (Expected::Key | Expected::FirstKey, _) => {
+                return Err(token.unexpected("object key string"));
+            }
+            (Expected::Colon, Kind::Colon) => Expected::Value,
+            (Expected::Colon, _) => return Err(token.unexpected("colon")),
+            (Expected::Separator, Kind::Comma) if is_array => Expected::Value,
+            (Expected::Separator, Kind::Comma) => Expected::Key,
+            (Expected::Separator, _) if is_array => {
+                return Err(token.unexpected("comma or array end"));
+            }
+            (Expected::Separator, _) => return Err(token.unexpected("comma or object end")),
+            (Expected::End(value), Kind::End) => return vm.give(value).map(Some),
+            (Expected::End(_), _) => return Err(token.unexpected("the end")),
+        };
+        Ok(None)
     }
 
-    fn nested(&mut self, parse: fn(&mut Self) -> Result<Value, Raise>) -> Result<Value, Raise> {
-        self.depth += 1;
-        if self.depth > self.vm.json.decode_depth {
-            let (depth, place) = (self.depth, self.at);
+    fn begin(&mut self, vm: &mut Vm, key: Value, next: Expected) -> Result<Expected, Raise> {
+        let (depth, place) = (self.open.len() as i64 + 1, self.at);
+        if depth > vm.json.decode_depth {
             let message =
                 format!("Found too many nested data structures ({depth}) at character {place}");
             return Err(Raise::message(message));
         }
-        self.vm.check_memory(0)?;
-        let value = parse(self)?;
-        self.depth -= 1;
-        Ok(value)
+        vm.coarse_fit(0)?;
+        let table = vm.heap.new_table(0, 0)?;
+        self.open.push(Open { table, key });
+        Ok(next)
     }
 
-    fn object(&mut self) -> Result<Value, Raise> {
-        let table = self.vm.heap.new_table(Table::default());
-        let mut token = self.token()?;
-        if matches!(token.kind, Kind::ObjectEnd) {
-            return Ok(Value::Table(table));
+    fn close(&mut self, vm: &mut Vm) -> Result<Expected, Raise> {
+        let table = self.open.pop().map(|open| Value::Table(open.table));
+        self.store(vm, table.unwrap_or(Value::Nil))
+    }
+
+    fn store(&mut self, vm: &mut Vm, value: Value) -> Result<Expected, Raise> {
+        let Some(Open { table, key }) = self.open.last_mut() else {
+            return Ok(Expected::End(value));
+        };
+        vm.charge(cost::ITEM);
+        vm.heap.set_lazily(*table, *key, value)?;
+        if let Value::Number(index) = key {
+            *index += 1.0;
         }
-        loop {
-            let Kind::Text(key) = token.kind else {
-                return Err(token.unexpected("object key string"));
+        Ok(Expected::Separator)
+    }
+
+    /// Reads a token. Returns `None` within a long string.
+    fn token(&mut self, vm: &mut Vm) -> Result<Option<Token>, Raise> {
+        if let Some((text, at)) = self.string.take() {
+            return self.escaped_string(vm, text, at);
+        }
+        let text = vm.heap.bytes(self.text);
+        let is_blank = |byte: &&u8| matches!(byte, b' ' | b'\t' | b'\n' | b'\r');
+        let blanks = text[self.at..].iter().take_while(is_blank).count();
+        vm.charge(cost::scanning(blanks));
+        let at = self.at + blanks;
+        let rest = &text[at..];
+        let (kind, length) = match rest.first() {
+            None => (Kind::End, 0),
+            Some(b'{') => (Kind::ObjectBegin, 1),
+            Some(b'}') => (Kind::ObjectEnd, 1),
+            Some(b'[') => (Kind::ArrayBegin, 1),
+            Some(b']') => (Kind::ArrayEnd, 1),
+            Some(b':') => (Kind::Colon, 1),
+            Some(b',') => (Kind::Comma, 1),
+            Some(b'"') => match plain_length(vm, &rest[1..]) {
+                length if rest.get(1 + length) == Some(&b'"') => {
+                    let part = Source::Part(self.text, at + 1..at + 1 + length);
+                    (Kind::Text(vm.heap.intern(part)?), length + 2)
+                }
+                _ => {
+                    self.at = at + 1;
+                    let text = vm.new_text();
+                    return self.escaped_string(vm, text, at);
+                }
+            },
+            Some(b'-' | b'0'..=b'9') => number(vm, rest, at),
+            Some(_) => word(vm, rest, at),
+        };
+        self.at = at + length;
+        Ok(Some(Token { kind, at }))
+    }
+
+    /// Continues the string token that begins at `at`.
+    fn escaped_string(
+        &mut self,
+        vm: &mut Vm,
+        mut out: Text,
+        at: usize,
+    ) -> Result<Option<Token>, Raise> {
+        let token = |kind| Ok(Some(Token { kind, at }));
+        for _ in 0..ESCAPES_PER_PIECE {
+            let rest = &vm.heap.bytes(self.text)[self.at..];
+            let (plain, rest) = rest.split_at(plain_length(vm, rest));
+            out.push(vm, plain)?;
+            self.at += plain.len();
+            let (character, length) = match *rest {
+                [] => return token(Kind::Error("unexpected end of string", self.at)),
+                [b'"', ..] => {
+                    self.at += 1;
+                    return token(Kind::Text(vm.finish(out)?));
+                }
+                [_, b'b', ..] => ('\x08', 2),
+                [_, b't', ..] => ('\t', 2),
+                [_, b'n', ..] => ('\n', 2),
+                [_, b'f', ..] => ('\x0c', 2),
+                [_, b'r', ..] => ('\r', 2),
+                [_, byte @ (b'"' | b'\\' | b'/'), ..] => (char::from(byte), 2),
+                [_, b'u', ..] => match unicode(rest) {
+                    Some(found) => found,
+                    None => return token(Kind::Error("invalid unicode escape code", self.at)),
+                },
+                _ => return token(Kind::Error("invalid escape code", self.at)),
             };
-            let colon = self.token()?;
-            if !matches!(colon.kind, Kind::Colon) {
-                return Err(colon.unexpected("colon"));
-            }
-            let first = self.token()?;
-            let value = self.value(first)?;
-            self.vm.heap.set(table, Value::String(key), value);
-            token = self.token()?;
-            match token.kind {
-                Kind::ObjectEnd => return Ok(Value::Table(table)),
-                Kind::Comma => token = self.token()?,
-                _ => return Err(token.unexpected("comma or object end")),
-            }
+            vm.charge(length as u64 * cost::SLOT);
+            out.push(vm, character.encode_utf8(&mut [0; 4]).as_bytes())?;
+            self.at += length;
+        }
+        self.string = Some((out, at));
+        Ok(None)
+    }
+}
+
+/// Returns the number of bytes before the first quote or backslash.
+fn plain_length(vm: &Vm, text: &[u8]) -> usize {
+    let length = memchr::memchr2(b'"', b'\\', text).unwrap_or(text.len());
+    vm.charge(cost::ITEM + cost::copying(length));
+    length
+}
+
+/// Reads a token that begins with a letter. Returns it with its length.
+fn word(vm: &Vm, rest: &[u8], at: usize) -> (Kind, usize) {
+    let words: [(&[u8], Value); 3] = [
+        (b"true", Value::Boolean(true)),
+        (b"false", Value::Boolean(false)),
+        (b"null", Value::Null),
+    ];
+    for (word, value) in words {
+        if rest.starts_with(word) {
+            return (Kind::Value(value), word.len());
         }
     }
-
-    fn array(&mut self) -> Result<Value, Raise> {
-        let table = self.vm.heap.new_table(Table::default());
-        let mut token = self.token()?;
-        if matches!(token.kind, Kind::ArrayEnd) {
-            return Ok(Value::Table(table));
-        }
-        for index in 1.. {
-            let value = self.value(token)?;
-            self.vm.heap.set_index(table, index, value);
-            token = self.token()?;
-            match token.kind {
-                Kind::ArrayEnd => break,
-                Kind::Comma => token = self.token()?,
-                _ => return Err(token.unexpected("comma or array end")),
-            }
-        }
-        Ok(Value::Table(table))
+    match vm.json.decode_invalid && rest[0].is_ascii_alphabetic() && number::prefix(rest).is_some()
+    {
+        true => number(vm, rest, at),
+        false => (Kind::Error("invalid token", at), 0),
     }
+}
 
-    fn token(&mut self) -> Result<Token, Raise> {
-        while matches!(self.text.get(self.at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            self.at += 1;
+fn number(vm: &Vm, rest: &[u8], at: usize) -> (Kind, usize) {
+    match number::prefix(rest) {
+        Some((number, length)) if vm.json.decode_invalid || !is_invalid(&rest[..length]) => {
+            vm.charge(cost::digesting(length) + cost::parsing(length));
+            (Kind::Value(Value::Number(number)), length)
         }
-        let at = self.at;
-        let Some(&first) = self.text.get(at) else {
-            let kind = Kind::End;
-            return Ok(Token { kind, at });
-        };
-        let single = match first {
-            b'{' => Some(Kind::ObjectBegin),
-            b'}' => Some(Kind::ObjectEnd),
-            b'[' => Some(Kind::ArrayBegin),
-            b']' => Some(Kind::ArrayEnd),
-            b':' => Some(Kind::Colon),
-            b',' => Some(Kind::Comma),
-            _ => None,
-        };
-        if let Some(kind) = single {
-            self.at += 1;
-            return Ok(Token { kind, at });
+        _ => {
+            // The text ends here with an error, so this is charged once.
+            vm.charge(cost::scanning(rest.len()));
+            (Kind::Error("invalid number", at), 0)
         }
-        let kind = match first {
-            b'"' => self.string(),
-            b'-' | b'0'..=b'9' => self.number(),
-            _ => self.word(),
-        };
-        Ok(Token { kind, at })
-    }
-
-    fn word(&mut self) -> Kind {
-        let rest = &self.text[self.at..];
-        let words: [(&[u8], Value); 3] = [
-            (b"true", Value::Boolean(true)),
-            (b"false", Value::Boolean(false)),
-            (b"null", Value::Null),
-        ];
-        for (word, value) in words {
-            if rest.starts_with(word) {
-                self.at += word.len();
-                return Kind::Value(value);
-            }
-        }
-        let begins_number = |word: &[u8]| {
-            let start = rest.get(..word.len()).unwrap_or_default();
-            start.eq_ignore_ascii_case(word)
-        };
-        match self.vm.json.decode_invalid && (begins_number(b"inf") || begins_number(b"nan")) {
-            true => self.number(),
-            false => Kind::Error("invalid token", self.at),
-        }
-    }
-
-    fn number(&mut self) -> Kind {
-        let rest = &self.text[self.at..];
-        let is_part =
-            |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'+' | b'-');
-        let length = rest.iter().take_while(|byte| is_part(byte)).count();
-        // Take the longest prefix that is a number, as `strtod` does.
-        let found = (1..=length)
-            .rev()
-            .find_map(|length| number::parse(&rest[..length]).map(|number| (number, length)));
-        let Some((number, length)) = found else {
-            return Kind::Error("invalid number", self.at);
-        };
-        if !self.vm.json.decode_invalid && is_invalid(&rest[..length]) {
-            return Kind::Error("invalid number", self.at);
-        }
-        self.at += length;
-        Kind::Value(Value::Number(number))
-    }
-
-    fn string(&mut self) -> Kind {
-        let mut text = Vec::new();
-        let mut at = self.at + 1;
-        loop {
-            match self.text.get(at) {
-                None => return Kind::Error("unexpected end of string", at),
-                Some(b'"') => break,
-                Some(b'\\') => {
-                    let escaped = match self.text.get(at + 1) {
-                        Some(b'b') => 0x08,
-                        Some(b't') => b'\t',
-                        Some(b'n') => b'\n',
-                        Some(b'f') => 0x0c,
-                        Some(b'r') => b'\r',
-                        Some(byte @ (b'"' | b'\\' | b'/')) => *byte,
-                        Some(b'u') => {
-                            let Some((character, length)) = unicode(&self.text[at..]) else {
-                                return Kind::Error("invalid unicode escape code", at);
-                            };
-                            let mut buffer = [0; 4];
-                            text.extend_from_slice(character.encode_utf8(&mut buffer).as_bytes());
-                            at += length;
-                            continue;
-                        }
-                        _ => return Kind::Error("invalid escape code", at),
-                    };
-                    text.push(escaped);
-                    at += 2;
-                }
-                Some(byte) => {
-                    text.push(*byte);
-                    at += 1;
-                }
-            }
-        }
-        self.at = at + 1;
-        Kind::Text(self.vm.heap.intern(&text))
     }
 }
 

@@ -1,13 +1,15 @@
 //! Values to JSON.
 
 use super::{Invalid, JsonSettings};
-use crate::Host;
-use crate::number;
-use crate::value::{TableId, Value};
-use crate::vm::{Arguments, Next, Raise, Vm};
+use crate::value::{StringId, TableId, Value};
+use crate::vm::{Arguments, Next, Raise, Text, Vm};
+use crate::{Host, cost};
 
-/// The highest depth limit that a script can set. It protects the stack.
+/// The highest depth limit that a script can set.
 pub(super) const DEPTH_MAX: i64 = 2_000;
+
+/// The bytes of a string that one piece escapes.
+const ESCAPED_BYTES: usize = 4 << 10;
 
 pub(in crate::library) fn encode(
     vm: &mut Vm,
@@ -17,12 +19,164 @@ pub(in crate::library) fn encode(
     if arguments.count != 1 {
         return Err(Raise::Argument(1, "expected 1 argument".into()));
     }
-    let mut out = Vec::new();
-    let settings = vm.json;
-    let written = write(vm, settings, vm.argument(arguments, 1), 0, &mut out);
-    vm.charge(out.len() / 4);
-    written?;
-    vm.give_text(&out)
+    let mut encoder = Encoder {
+        out: vm.new_text(),
+        rests: vec![Rest::Value(vm.argument(arguments, 1))],
+        depth: 0,
+    };
+    vm.charge(cost::OBJECT);
+    vm.in_pieces(move |vm| {
+        let written = encoder.advance(vm);
+        if written.is_ok() && !encoder.rests.is_empty() {
+            return Ok(None);
+        }
+        vm.coarse_steps(encoder.out.len() / 4);
+        written?;
+        vm.give_built(std::mem::take(&mut encoder.out)).map(Some)
+    })
+}
+
+struct Encoder {
+    out: Text,
+    /// The things that remain to be written, the next one last.
+    rests: Vec<Rest>,
+    /// The number of open tables.
+    depth: i64,
+}
+
+#[derive(Clone, Copy)]
+enum Rest {
+    Value(Value),
+    /// The elements after `index`.
+    Array {
+        table: TableId,
+        index: usize,
+        length: usize,
+    },
+    /// The pairs from `slot` on.
+    Object {
+        table: TableId,
+        slot: usize,
+    },
+    /// The bytes of a string from `at` on, and its closing characters.
+    String {
+        text: StringId,
+        at: usize,
+        is_key: bool,
+    },
+}
+
+impl Encoder {
+    fn advance(&mut self, vm: &Vm) -> Result<(), Raise> {
+        match self.rests.pop() {
+            Some(Rest::Value(value)) => self.value(vm, value),
+            Some(Rest::Array { index, length, .. }) if index == length => self.close(vm, b"]"),
+            Some(Rest::Array {
+                table,
+                index,
+                length,
+            }) => {
+                if index > 0 {
+                    self.out.push(vm, b",")?;
+                }
+                let index = index + 1;
+                self.rests.push(Rest::Array {
+                    table,
+                    index,
+                    length,
+                });
+                self.value(vm, vm.heap.get_index(table, index))
+            }
+            Some(Rest::Object { table, slot }) => self.pair(vm, table, slot),
+            Some(Rest::String { text, at, is_key }) => self.string(vm, text, at, is_key),
+            None => Ok(()),
+        }
+    }
+
+    fn value(&mut self, vm: &Vm, value: Value) -> Result<(), Raise> {
+        match value {
+            Value::Nil | Value::Null => self.out.push(vm, b"null")?,
+            Value::Boolean(true) => self.out.push(vm, b"true")?,
+            Value::Boolean(false) => self.out.push(vm, b"false")?,
+            Value::Number(number) => write_number(vm, number, &mut self.out)?,
+            Value::String(text) => return self.string(vm, text, 0, false),
+            Value::Table(table) => return self.open(vm, table),
+            Value::Function(_) | Value::Native(_) | Value::Thread(_) => {
+                return refuse(value, "type not supported");
+            }
+        }
+        vm.coarse_fit(self.out.len())
+    }
+
+    fn open(&mut self, vm: &Vm, table: TableId) -> Result<(), Raise> {
+        self.depth += 1;
+        if self.depth > vm.json.encode_depth {
+            let message = format!("Cannot serialise, excessive nesting ({})", self.depth);
+            return Err(Raise::message(message));
+        }
+        vm.heap.meter.charge_access(1);
+        let (rest, bracket) = match array_length(vm, vm.json, table)? {
+            Some(length) => (
+                Rest::Array {
+                    table,
+                    index: 0,
+                    length,
+                },
+                b"[",
+            ),
+            None => (Rest::Object { table, slot: 0 }, b"{"),
+        };
+        self.rests.push(rest);
+        self.out.push(vm, bracket)
+    }
+
+    fn close(&mut self, vm: &Vm, bracket: &[u8]) -> Result<(), Raise> {
+        self.depth -= 1;
+        self.out.push(vm, bracket)?;
+        vm.coarse_fit(self.out.len())
+    }
+
+    /// Writes the key of an object's next pair, or else the object's end.
+    fn pair(&mut self, vm: &Vm, table: TableId, mut slot: usize) -> Result<(), Raise> {
+        let is_first = slot == 0;
+        let Some((key, value)) = vm.heap.next(table, &mut slot) else {
+            return self.close(vm, b"}");
+        };
+        if !is_first {
+            self.out.push(vm, b",")?;
+        }
+        self.rests
+            .extend([Rest::Object { table, slot }, Rest::Value(value)]);
+        match key {
+            Value::String(text) => self.string(vm, text, 0, true),
+            Value::Number(number) => {
+                self.out.push(vm, b"\"")?;
+                write_number(vm, number, &mut self.out)?;
+                self.out.push(vm, b"\":")
+            }
+            _ => refuse(key, "table key must be a number or string"),
+        }
+    }
+
+    /// Writes a part of a string.
+    fn string(&mut self, vm: &Vm, text: StringId, at: usize, is_key: bool) -> Result<(), Raise> {
+        if at == 0 {
+            self.out.push(vm, b"\"")?;
+        }
+        let rest = &vm.heap.bytes(text)[at..];
+        let part = &rest[..rest.len().min(ESCAPED_BYTES)];
+        escape(vm, part, &mut self.out)?;
+        if part.len() < rest.len() {
+            let at = at + part.len();
+            self.rests.push(Rest::String { text, at, is_key });
+            return Ok(());
+        }
+        if is_key {
+            return self.out.push(vm, b"\":");
+        }
+        self.out.push(vm, b"\"")?;
+        vm.coarse_fit(self.out.len())
+    }
 }
 
 fn refuse<T>(value: Value, reason: &str) -> Result<T, Raise> {
@@ -30,83 +184,51 @@ fn refuse<T>(value: Value, reason: &str) -> Result<T, Raise> {
     Err(Raise::message(format!("Cannot serialise {kind}: {reason}")))
 }
 
-fn write(
-    vm: &Vm,
-    settings: JsonSettings,
-    value: Value,
-    depth: i64,
-    out: &mut Vec<u8>,
-) -> Result<(), Raise> {
-    match value {
-        Value::Nil | Value::Null => out.extend_from_slice(b"null"),
-        Value::Boolean(boolean) => out.extend_from_slice(boolean.to_string().as_bytes()),
-        Value::Number(number) => write_number(settings, number, out)?,
-        Value::String(text) => write_string(vm.heap.bytes(text), out),
-        Value::Table(table) => {
-            let depth = depth + 1;
-            if depth > settings.encode_depth {
-                let message = format!("Cannot serialise, excessive nesting ({depth})");
-                return Err(Raise::message(message));
-            }
-            match array_length(vm, settings, table)? {
-                Some(length) => write_array(vm, settings, table, length, depth, out)?,
-                None => write_object(vm, settings, table, depth, out)?,
-            }
-        }
-        Value::Function(_) | Value::Native(_) | Value::Thread(_) => {
-            return refuse(value, "type not supported");
-        }
+fn write_number(vm: &Vm, number: f64, out: &mut Text) -> Result<(), Raise> {
+    match vm.json.encode_invalid {
+        _ if number.is_finite() => {}
+        Invalid::Error => return refuse(Value::Number(number), "must not be NaN or Inf"),
+        Invalid::Null => return out.push(vm, b"null"),
+        Invalid::Write if number.is_nan() => return out.push(vm, b"nan"),
+        Invalid::Write => {}
     }
-    vm.check_memory(out.len())
+    out.push_number(vm, number, vm.json.precision as usize)
 }
 
-fn write_number(settings: JsonSettings, number: f64, out: &mut Vec<u8>) -> Result<(), Raise> {
-    if !number.is_finite() {
-        match settings.encode_invalid {
-            Invalid::Error => return refuse(Value::Number(number), "must not be NaN or Inf"),
-            Invalid::Null => {
-                out.extend_from_slice(b"null");
-                return Ok(());
+fn escape(vm: &Vm, mut text: &[u8], out: &mut Text) -> Result<(), Raise> {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    vm.charge(cost::scanning(text.len()));
+    let is_special = |byte: &u8| matches!(byte, 0..0x20 | b'"' | b'\\' | b'/' | 0x7f);
+    while let Some(at) = text.iter().position(is_special) {
+        let bytes = out.reserve(vm, at + 6)?;
+        bytes.extend_from_slice(&text[..at]);
+        match text[at] {
+            byte @ (b'"' | b'\\' | b'/') => bytes.extend([b'\\', byte]),
+            0x08 => bytes.extend_from_slice(b"\\b"),
+            b'\t' => bytes.extend_from_slice(b"\\t"),
+            b'\n' => bytes.extend_from_slice(b"\\n"),
+            0x0c => bytes.extend_from_slice(b"\\f"),
+            b'\r' => bytes.extend_from_slice(b"\\r"),
+            byte => {
+                bytes.extend_from_slice(b"\\u00");
+                bytes.extend([byte >> 4, byte & 0xf].map(|digit| DIGITS[usize::from(digit)]));
             }
-            Invalid::Write if number.is_nan() => {
-                out.extend_from_slice(b"nan");
-                return Ok(());
-            }
-            Invalid::Write => {}
         }
+        text = &text[at + 1..];
     }
-    number::write_general(out, number, settings.precision as usize, false);
-    Ok(())
-}
-
-fn write_string(text: &[u8], out: &mut Vec<u8>) {
-    out.push(b'"');
-    for &byte in text {
-        match byte {
-            b'"' | b'\\' | b'/' => out.extend([b'\\', byte]),
-            0x08 => out.extend_from_slice(b"\\b"),
-            b'\t' => out.extend_from_slice(b"\\t"),
-            b'\n' => out.extend_from_slice(b"\\n"),
-            0x0c => out.extend_from_slice(b"\\f"),
-            b'\r' => out.extend_from_slice(b"\\r"),
-            0..0x20 | 0x7f => out.extend_from_slice(format!("\\u{byte:04x}").as_bytes()),
-            _ => out.push(byte),
-        }
-    }
-    out.push(b'"');
+    out.push(vm, text)
 }
 
 /// Returns the table's length if all its keys are positive integers.
 fn array_length(vm: &Vm, settings: JsonSettings, table: TableId) -> Result<Option<usize>, Raise> {
-    let (mut key, mut length, mut count) = (Value::Nil, 0, 0);
-    while let Ok(Some((next, _))) = vm.heap.table(table).next(&vm.heap.strings, key) {
-        let index = match next {
+    let (mut length, mut count) = (0, 0);
+    for (key, _) in vm.heap.pairs(table) {
+        let index = match key {
             Value::Number(number) if number >= 1.0 && number.floor() == number => number as i64,
             _ => return Ok(None),
         };
         length = length.max(index);
         count += 1;
-        key = next;
     }
     let is_sparse = settings.sparse_ratio > 0
         && length > count * settings.sparse_ratio
@@ -116,53 +238,4 @@ fn array_length(vm: &Vm, settings: JsonSettings, table: TableId) -> Result<Optio
         true => refuse(Value::Table(table), "excessively sparse array"),
         false => Ok((length > 0).then_some(length as usize)),
     }
-}
-
-fn write_array(
-    vm: &Vm,
-    settings: JsonSettings,
-    table: TableId,
-    length: usize,
-    depth: i64,
-    out: &mut Vec<u8>,
-) -> Result<(), Raise> {
-    out.push(b'[');
-    for index in 1..=length {
-        if index > 1 {
-            out.push(b',');
-        }
-        write(vm, settings, vm.heap.get_index(table, index), depth, out)?;
-    }
-    out.push(b']');
-    Ok(())
-}
-
-fn write_object(
-    vm: &Vm,
-    settings: JsonSettings,
-    table: TableId,
-    depth: i64,
-    out: &mut Vec<u8>,
-) -> Result<(), Raise> {
-    out.push(b'{');
-    let mut key = Value::Nil;
-    while let Ok(Some((next, value))) = vm.heap.table(table).next(&vm.heap.strings, key) {
-        if !key.is_nil() {
-            out.push(b',');
-        }
-        match next {
-            Value::String(text) => write_string(vm.heap.bytes(text), out),
-            Value::Number(number) => {
-                out.push(b'"');
-                write_number(settings, number, out)?;
-                out.push(b'"');
-            }
-            _ => return refuse(next, "table key must be a number or string"),
-        }
-        out.push(b':');
-        write(vm, settings, value, depth, out)?;
-        key = next;
-    }
-    out.push(b'}');
-    Ok(())
 }
