@@ -18,7 +18,10 @@ pub(crate) use commands::{call, call_read_only, delete, flush, list, load};
 pub(crate) use payload::{dump, restore};
 
 /// Steps that the program of a library may take. Redis gives it half a second; nothing else is applied meanwhile.
-const LOAD_STEPS_MAX: u64 = 1_000_000;
+const LOAD_STEPS_MAX: u64 = 3_000_000;
+
+/// The same below feature level 5, where a step leaves out much of the work.
+const COARSE_LOAD_STEPS_MAX: u64 = 1_000_000;
 
 /// Bytes that the program of a library may allocate.
 const LOAD_MEMORY_MAX: usize = 16 << 20;

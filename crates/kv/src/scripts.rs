@@ -80,6 +80,13 @@ pub(crate) type Digest = [u8; DIGEST_LENGTH];
 const DIGEST_LENGTH: usize = 40;
 
 impl Scripts {
+    /// Frees the memory of the last run.
+    pub(crate) fn release(&mut self) {
+        if let Some(engine) = &mut self.engine {
+            engine.release();
+        }
+    }
+
     /// The engine, and a script compiled for it.
     ///
     /// # Errors

@@ -508,7 +508,8 @@ impl Store {
         &self.work
     }
 
-    pub(crate) fn put_scripts(&self, scripts: Scripts) {
+    pub(crate) fn put_scripts(&self, mut scripts: Scripts) {
+        scripts.release();
         self.scripts.replace(scripts);
     }
 

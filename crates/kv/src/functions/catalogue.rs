@@ -154,10 +154,11 @@ impl Catalogue {
 
     /// Caches an engine. If the cache grows too large, the others are dropped and rebuilt on
     /// demand.
-    pub(crate) fn put_engine(&mut self, library: Vec<u8>, engine: Box<Engine>) {
+    pub(crate) fn put_engine(&mut self, library: Vec<u8>, mut engine: Box<Engine>) {
         if !self.has_library(&library) {
             return;
         }
+        engine.release();
         self.take_engine(&library);
         self.engine_bytes += engine.base_bytes();
         if self.engine_bytes > ENGINE_BYTES_MAX {

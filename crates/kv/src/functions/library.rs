@@ -2,7 +2,7 @@
 
 use script::{Engine, Flags, Function, Rules, is_function_name};
 
-use super::{LOAD_MEMORY_MAX, LOAD_STEPS_MAX};
+use super::{COARSE_LOAD_STEPS_MAX, LOAD_MEMORY_MAX, LOAD_STEPS_MAX};
 use crate::scripts::{ENGINE_FAILED, catch};
 
 /// The name of the only engine, as Redis spells it.
@@ -36,7 +36,10 @@ impl Library {
         if is_taken(&name) {
             return Err([b"ERR Library '", &name[..], b"' already exists"].concat());
         }
-        let steps_max = steps_max.min(LOAD_STEPS_MAX);
+        let steps_max = steps_max.min(match rules {
+            Rules::Coarse => COARSE_LOAD_STEPS_MAX,
+            Rules::Metered => LOAD_STEPS_MAX,
+        });
         let (engine, functions) =
             run(|| Engine::load_library(program, rules, steps_max, LOAD_MEMORY_MAX))?;
         if functions.is_empty() {

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use rdb::{functions, payload};
 use resp::Encoder;
 
-use super::LOAD_STEPS_MAX;
 use super::commands::{already_exists, forget_all, keep, source_of, wrong_arguments};
 use super::library::Library;
 use crate::context::{ReadContext, WriteContext};
@@ -13,7 +12,7 @@ use crate::scripts::rules_of;
 use crate::store::Store;
 
 /// Steps that the programs of all libraries of one payload may take.
-const RESTORE_STEPS_MAX: u64 = 10 * LOAD_STEPS_MAX;
+const RESTORE_STEPS_MAX: u64 = 10_000_000;
 
 /// The treatment of existing libraries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
