@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use crate::meter;
+
 /// A natural number in little-endian limbs.
 ///
 /// Invariant: the last limb is not zero, so zero has no limbs.
@@ -42,6 +44,7 @@ impl BigNatural {
 
     /// `self = self * factor + addend`.
     pub(crate) fn multiply_add(&mut self, factor: u64, addend: u64) {
+        meter::charge(self.limbs.len() / 8);
         let mut carry = u128::from(addend);
         for limb in &mut self.limbs {
             let product = u128::from(*limb) * u128::from(factor) + carry;
@@ -101,6 +104,7 @@ impl BigNatural {
     /// `self = self - other`. The caller knows that `other` is not larger.
     pub(crate) fn subtract(&mut self, other: &BigNatural) {
         assert!(*self >= *other, "a natural number cannot become negative");
+        meter::charge(self.limbs.len() / 8);
         let mut borrow = false;
         for (at, limb) in self.limbs.iter_mut().enumerate() {
             let subtrahend = other.limbs.get(at).copied().unwrap_or(0);
@@ -177,6 +181,7 @@ impl BigNatural {
     }
 
     fn divide_by_ten_power(&mut self) -> u64 {
+        meter::charge(self.limbs.len() / 2);
         let mut remainder = 0;
         for limb in self.limbs.iter_mut().rev() {
             let dividend = remainder << 64 | u128::from(*limb);

@@ -258,6 +258,27 @@ pub enum Handler {
     Session,
 }
 
+/// A promise about the work of a write, by which a small write runs without a journal.
+///
+/// The promise only makes a write faster. Without one, the write has a journal and its budget stops it.
+#[derive(Clone, Copy, Debug)]
+pub enum Bound {
+    /// No promise.
+    Unknown,
+    /// Work and growth are in proportion to the arguments, and to the elements that it removes or replaces.
+    Arguments,
+    /// They are in proportion to the arguments and to the values of the named keys.
+    Values,
+    /// [`Bound::Arguments`] for `NAME key`, and [`Bound::Values`] with a count after it.
+    Count,
+    /// [`Bound::Arguments`], but it may pad a string to the length that the function returns.
+    Length(fn(&[&[u8]]) -> u64),
+    /// It runs a script, which meters its own commands.
+    Script,
+    /// It changes settings or users. No budget stops it, or an operator could not raise one.
+    Exempt,
+}
+
 /// One row of the command table.
 #[derive(Debug)]
 pub struct CommandSpec {
@@ -297,6 +318,7 @@ pub struct CommandSpec {
     pub arguments: &'static str,
     /// The code that executes the command.
     pub handler: Handler,
+    pub bound: Bound,
     /// The schedule and handler of a session command. Only the session layer knows their type.
     pub session: Option<&'static (dyn Any + Send + Sync)>,
     /// The least feature level of a cluster that serves the command.

@@ -9,22 +9,33 @@ use std::ops::Range;
 
 use resp::Encoder;
 
+use crate::budget::Budget;
 use crate::database::{Database, Expiry, Updated};
 use crate::errors;
 use crate::events::KeyEvent;
 pub use crate::job::ReadEnv;
 use crate::job::Work;
 use crate::keyspace::Entry;
+use crate::meter;
 use crate::store::Store;
 use crate::task::{Task, steps};
 use crate::tree::Garbage;
 use crate::types::{DataType, NewValue, Replied, Value, typed};
 use crate::waits::{Parcel, Pop, Request, WaitEvent, WaitId, WaitingClient};
 
+/// The steps of finding a key.
+const KEY_STEPS: usize = 4;
+
 /// The effects of a command other than changed keys.
 pub trait Effects {
     /// Delivers a published message. Returns the number of receivers on this node.
     fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) -> i64;
+
+    /// Returns the number of receivers that a message would have on this node.
+    fn receivers(&self, sharded: bool, channel: &[u8]) -> i64 {
+        let _ = (sharded, channel);
+        0
+    }
 
     /// Reports that a key was changed, created or expired.
     fn key_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
@@ -62,6 +73,8 @@ pub enum ReadOutcome {
     DueByClock,
     /// The reply is not complete: see [`WriteOutcome::Paused`].
     Paused,
+    /// The read has exceeded its budget. [`Store::take_stop_error`] replaces its reply.
+    Stopped,
 }
 
 /// The result of a write.
@@ -72,6 +85,9 @@ pub enum WriteOutcome {
     /// The write needs more turns. Keep the partial reply and execute the same command again in the
     /// next turn. Execute nothing else until it is done.
     Paused,
+    /// The write has exceeded its budget and is undone, with its whole transaction. Skip the rest of
+    /// that transaction. [`Store::take_stop_error`] replaces the reply.
+    Stopped,
 }
 
 /// The context of a read command.
@@ -83,16 +99,24 @@ pub struct ReadContext<'a> {
     store: &'a Store,
     database: u8,
     env: ReadEnv,
+    budget: Option<&'a Budget>,
     due: Cell<bool>,
     may_pause: bool,
 }
 
 impl<'a> ReadContext<'a> {
-    pub(crate) fn new(store: &'a Store, database: u8, env: ReadEnv, may_pause: bool) -> Self {
+    pub(crate) fn new(
+        store: &'a Store,
+        database: u8,
+        env: ReadEnv,
+        budget: Option<&'a Budget>,
+        may_pause: bool,
+    ) -> Self {
         ReadContext {
             store,
             database,
             env,
+            budget,
             due: Cell::new(false),
             may_pause,
         }
@@ -122,14 +146,8 @@ impl<'a> ReadContext<'a> {
         task.finish(self.work(), ());
     }
 
-    pub(crate) fn outcome(&self) -> ReadOutcome {
-        if self.due.get() {
-            ReadOutcome::DueByClock
-        } else if self.store.is_paused() {
-            ReadOutcome::Paused
-        } else {
-            ReadOutcome::Done
-        }
+    pub(crate) fn budget(&self) -> Option<&'a Budget> {
+        self.budget
     }
 
     /// Returns true if the reply will be thrown away: see [`ReadOutcome::DueByClock`].
@@ -154,7 +172,11 @@ impl<'a> ReadContext<'a> {
 
     /// The entry of a key. Counts as a hit or a miss.
     pub(crate) fn entry(&self, key: &[u8]) -> Option<&'a Entry> {
+        charge_key(key);
         let entry = self.database().raw(key).filter(|entry| self.shows(entry));
+        if let (Some(entry), Some(budget)) = (entry, self.budget) {
+            budget.credit(self.database, entry);
+        }
         // A paused read looks its keys up again in each turn.
         if !self.work().has_task() {
             self.store.counters().count_lookup(entry.is_some());
@@ -194,7 +216,7 @@ impl<'a> ReadContext<'a> {
         may_pause: bool,
         read: impl FnOnce(&ReadContext<'_>),
     ) {
-        let context = ReadContext::new(self.store, database, self.env, may_pause);
+        let context = ReadContext::new(self.store, database, self.env, self.budget, may_pause);
         read(&context);
         self.due.set(self.due.get() || context.due.get());
     }
@@ -275,10 +297,11 @@ impl<'a> WriteContext<'a> {
         value: impl Into<NewValue<'v>>,
         expiry: Expiry,
     ) {
-        let (version, time_ms) = (self.version, self.now_ms());
-        let is_new = self
-            .changing(key)
-            .set(key, value.into(), expiry, version, time_ms);
+        let (value, version, time_ms) = (value.into(), self.version, self.now_ms());
+        if let NewValue::Bytes(bytes) = value {
+            meter::charge_stored(bytes.len());
+        }
+        let is_new = self.changing(key).set(key, value, expiry, version, time_ms);
         self.notify_expired();
         if is_new {
             self.notify(KeyEvent::New, key);
@@ -491,13 +514,35 @@ impl<'a> WriteContext<'a> {
     pub(crate) fn notify(&mut self, event: KeyEvent, key: &[u8]) {
         if event != KeyEvent::Hidden {
             self.store.waits.note_change(self.database, key);
-            self.effects.key_event(event, self.database, key);
+            self.raise(event, key);
+        }
+    }
+
+    /// Reports that whole databases have changed.
+    pub(crate) fn notify_databases(&mut self) {
+        self.in_database(0).raise(KeyEvent::Databases, b"");
+    }
+
+    /// Delivers an event, or holds it while the write can still be undone.
+    #[inline]
+    fn raise(&mut self, event: KeyEvent, key: &[u8]) {
+        match &mut self.store.unit.journal {
+            Some(journal) => journal.hold_event(event, self.database, key),
+            None => self.effects.key_event(event, self.database, key),
         }
     }
 
     /// Publishes a message. Returns the number of receivers on this node.
     pub(crate) fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) -> i64 {
-        self.effects.publish(sharded, channel, message)
+        let Some(journal) = &mut self.store.unit.journal else {
+            return self.effects.publish(sharded, channel, message);
+        };
+        journal.hold_message(sharded, channel, message);
+        // The number of receivers differs between nodes, so a script sees none.
+        match self.store.is_in_script() {
+            true => 0,
+            false => meter::free(|| self.effects.receivers(sharded, channel)),
+        }
     }
 
     /// Returns the key's value as a `T`, or `None` if the key is absent. Replies WRONGTYPE for
@@ -515,12 +560,21 @@ impl<'a> WriteContext<'a> {
     }
 
     pub(crate) fn entry(&self, key: &[u8]) -> Option<&Entry> {
-        self.store.database(self.database).live(key, self.now_ms())
+        charge_key(key);
+        let entry = self.store.database(self.database).live(key, self.now_ms());
+        if let (Some(entry), Some(budget)) = (entry, &self.store.unit.budget) {
+            budget.credit(self.database, entry);
+        }
+        entry
     }
 
     /// Returns true if a key exists.
     pub(crate) fn exists(&self, key: &[u8]) -> bool {
         self.entry(key).is_some()
+    }
+
+    pub(crate) fn budget(&self) -> Option<&Budget> {
+        self.store.unit.budget.as_ref()
     }
 
     /// Returns the log time. Writes must use no other clock.
@@ -552,18 +606,15 @@ impl<'a> WriteContext<'a> {
         self.store
     }
 
-    pub(crate) fn with_effects<'b>(&'b mut self, effects: &'b mut dyn Effects) -> WriteContext<'b> {
-        WriteContext {
-            store: self.store,
-            database: self.database,
-            version: self.version,
-            effects,
-            may_pause: false,
+    /// Ends a script. Without a budget, the journal is the script's own, and `keeps` decides its changes.
+    pub(crate) fn end_script(&mut self, keeps: bool) {
+        self.store.unit.script_start = None;
+        if self.store.unit.budget.is_none() {
+            match keeps {
+                true => self.store.commit(self.effects, false),
+                false => self.store.undo(false),
+            };
         }
-    }
-
-    pub(crate) fn effects(&mut self) -> &mut dyn Effects {
-        self.effects
     }
 
     /// Returns a random number that is equal on all replicas. `draw` distinguishes the numbers of
@@ -574,7 +625,14 @@ impl<'a> WriteContext<'a> {
 
     /// Records that `key` is about to change, and returns its database.
     fn changing(&mut self, key: &[u8]) -> &mut Database {
+        // A change also hashes the key, and may copy it.
+        meter::charge(2 * KEY_STEPS + key.len() / 32);
         self.store.note_change(self.database, key);
         self.store.database_mut(self.database)
     }
+}
+
+#[inline]
+fn charge_key(key: &[u8]) {
+    meter::charge(KEY_STEPS + key.len() / 32);
 }

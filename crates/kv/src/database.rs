@@ -3,11 +3,12 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use crate::events::KeyEvent;
 use crate::expiries::{Due, Expiries};
 use crate::garbage::GarbageQueue;
-use crate::keyspace::{Entry, Key, Keyspace, Place, Placement, Position};
+use crate::keyspace::{Entry, Key, Keyspace, Place, Position};
 use crate::tree::Garbage;
 use crate::types::{DataType, NewValue, Value};
 
@@ -63,16 +64,6 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    pub(crate) fn new(placement: Placement) -> Self {
-        Database {
-            keys: Keyspace::new(placement),
-            expiries: Expiries::default(),
-            expired_count: Cell::new(0),
-            expired: Vec::new(),
-            garbage: GarbageQueue::default(),
-        }
-    }
-
     /// A database of these keys. `expiries` are those of all keys that expire, in any order.
     pub(crate) fn from_parts(keys: Keyspace, expiries: Vec<(Due, Key)>) -> Self {
         Database {
@@ -165,7 +156,16 @@ impl Database {
         let before = cfg!(debug_assertions).then(|| value.rolling_hash());
         let expiry_before = value.next_expiry(0);
         let bytes_before = value.data_bytes();
-        let (result, event) = change(value);
+        let (result, event) = match catch_unwind(AssertUnwindSafe(|| change(value))) {
+            Ok(changed) => changed,
+            Err(stop) => {
+                // The budget has stopped the change halfway. The undo must find the key in the index.
+                let of_value = value.next_expiry(0);
+                let due = |of_value| Due::new(entry.expire_at(), of_value);
+                self.expiries.update(key, due(expiry_before), due(of_value));
+                resume_unwind(stop)
+            }
+        };
         self.garbage
             .make_room(|| value.data_bytes().saturating_sub(bytes_before));
         let is_removed = value.is_absent() || value.is_expired(time_ms);
@@ -282,6 +282,8 @@ impl Database {
 
     /// Restores an earlier entry of a key.
     pub(crate) fn restore(&mut self, key: &[u8], entry: Option<Entry>) {
+        // The stopped command may have left the event of an expired key behind.
+        self.expired.clear();
         if let Ok(place) = self.keys.find(key) {
             self.remove_at(place);
         }
@@ -299,6 +301,20 @@ impl Database {
             let expiries = std::mem::take(&mut self.expiries);
             self.garbage.add_database(self.keys.take_all(), expiries);
         }
+    }
+
+    /// Moves all keys into a new database.
+    pub(crate) fn take_contents(&mut self) -> Database {
+        Database {
+            expiries: std::mem::take(&mut self.expiries),
+            ..Database::from_parts(self.keys.take(), Vec::new())
+        }
+    }
+
+    /// Undoes [`Database::take_contents`], and drops the keys that were added since.
+    pub(crate) fn put_contents(&mut self, contents: Database) {
+        self.clear();
+        (self.keys, self.expiries) = (contents.keys, contents.expiries);
     }
 
     /// Queues data to be freed later.
@@ -409,11 +425,13 @@ impl Database {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keyspace::Placement;
     use crate::types::StringValue;
 
     #[test]
     fn an_update_without_an_event_changes_no_version_and_makes_no_key() {
-        let mut database = Database::new(Placement::new([0; 16]));
+        let keys = Keyspace::of_kind(Placement::new([0; 16]), false);
+        let mut database = Database::from_parts(keys, Vec::new());
         let looks = |string: &mut StringValue| (string.length(), None);
         let updated = database.update(b"key", 5, 1, looks).expect("no other type");
         assert_eq!((updated.result, database.keys().key_count()), (0, 0));

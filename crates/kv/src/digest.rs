@@ -6,6 +6,7 @@ use std::hash::Hasher;
 use siphasher::sip::SipHasher13;
 
 use crate::keyspace::Entry;
+use crate::meter;
 use crate::types::Value;
 
 /// The number of 64-bit lanes needed for the 40 hexadecimal digits that Redis prints.
@@ -19,11 +20,13 @@ pub(crate) struct Digest([u64; LANE_COUNT]);
 impl Digest {
     /// Hashes a value's type and content, independently of its representation.
     pub(crate) fn of_value(value: &Value) -> Self {
+        charge(value);
         Digest::of(|hasher| value.digest(hasher))
     }
 
     /// The digest of what clients see of an entry.
     pub(crate) fn of_entry(database: u8, entry: &Entry) -> Self {
+        charge(&entry.value);
         Digest::of(|hasher| hash_visible(database, entry, hasher))
     }
 
@@ -65,6 +68,11 @@ impl fmt::Display for Digest {
         let [first, second, third] = self.0;
         write!(formatter, "{first:016x}{second:016x}{:08x}", third >> 32)
     }
+}
+
+/// Charges for hashing a value in all lanes, which is slower than reading it.
+fn charge(value: &Value) {
+    meter::charge(LANE_COUNT * (value.element_count() + value.data_bytes() / 32));
 }
 
 fn hash_visible(database: u8, entry: &Entry, hasher: &mut SipHasher13) {

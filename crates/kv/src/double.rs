@@ -28,6 +28,7 @@ pub(crate) fn parse_bound(text: &[u8]) -> Option<f64> {
 
 /// The number nearest to a decimal or hexadecimal text, or an infinity. NaN yields `None`.
 fn parse(text: &[u8]) -> Option<f64> {
+    crate::meter::charge(1 + text.len() / 8);
     let (sign, digits) = match text {
         [b'-', digits @ ..] => (-1.0, digits),
         [b'+', digits @ ..] => (1.0, digits),

@@ -58,6 +58,7 @@ impl Extended {
         if text.is_empty() || text.len() >= TEXT_BYTES_MAX {
             return None;
         }
+        crate::meter::charge(8 + text.len() / 4);
         let (negative, digits) = match text {
             [b'-', rest @ ..] => (true, rest),
             [b'+', rest @ ..] => (false, rest),

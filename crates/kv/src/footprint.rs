@@ -52,7 +52,7 @@ fn names_all_keys(spec: &CommandSpec) -> bool {
 }
 
 /// Returns the keys of a request, or all its arguments if the keys are not one fixed range.
-fn possible_keys<'a>(
+pub(crate) fn possible_keys<'a>(
     spec: &CommandSpec,
     args: &'a [&'a [u8]],
 ) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {

@@ -5,6 +5,11 @@
 //! at most pattern length times text length steps, and allocates nothing. A recursive matcher can
 //! take exponential time (CVE-2022-36021) or overflow the stack (CVE-2024-31228).
 
+use crate::meter;
+
+/// The bytes of a pattern that are compared in one step.
+const BYTES_PER_STEP: usize = 8;
+
 /// Returns true if `text` matches `pattern`, respecting case.
 #[must_use]
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
@@ -46,6 +51,8 @@ fn matches_with(pattern: &[u8], text: &[u8], case: Case) -> bool {
     if text.is_empty() {
         return pattern.is_empty();
     }
+    // This pays for one pass. Each backtrack pays for the part that it repeats.
+    meter::charge((pattern.len() + text.len()) / BYTES_PER_STEP);
     let mut pattern_at = 0;
     let mut text_at = 0;
     // The backtracking point: the pattern position after the last star, and the text position tried
@@ -70,6 +77,7 @@ fn matches_with(pattern: &[u8], text: &[u8], case: Case) -> bool {
                 text_at += 1;
             }
             (None, Some((after_star, star_text))) => {
+                meter::charge((pattern_at - *after_star).div_ceil(BYTES_PER_STEP));
                 *star_text += 1;
                 pattern_at = *after_star;
                 text_at = *star_text;
@@ -127,6 +135,7 @@ fn match_class(class: &[u8], byte: u8, case: Case) -> Option<usize> {
             }
         }
     }
+    meter::charge(at / BYTES_PER_STEP);
     (found != negated).then_some(at)
 }
 

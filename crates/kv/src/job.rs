@@ -11,6 +11,8 @@
 use std::any::Any;
 use std::cell::{Cell, RefCell, RefMut};
 
+use crate::budget::Budget;
+use crate::meter::Meter;
 use crate::scripts::Run;
 use crate::trace::Trace;
 use crate::tree::Garbage;
@@ -18,18 +20,25 @@ use crate::tree::Garbage;
 /// A native command may always take this fraction of a turn, so short commands never pause.
 const TASK_SHARE_MIN: u64 = 16;
 
+/// Commands that do not pause by themselves may overdraw a turn this many times. So a pipeline of
+/// small writes rarely pauses.
+const OVERDRAWN_TURNS_MAX: i64 = 4;
+
 /// The place at which a native command continues.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Position {
     pub(crate) loops_done: usize,
     /// The finished elements of the next loop.
     pub(crate) elements_done: usize,
+    /// The number of elements in its next part, or 0 before its first.
+    pub(crate) part_length: usize,
 }
 
 /// A task between two turns, with its handler's variables.
 #[derive(Debug)]
 pub(crate) struct PausedTask {
     pub(crate) position: Position,
+    pub(crate) meter: Meter,
     pub(crate) state: Box<dyn Any + Send>,
 }
 
@@ -38,8 +47,15 @@ pub(crate) struct PausedTask {
 #[must_use]
 pub struct Suspended {
     pub(crate) task: Option<PausedTask>,
-    pub(crate) env: Option<ReadEnv>,
+    pub(crate) read: Option<Box<PausedRead>>,
     pub(crate) trace: Option<Trace>,
+}
+
+/// The inputs and the budget that a paused read keeps in all its turns.
+#[derive(Debug)]
+pub(crate) struct PausedRead {
+    pub(crate) env: ReadEnv,
+    pub(crate) budget: Option<Budget>,
 }
 
 /// The work that a paused script has left.
@@ -52,16 +68,23 @@ pub(crate) enum Job {
 /// The job of a store, if there is one, and the steps that the present turn has left.
 #[derive(Debug)]
 pub(crate) struct Work {
-    steps_left: Cell<u64>,
-    steps_per_turn: Cell<u64>,
+    /// Negative if the turn is overdrawn.
+    steps_left: Cell<i64>,
+    steps_per_turn: Cell<i64>,
     job: RefCell<Option<Job>>,
     task: RefCell<Option<PausedTask>>,
     /// Intermediate results of reads that are not freed yet.
     garbage: RefCell<Garbage>,
     /// The number of commands that have ever paused.
     paused_count: Cell<u64>,
-    /// The steps of scripts that reached a limit and were undone.
-    pub(crate) undone_steps: Cell<u64>,
+    /// The steps of all writes since the store was created. A replay of the log would repeat them.
+    applied_steps: Cell<u64>,
+    /// The bytes that were charged to all writes with a budget.
+    charged_bytes: Cell<u64>,
+    /// True from the stop of a handler until the store has noticed it.
+    is_stopped: Cell<bool>,
+    /// The error of the last command that a limit has stopped.
+    stop_error: RefCell<String>,
 }
 
 /// A command that is paused.
@@ -76,19 +99,78 @@ pub struct PausedCommand {
 impl Work {
     /// Begins a turn with a budget of `steps`.
     pub(crate) fn begin_turn(&self, steps: u64) {
+        let steps = steps.min(i64::MAX as u64 / 8) as i64;
         self.steps_left.set(steps);
         self.steps_per_turn.set(steps);
     }
 
     /// The steps that the turn has left.
     pub(crate) fn steps_left(&self) -> u64 {
-        self.steps_left.get()
+        self.steps_left.get().max(0) as u64
     }
 
     /// Counts steps of the turn.
+    #[inline]
     pub(crate) fn spend(&self, steps: u64) {
-        let left = self.steps_left.get().saturating_sub(steps);
-        self.steps_left.set(left);
+        self.steps_left
+            .update(|left| left.saturating_sub_unsigned(steps));
+    }
+
+    /// Counts the steps of a write that has ended.
+    #[inline]
+    pub(crate) fn finish_write(&self, steps: u64) {
+        self.spend(steps);
+        self.count_applied(steps);
+    }
+
+    #[inline]
+    pub(crate) fn count_applied(&self, steps: u64) {
+        self.applied_steps.update(|sum| sum.wrapping_add(steps));
+    }
+
+    pub(crate) fn applied_steps(&self) -> u64 {
+        self.applied_steps.get()
+    }
+
+    pub(crate) fn count_bytes(&self, bytes: u64) {
+        self.charged_bytes.update(|sum| sum.wrapping_add(bytes));
+    }
+
+    pub(crate) fn charged_bytes(&self) -> u64 {
+        self.charged_bytes.get()
+    }
+
+    /// Returns true if the next command must wait for another turn.
+    #[inline]
+    pub(crate) fn is_overdrawn(&self) -> bool {
+        self.steps_left.get() < -OVERDRAWN_TURNS_MAX * self.steps_per_turn.get()
+    }
+
+    /// Returns the number of elements of this cost that a turn has room for.
+    pub(crate) fn elements_left(&self, steps_each: u64, may_pause: bool) -> usize {
+        // A unit of a few changes always ends in its own turn.
+        const ELEMENTS_MIN: usize = 64;
+        match may_pause {
+            true => ELEMENTS_MIN.max((self.task_steps() / steps_each) as usize),
+            false => usize::MAX,
+        }
+    }
+
+    /// Ends the current command with an error, because it has exceeded a limit.
+    pub(crate) fn stop(&self, error: String) {
+        self.take_task();
+        self.is_stopped.set(true);
+        self.stop_error.replace(error);
+    }
+
+    /// Returns true, once, if a limit has stopped the handler.
+    #[inline]
+    pub(crate) fn take_stop(&self) -> bool {
+        self.is_stopped.take()
+    }
+
+    pub(crate) fn take_stop_error(&self) -> String {
+        self.stop_error.take()
     }
 
     /// Leaves the rest of a command to a later turn. `is_first`: the command has not paused before.
@@ -118,21 +200,12 @@ impl Work {
     /// Returns the steps that a native command may take now.
     pub(crate) fn task_steps(&self) -> u64 {
         self.steps_left()
-            .max(self.steps_per_turn.get() / TASK_SHARE_MIN)
+            .max(self.steps_per_turn.get() as u64 / TASK_SHARE_MIN)
             .max(1)
     }
 
-    /// Lengthens the turn of a paused native command with very many arguments. Its caller decodes them
-    /// in every turn, which must not take longer than the work itself.
-    pub(crate) fn extend_turn(&self, argument_count: usize) {
-        const ARGUMENTS_PER_STEP: u64 = 4;
-        if self.has_task() {
-            let steps_min = argument_count as u64 / ARGUMENTS_PER_STEP;
-            self.steps_left.set(self.steps_left().max(steps_min));
-        }
-    }
-
     pub(crate) fn pause_task(&self, task: PausedTask) {
+        self.steps_left.update(|left| left.min(0));
         self.task.replace(Some(task));
     }
 
@@ -159,13 +232,16 @@ impl Default for Work {
     /// Without a limit, until a turn is begun.
     fn default() -> Self {
         Work {
-            steps_left: Cell::new(u64::MAX),
-            steps_per_turn: Cell::new(u64::MAX),
+            steps_left: Cell::new(i64::MAX / 8),
+            steps_per_turn: Cell::new(i64::MAX / 8),
             job: RefCell::default(),
             task: RefCell::default(),
             garbage: RefCell::default(),
             paused_count: Cell::new(0),
-            undone_steps: Cell::new(0),
+            applied_steps: Cell::new(0),
+            charged_bytes: Cell::new(0),
+            is_stopped: Cell::new(false),
+            stop_error: RefCell::default(),
         }
     }
 }

@@ -27,6 +27,7 @@ use std::sync::Arc;
 use buggify::Point;
 
 use crate::memory::Count;
+use crate::meter;
 use crate::tree::Garbage;
 use crate::types::Value;
 
@@ -70,10 +71,6 @@ pub(crate) struct Place {
 }
 
 impl Keyspace {
-    pub(crate) fn new(placement: Placement) -> Self {
-        Keyspace::of_kind(placement, false)
-    }
-
     pub(crate) fn of_kind(placement: Placement, is_system: bool) -> Self {
         Keyspace {
             directory: Directory::of_one(),
@@ -133,9 +130,13 @@ impl Keyspace {
 
     /// Removes all keys and returns their segments, so the caller can free them gradually.
     pub(crate) fn take_all(&mut self) -> impl Iterator<Item = DetachedSegment> + use<> {
+        self.take().directory.into_segments().map(DetachedSegment)
+    }
+
+    /// Moves all keys into a new keyspace.
+    pub(crate) fn take(&mut self) -> Keyspace {
         let empty = Keyspace::of_kind(self.placement.clone(), self.is_system);
-        let emptied = std::mem::replace(self, empty);
-        emptied.directory.into_segments().map(DetachedSegment)
+        std::mem::replace(self, empty)
     }
 
     pub(crate) fn key_count(&self) -> usize {
@@ -195,6 +196,7 @@ impl Keyspace {
             .segments()
             .flat_map(|segment| segment.entries_from(0))
             .map(|(_, entry)| entry)
+            .inspect(|entry| meter::charge_read(entry.key.len()))
     }
 
     /// All entries at or after a position, in the order of positions.
@@ -206,7 +208,8 @@ impl Keyspace {
             .from(first)
             .skip(1)
             .flat_map(|segment| segment.entries_from(0));
-        self.directory.get(first).entries_from(rank).chain(rest)
+        let entries = self.directory.get(first).entries_from(rank).chain(rest);
+        entries.inspect(|(_, entry)| meter::charge_read(entry.key.len()))
     }
 
     /// Counts the keys in `from..end`. An `end` of `None` is unbounded.

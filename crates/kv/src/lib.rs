@@ -13,6 +13,11 @@
 //! on every entry. This crate uses no clock, ambient randomness or hash-map order. The hash that
 //! orders keys uses a secret from the cluster's first entry, so it is equal on all replicas.
 //!
+//! # Limits
+//! Every command, transaction and script has a budget of steps and bytes (module `budget`). The data
+//! structures charge it (`meter`). A write that exceeds it is undone (`journal`), and a command that
+//! outlasts its turn pauses (`task`).
+//!
 //! # Expiry
 //! A key is expired when its expiry is at or before the log time. Every command treats it as
 //! absent. Each entry begins by removing up to [`EXPIRE_PER_ENTRY_MAX`] expired keys, ordered by
@@ -33,6 +38,7 @@
 //! Crate `replica` declares and executes the commands about connections, nodes and the cluster. It
 //! adds their rows with [`CommandTable::extended`]. This crate does no I/O.
 
+mod budget;
 mod command;
 mod commands;
 pub mod compression;
@@ -46,8 +52,10 @@ mod footprint;
 mod functions;
 mod garbage;
 mod job;
+mod journal;
 mod keyspace;
 mod memory;
+mod meter;
 mod notifications;
 mod parts;
 mod pool;
@@ -74,8 +82,9 @@ pub mod number;
 pub mod tree;
 pub mod users;
 
+pub use budget::Estimate;
 pub use command::{
-    AclCategories, ArgumentsLevel, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
+    AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
     Handler, ReadHandler, WriteHandler,
 };
 pub use context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
@@ -90,8 +99,8 @@ pub use parts::PARTS_KEPT_MS;
 pub use request_keys::{KeysError, command_keys, command_keys_and_flags};
 pub use scripts::{Kill, KillableScript, Verdict, is_panic_caught};
 pub use settings::{
-    CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, MAXMEMORY, MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS,
-    REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting,
+    COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, MAXMEMORY,
+    MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting,
 };
 pub use snapshot::{BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, SnapshotLoader};
 pub use store::{DATABASE_COUNT, EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Stats, Store};

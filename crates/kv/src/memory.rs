@@ -80,6 +80,11 @@ pub(crate) struct MemoryLimit {
 }
 
 impl MemoryLimit {
+    /// Ends a unit that was undone.
+    pub(crate) fn end_unit(&mut self) {
+        self.is_in_unit = false;
+    }
+
     pub(crate) fn of(system: &Database) -> Self {
         MemoryLimit {
             room: MemoryRoom::stored(system),
@@ -198,13 +203,10 @@ impl Store {
 
     /// Ends a write. The write pays for the evictions that its arguments can cause, so that a large
     /// batch does not exhaust the entry's allowance.
-    pub(crate) fn evict_after_write(&mut self, args: &[&[u8]], effects: &mut dyn Effects) {
+    pub(crate) fn allow_evictions(&mut self, args: &[&[u8]]) {
         if self.setting(&MAXMEMORY) != 0 {
             let keys: usize = args.iter().map(|arg| 1 + arg.len() / KEY_BYTES).sum();
             self.memory.evictions_left += keys.min(EVICT_PER_ENTRY_MAX);
-        }
-        if !self.waits.is_in_transaction {
-            self.evict_after_unit(effects);
         }
     }
 
@@ -214,7 +216,6 @@ impl Store {
             while let Some((database, key)) = self.evict_one() {
                 effects.key_event(KeyEvent::Evicted, database, &key);
             }
-            self.serve_waits(effects);
         }
     }
 

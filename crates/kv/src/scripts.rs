@@ -8,41 +8,38 @@
 //! are part of snapshots and of the state's hash like every key. The engine and compiled scripts are not state.
 //!
 //! # Limits
-//! A script that takes more steps than [`SCRIPT_STEPS_MAX`](crate::settings::SCRIPT_STEPS_MAX), allocates
-//! [`MEMORY_MAX`] bytes or writes [`WRITTEN_BYTES_MAX`] is stopped on every replica at the same place, and its changes
-//! are taken back: see [`undo`]. Messages that it has published are sent at its end. One that takes longer than a turn
-//! of its node pauses: see [`crate::job`].
+//! A script and its commands share one [budget](crate::budget). A script that exceeds it is stopped on
+//! every replica and undone. One that takes longer than a turn of its node pauses: see [`crate::job`].
 
+mod clock;
 mod commands;
-mod cost;
 mod guard;
 mod host;
 mod kill;
+mod old_cost;
 mod pause;
 mod run;
 mod source;
 mod sources;
-pub(crate) mod undo;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use script::{Engine, Flags, Program, Rules};
 
+use crate::budget::BUDGET_LEVEL;
+
 pub(crate) use commands::{eval, eval_read_only, evalsha, evalsha_read_only, exists, flush, load};
 pub(crate) use guard::catch;
 pub use guard::is_panic_caught;
 pub use kill::{KillableScript, Verdict};
 pub use run::Kill;
-pub(crate) use run::{Run, Runner};
+pub(crate) use run::{Limits, Run, Runner};
 pub(crate) use source::refusal;
 pub(crate) use sources::{count, text_of};
 
 /// Bytes that a script may hold, counting garbage that is not collected yet.
-pub(crate) const MEMORY_MAX: usize = 256 << 20;
-
-/// Bytes that the commands of a script may write, about.
-const WRITTEN_BYTES_MAX: u64 = 1 << 30;
+const MEMORY_MAX: usize = 256 << 20;
 
 /// The bytes of source that an engine compiles before it is replaced.
 const COMPILED_BYTES_MAX: usize = 16 << 20;
@@ -53,13 +50,10 @@ const PROGRAM_BYTES: usize = 512;
 /// The reply to a program that the engine cannot read, by a fault of its own.
 pub(crate) const ENGINE_FAILED: &str = "ERR the script engine has failed: nothing was kept";
 
-/// The feature level from which the engine counts all work and memory.
-const METERED_LEVEL: u32 = 5;
-
 /// Returns the rules by which the engine counts at a feature level.
 pub(crate) fn rules_of(feature_level: u32) -> Rules {
     match feature_level {
-        METERED_LEVEL.. => Rules::Metered,
+        BUDGET_LEVEL.. => Rules::Metered,
         _ => Rules::Coarse,
     }
 }

@@ -5,6 +5,7 @@
 
 use resp::Encoder;
 
+use crate::budget::BUDGET_LEVEL;
 use crate::context::WriteContext;
 use crate::database::{Database, Expiry};
 use crate::errors;
@@ -42,7 +43,9 @@ enum Syntax {
         least: i64,
     },
     /// A number of bytes, such as `4gb`.
-    Size,
+    Size {
+        least: i64,
+    },
     /// One of several words. The value is the word's index, and `note` ends the error message.
     Choice {
         words: &'static [&'static str],
@@ -52,8 +55,26 @@ enum Syntax {
     EventClasses,
 }
 
-/// Steps that a script may take: calls, turns of loops, and the work of its commands. A step takes some
-/// thirty nanoseconds, so that the default is about ten seconds.
+/// Steps that a command or transaction may take. A step takes some thirty nanoseconds, so the default
+/// is about ten seconds.
+pub const COMMAND_STEPS_MAX: Setting = Setting {
+    name: "command-steps-max",
+    default: 300_000_000,
+    feature_level: BUDGET_LEVEL,
+    index: 6,
+    syntax: Syntax::Count { least: 1_000 },
+};
+
+/// Bytes that a command, transaction or script may hold beyond the size of the keys that it reads.
+pub const COMMAND_BYTES_MAX: Setting = Setting {
+    name: "command-bytes-max",
+    default: 1 << 30,
+    feature_level: BUDGET_LEVEL,
+    index: 7,
+    syntax: Syntax::Size { least: 1 << 10 },
+};
+
+/// Steps that a script may take, with its commands. It follows [`COMMAND_STEPS_MAX`] until it is set.
 pub const SCRIPT_STEPS_MAX: Setting = Setting {
     name: "script-steps-max",
     default: 300_000_000,
@@ -68,7 +89,7 @@ pub const MAXMEMORY: Setting = Setting {
     default: 0,
     feature_level: 2,
     index: 1,
-    syntax: Syntax::Size,
+    syntax: Syntax::Size { least: 0 },
 };
 
 /// The keys to evict when the data exceeds [`MAXMEMORY`].
@@ -124,6 +145,8 @@ pub const SETTINGS: &[Setting] = &[
     NOTIFY_KEYSPACE_EVENTS,
     REDIS_MODE,
     CONFIRM_BLOCKING_POPS,
+    COMMAND_STEPS_MAX,
+    COMMAND_BYTES_MAX,
 ];
 
 impl Setting {
@@ -148,7 +171,10 @@ impl Setting {
                     i64::MAX
                 )),
             },
-            Syntax::Size => Ok(parse_size(text)?.cast_unsigned()),
+            Syntax::Size { least } => match parse_size(text)? {
+                size if size >= least => Ok(size.cast_unsigned()),
+                _ => Err(format!("argument must be at least {least} bytes")),
+            },
             Syntax::Choice { words, note } => {
                 let is_it = |word: &&str| word.as_bytes().eq_ignore_ascii_case(text);
                 let index = words.iter().position(is_it).ok_or_else(|| {
@@ -186,12 +212,14 @@ pub(crate) struct SettingValues([u64; SETTINGS.len()]);
 
 impl SettingValues {
     pub(crate) fn of(system: &Database) -> Self {
-        SettingValues(std::array::from_fn(|index| {
-            let setting = &SETTINGS[index];
-            setting
-                .stored(VALUE_PREFIX, system)
-                .unwrap_or(setting.default)
-        }))
+        let stored = |setting: &Setting| setting.stored(VALUE_PREFIX, system);
+        let mut values = std::array::from_fn(|index| {
+            stored(&SETTINGS[index]).unwrap_or(SETTINGS[index].default)
+        });
+        if stored(&SCRIPT_STEPS_MAX).is_none() {
+            values[SCRIPT_STEPS_MAX.index] = values[COMMAND_STEPS_MAX.index];
+        }
+        SettingValues(values)
     }
 }
 
@@ -212,7 +240,7 @@ impl Store {
     pub fn setting_text(&self, setting: &Setting) -> String {
         let value = self.setting(setting);
         match setting.syntax {
-            Syntax::Count { .. } | Syntax::Size => value.to_string(),
+            Syntax::Count { .. } | Syntax::Size { .. } => value.to_string(),
             Syntax::Choice { words, .. } => words.get(value as usize).copied().unwrap_or("").into(),
             Syntax::EventClasses => Notifications { bits: value }.to_string(),
         }
@@ -279,8 +307,9 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
             setting.store(CONFIGURED_PREFIX, value, context);
         }
         setting.store(VALUE_PREFIX, value, context);
-        context.store_mut().settings.0[setting.index] = value;
     }
+    let store = context.store_mut();
+    store.settings = SettingValues::of(store.database(SYSTEM_DATABASE));
     out.ok();
 }
 

@@ -1,6 +1,7 @@
 //! The data set: sixteen databases at one position of the log.
 
 mod execute;
+mod unit;
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::hash::Hasher;
@@ -13,11 +14,11 @@ use crate::database::Database;
 use crate::digest::Digest;
 use crate::events::KeyEvent;
 use crate::functions::Catalogue;
-use crate::job::{ReadEnv, Work};
+use crate::job::{PausedRead, Work};
 use crate::keyspace::{Entry, Key, Keyspace, Placement, Position};
 use crate::memory::MemoryLimit;
+use crate::meter;
 use crate::rolling;
-use crate::scripts::undo::Journal;
 use crate::scripts::{self, Scripts};
 use crate::settings::SettingValues;
 use crate::snapshot::Frozen;
@@ -25,6 +26,8 @@ use crate::table::{CommandTable, DATA_COMMANDS};
 use crate::trace::Trace;
 use crate::users::{Acting, Users};
 use crate::waits::Waits;
+
+use self::unit::Unit;
 
 /// The number of databases, Redis's default.
 pub const DATABASE_COUNT: u8 = 16;
@@ -82,12 +85,13 @@ pub struct Store {
     scripts: RefCell<Scripts>,
     /// The function libraries and their engines. Not replicated.
     functions: RefCell<Catalogue>,
-    /// The changes made by the running script.
-    journal: Option<Journal>,
+    /// The budget and the journal of the write that is being applied.
+    pub(crate) unit: Unit,
     /// A command that has been begun and not finished. Not part of the state: a snapshot waits for its end.
     work: Work,
-    /// The time and seed with which the paused native read began. It keeps them in all its turns.
-    paused_env: Cell<Option<ReadEnv>>,
+    paused_read: RefCell<Option<Box<PausedRead>>>,
+    /// The time that the last read-only script saw at this node. Not replicated.
+    pub(crate) served_time_us: Cell<u64>,
     /// An index of the waiting clients, which are stored in the system database.
     pub(crate) waits: Waits,
     /// The parsed users from the system database.
@@ -118,9 +122,10 @@ impl Store {
             counters: Counters::default(),
             scripts: RefCell::default(),
             functions: RefCell::default(),
-            journal: None,
+            unit: Unit::default(),
             work: Work::default(),
-            paused_env: Cell::new(None),
+            paused_read: RefCell::default(),
+            served_time_us: Cell::new(0),
             waits: Waits::default(),
             users: Users::default(),
             acting: Acting::default(),
@@ -175,8 +180,6 @@ impl Store {
         );
         self.applied = index;
         self.operation = 0;
-        // A malformed batch may have ended within a transaction.
-        self.waits.is_in_transaction = false;
         self.time_ms = self.time_ms.max(time_ms);
         self.expire_due();
         let evicted = self.evict_before_entry();
@@ -226,9 +229,10 @@ impl Store {
             counters: Counters::default(),
             scripts: RefCell::default(),
             functions: RefCell::default(),
-            journal: None,
+            unit: Unit::default(),
             work: Work::default(),
-            paused_env: Cell::new(None),
+            paused_read: RefCell::default(),
+            served_time_us: Cell::new(0),
             secret,
         }
     }
@@ -441,18 +445,18 @@ impl Store {
         for number in databases {
             self.waits.note_changes(number);
             let database = &mut self.databases[usize::from(number)];
-            if let Some(journal) = &mut self.journal {
-                let empty = Database::new(Placement::new(self.secret));
-                journal.flushed(number, std::mem::replace(database, empty));
-                continue;
+            meter::charge_read(database.keys().key_count());
+            let bytes = database.keys().count().at_level(self.feature_level);
+            match &mut self.unit.journal {
+                Some(journal) => journal.flush(number, database, bytes),
+                None => database.clear(),
             }
-            database.clear();
         }
-        self.tidy();
+        meter::free(|| self.tidy());
     }
 
     pub(crate) fn swap_databases(&mut self, first: u8, second: u8) {
-        if let Some(journal) = &mut self.journal {
+        if let Some(journal) = &mut self.unit.journal {
             journal.swapped(first, second);
         }
         self.databases.swap(usize::from(first), usize::from(second));
@@ -460,42 +464,30 @@ impl Store {
         self.waits.note_changes(second);
     }
 
-    /// Notes a key that is about to change, if a script runs.
+    /// Notes a key that is about to change, if the write can be undone.
+    #[inline]
     pub(crate) fn note_change(&mut self, number: u8, key: &[u8]) {
-        if let Some(journal) = &mut self.journal {
-            journal.note(number, &self.databases[usize::from(number)], key);
+        if let Some(journal) = &mut self.unit.journal
+            && let Some(entry) = journal.note(number, &self.databases[usize::from(number)], key)
+            && let Some(budget) = &self.unit.budget
+        {
+            budget.credit(number, entry);
         }
     }
 
     /// Returns true if the running script has changed anything.
     pub(crate) fn has_changes(&self) -> bool {
-        let journal = self.journal.as_ref();
-        journal.is_some_and(|journal| !journal.is_empty())
+        let counts = self.unit.journal.as_ref().zip(self.unit.script_start);
+        counts.is_some_and(|(journal, start)| journal.change_count() > start)
     }
 
     pub(crate) fn is_in_script(&self) -> bool {
-        self.journal.is_some()
-    }
-
-    /// Starts recording changes so that they can be rolled back.
-    pub(crate) fn begin_journal(&mut self) {
-        self.journal = Some(Journal::default());
-    }
-
-    /// Commits or rolls back the changes since [`Store::begin_journal`].
-    pub(crate) fn end_journal(&mut self, keeps: bool) {
-        let Some(journal) = self.journal.take() else {
-            return;
-        };
-        match keeps {
-            true => journal.discard(&mut self.databases),
-            false => journal.undo(&mut self.databases),
-        }
+        self.unit.script_start.is_some()
     }
 
     pub(crate) fn functions(&self) -> RefMut<'_, Catalogue> {
         let mut catalogue = self.functions.borrow_mut();
-        catalogue.read(self.database(SYSTEM_DATABASE));
+        meter::free(|| catalogue.read(self.database(SYSTEM_DATABASE)));
         catalogue
     }
 

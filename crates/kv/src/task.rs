@@ -20,20 +20,25 @@
 //!
 //! 1. Code outside of the loops runs in every turn. Before `finish`, it must be quick, change nothing and reply nothing.
 //! 2. Every turn reaches the finished loops again, in the same order.
-//! 3. The result must not depend on how a loop is cut into parts, because each node cuts it differently.
+//! 3. The result must not depend on how a loop is cut into parts, because each release cuts it differently.
 //!
-//! A command that fits into its turn runs each loop as one part, and allocates nothing for its task.
+//! The parts of a loop depend only on its charges, and a task pauses only between parts. So the
+//! [meter](crate::meter) reaches the same total wherever a node pauses. Code that a later turn
+//! repeats runs without a limit, and its charges are dropped.
 
 mod rows;
 
 use std::any::Any;
 use std::ops::Range;
 
+use buggify::Point;
+
 use crate::job::{PausedTask, Position, Work};
+use crate::meter::{self, Meter};
 
 pub(crate) use rows::{Row, Rows};
 
-/// The cost of one element of a loop, in steps. These estimates only decide where a command pauses.
+/// The least that one element of a loop is charged, in steps. The structures that it uses may charge more.
 pub(crate) mod steps {
     /// Reading the next element of a collection, and comparing or copying it.
     pub(crate) const VISIT: u64 = 2;
@@ -48,6 +53,12 @@ pub(crate) mod steps {
 /// The number of bytes that a loop handles in one step.
 const BYTES_PER_STEP: usize = 64;
 
+/// The steps of a part, about. A task can pause after each.
+const PART_STEPS: u64 = 4_096;
+
+/// The most elements in the first part of a loop. They may be far larger than usual.
+const FIRST_PART_MAX: usize = 128;
+
 /// The loops of one command in one turn.
 #[derive(Debug)]
 pub(crate) struct Task {
@@ -57,28 +68,34 @@ pub(crate) struct Task {
     /// The steps that the command may take in this turn. `None`: it may not pause.
     steps_max: Option<u64>,
     steps_taken: u64,
-    is_paused: bool,
+    /// The meter at the pause, until the handler reaches the interrupted loop again.
+    resumed: Option<Meter>,
+    /// The meter at the pause in this turn.
+    paused: Option<Meter>,
 }
 
 impl Task {
     /// Continues the paused task with its state, or begins one with the default state.
     pub(crate) fn resume<S: Any + Default>(work: &Work, may_pause: bool) -> (Task, S) {
-        let (position, state) = match work.take_task() {
-            None => (Position::default(), S::default()),
+        let mut steps_max = work.task_steps();
+        let (position, resumed, state) = match work.take_task() {
+            None => (Position::default(), None, S::default()),
             Some(paused) => {
+                // Each turn decodes the arguments and finds the keys again. That must not take
+                // longer than the work itself.
+                steps_max = steps_max.max(Meter::current().steps_since(Meter::UNLIMITED));
                 let state = paused.state.downcast::<S>();
-                (
-                    paused.position,
-                    *state.expect("the paused command runs before any other"),
-                )
+                let state = *state.expect("the paused command runs before any other");
+                (paused.position, Some(paused.meter), state)
             }
         };
         let task = Task {
             position,
             loops_reached: 0,
-            steps_max: may_pause.then(|| work.task_steps()),
+            steps_max: may_pause.then_some(steps_max),
             steps_taken: 0,
-            is_paused: false,
+            resumed,
+            paused: None,
         };
         (task, state)
     }
@@ -115,25 +132,30 @@ impl Task {
             return;
         }
         while self.position.elements_done < range.len() {
-            let start = range.start + self.position.elements_done;
-            let mut count = (range.end - start) as u64;
-            if let Some(steps_max) = self.steps_max {
-                let steps_left = steps_max.saturating_sub(self.steps_taken);
-                if steps_left == 0 {
-                    self.is_paused = true;
-                    return;
-                }
-                if count.saturating_mul(steps_each) > steps_left {
-                    count = steps_left.div_ceil(steps_each);
-                }
+            if self.steps_max.is_some_and(|max| self.steps_taken >= max) {
+                self.paused = Some(Meter::current());
+                return Meter::UNLIMITED.install();
             }
-            if body(start..start + count as usize) {
+            let length = match self.position.part_length {
+                0 => part_length(FIRST_PART_MAX, steps_each),
+                length => length,
+            };
+            let start = range.start + self.position.elements_done;
+            let count = length.min(range.end - start);
+            let before = Meter::current();
+            let is_done = body(start..start + count);
+            let charged = Meter::current().steps_since(before);
+            if is_done {
+                self.steps_taken += charged;
                 break;
             }
-            self.position.elements_done += count as usize;
-            self.steps_taken = self
-                .steps_taken
-                .saturating_add(count.saturating_mul(steps_each));
+            let steps = charged.max(steps_each.saturating_mul(count as u64));
+            meter::charge((steps - charged) as usize);
+            self.steps_taken += steps;
+            self.position.elements_done += count;
+            if self.position.elements_done < range.len() {
+                self.position.part_length = part_length(2 * length, steps / count as u64);
+            }
         }
         self.end_loop();
     }
@@ -167,6 +189,19 @@ impl Task {
         result
     }
 
+    /// Calls `visit` for the elements at `range`. `elements` returns those of a part.
+    pub(crate) fn each<I: Iterator>(
+        &mut self,
+        range: Range<usize>,
+        steps_each: u64,
+        elements: impl Fn(Range<usize>) -> I,
+        mut visit: impl FnMut(I::Item),
+    ) {
+        self.repeat(range, steps_each, |part| {
+            elements(part).for_each(&mut visit)
+        });
+    }
+
     /// Calls `visit` for the elements at `range`, in either direction. `elements` returns those of a part.
     pub(crate) fn walk<I: DoubleEndedIterator>(
         &mut self,
@@ -183,30 +218,51 @@ impl Task {
 
     /// Returns the state if all loops are done. Otherwise keeps it for the next turn, and the handler must return.
     pub(crate) fn finish<S: Any + Send>(self, work: &Work, state: S) -> Option<S> {
-        if self.steps_max.is_some() {
-            work.spend(self.steps_taken);
-        }
-        if !self.is_paused {
+        let Some(meter) = self.paused else {
+            debug_assert!(self.resumed.is_none(), "the paused loop was not reached");
             return Some(state);
-        }
+        };
         work.pause_task(PausedTask {
             position: self.position,
+            meter,
             state: Box::new(state),
         });
         None
     }
 
+    /// Returns true if the turn is used up, so that all further loops are skipped.
+    pub(crate) fn has_paused(&self) -> bool {
+        self.paused.is_some()
+    }
+
     /// Returns true if the loop that the handler has reached must run.
     fn reach_loop(&mut self) -> bool {
         self.loops_reached += 1;
-        !self.is_paused && self.loops_reached > self.position.loops_done
+        let runs = self.paused.is_none() && self.loops_reached > self.position.loops_done;
+        if runs && let Some(meter) = self.resumed.take() {
+            meter.install();
+        }
+        runs
     }
 
     fn end_loop(&mut self) {
         self.position = Position {
             loops_done: self.loops_reached,
-            elements_done: 0,
+            ..Position::default()
         };
+    }
+}
+
+/// Returns the number of elements in a part, if each takes `steps_each`.
+#[inline]
+fn part_length(length_max: usize, steps_each: u64) -> usize {
+    // The simulator's commands are short. All nodes of such a run cut alike.
+    if buggify::is_active(Point::LongCommandPaused) {
+        return 1;
+    }
+    match (length_max as u64).saturating_mul(steps_each) {
+        ..=PART_STEPS => length_max,
+        _ => (PART_STEPS / steps_each).max(1) as usize,
     }
 }
 

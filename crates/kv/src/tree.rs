@@ -90,6 +90,8 @@ mod tests;
 use std::fmt;
 use std::ops::Range;
 
+use crate::meter;
+
 pub use builder::{Builder, OutOfOrder};
 pub use garbage::Garbage;
 pub(crate) use garbage::Nodes;
@@ -100,6 +102,9 @@ use node::{Child, End, Node, Path};
 use strip::Spot;
 pub use strip::{Strip, StripIter};
 pub use sum::{ByKey, ByPlace, Order};
+
+/// The steps of changing a leaf and the sums above it.
+const CHANGE_STEPS: usize = 6;
 
 /// A large collection. See the [module](self).
 pub struct Tree<L: Layout> {
@@ -155,8 +160,10 @@ impl<L: Layout> Tree<L> {
             self.remove_at(range.start);
             return Garbage::default();
         }
+        // Both ends of the range change.
+        meter::charge(4 * CHANGE_STEPS);
         let mut removed = Vec::new();
-        self.root.remove_range(range, &mut removed);
+        meter::free(|| self.root.remove_range(range, &mut removed));
         self.lower_root();
         Garbage::new(removed)
     }
@@ -173,6 +180,7 @@ impl<L: Layout> Tree<L> {
 
     /// Returns the elements in a range of indexes, clipped to the tree.
     pub fn range(&self, range: Range<usize>) -> TreeIter<'_, L> {
+        meter::charge_search(self.len());
         TreeIter::new(self, range.start..range.end.min(self.len()))
     }
 
@@ -234,6 +242,7 @@ impl<L: Layout> Tree<L> {
     /// Returns the path to `index`. If `inserts`, prefers the end of a leaf to the start of the
     /// next.
     fn path_to(&self, index: usize, inserts: bool) -> Path {
+        meter::charge_search(self.len());
         let mut path = Path {
             end: match index {
                 0 => Some(End::Front),
@@ -287,6 +296,16 @@ impl<L: Layout> Tree<L> {
     }
 
     fn splice(&mut self, path: &Path, removed_count: usize, element: Option<L::Element<'_>>) {
+        meter::charge(CHANGE_STEPS);
+        let added = element.map_or(0, record::length::<L>);
+        meter::charge_stored(added);
+        let bytes = self.packed_bytes() + added;
+        // Leaves differ between replicas.
+        meter::free(|| self.splice_leaf(path, removed_count, element));
+        meter::charge_read(bytes.saturating_sub(self.packed_bytes()));
+    }
+
+    fn splice_leaf(&mut self, path: &Path, removed_count: usize, element: Option<L::Element<'_>>) {
         let (_, behind) = self.root.splice(path, 0, removed_count, element);
         if !behind.is_empty() || self.root.is_overfull() {
             let root = std::mem::replace(&mut self.root, Child::empty());
@@ -383,7 +402,7 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
 
     /// Adds an element without a search. Its key must be greater than all others.
     pub fn push_greatest(&mut self, element: L::Element<'_>) {
-        debug_assert_eq!(self.rank(L::key(element)), Err(self.len()));
+        debug_assert_eq!(meter::free(|| self.rank(L::key(element))), Err(self.len()));
         let path = self.path_to(self.len(), true);
         self.splice(&path, 0, Some(element));
     }
@@ -399,10 +418,15 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
 
     /// The element with a key.
     pub fn get(&self, key: L::Key<'_>) -> Option<L::Element<'_>> {
+        meter::charge_search(self.len());
         let mut node = &self.root.node;
         loop {
             match node {
-                Node::Leaf(strip) => return strip.get(key),
+                Node::Leaf(strip) => {
+                    return strip
+                        .get(key)
+                        .inspect(|it| meter::charge_read(record::length::<L>(*it)));
+                }
                 Node::Inner(inner) => node = &inner.children()[inner.child_of(key)].node,
             }
         }
@@ -410,6 +434,7 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
 
     /// The index of the element with a key. If there is none, `Err` with the index at which it would be.
     pub fn rank(&self, key: L::Key<'_>) -> Result<usize, usize> {
+        meter::charge_search(self.len());
         let (mut node, mut before) = (&self.root.node, 0);
         loop {
             match node {
@@ -430,6 +455,7 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
 
     /// Returns the path to a key or its insertion point, and true if the key exists.
     fn path_of(&self, key: L::Key<'_>) -> (Path, bool) {
+        meter::charge_search(self.len());
         let mut path = Path::default();
         let (mut is_first, mut is_last) = (true, true);
         let mut node = &self.root.node;

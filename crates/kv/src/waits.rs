@@ -7,7 +7,8 @@
 //! 1. A handler finds nothing to take and calls [`WriteContext::wait`](crate::WriteContext). The store keeps the command as a *wait*,
 //!    named by its place in the log ([`WaitId`]).
 //! 2. A command changes a key that has a queue. After that command, transaction or script, the waits of the
-//!    changed keys are tried, the oldest first: [`Store::write`](crate::Store::write) executes the command of each again.
+//!    changed keys are tried, the oldest first: [`Store::write`](crate::Store::write) executes the command of each again,
+//!    with a budget of its own. A wait that finds nothing ends the attempts in its [`Lane`].
 //! 3. The elements that the command takes form a *parcel*. It stays in the state until the client's node
 //!    claims it ([`WaitNote::Take`]). If the client or the node is gone before that, the elements go back.
 //!    XREADGROUP leaves its entries pending, and is answered at once.
@@ -33,9 +34,11 @@ use std::ops::Range;
 use resp::Protocol;
 use smallvec::SmallVec;
 
+use crate::command::Group;
 use crate::database::Database;
 use crate::keyspace::Key;
-use crate::types::{StringValue, Variant as _};
+use crate::types::{StringValue, Variant as _, stream};
+use crate::{meter, table};
 
 pub use note::{UnblockReply, WAIT_NOTE, WaitNote};
 pub(crate) use parcel::Parcel;
@@ -76,6 +79,9 @@ pub enum WaitEvent {
     Dropped(Vec<u8>),
 }
 
+/// The bytes that an element of a parcel takes, apart from its text.
+pub(crate) const ELEMENT_BYTES: usize = 48;
+
 /// The prefix of waits in the system database. The big-endian id follows.
 const PREFIX: &[u8] = b"wait:";
 
@@ -113,6 +119,10 @@ pub(crate) struct Waits {
     pub(crate) request: Option<Request>,
     /// The elements that the waiting command has just taken.
     pub(crate) parcel: Option<Parcel>,
+    /// The next wait to try in each lane of the changed keys. Empty between commands.
+    cursors: BTreeSet<Cursor>,
+    /// The wait whose command has paused.
+    attempt: Option<Box<serve::Attempt>>,
     /// The read that was executed last wants to wait. Not part of the state.
     read: RefCell<Option<ReadWait>>,
 }
@@ -120,11 +130,65 @@ pub(crate) struct Waits {
 /// The waits for one key.
 #[derive(Debug, Default)]
 struct Queue {
-    waits: BTreeSet<WaitId>,
-    /// The waits that also wake when the key is lost.
-    hear_of_loss: BTreeSet<WaitId>,
+    /// In the order of lanes. Most keys have one.
+    lanes: Vec<(Lane, BTreeSet<WaitId>)>,
     /// True if the key is in [`Waits::changed`].
     is_changed: bool,
+}
+
+/// Waits that want the same from a key. If the key has nothing for one of them, it has nothing for
+/// the others.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Lane {
+    /// The type that they take elements from.
+    family: Option<Group>,
+    /// The consumer group of a stream, or empty.
+    group: Key,
+    hears_of_loss: bool,
+}
+
+/// A wait that a changed key may serve.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Cursor {
+    wait: WaitId,
+    database: u8,
+    key: Key,
+    lane: Lane,
+}
+
+impl Queue {
+    fn find(&self, lane: &Lane) -> Result<usize, usize> {
+        self.lanes.binary_search_by(|(other, _)| other.cmp(lane))
+    }
+
+    fn add(&mut self, lane: &Lane, id: WaitId) {
+        match self.find(lane) {
+            Ok(at) => _ = self.lanes[at].1.insert(id),
+            Err(_) if self.lanes.is_empty() => self.lanes = vec![(lane.clone(), [id].into())],
+            Err(at) => self.lanes.insert(at, (lane.clone(), [id].into())),
+        }
+    }
+
+    fn remove(&mut self, lane: &Lane, id: WaitId) {
+        if let Ok(at) = self.find(lane)
+            && self.lanes[at].1.remove(&id)
+            && self.lanes[at].1.is_empty()
+        {
+            self.lanes.remove(at);
+        }
+    }
+}
+
+impl Lane {
+    fn of(record: &Record<'_>) -> Lane {
+        let family = table::by_id(record.command).map(|spec| spec.group);
+        let group = (family == Some(Group::Stream)).then(|| stream::group_of(&record.args));
+        Lane {
+            family,
+            group: Key::new(group.flatten().unwrap_or_default()),
+            hears_of_loss: record.hears_of_loss,
+        }
+    }
 }
 
 impl Waits {
@@ -166,6 +230,7 @@ impl Waits {
     pub(crate) fn note_changes(&mut self, database: u8) {
         let queues = self.queues.get_mut(usize::from(database));
         for (key, queue) in queues.into_iter().flatten() {
+            meter::charge(1);
             if !std::mem::replace(&mut queue.is_changed, true) {
                 self.changed.push_back((database, key.clone()));
             }
@@ -184,12 +249,10 @@ impl Waits {
         if self.queues.len() <= database {
             self.queues.resize_with(database + 1, BTreeMap::new);
         }
+        let lane = Lane::of(record);
         for key in record.keys() {
             let queue = self.queues[database].entry(Key::new(key)).or_default();
-            queue.waits.insert(id);
-            if record.hears_of_loss {
-                queue.hear_of_loss.insert(id);
-            }
+            queue.add(&lane, id);
         }
     }
 
@@ -209,25 +272,63 @@ impl Waits {
         let Some(queues) = self.queues.get_mut(usize::from(record.database)) else {
             return;
         };
+        let lane = Lane::of(record);
         for &key in record.keys() {
-            if let Some(queue) = queues.get_mut(key) {
-                queue.waits.remove(&id);
-                queue.hear_of_loss.remove(&id);
-                if queue.waits.is_empty() {
-                    queues.remove(key);
-                }
+            let Some(queue) = queues.get_mut(key) else {
+                continue;
+            };
+            queue.remove(&lane, id);
+            if queue.lanes.is_empty() {
+                queues.remove(key);
             }
         }
     }
 
-    /// Takes the key that has changed first.
-    fn next_changed(&mut self) -> Option<(u8, Key)> {
-        let (database, key) = self.changed.pop_front()?;
-        let queues = self.queues.get_mut(usize::from(database));
-        if let Some(queue) = queues.and_then(|queues| queues.get_mut(&key)) {
+    /// Returns the oldest wait that a changed key may serve.
+    fn next_cursor(&mut self) -> Option<Cursor> {
+        while let Some((database, key)) = self.changed.pop_front() {
+            let queues = self.queues.get_mut(usize::from(database));
+            let Some(queue) = queues.and_then(|queues| queues.get_mut(&key)) else {
+                continue;
+            };
             queue.is_changed = false;
+            self.cursors
+                .extend(queue.lanes.iter().filter_map(|(lane, waits)| {
+                    Some(Cursor {
+                        wait: *waits.first()?,
+                        database,
+                        key: key.clone(),
+                        lane: lane.clone(),
+                    })
+                }));
         }
-        Some((database, key))
+        self.cursors.pop_first()
+    }
+
+    /// Moves a cursor on to the next wait of its lane.
+    fn advance(&mut self, cursor: Cursor) {
+        let queues = self.queues.get(usize::from(cursor.database));
+        let queue = queues.and_then(|queues| queues.get(&cursor.key));
+        let waits = queue.and_then(|queue| Some(&queue.lanes[queue.find(&cursor.lane).ok()?].1));
+        if let Some(&wait) = waits.and_then(|it| it.range(WaitId(cursor.wait.0 + 1)..).next()) {
+            self.cursors.insert(Cursor { wait, ..cursor });
+        }
+    }
+
+    /// Returns true if no wait needs to be tried.
+    #[inline]
+    fn is_settled(&self) -> bool {
+        self.changed.is_empty() && self.cursors.is_empty() && self.attempt.is_none()
+    }
+
+    pub(crate) fn changed_count(&self) -> usize {
+        self.changed.len()
+    }
+
+    /// Forgets a command that was undone. The first `changed_count` changes came before it.
+    pub(crate) fn forget_command(&mut self, changed_count: usize) {
+        (self.request, self.parcel) = (None, None);
+        self.forget_changes(changed_count);
     }
 
     /// Forgets all but the first `count` changes.
@@ -238,21 +339,6 @@ impl Waits {
                 queue.is_changed = false;
             }
         }
-    }
-
-    /// Returns the waits that wake when a key is lost.
-    fn hearing_of_loss(&self, database: u8, key: &[u8]) -> Vec<WaitId> {
-        let queues = self.queues.get(usize::from(database));
-        let queue = queues.and_then(|queues| queues.get(key));
-        queue.map_or(Vec::new(), |queue| {
-            queue.hear_of_loss.iter().copied().collect()
-        })
-    }
-
-    /// Returns a key's first wait with an id of at least `from`.
-    fn next_for(&self, database: u8, key: &[u8], from: WaitId) -> Option<WaitId> {
-        let queue = self.queues.get(usize::from(database))?.get(key)?;
-        queue.waits.range(from..).next().copied()
     }
 }
 

@@ -19,8 +19,8 @@ const COMMANDS: &[&str] = &[
     "BITCOUNT mixed 3 -5 BIT",
     "BITPOS inverse 0 9",
     "LCS text text IDX",
-    "PFMERGE merged p none p",
-    "PFCOUNT p merged",
+    "PFMERGE merged p none p p p p p p p p p p p p p p p p p p p p p p",
+    "PFCOUNT p merged p p p p p p p p p p p p p p p p p p p p p p p p",
     "XREADGROUP GROUP g a COUNT 200 STREAMS x x > >",
     "XREADGROUP GROUP g b STREAMS x >",
     "XREADGROUP GROUP g a STREAMS x 7",
@@ -138,7 +138,7 @@ fn replica(steps_per_turn: u64) -> Replica {
 
 #[test]
 fn replies_events_and_state_do_not_depend_on_pauses() {
-    let mut replicas = [u64::MAX, 1, 331].map(replica);
+    let mut replicas = [u64::MAX, 1, 5_000].map(replica);
     for replica in &mut replicas {
         replica.run("SETBIT bits 600000 1");
         replica.run("SETRANGE text 90 some-text");
@@ -148,16 +148,17 @@ fn replies_events_and_state_do_not_depend_on_pauses() {
         }
     }
     let commands = COMMANDS.iter().map(|&command| command.to_owned());
+    let mut unpaused = Vec::new();
     for command in fill().into_iter().chain(commands).chain(empty()) {
         let name = &command[..command.len().min(50)];
         let results = replicas.each_mut().map(|replica| {
             replica.pause_count = 0;
             let reply = replica.run(&command);
-            assert_eq!(
-                replica.pause_count > 0,
-                replica.steps_per_turn != u64::MAX,
-                "{name}"
-            );
+            match replica.steps_per_turn {
+                1 if replica.pause_count == 0 => unpaused.push(name.to_owned()),
+                u64::MAX => assert_eq!(replica.pause_count, 0, "{name}"),
+                _ => {}
+            }
             let effects = std::mem::take(&mut replica.effects);
             (
                 reply,
@@ -169,6 +170,7 @@ fn replies_events_and_state_do_not_depend_on_pauses() {
         });
         assert!(results.iter().all(|result| *result == results[0]), "{name}");
     }
+    assert_eq!(unpaused, [""; 0]);
     let hashes = replicas.map(|replica| replica.store.state_hash());
     assert_eq!(hashes, [hashes[0]; 3]);
 }
@@ -224,34 +226,29 @@ fn eval(replica: &mut Replica, command: &str, source: &str) -> String {
 fn a_script_pauses_within_a_command_and_takes_the_same_steps() {
     let calls = [
         "redis.call('sunionstore', 'd', 's')",
-        "redis.pcall('srandmember', 's', 40), redis.call('srandmember', 's')",
+        "redis.pcall('srandmember', 's', 200), redis.call('srandmember', 's')",
         "pcall(redis.call, 'sort', 'l')",
-        "coroutine.wrap(function() return redis.call('spop', 'd', 30) end)()",
+        "coroutine.wrap(function() return redis.call('spop', 'd', 200) end)()",
         "string.gsub('s', '.', function(key) return #redis.call('smembers', key) end)",
     ];
     let results = [u64::MAX, 1, 31].map(|steps| {
         let mut replica = replica(steps);
-        replica.run("QUORATE SET script-steps-max 5000");
-        replica.run(&line("SADD s", |n| (n % 150).to_string()));
+        replica.run("QUORATE SET script-steps-max 50000");
+        replica.run(&line("SADD s", |n| (n % 300).to_string()));
         // SORT fails at the last element, after it has paused.
         replica.run(&(line("RPUSH l", |n| n.to_string()) + " text"));
         calls.map(|call| {
             replica.pause_count = 0;
             let reply = eval(&mut replica, "EVAL", &format!("return {{{call}}}"));
-            assert_eq!(replica.pause_count > 8, steps != u64::MAX, "{call}");
+            assert_eq!(replica.pause_count > 0, steps != u64::MAX, "{call}");
             let stopped = eval(
                 &mut replica,
                 "EVAL",
                 &format!("while true do local _ = {call} end"),
             );
-            assert!(stopped.contains("took more than 5000 steps"), "{stopped}");
+            assert!(stopped.contains("took more than 50000 steps"), "{stopped}");
             let events = std::mem::take(&mut replica.effects.events);
-            (
-                reply,
-                events,
-                replica.store.undone_steps(),
-                replica.store.state_hash(),
-            )
+            (reply, events, replica.store.state_hash())
         })
     });
     assert_eq!(results[1], results[0]);

@@ -131,17 +131,17 @@ fn a_script_that_writes_without_end_is_stopped_before_the_memory_is() {
             "allocated more than",
         ),
         (
-            "redis.call('setrange', 'k', 8e6, 'x') local t = {} for i = 1, 7000 do t[i] = 'k' end \
+            "redis.call('setrange', 'k', 8e6, 'x') local t = {} for i = 1, 70 do t[i] = 'k' end \
              pcall(redis.call, 'mget', unpack(t))",
             "allocated more than",
         ),
         (
             "local s = string.rep('x', 1e7) while true do redis.call('rpush', 'l', s) end",
-            "wrote more than",
+            "(command-bytes-max)",
         ),
         (
             "for i = 1, 1e9 do redis.call('setrange', 'k' .. i, 3e8, 'x') end",
-            "wrote more than",
+            "(command-bytes-max)",
         ),
     ] {
         let reply = eval(&mut replica, source, &[]);

@@ -4,7 +4,7 @@
 //! ([`crate::execute`]), and every other node passes [`Silent`]. A sink can read the group, but cannot change it.
 
 use kv::users::{CHANGE, Denial, NodeChange};
-use kv::{CommandFlags, CommandSpec, Store, WAIT_NOTE, WriteOutcome};
+use kv::{CommandFlags, CommandSpec, Estimate, Store, WAIT_NOTE, WriteOutcome};
 use raft::LogIndex;
 use resp::{Encoder, Protocol};
 
@@ -37,7 +37,8 @@ pub(crate) trait Sink {
     /// Begins or continues a write. Returns the receivers of its effects and of its reply.
     fn begin_write(&mut self, group: &Group) -> (&mut Gateway, Encoder<'_>);
 
-    /// Follows [`Sink::begin_write`]. `is_cut` is true if the reply exceeded the encoder's limit.
+    /// Follows [`Sink::begin_write`]. `is_cut` is true if the reply exceeded the encoder's limit. A
+    /// stopped write ends its transaction.
     fn end_write(
         &mut self,
         group: &Group,
@@ -107,7 +108,9 @@ pub(crate) fn apply(
         }
         let command = match writes_left {
             Some(0) => {
-                end_transaction(sink.gateway(), group);
+                if end_transaction(sink.gateway(), group) == WriteOutcome::Paused {
+                    return Ok(Some(Cursor { at, writes_left }));
+                }
                 sink.end_transaction(group);
                 writes_left = None;
                 continue;
@@ -130,15 +133,18 @@ pub(crate) fn apply(
                 }
             }
         };
-        if write(group, &command, sink) == WriteOutcome::Paused {
-            return Ok(Some(Cursor { at, writes_left }));
-        }
-        if let Some(left) = &mut writes_left {
-            *left -= 1;
-            if group.machine.store.pauses_transaction(*left) {
-                let at = batch.position();
-                return Ok(Some(Cursor { at, writes_left }));
+        match write(group, &command, sink) {
+            WriteOutcome::Paused => return Ok(Some(Cursor { at, writes_left })),
+            WriteOutcome::Done => writes_left = writes_left.map(|left| left - 1),
+            WriteOutcome::Stopped => {
+                for _ in 1..writes_left.take().unwrap_or(0) {
+                    batch.next_command()?;
+                }
             }
+        }
+        if group.machine.store.is_turn_over() {
+            let at = batch.position();
+            return Ok(Some(Cursor { at, writes_left }));
         }
     }
 }
@@ -158,10 +164,14 @@ fn begin_transaction(
     writes: u32,
 ) -> Result<Start, MalformedCommand> {
     let first = batch.position();
-    let mut can_grow = false;
+    let (mut estimate, mut can_grow) = (Estimate::default(), false);
     for _ in 0..writes {
-        let spec = COMMANDS.by_id(batch.next_command()?.id);
+        let command = batch.next_command()?;
+        let spec = COMMANDS.by_id(command.id);
         can_grow |= spec.is_some_and(|spec| spec.flags.contains(CommandFlags::DENYOOM));
+        if let Some(spec) = spec.filter(|spec| spec.accepts_argument_count(command.args.len())) {
+            estimate.add(spec, &command.args);
+        }
     }
     if can_grow && store.is_full() {
         return Ok(Start::OutOfMemory(store.memory_error()));
@@ -170,7 +180,7 @@ fn begin_transaction(
         return Ok(Start::Overtaken);
     }
     batch.go_to(first);
-    store.begin_transaction();
+    store.begin_transaction_of(&estimate);
     Ok(Start::Runs)
 }
 

@@ -5,6 +5,9 @@
 //! [`Config::snapshot_log_bytes_min`] and [`Config::snapshot_log_bytes_max`]. This bounds disk use
 //! and replay time, and keeps snapshot writes proportional to log writes (thesis, section 5.1.3).
 //!
+//! A few bytes of log can hold seconds of work. So a snapshot is also due when the writes since the
+//! last one have taken [`Config::snapshot_steps_min`], and longer than loading that snapshot would.
+//!
 //! Only one snapshot runs at a time. A failed one is retried after a delay.
 
 use buggify::Point;
@@ -24,6 +27,9 @@ const MARKS_PER_TAIL: u64 = 16;
 /// The most log kept for lagging followers, as a multiple of the snapshot threshold.
 const HELD_PARTS: u64 = 2;
 
+/// The bytes of a snapshot that are loaded in the time of one step.
+const LOADED_BYTES_PER_STEP: u64 = 16;
+
 /// The fewest entries between the extra snapshots that the simulator triggers.
 const ENTRIES_UNASKED: u64 = 5;
 
@@ -34,6 +40,8 @@ pub(crate) struct Compaction {
     applied: LogIndex,
     /// The number of entries applied since startup.
     applied_entries: u64,
+    /// The steps of all writes since the state was created or loaded.
+    steps: u64,
     /// The byte positions of entries in the log.
     places: LogPlaces,
     /// Changes of keys by commands since the start.
@@ -75,6 +83,7 @@ struct Cut {
     place: u64,
     entries: u64,
     changes: u64,
+    steps: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -88,6 +97,11 @@ impl Compaction {
     pub(crate) fn note_applied(&mut self, index: LogIndex) {
         self.applied = index;
         self.applied_entries += 1;
+    }
+
+    /// Takes the store's [count of steps](kv::Store::applied_steps) at the end of an entry.
+    pub(crate) fn note_steps(&mut self, steps: u64) {
+        self.steps = steps;
     }
 
     /// Accounts for records handed to the disk.
@@ -110,7 +124,7 @@ impl Compaction {
     /// Records a loaded or installed snapshot.
     pub(crate) fn note_loaded(&mut self, meta: &SnapshotMeta, bytes: u64) {
         // A snapshot in progress is now obsolete.
-        self.applied = meta.last.index;
+        (self.applied, self.steps) = (meta.last.index, 0);
         self.places.reset_after(meta.last.index);
         self.last = Some(Last {
             last: meta.last,
@@ -184,9 +198,19 @@ impl Compaction {
             return false;
         }
         let entries = self.applied_entries - self.last_cut().entries;
-        let is_due = self.log_bytes() > self.log_bytes_max(config)
+        let is_due = self.has_long_replay(config)
             || (entries >= ENTRIES_UNASKED && buggify::point(Point::SnapshotUnasked));
         self.is_wanted || (is_due && now.mono_us >= self.retry_at_us)
+    }
+
+    /// Returns true if the log since the last snapshot exceeds its limit, in bytes or in work.
+    fn has_long_replay(&self, config: &Config) -> bool {
+        let load_steps = self
+            .last
+            .map_or(0, |last| last.bytes / LOADED_BYTES_PER_STEP);
+        let steps = self.steps.saturating_sub(self.last_cut().steps);
+        self.log_bytes() > self.log_bytes_max(config)
+            || steps > config.snapshot_steps_min.max(load_steps)
     }
 
     /// Records the start of a snapshot, which satisfies any pending request.
@@ -310,6 +334,7 @@ impl Compaction {
             place: self.places.behind(self.applied),
             entries: self.applied_entries,
             changes: self.changes,
+            steps: self.steps,
         }
     }
 }

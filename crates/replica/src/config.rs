@@ -69,6 +69,9 @@ pub struct Config {
     /// A snapshot is due when the log since the last one exceeds this size, however large the state
     /// is.
     pub snapshot_log_bytes_max: u64,
+    /// A snapshot is also due when the writes since the last one have taken this many steps, unless
+    /// loading it would take longer.
+    pub snapshot_steps_min: u64,
     /// Between those limits, a snapshot is due when the log exceeds this percentage of the last
     /// snapshot's size.
     pub snapshot_state_percent: u64,
@@ -133,6 +136,8 @@ impl Config {
             unapplied_bytes_max: 64 << 20,
             snapshot_log_bytes_min: Config::SNAPSHOT_LOG_BYTES_MIN,
             snapshot_log_bytes_max: Config::SNAPSHOT_LOG_BYTES_MAX,
+            // About three seconds. That leaves time for the writes during the next snapshot.
+            snapshot_steps_min: 100_000_000,
             snapshot_state_percent: Config::SNAPSHOT_STATE_PERCENT,
             log_tail_bytes: Config::LOG_TAIL_BYTES,
             state_check_entries: Config::STATE_CHECK_ENTRIES,

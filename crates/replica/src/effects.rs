@@ -3,6 +3,7 @@
 
 use kv::{
     Effects, KeyEvent, Notifications, Pop, Store, WaitEvent, WaitId, WaitNote, WaitingClient,
+    WriteOutcome,
 };
 use raft::NodeId;
 use resp::Encoder;
@@ -53,6 +54,10 @@ impl Effects for Delivery<'_> {
     fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) -> i64 {
         self.pubsub
             .publish(self.sessions, self.flush, sharded, channel, message)
+    }
+
+    fn receivers(&self, sharded: bool, channel: &[u8]) -> i64 {
+        self.pubsub.receivers(sharded, channel)
     }
 
     fn key_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
@@ -119,9 +124,9 @@ pub(crate) fn end_due_waits(gateway: &mut Gateway, group: &mut Group) {
 }
 
 /// Ends a transaction, and serves the clients that wait for the keys it changed.
-pub(crate) fn end_transaction(gateway: &mut Gateway, group: &mut Group) {
+pub(crate) fn end_transaction(gateway: &mut Gateway, group: &mut Group) -> WriteOutcome {
     let (store, mut delivery) = delivery(gateway, group);
-    store.end_transaction(&mut delivery);
+    store.end_transaction(&mut delivery)
 }
 
 /// Applies a node's note about its waiting clients.

@@ -157,6 +157,8 @@ impl<'a> Runner<'a> {
         while self.is_in_reply || self.begin_reply(group) {
             if let Some(transaction) = self.transaction.filter(|it| it.steps_left == 0) {
                 if has_batch && transaction.is_logged {
+                    // The store may have held the events until now.
+                    self.gateway.note_writer(self.client);
                     break;
                 }
                 self.end_exec(group);
@@ -197,16 +199,15 @@ impl<'a> Runner<'a> {
             self.silence(start);
         }
         match outcome {
-            ReadOutcome::Done => self.end_command(group),
+            ReadOutcome::Done | ReadOutcome::Stopped => self.end_command(group),
             ReadOutcome::DueByClock => self.defer_reply(),
             ReadOutcome::Paused => {
                 self.partial.command_bytes += self.out.len() - start;
                 return false;
             }
         }
-        let steps_left = self.transaction.map_or(0, |it| it.steps_left);
-        matches!(self.point, Point::Failed(_))
-            || !group.machine.store.pauses_transaction(steps_left)
+        let may_pause = matches!(self.point, Point::Log | Point::Confirmed);
+        !(may_pause && group.machine.store.is_turn_over())
     }
 
     /// Moves past a command that has its reply.

@@ -113,6 +113,17 @@ impl PubSub {
         delivered
     }
 
+    /// Returns the number of deliveries that [`PubSub::publish`] would make.
+    pub(crate) fn receivers(&self, sharded: bool, channel: &[u8]) -> i64 {
+        if sharded {
+            return self.listener_count(Topic::ShardChannel, channel) as i64;
+        }
+        let patterns = self.patterns.iter();
+        let matching = patterns.filter(|(pattern, _)| glob::matches(pattern, channel));
+        let by_pattern: usize = matching.map(|(_, clients)| clients.len()).sum();
+        (self.listener_count(Topic::Channel, channel) + by_pattern) as i64
+    }
+
     /// Returns the subscribed names in order.
     pub(crate) fn names(&self, topic: Topic) -> impl Iterator<Item = &[u8]> {
         self.listeners(topic).keys().map(|name| &name[..])

@@ -81,10 +81,14 @@ impl Gateway {
     pub(crate) fn before_command(&mut self, client: Option<ClientId>, store: &Store) {
         if self.watchers.is_in_use() || store.notifications().selects(KeyEvent::Miss) {
             store.begin_trace();
-            let has_no_loop =
-                |client: &ClientId| self.tracker(*client).is_some_and(|it| it.no_loop);
-            self.watchers.tracking.quiet_writer = client.filter(has_no_loop);
+            self.note_writer(client);
         }
+    }
+
+    /// Names the client whose changes the next events report, for NOLOOP.
+    pub(crate) fn note_writer(&mut self, client: Option<ClientId>) {
+        let has_no_loop = |client: &ClientId| self.tracker(*client).is_some_and(|it| it.no_loop);
+        self.watchers.tracking.quiet_writer = client.filter(has_no_loop);
     }
 
     /// Follows [`Gateway::before_command`]. `client` is `None` if the command made no reply.

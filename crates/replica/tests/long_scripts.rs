@@ -433,7 +433,7 @@ fn a_kill_without_a_majority_is_uncertain() {
 
 #[test]
 fn a_restart_does_not_run_a_stopped_script_again() {
-    let mut world = World::ready(1);
+    let mut world = World::ready_with(1, |config| config.snapshot_steps_min = 5_000_000);
     let client = world.client(1);
     world.call(client, &["CONFIG", "SET", "script-steps-max", "6000000"]);
     let reply = world.show(
@@ -507,21 +507,21 @@ fn a_long_native_write_pauses_and_is_seen_whole() {
 
 #[test]
 fn a_transaction_of_many_short_commands_pauses_on_every_node() {
-    let mut world = World::ready(3);
+    let mut world = World::ready_for_large_entries(3);
     let (leader, node) = (world.leader(), world.follower());
     let (writer, reader) = (world.client(node), world.client(leader));
     world.call(writer, &["MULTI"]);
-    world.pipeline(writer, &vec![&["INCR", "n"][..]; 10_000]);
+    world.pipeline(writer, &vec![&["INCR", "n"][..]; 40_000]);
     world.send(writer, &[&["EXEC"]]);
     await_pause(&mut world, leader);
     world.send(reader, &[&["GET", "n"]]);
     await_pause(&mut world, node);
-    let counts: Vec<String> = (1..=10_000).map(|count| count.to_string()).collect();
+    let counts: Vec<String> = (1..=40_000).map(|count| count.to_string()).collect();
     assert_eq!(
         rest(&mut world, writer, 1),
         [format!("[{}]", counts.join(" "))]
     );
-    assert_eq!(rest(&mut world, reader, 1), ["10000"]);
+    assert_eq!(rest(&mut world, reader, 1), ["40000"]);
 }
 
 #[test]
@@ -693,15 +693,15 @@ fn an_early_read_that_is_long_or_finds_an_expired_key_waits() {
 
 #[test]
 fn reads_are_answered_during_a_long_transaction_and_a_long_read() {
-    let mut world = World::ready(1);
+    let mut world = World::ready_for_large_entries(1);
     let client = world.client(1);
     world.call(client, &["MULTI"]);
-    world.pipeline(client, &vec![&["INCR", "n"][..]; 10_000]);
+    world.pipeline(client, &vec![&["INCR", "n"][..]; 40_000]);
     world.send(client, &[&["EXEC"]]);
     await_pause(&mut world, 1);
     let [same, other] = send_in_pause(&mut world, [(1, "GET n"), (1, "EXISTS k")]);
     assert_eq!(world.replies(other), ["0"]);
-    assert_eq!(rest(&mut world, same, 1), ["10000"]);
+    assert_eq!(rest(&mut world, same, 1), ["40000"]);
 
     let mut request = vec!["n"; 50_001];
     request[0] = "EXISTS";

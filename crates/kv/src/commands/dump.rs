@@ -8,6 +8,7 @@ use crate::context::{ReadContext, WriteContext};
 use crate::database::Expiry;
 use crate::errors;
 use crate::events::KeyEvent;
+use crate::meter;
 use crate::number::parse_integer;
 use crate::task::steps;
 use crate::types::Value;
@@ -31,6 +32,7 @@ pub(crate) fn dump(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
         return out.null();
     };
     let (mut task, (mut writer, mut payload, mut sum)) = context.task::<(Writer, Vec<u8>, u64)>();
+    task.once(|| meter::charge_bytes(value.data_bytes()));
     value.dump(&mut task, &mut writer);
     task.once(|| {
         payload = std::mem::take(&mut writer).finish_without_sum();
@@ -98,6 +100,7 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let Some(count) = parse_integer(args[3]) else {
         return out.error(errors::NOT_AN_INTEGER);
     };
+    meter::charge(payload.len() / 16);
     let Some(payload) = payload::open(payload) else {
         return out.error(WRONG_FOOTER);
     };
@@ -204,7 +207,13 @@ impl Reader {
             .ok_or(BAD_FORMAT)?;
         let mut rest = &contents[self.offset..];
         let read = decoder.value_part(number, &mut rest, bytes_max, &mut |element| {
-            self.unpacked_bytes += byte_count(element);
+            let bytes = byte_count(element);
+            self.unpacked_bytes += bytes;
+            // Trees charge for storing their elements.
+            match element {
+                Element::String(_) => meter::charge_stored(bytes as usize),
+                _ => meter::charge_read(bytes as usize),
+            }
             if self.unpacked_bytes > VALUE_BYTES_MAX {
                 return Err(Malformed::Elements("the value is too large"));
             }

@@ -6,10 +6,10 @@ use resp::Encoder;
 use crate::context::{ReadContext, WriteContext};
 use crate::digest::Digest;
 use crate::errors;
-use crate::events::KeyEvent;
-use crate::keyspace::Entry;
+use crate::keyspace::{Entry, Position};
 use crate::number::parse_integer;
 use crate::store::DATABASE_COUNT;
+use crate::task::steps;
 
 /// `DBSIZE`
 pub(crate) fn dbsize(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -23,7 +23,7 @@ pub(crate) fn flushdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     }
     let database = context.database_number();
     context.store_mut().flush([database]);
-    context.effects().key_event(KeyEvent::Databases, 0, b"");
+    context.notify_databases();
     out.ok();
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn flushall(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
         return out.error(errors::SYNTAX);
     }
     context.store_mut().flush(0..DATABASE_COUNT);
-    context.effects().key_event(KeyEvent::Databases, 0, b"");
+    context.notify_databases();
     out.ok();
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn swapdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         return out.error(errors::DATABASE_OUT_OF_RANGE);
     };
     context.store_mut().swap_databases(first, second);
-    context.effects().key_event(KeyEvent::Databases, 0, b"");
+    context.notify_databases();
     out.ok();
 }
 
@@ -141,24 +141,36 @@ pub(crate) fn debug_object(context: &ReadContext<'_>, args: &[&[u8]], out: &mut 
 
 /// `DEBUG DIGEST`: a digest of all keys, values and expiries in all databases.
 pub(crate) fn debug_digest(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let mut all = Digest::default();
+    let (mut task, (mut all, mut next)) = context.task::<(Digest, u64)>();
     for number in 0..DATABASE_COUNT {
-        for entry in context.database_at(number).keys().entries() {
-            if context.shows(entry) {
-                all.add(&Digest::of_entry(number, entry));
+        let keys = context.database_at(number).keys();
+        task.once(|| next = Position::FIRST.0);
+        task.repeat_until(0..usize::MAX, steps::CHANGE, |part| {
+            for (count, (position, entry)) in keys.entries_from(Position(next)).enumerate() {
+                // Keys at one position stay in one part.
+                if count >= part.len() && position.0 != next {
+                    next = position.0;
+                    return false;
+                }
+                next = position.0;
+                if context.shows(entry) {
+                    all.add(&Digest::of_entry(number, entry));
+                }
             }
-        }
+            true
+        });
     }
-    out.simple(&all.to_string());
+    if let Some((all, _)) = task.finish(context.work(), (all, next)) {
+        out.simple(&all.to_string());
+    }
 }
 
 /// `DEBUG DIGEST-VALUE key [key ...]`: a digest of each value, or zeros for a missing key.
 pub(crate) fn debug_digest_value(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.array(args.len() - 2);
-    for key in &args[2..] {
+    context.reply_each(&args[2..], out, |key, out| {
         let digest = context.get(key).map(Digest::of_value).unwrap_or_default();
         out.bulk(digest.to_string().as_bytes());
-    }
+    });
 }
 
 /// Returns true if the options are valid for FLUSHDB and FLUSHALL.

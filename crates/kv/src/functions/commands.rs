@@ -6,12 +6,13 @@ use script::{Flags, Function};
 use super::LOAD_STEPS_MAX;
 use super::catalogue::key_of;
 use super::library::{ENGINE, Library, decode, encode, read_first_line};
+use crate::budget::Budget;
 use crate::context::{ReadContext, WriteContext};
 use crate::database::Expiry;
 use crate::events::KeyEvent;
 use crate::glob;
 use crate::number::parse_integer;
-use crate::scripts::{MEMORY_MAX, Run, Runner, refusal, rules_of, text_of};
+use crate::scripts::{Limits, Run, Runner, refusal, rules_of, text_of};
 use crate::store::{SYSTEM_DATABASE, Store};
 
 /// `FUNCTION LOAD [REPLACE] function-code`
@@ -184,7 +185,14 @@ pub(crate) fn call(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         return run.apply(context, out);
     }
     let (database, seed) = (context.database_number(), context.seed(0));
-    match prepare(context.store(), args, false, database, seed) {
+    match prepare(
+        context.store(),
+        context.budget(),
+        args,
+        false,
+        database,
+        seed,
+    ) {
         Ok(run) => run.begin(context, out),
         Err(error) => out.error(error),
     }
@@ -197,7 +205,14 @@ pub(crate) fn call_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
         return run.serve(context, out);
     }
     let (database, seed) = (context.database_number(), context.seed());
-    match prepare(context.store(), args, true, database, seed) {
+    match prepare(
+        context.store(),
+        context.budget(),
+        args,
+        true,
+        database,
+        seed,
+    ) {
         Ok(run) => run.serve(context, out),
         Err(error) => out.error(error),
     }
@@ -215,6 +230,7 @@ fn note_pause(store: &Store, args: &[&[u8]]) {
 /// Finds the function of a request, and starts its call.
 fn prepare(
     store: &Store,
+    budget: Option<&Budget>,
     args: &[&[u8]],
     only_reads: bool,
     database: u8,
@@ -238,10 +254,30 @@ fn prepare(
     if let Some(error) = refused.or_else(|| store.script_refusal(Some(function.flags))) {
         return Err(error.into());
     }
-    let mut engine = catalogue.engine(&found.library, store.database(SYSTEM_DATABASE))?;
+    let system = store.database(SYSTEM_DATABASE);
+    let source = system.raw(&key_of(&found.library));
+    let limits = Limits::new(
+        store,
+        budget,
+        args,
+        source.map_or(0, |it| it.value.length()),
+    );
+    let mut engine = catalogue.engine(&found.library, system)?;
     engine.set_rules(rules_of(store.feature_level()));
-    engine.start_function(found.place, keys, arguments, seed as u32, MEMORY_MAX);
+    engine.start_function(
+        found.place,
+        keys,
+        arguments,
+        seed as u32,
+        limits.heap_bytes(),
+    );
     let is_read_only = function.flags.contains(Flags::NO_WRITES);
     let runner = Runner::Library(found.library, engine);
-    Ok(Run::new(runner, &function.name, is_read_only, database))
+    Ok(Run::new(
+        runner,
+        &function.name,
+        is_read_only,
+        database,
+        limits,
+    ))
 }

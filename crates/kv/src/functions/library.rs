@@ -3,6 +3,7 @@
 use script::{Engine, Flags, Function, Rules, is_function_name};
 
 use super::{COARSE_LOAD_STEPS_MAX, LOAD_MEMORY_MAX, LOAD_STEPS_MAX};
+use crate::meter;
 use crate::scripts::{ENGINE_FAILED, catch};
 
 /// The name of the only engine, as Redis spells it.
@@ -40,8 +41,11 @@ impl Library {
             Rules::Coarse => COARSE_LOAD_STEPS_MAX,
             Rules::Metered => LOAD_STEPS_MAX,
         });
+        meter::charge_read(program.len());
         let (engine, functions) =
-            run(|| Engine::load_library(program, rules, steps_max, LOAD_MEMORY_MAX))?;
+            run(|| Engine::load_library(program, rules, steps_max, LOAD_MEMORY_MAX))
+                .inspect_err(|_| meter::charge(steps_max as usize))?;
+        meter::charge(engine.steps() as usize);
         if functions.is_empty() {
             return Err(b"ERR No functions registered".into());
         }

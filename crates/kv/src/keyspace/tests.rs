@@ -8,7 +8,7 @@ use super::*;
 use crate::types::StringValue;
 
 fn keyspace() -> Keyspace {
-    Keyspace::new(Placement::new(*b"a cluster secret"))
+    Keyspace::of_kind(Placement::new(*b"a cluster secret"), false)
 }
 
 fn entry(key: &[u8], version: u64) -> Entry {

@@ -4,6 +4,7 @@
 //! value stay below twice its count: `tests/resident.rs` checks that.
 
 use crate::keyspace::Entry;
+use crate::meter;
 use crate::types::{StringValue, Value};
 use crate::waits;
 
@@ -46,7 +47,7 @@ impl Count {
     }
 
     /// Returns the bytes that count at a feature level.
-    pub(super) fn at_level(self, feature_level: u32) -> u64 {
+    pub(crate) fn at_level(self, feature_level: u32) -> u64 {
         match feature_level {
             ..OVERHEAD_LEVEL => self.bytes,
             _ => self.bytes + self.overhead_bytes,
@@ -70,7 +71,7 @@ impl Count {
         let (overhead_bytes, reserve_bytes) = match &entry.value {
             Value::String(_) if is_bookkeeping(key) => return Count::default(),
             Value::String(_) if key.starts_with(b"script:") => (0, bytes),
-            Value::String(record) => (index_bytes(key, record), 0),
+            Value::String(record) => (meter::free(|| index_bytes(key, record)), 0),
             Value::Hash(hash) if hash.has_times() => (128 + EXPIRY_BYTES + key.len(), 0),
             Value::SortedSet(zset) if zset.is_large() => (64, 0),
             Value::Stream(stream) => {

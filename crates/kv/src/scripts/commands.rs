@@ -3,12 +3,13 @@
 use resp::Encoder;
 use script::Flags;
 
-use super::run::{Run, Runner};
+use super::run::{Limits, Run, Runner};
 use super::source::refusal;
 use super::sources::{self, digest_of, digest_of_source, text_of};
-use super::{Digest, MEMORY_MAX, Scripts};
+use super::{Digest, Scripts};
 use crate::context::{ReadContext, WriteContext};
 use crate::errors;
+use crate::meter;
 use crate::number::parse_integer;
 use crate::store::{SYSTEM_DATABASE, Store};
 
@@ -20,7 +21,7 @@ pub(crate) fn eval(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         return run.apply(context, out);
     }
     let digest = digest_of_source(args[1]);
-    let call = Call::of_write(context, args);
+    let call = Call::of_write(context, args, args[1].len());
     if let Some(run) = prepare(context.store(), call, &digest, || args[1].to_vec(), out) {
         sources::keep_evaluated(context, &digest, args[1]);
         run.begin(context, out);
@@ -36,7 +37,7 @@ pub(crate) fn evalsha(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     let Some(value) = sources::use_source(context, &digest) else {
         return out.error(NO_SCRIPT);
     };
-    let call = Call::of_write(context, args);
+    let call = Call::of_write(context, args, value.length());
     if let Some(run) = prepare(context.store(), call, &digest, || text_of(&value), out) {
         run.begin(context, out);
     }
@@ -48,7 +49,7 @@ pub(crate) fn eval_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
         return run.serve(context, out);
     }
     let digest = digest_of_source(args[1]);
-    let call = Call::of_read(context, args);
+    let call = Call::of_read(context, args, args[1].len());
     if let Some(run) = prepare(context.store(), call, &digest, || args[1].to_vec(), out) {
         run.serve(context, out);
     }
@@ -64,7 +65,7 @@ pub(crate) fn evalsha_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: 
     let Some(entry) = sources::find(system, &digest) else {
         return out.error(NO_SCRIPT);
     };
-    let call = Call::of_read(context, args);
+    let call = Call::of_read(context, args, entry.value.length());
     let source = || text_of(&entry.value);
     if let Some(run) = prepare(context.store(), call, &digest, source, out) {
         run.serve(context, out);
@@ -73,6 +74,8 @@ pub(crate) fn evalsha_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: 
 
 /// `SCRIPT LOAD script`
 pub(crate) fn load(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    // Compiling takes about a step for each byte.
+    meter::charge(args[2].len());
     let digest = digest_of_source(args[2]);
     if let Some(error) = context.store().script_load_refusal(args[2].len())
         && sources::find(context.store().database(SYSTEM_DATABASE), &digest).is_none()
@@ -155,10 +158,22 @@ fn prepare(
                 store.put_scripts(scripts);
                 return None;
             }
-            engine.start(&program, keys, arguments, call.seed as u32, MEMORY_MAX);
+            engine.start(
+                &program,
+                keys,
+                arguments,
+                call.seed as u32,
+                call.limits.heap_bytes(),
+            );
             let is_read_only = flags.is_some_and(|flags| flags.contains(Flags::NO_WRITES));
             let runner = Runner::Scripts(scripts);
-            Some(Run::new(runner, digest, is_read_only, call.database))
+            Some(Run::new(
+                runner,
+                digest,
+                is_read_only,
+                call.database,
+                call.limits,
+            ))
         }
         Err(error) => {
             out.error(error);
@@ -176,24 +191,27 @@ struct Call<'a> {
     seed: u64,
     /// The command is read-only.
     only_reads: bool,
+    limits: Limits,
 }
 
 impl<'a> Call<'a> {
-    fn of_write(context: &WriteContext<'_>, args: &'a [&'a [u8]]) -> Call<'a> {
+    fn of_write(context: &WriteContext<'_>, args: &'a [&'a [u8]], source_bytes: usize) -> Call<'a> {
         Call {
             args,
             database: context.database_number(),
             seed: context.seed(0),
             only_reads: false,
+            limits: Limits::new(context.store(), context.budget(), args, source_bytes),
         }
     }
 
-    fn of_read(context: &ReadContext<'_>, args: &'a [&'a [u8]]) -> Call<'a> {
+    fn of_read(context: &ReadContext<'_>, args: &'a [&'a [u8]], source_bytes: usize) -> Call<'a> {
         Call {
             args,
             database: context.database_number(),
             seed: context.seed(),
             only_reads: true,
+            limits: Limits::new(context.store(), context.budget(), args, source_bytes),
         }
     }
 }

@@ -5,14 +5,15 @@ use std::alloc::{Layout, handle_alloc_error};
 use resp::{Encoder, Protocol};
 use script::{Host, Stop};
 
-use super::cost::Cost;
-use super::guard;
 use super::kill::Gate;
-use super::{MEMORY_MAX, WRITTEN_BYTES_MAX};
+use super::old_cost::{Cost, WRITTEN_BYTES_MAX};
+use super::run::Limits;
+use super::{clock, guard};
+use crate::budget::{Budget, Limit, argument_steps};
 use crate::command::{CommandFlags, CommandSpec, Handler};
-use crate::context::{Effects, ReadContext, ReadEnv, WriteContext};
-use crate::events::KeyEvent;
-use crate::keyspace::{Key, Position, SLOT_COUNT};
+use crate::context::{ReadContext, ReadEnv, WriteContext};
+use crate::keyspace::{Position, SLOT_COUNT};
+use crate::meter::{self, Meter, Resource};
 use crate::number::parse_integer;
 use crate::store::{DATABASE_COUNT, Store};
 use crate::{error_text, errors};
@@ -21,8 +22,14 @@ use crate::{error_text, errors};
 pub(super) trait Target {
     fn store(&self) -> &Store;
 
-    /// The time that TIME replies.
-    fn time_ms(&self) -> u64;
+    /// Returns `None` below the budget's feature level.
+    fn budget(&self) -> Option<&Budget>;
+
+    /// Returns the bytes that the unit holds between two commands.
+    fn held_bytes(&self) -> u64;
+
+    /// Chooses the time that TIME replies in this run.
+    fn time_us(&self) -> u64;
 
     /// Executes a write, if the script may.
     fn write(
@@ -44,16 +51,58 @@ pub(super) trait Target {
     );
 }
 
-/// Executes the commands of one run.
-pub(super) struct Commands<T> {
-    pub(super) target: T,
+/// The steps of calling a command from a script, beyond those of the command.
+const CALL_STEPS: u64 = 10;
+
+/// The part of a run's state that its commands use.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Progress {
     /// The database that SELECT has chosen, for this run alone.
     pub(super) database: u8,
-    /// The bytes that its commands have written, about.
-    pub(super) written_bytes: u64,
+    pub(super) has_written: bool,
     pub(super) gate: Gate,
-    /// The cost of the command within which the script has paused.
-    pub(super) unfinished: Option<Cost>,
+    /// The command within which the script has paused.
+    pub(super) unfinished: Option<Begun>,
+    /// The time that TIME has replied.
+    pub(super) time_us: Option<u64>,
+    /// The limit that a command has exceeded.
+    pub(super) exceeded: Option<Limit>,
+    /// The bytes that its commands have written, by their [`Cost`].
+    written_bytes: u64,
+}
+
+/// The start of a command.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Begun {
+    Metered(Meter),
+    /// Below the budget's feature level.
+    Estimated(Cost),
+}
+
+impl Progress {
+    pub(super) fn new(database: u8) -> Self {
+        Progress {
+            database,
+            has_written: false,
+            gate: Gate::Open,
+            unfinished: None,
+            time_us: None,
+            exceeded: None,
+            written_bytes: 0,
+        }
+    }
+}
+
+/// Executes the commands of a run in one turn.
+pub(super) struct Commands<'a, T> {
+    pub(super) target: T,
+    pub(super) progress: &'a mut Progress,
+    pub(super) limits: Limits,
+    /// At least the steps that the run has left. The engine's own steps in this turn are unknown here.
+    /// That only delays a stop until the command returns.
+    pub(super) steps_left: u64,
+    /// The engine stops a script whose command has a longer reply, without reading it.
+    pub(super) reply_bytes_max: usize,
     /// A command is being executed: if this program fails now, it is not the engine's fault.
     pub(super) is_executing: bool,
     /// True at the node that holds the client. Only that node writes the lines of `redis.log`.
@@ -71,7 +120,7 @@ const LOCAL: [&str; 4] = [
     "object|refcount",
 ];
 
-impl<T: Target> Commands<T> {
+impl<T: Target> Commands<'_, T> {
     /// The command that a script asks for, or why it may not be called.
     fn find(&self, args: &[&[u8]]) -> Result<&'static CommandSpec, String> {
         let Some(spec) = self.target.store().commands().lookup_request(args) else {
@@ -104,17 +153,20 @@ impl<T: Target> Commands<T> {
     fn session(&mut self, spec: &CommandSpec, args: &[&[u8]], out: &mut Encoder<'_>) {
         match spec.name {
             "time" => {
-                let time_ms = self.target.time_ms();
+                let time_us = *self
+                    .progress
+                    .time_us
+                    .get_or_insert_with(|| self.target.time_us());
                 out.array(2);
-                out.bulk_i64((time_ms / 1_000) as i64);
-                out.bulk_i64((time_ms % 1_000 * 1_000) as i64);
+                out.bulk_i64((time_us / 1_000_000) as i64);
+                out.bulk_i64((time_us % 1_000_000) as i64);
             }
             "ping" if args.len() == 1 => out.simple("PONG"),
             "ping" if args.len() > 2 => out.error(error_text::wrong_number_of_arguments(spec)),
             "ping" | "echo" => out.bulk(args[1]),
             "select" => match parse_integer(args[1]).map(u8::try_from) {
                 Some(Ok(number)) if number < DATABASE_COUNT => {
-                    self.database = number;
+                    self.progress.database = number;
                     out.ok();
                 }
                 Some(_) => out.error(errors::DATABASE_OUT_OF_RANGE),
@@ -136,54 +188,126 @@ impl<T: Target> Commands<T> {
             3 => Protocol::Resp3,
             _ => Protocol::Resp2,
         };
-        // The engine stops a script whose reply is above its memory limit, without reading it.
-        let out = &mut Encoder::limited(reply, protocol, MEMORY_MAX);
+        let bytes_max = self.reply_bytes_max;
+        let out = &mut Encoder::limited(reply, protocol, bytes_max);
         let spec = match self.find(args) {
             Ok(spec) => spec,
             Err(error) => {
                 out.error(error);
-                return Ok(Some(0));
+                let steps = CALL_STEPS + argument_steps(args) as u64;
+                return Ok(Some(self.target.budget().map_or(0, |_| steps)));
             }
         };
-        let mut cost = self.unfinished.take().unwrap_or_else(|| {
-            self.target.store().trace_call(self.database, args);
-            Cost::of(self.target.store(), self.database, spec, args)
-        });
-        // Arguments may name one large string many times.
-        if spec.is_write() && cost.written_bytes > WRITTEN_BYTES_MAX {
-            return Err(Stop::Writes);
-        }
+        let unfinished = self.progress.unfinished.take();
+        let begun = unfinished.map_or_else(|| self.begin(spec, args), Ok)?;
+        let start = match begun {
+            Begun::Metered(start) if unfinished.is_none() => start,
+            _ => Meter::UNLIMITED,
+        };
+        let database = self.progress.database;
         self.is_executing = true;
-        guard::without_catch(|| match spec.handler {
-            Handler::Write(_) => self.target.write(spec, self.database, args, may_pause, out),
-            Handler::Read(_) => self.target.read(spec, self.database, args, may_pause, out),
-            Handler::Session => self.session(spec, args, out),
+        let ended = guard::without_catch(|| {
+            meter::run(start, || {
+                meter::charge(argument_steps(args));
+                match spec.handler {
+                    Handler::Write(_) => self.target.write(spec, database, args, may_pause, out),
+                    Handler::Read(_) => self.target.read(spec, database, args, may_pause, out),
+                    Handler::Session => self.session(spec, args, out),
+                }
+            })
         });
         self.is_executing = false;
-        if out.is_cut() && reply.len() <= MEMORY_MAX {
+        if out.is_cut() && reply.len() <= bytes_max {
             // This node lacks memory that the others may have, and it must not differ from them.
             handle_alloc_error(Layout::for_value(&reply[..]));
         }
-        if self.target.store().work().has_task() {
-            if spec.is_write() {
-                // SCRIPT KILL must see that the script has begun to write.
-                self.written_bytes += std::mem::take(&mut cost.written_bytes);
-            }
-            self.unfinished = Some(cost);
+        if ended.is_ok() && self.target.store().work().has_task() {
+            self.progress.unfinished = Some(begun);
             return Ok(None);
         }
-        cost.finish(self.target.store(), self.database, spec, args);
-        if spec.is_write() {
-            self.written_bytes += cost.written_bytes;
+        match begun {
+            Begun::Metered(start) => self.end_metered(spec, start, ended),
+            Begun::Estimated(cost) => self.end_estimated(spec, args, cost, ended),
         }
-        match self.written_bytes > WRITTEN_BYTES_MAX {
+        .map(Some)
+    }
+
+    fn begin(&mut self, spec: &CommandSpec, args: &[&[u8]]) -> Result<Begun, Stop> {
+        let (store, database) = (self.target.store(), self.progress.database);
+        store.trace_call(database, args);
+        let begun = match self.target.budget() {
+            Some(budget) => {
+                let start = budget.begin_command(self.target.held_bytes());
+                Begun::Metered(start.with_steps(self.steps_left))
+            }
+            None => match Cost::of(store, database, spec, args) {
+                // Arguments may name one large string many times.
+                cost if spec.is_write() && cost.written_bytes > WRITTEN_BYTES_MAX => {
+                    return Err(Stop::Writes);
+                }
+                cost => Begun::Estimated(cost),
+            },
+        };
+        self.progress.has_written |= spec.is_write();
+        Ok(begun)
+    }
+
+    /// Returns the steps of a command that has ended.
+    fn end_metered(
+        &mut self,
+        spec: &CommandSpec,
+        start: Meter,
+        ended: Result<Meter, Resource>,
+    ) -> Result<u64, Stop> {
+        let budget = self.target.budget().expect("the command has a meter");
+        let store = self.target.store();
+        let checked = match ended {
+            Ok(end) if spec.is_write() => {
+                budget.spend_bytes(end);
+                store.check_bytes(false).map(|()| end)
+            }
+            Ok(end) => Ok(end),
+            Err(Resource::Steps) => Err(self.limits.steps),
+            Err(Resource::Bytes) => Err(budget.limit(Resource::Bytes)),
+        };
+        let bytes = checked.map_or(0, |end| budget.command_bytes(end));
+        let end = checked.map_err(|limit| {
+            self.progress.exceeded = Some(limit);
+            Stop::Writes
+        })?;
+        self.target.store().work().count_bytes(bytes);
+        let steps = CALL_STEPS + end.steps_since(start);
+        self.steps_left = self.steps_left.saturating_sub(steps);
+        Ok(steps)
+    }
+
+    /// Returns the steps of a command that has ended, below the budget's feature level.
+    fn end_estimated(
+        &mut self,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+        mut cost: Cost,
+        ended: Result<Meter, Resource>,
+    ) -> Result<u64, Stop> {
+        let store = self.target.store();
+        if let (Ok(end), true) = (ended, store.is_in_script()) {
+            // The estimate may be far too low, and snapshots must follow the real work.
+            store
+                .work()
+                .count_applied(end.steps_since(Meter::UNLIMITED));
+        }
+        cost.finish(store, self.progress.database, spec, args);
+        if spec.is_write() {
+            self.progress.written_bytes += cost.written_bytes;
+        }
+        match self.progress.written_bytes > WRITTEN_BYTES_MAX {
             true => Err(Stop::Writes),
-            false => Ok(Some(cost.steps)),
+            false => Ok(cost.steps),
         }
     }
 }
 
-impl<T: Target> Host for Commands<T> {
+impl<T: Target> Host for Commands<'_, T> {
     fn call(&mut self, args: &[&[u8]], protocol: u8, reply: &mut Vec<u8>) -> Result<u64, Stop> {
         let steps = self.execute(args, protocol, false, reply)?;
         Ok(steps.expect("the command may not pause"))
@@ -198,8 +322,12 @@ impl<T: Target> Host for Commands<T> {
         self.execute(args, protocol, true, reply)
     }
 
+    fn limit_reply(&mut self, bytes_max: usize) {
+        self.reply_bytes_max = bytes_max;
+    }
+
     fn postpones(&mut self, args: &[&[u8]]) -> bool {
-        let is_first_write = self.gate == Gate::Closed
+        let is_first_write = self.progress.gate == Gate::Closed
             && self
                 .target
                 .store()
@@ -207,7 +335,7 @@ impl<T: Target> Host for Commands<T> {
                 .lookup_request(args)
                 .is_some_and(CommandSpec::is_write);
         if is_first_write {
-            self.gate = Gate::Reached;
+            self.progress.gate = Gate::Reached;
         }
         is_first_write
     }
@@ -241,8 +369,16 @@ impl Target for Applied<'_, '_> {
         self.context.store()
     }
 
-    fn time_ms(&self) -> u64 {
-        self.context.now_ms()
+    fn budget(&self) -> Option<&Budget> {
+        self.store().unit.budget.as_ref()
+    }
+
+    fn held_bytes(&self) -> u64 {
+        self.budget().map_or(0, |it| self.store().held_bytes(it))
+    }
+
+    fn time_us(&self) -> u64 {
+        clock::applied_time_us(self.store())
     }
 
     fn write(
@@ -289,7 +425,7 @@ impl Target for Applied<'_, '_> {
         // No key is due by a clock that is the log's.
         if let Handler::Read(handler) = spec.handler {
             handler(
-                &ReadContext::new(self.context.store(), database, env, may_pause),
+                &ReadContext::new(self.store(), database, env, self.budget(), may_pause),
                 args,
                 out,
             );
@@ -320,8 +456,16 @@ impl Target for Served<'_, '_> {
         self.0.store()
     }
 
-    fn time_ms(&self) -> u64 {
-        self.0.now_ms()
+    fn budget(&self) -> Option<&Budget> {
+        self.0.budget()
+    }
+
+    fn held_bytes(&self) -> u64 {
+        0
+    }
+
+    fn time_us(&self) -> u64 {
+        clock::served_time_us(self.store(), self.0.now_ms())
     }
 
     fn write(&mut self, _: &CommandSpec, _: u8, _: &[&[u8]], _: bool, out: &mut Encoder<'_>) {
@@ -340,36 +484,5 @@ impl Target for Served<'_, '_> {
             self.0
                 .read_in(database, may_pause, |context| handler(context, args, out));
         }
-    }
-}
-
-/// Holds messages and events back until the script has ended.
-#[derive(Default)]
-pub(super) struct Held {
-    messages: Vec<(bool, Vec<u8>, Vec<u8>)>,
-    events: Vec<(KeyEvent, u8, Key)>,
-}
-
-impl Held {
-    pub(super) fn send(self, effects: &mut dyn Effects) {
-        for (event, database, key) in &self.events {
-            effects.key_event(*event, *database, key);
-        }
-        for (sharded, channel, message) in &self.messages {
-            effects.publish(*sharded, channel, message);
-        }
-    }
-}
-
-impl Effects for Held {
-    /// The number of receivers differs between nodes, so a script sees none.
-    fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) -> i64 {
-        self.messages
-            .push((sharded, channel.into(), message.into()));
-        0
-    }
-
-    fn key_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
-        self.events.push((event, database, Key::new(key)));
     }
 }

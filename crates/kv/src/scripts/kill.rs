@@ -5,7 +5,8 @@
 //!
 //! A script becomes *killable* when it has taken [`KILLABLE_AFTER_STEPS`] without a write. Its first write then
 //! waits for a [`Verdict`]. Until that write the script has no effect, so it does not matter at which step a
-//! replica learns of a kill. Short scripts, early writers and scripts that never write need no verdict.
+//! replica learns of a kill. From feature level 5 its end waits too, because that decides the budget of its
+//! transaction and the clock of scripts. Short scripts and early writers need no verdict.
 
 /// A few milliseconds of work. All replicas must use the same number.
 pub(super) const KILLABLE_AFTER_STEPS: u64 = 200_000;
@@ -24,7 +25,7 @@ pub enum Verdict {
 pub struct KillableScript {
     /// The script's position in the log, equal on every replica.
     pub id: u64,
-    /// True if the script has reached its first write and needs a verdict to continue.
+    /// True if the script has reached its first write or its end, and needs a verdict to continue.
     pub is_waiting: bool,
 }
 
@@ -35,6 +36,6 @@ pub(super) enum Gate {
     Open,
     /// The next write is postponed. That takes steps, so it happens even if the verdict is known.
     Closed,
-    /// The first write was postponed.
+    /// The first write or the end was postponed.
     Reached,
 }

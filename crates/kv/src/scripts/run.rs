@@ -7,15 +7,73 @@ use resp::Encoder;
 use script::{Engine, Outcome, Stop};
 use smallvec::SmallVec;
 
-use super::cost::Cost;
-use super::guard;
-use super::host::{Applied, Commands, Held, Served, Target};
+use super::host::{Applied, Commands, Progress, Served, Target};
 use super::kill::{Gate, KILLABLE_AFTER_STEPS, KillableScript, Verdict};
-use super::{Digest, MEMORY_MAX, Scripts, WRITTEN_BYTES_MAX};
+use super::old_cost::WRITTEN_BYTES_MAX;
+use super::{Digest, MEMORY_MAX, Scripts, clock, guard};
+use crate::budget::{Budget, Limit};
 use crate::context::{ReadContext, WriteContext};
 use crate::job::{Job, PausedCommand};
-use crate::settings::SCRIPT_STEPS_MAX;
+use crate::meter::{Resource, STORED_BYTES_PER_STEP};
+use crate::settings::{COMMAND_STEPS_MAX, SCRIPT_STEPS_MAX};
 use crate::store::Store;
+
+/// The bytes of a source that are assumed to be compiled already. A longer one may not stay cached.
+const CACHED_SOURCE_BYTES: usize = 64 << 10;
+
+/// The limits of a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    /// The setting that stops the run after [`Limits::steps_max`].
+    pub(super) steps: Limit,
+    /// The steps that are left for the engine and the commands.
+    steps_max: u64,
+    /// The steps of starting the run.
+    start_steps: u64,
+    pub(super) heap: Limit,
+}
+
+impl Limits {
+    /// Returns the limits for the request `args`, which runs a source of `source_bytes`.
+    pub(crate) fn new(
+        store: &Store,
+        budget: Option<&Budget>,
+        args: &[&[u8]],
+        source_bytes: usize,
+    ) -> Limits {
+        let own = store.setting(&SCRIPT_STEPS_MAX);
+        let mut limits = Limits {
+            steps: Limit::ScriptSteps(own),
+            steps_max: own,
+            start_steps: 0,
+            heap: Limit::ScriptHeap(MEMORY_MAX as u64),
+        };
+        let Some(budget) = budget else {
+            return limits;
+        };
+        let is_inherited =
+            own == store.setting(&COMMAND_STEPS_MAX) && own != COMMAND_STEPS_MAX.default;
+        if budget.steps_left() < own || is_inherited {
+            limits.steps = budget.limit(Resource::Steps);
+        }
+        let bytes = source_bytes + args.iter().map(|arg| arg.len()).sum::<usize>();
+        let compiled_bytes = source_bytes.saturating_sub(CACHED_SOURCE_BYTES);
+        limits.start_steps = (args.len() + bytes / STORED_BYTES_PER_STEP + compiled_bytes) as u64;
+        limits.steps_max = own
+            .min(budget.steps_left())
+            .saturating_sub(limits.start_steps);
+        let bytes = budget.limit(Resource::Bytes);
+        if bytes.amount() < limits.heap.amount() {
+            limits.heap = bytes;
+        }
+        limits
+    }
+
+    /// Returns the bytes that the engine may allocate.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.heap.amount() as usize
+    }
+}
 
 /// The engine of a run, and its place in the store between two runs.
 pub(crate) enum Runner {
@@ -51,54 +109,61 @@ pub(crate) struct Run {
     name: SmallVec<Digest>,
     /// The script may not write, although it is applied.
     is_read_only: bool,
-    /// The database that SELECT has chosen, for this run alone.
-    database: u8,
     /// Random choices so far.
     draws: u64,
-    written_bytes: u64,
-    held: Held,
+    limits: Limits,
+    progress: Progress,
     /// It has paused before.
     has_paused: bool,
     /// It only reads, at this node alone.
     is_served: bool,
     /// See [`KillableScript::id`].
     id: u64,
-    gate: Gate,
-    /// See [`Commands::unfinished`].
-    unfinished: Option<Cost>,
     /// Comes from the log, or straight from SCRIPT KILL if the script is served.
     verdict: Option<Verdict>,
+    /// The engine's last result, while the script waits for a verdict to end.
+    result: Option<EngineResult>,
 }
 
-/// How a turn of a script ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The result of a turn of the engine. `None`: it has failed, by a fault of this program.
+type EngineResult = Option<Outcome>;
+
+/// The end of a script's turn.
+#[derive(Debug)]
 enum Ended {
     /// It has more to do.
     Paused,
     /// The script returned or failed. Its changes are kept.
     Completed,
-    /// It has reached a limit.
-    Stopped,
+    /// It has reached a limit. Holds the error.
+    Stopped(String),
     /// The engine has failed: a fault of this program. It is not used again.
     Broken,
 }
 
+/// The reply to a script whose engine has failed.
+const BROKEN: &str = "ERR the script engine has failed: nothing that the script did took effect";
+
 impl Run {
-    pub(crate) fn new(runner: Runner, name: &[u8], is_read_only: bool, database: u8) -> Run {
+    pub(crate) fn new(
+        runner: Runner,
+        name: &[u8],
+        is_read_only: bool,
+        database: u8,
+        limits: Limits,
+    ) -> Run {
         Run {
             runner,
             name: SmallVec::from_slice(name),
             is_read_only,
-            database,
             draws: 0,
-            written_bytes: 0,
-            held: Held::default(),
+            limits,
+            progress: Progress::new(database),
             has_paused: false,
             is_served: false,
             id: 0,
-            gate: Gate::Open,
-            unfinished: None,
             verdict: None,
+            result: None,
         }
     }
 
@@ -111,7 +176,7 @@ impl Run {
     /// Begins a script that is applied.
     pub(crate) fn begin(mut self, context: &mut WriteContext<'_>, out: &mut Encoder<'_>) {
         self.id = context.version();
-        context.store_mut().begin_journal();
+        context.store_mut().begin_script();
         self.apply(context, out);
     }
 
@@ -119,56 +184,65 @@ impl Run {
     pub(crate) fn apply(mut self, context: &mut WriteContext<'_>, out: &mut Encoder<'_>) {
         match self.verdict {
             Some(Verdict::Kill) => {
-                context.store_mut().end_journal(false);
+                // The script has changed nothing.
+                context.end_script(false);
                 return self.end_killed(context.store(), out);
             }
-            None if self.gate == Gate::Reached => return self.pause(context.store()),
+            None if self.progress.gate == Gate::Reached => return self.pause(context.store()),
             _ => {}
         }
-        let mut commands = Commands {
-            target: Applied {
-                context: &mut context.with_effects(&mut self.held),
-                is_read_only: self.is_read_only,
-                draws: self.draws,
-            },
-            database: self.database,
-            written_bytes: self.written_bytes,
-            gate: self.gate,
-            unfinished: self.unfinished,
-            is_executing: false,
-            has_client: !out.is_discarding(),
+        let target = Applied {
+            context,
+            is_read_only: self.is_read_only,
+            draws: self.draws,
         };
-        let ended = go_on(&mut self.runner, &mut commands, &self.name, out);
-        (self.database, self.draws) = (commands.database, commands.target.draws);
-        self.written_bytes = commands.written_bytes;
-        (self.gate, self.unfinished) = (commands.gate, commands.unfinished);
+        let (ended, target) = self.go_on(target, out);
+        self.draws = target.draws;
         let steps = self.runner.engine().steps();
-        if ended == Ended::Stopped {
-            context
-                .store()
-                .work()
-                .undone_steps
-                .update(|sum| sum.saturating_add(steps));
-        }
-        if ended == Ended::Paused {
+        if matches!(ended, Ended::Paused) {
             // Other replicas may not pause within this command, so such a pause decides nothing.
-            let is_killable = self.unfinished.is_none()
-                && self.written_bytes == 0
+            let progress = &mut self.progress;
+            let is_killable = progress.unfinished.is_none()
+                && !progress.has_written
                 && steps >= KILLABLE_AFTER_STEPS;
-            if self.gate == Gate::Open && is_killable {
-                self.gate = Gate::Closed;
+            if progress.gate == Gate::Open && is_killable {
+                progress.gate = Gate::Closed;
             }
             return self.pause(context.store());
         }
-        context.store_mut().end_journal(ended == Ended::Completed);
-        if ended == Ended::Completed {
-            self.held.send(context.effects());
+        let is_completed = matches!(ended, Ended::Completed);
+        if let Some(time_us) = self.progress.time_us.filter(|_| is_completed) {
+            clock::keep(context, time_us);
         }
-        if ended != Ended::Broken {
-            self.runner.put_back(context.store());
+        context.end_script(is_completed);
+        let store = context.store();
+        // A command that a limit has stopped reports no steps to the engine.
+        let exceeded_steps = self.progress.exceeded.map(|_| self.limits.steps_max);
+        store.work().count_applied(exceeded_steps.unwrap_or(steps));
+        self.end(ended, store, store.unit.budget.as_ref(), out);
+    }
+
+    /// Ends a run that was not killed.
+    fn end(mut self, ended: Ended, store: &Store, budget: Option<&Budget>, out: &mut Encoder<'_>) {
+        let steps = self.limits.start_steps + self.runner.engine().steps();
+        if !matches!(ended, Ended::Broken) {
+            self.runner.put_back(store);
+        }
+        let error = match ended {
+            Ended::Stopped(error) => error,
+            Ended::Broken => BROKEN.to_owned(),
+            _ => return budget.into_iter().for_each(|budget| budget.spend(steps)),
+        };
+        match budget {
+            Some(budget) => {
+                budget.spend(steps);
+                store.work().stop(error);
+            }
+            None => out.error(error),
         }
     }
 
+    /// Ends a run that was killed. Replicas learn of that at different steps, so it spends none.
     fn end_killed(mut self, store: &Store, out: &mut Encoder<'_>) {
         store.work().take_task();
         let engine = self.runner.engine();
@@ -190,25 +264,96 @@ impl Run {
         if self.verdict == Some(Verdict::Kill) {
             return self.end_killed(context.store(), out);
         }
-        let mut commands = Commands {
-            target: Served(context),
-            database: self.database,
-            written_bytes: self.written_bytes,
-            gate: self.gate,
-            unfinished: self.unfinished,
-            is_executing: false,
-            has_client: !out.is_discarding(),
-        };
-        let ended = go_on(&mut self.runner, &mut commands, &self.name, out);
-        (self.database, self.unfinished) = (commands.database, commands.unfinished);
-        match ended {
+        match self.go_on(Served(context), out).0 {
             // A script that met a key due by the clock is repeated from its start.
             Ended::Paused if !context.is_due() => {
                 self.is_served = true;
                 self.pause(context.store());
             }
-            Ended::Broken => {}
-            _ => self.runner.put_back(context.store()),
+            ended => self.end(ended, context.store(), context.budget(), out),
+        }
+    }
+
+    /// Runs the script until it ends or the turn does. Replies if it returns or fails.
+    fn go_on<T: Target>(&mut self, target: T, out: &mut Encoder<'_>) -> (Ended, T) {
+        let (result, target) = match self.result.take() {
+            Some(result) => (result, target),
+            None => self.run_engine(target, !out.is_discarding()),
+        };
+        let has_budget = target.budget().is_some();
+        let is_within_limit = self.progress.unfinished.is_some()
+            || self.runner.engine().steps() < self.limits.steps_max;
+        if result == Some(Outcome::Paused) && is_within_limit {
+            return (Ended::Paused, target);
+        }
+        if has_budget && self.progress.gate != Gate::Open && self.verdict.is_none() {
+            // The end spends or undoes the unit's budget. A replica that learns of a kill does neither.
+            (self.progress.gate, self.result) = (Gate::Reached, Some(result));
+            return (Ended::Paused, target);
+        }
+        (self.conclude(result, has_budget, out), target)
+    }
+
+    /// Runs the engine for one turn.
+    fn run_engine<T: Target>(&mut self, target: T, has_client: bool) -> (EngineResult, T) {
+        let (engine, limits) = (self.runner.engine(), self.limits);
+        let before = engine.steps();
+        let steps_max = limits.steps_max;
+        let pause_at = before.saturating_add(target.store().work().steps_left());
+        let mut pause_at = pause_at.min(steps_max);
+        if before < KILLABLE_AFTER_STEPS || self.progress.unfinished.is_some() {
+            // Every replica pauses here, so the script becomes killable at the same instruction.
+            pause_at = pause_at.min(KILLABLE_AFTER_STEPS);
+        }
+        let mut commands = Commands {
+            target,
+            progress: &mut self.progress,
+            limits,
+            steps_left: steps_max.saturating_sub(before),
+            reply_bytes_max: limits.heap_bytes(),
+            is_executing: false,
+            has_client,
+        };
+        let run = guard::catch(|| engine.run(&mut commands, pause_at));
+        commands
+            .target
+            .store()
+            .work()
+            .spend(engine.steps() - before);
+        match run {
+            Err(panic) if commands.is_executing => resume_unwind(panic),
+            run => (run.ok(), commands.target),
+        }
+    }
+
+    /// Judges the engine's last result. Replies if the script has returned or failed.
+    fn conclude(&mut self, result: EngineResult, has_budget: bool, out: &mut Encoder<'_>) -> Ended {
+        let (engine, limits, name) = (self.runner.engine(), self.limits, self.name.escape_ascii());
+        let stopped = |limit: Limit| Ended::Stopped(limit.error(&format!("the script {name}")));
+        let Some(outcome) = result else {
+            return Ended::Broken;
+        };
+        match outcome {
+            Outcome::Paused => stopped(limits.steps),
+            Outcome::Stopped(Stop::Memory) => stopped(limits.heap),
+            Outcome::Stopped(Stop::Writes) => stopped(
+                self.progress
+                    .exceeded
+                    .unwrap_or(Limit::ScriptWrites(WRITTEN_BYTES_MAX)),
+            ),
+            // A node that notices the limit within a command must agree with one that does not.
+            _ if has_budget && engine.steps() > limits.steps_max => stopped(limits.steps),
+            Outcome::Done => {
+                if !out.is_discarding() {
+                    engine.reply(out);
+                }
+                Ended::Completed
+            }
+            Outcome::Failed(error) => {
+                let place = format!(" script: {name}, on @{}:{}.", error.source, error.line);
+                out.error([&error.message[..], place.as_bytes()].concat());
+                Ended::Completed
+            }
         }
     }
 }
@@ -243,17 +388,17 @@ impl Store {
     pub fn paused_script(&self) -> Option<(Vec<u8>, bool)> {
         let job = self.work().job();
         let Job::Script(run) = job.as_ref()?;
-        let has_written = run.written_bytes > 0 || run.verdict == Some(Verdict::Proceed);
+        let has_written = run.progress.has_written || run.verdict == Some(Verdict::Proceed);
         Some((run.name.to_vec(), run.is_served || !has_written))
     }
 
     /// Returns the paused script if it is killable and has no verdict.
     pub fn killable_script(&self) -> Option<KillableScript> {
         match self.work().job().as_ref() {
-            Some(Job::Script(run)) if run.gate != Gate::Open && run.verdict.is_none() => {
+            Some(Job::Script(run)) if run.progress.gate != Gate::Open && run.verdict.is_none() => {
                 Some(KillableScript {
                     id: run.id,
-                    is_waiting: run.gate == Gate::Reached,
+                    is_waiting: run.progress.gate == Gate::Reached,
                 })
             }
             _ => None,
@@ -267,23 +412,13 @@ impl Store {
         }
     }
 
-    /// The steps of scripts that reached a limit and were undone. A replay of the log would repeat them.
-    pub fn undone_steps(&self) -> u64 {
-        self.work().undone_steps.get()
-    }
-
-    /// Sets [`Store::undone_steps`] to zero.
-    pub fn reset_undone_steps(&mut self) {
-        self.work().undone_steps.set(0);
-    }
-
     /// Ends the script or function that is paused, if that concerns this node alone.
     pub fn kill_script(&self, is_function: bool) -> Kill {
         let mut job = self.work().job();
         let Some(Job::Script(run)) = job.as_mut() else {
             return Kill::NotBusy;
         };
-        if !run.is_served && (run.written_bytes > 0 || run.verdict == Some(Verdict::Proceed)) {
+        if !run.is_served && (run.progress.has_written || run.verdict == Some(Verdict::Proceed)) {
             return Kill::HasWritten;
         }
         if run.runner.is_library() != is_function {
@@ -296,9 +431,8 @@ impl Store {
         Kill::Killed
     }
 
-    /// Gives up the command that is paused: it only reads, and its client is gone.
-    pub fn give_up_read(&self) {
-        self.work().take_task();
+    /// Drops the script that is paused, if there is one.
+    pub(crate) fn give_up_script(&self) {
         if let Some(Job::Script(run)) = self.work().take() {
             run.runner.put_back(self);
         }
@@ -312,55 +446,4 @@ impl fmt::Debug for Run {
             .field("name", &self.name)
             .finish_non_exhaustive()
     }
-}
-
-/// Runs a script until it ends or the turn does. Replies if it ends.
-fn go_on<T: Target>(
-    runner: &mut Runner,
-    commands: &mut Commands<T>,
-    name: &[u8],
-    out: &mut Encoder<'_>,
-) -> Ended {
-    let engine = runner.engine();
-    let before = engine.steps();
-    let store = commands.target.store();
-    let steps_max = store.setting(&SCRIPT_STEPS_MAX);
-    let pause_at = before.saturating_add(store.work().steps_left());
-    let mut pause_at = pause_at.min(steps_max);
-    if before < KILLABLE_AFTER_STEPS || commands.unfinished.is_some() {
-        // Every replica pauses here, so the script becomes killable at the same instruction.
-        pause_at = pause_at.min(KILLABLE_AFTER_STEPS);
-    }
-    let run = guard::catch(|| engine.run(commands, pause_at));
-    let steps = engine.steps() - before;
-    commands.target.store().work().spend(steps);
-    let name = name.escape_ascii();
-    let reason = match run {
-        Ok(Outcome::Done) => {
-            if !out.is_discarding() {
-                engine.reply(out);
-            }
-            return Ended::Completed;
-        }
-        Ok(Outcome::Failed(error)) => {
-            let place = format!(" script: {name}, on @{}:{}.", error.source, error.line);
-            out.error([&error.message[..], place.as_bytes()].concat());
-            return Ended::Completed;
-        }
-        Ok(Outcome::Paused) if engine.steps() < steps_max || commands.unfinished.is_some() => {
-            return Ended::Paused;
-        }
-        Ok(Outcome::Paused) => format!("took more than {steps_max} steps (script-steps-max)"),
-        Ok(Outcome::Stopped(Stop::Memory)) => format!("allocated more than {MEMORY_MAX} bytes"),
-        Ok(Outcome::Stopped(Stop::Writes)) => format!("wrote more than {WRITTEN_BYTES_MAX} bytes"),
-        Err(panic) if commands.is_executing => resume_unwind(panic),
-        Err(_) => {
-            out.error("ERR the script engine has failed: nothing that the script did took effect");
-            return Ended::Broken;
-        }
-    };
-    out.error(format!(
-        "ERR the script {name} {reason} and was stopped: nothing that it did took effect"
-    ));
-    Ended::Stopped
 }

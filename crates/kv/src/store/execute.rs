@@ -2,14 +2,16 @@
 
 use resp::Encoder;
 
-use crate::command::{CommandSpec, Handler};
-use crate::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
+use crate::budget::{Budget, Estimate, argument_steps};
+use crate::command::{Bound, CommandSpec, Handler, ReadHandler};
+use crate::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteOutcome};
 use crate::error_text;
 use crate::errors;
-use crate::job::Suspended;
+use crate::job::{PausedRead, Suspended};
+use crate::meter::{self, Meter};
 use crate::settings::{MAXMEMORY, MAXMEMORY_POLICY};
-use crate::task::steps;
 
+use super::unit::Ending;
 use super::{DATABASE_COUNT, FEATURE_LEVEL, Store};
 
 impl Store {
@@ -29,6 +31,13 @@ impl Store {
         effects: &mut dyn Effects,
         out: &mut Encoder<'_>,
     ) -> WriteOutcome {
+        if let Some(ending) = self.unit.ending.take() {
+            return match ending {
+                Ending::Commit => self.end_write(spec, database, args, effects),
+                Ending::Undo => self.end_stopped(),
+                Ending::Serve => self.settle(effects),
+            };
+        }
         let Handler::Write(handler) = spec.handler else {
             out.error(format!("ERR '{}' is not a command of the log", spec.name));
             return WriteOutcome::Done;
@@ -52,28 +61,61 @@ impl Store {
             out.error(self.memory_error());
             return WriteOutcome::Done;
         }
-        let version = self.current_version();
-        self.work.extend_turn(args.len());
-        handler(
-            &mut WriteContext::new(self, database, version, effects).pausable(true),
-            args,
-            out,
-        );
+        if !self.waits.is_in_transaction && !self.work.is_paused() {
+            let estimate = Estimate::of(self, spec, database, args);
+            self.begin_unit(&estimate, self.current_version());
+        }
+        if !self.run_handler((spec, handler), database, args, true, effects, out) {
+            return self.end_stopped();
+        }
         if self.work.is_paused() {
             // It is counted when it is executed again.
             self.operation = before;
             return WriteOutcome::Paused;
         }
+        self.end_write(spec, database, args, effects)
+    }
+
+    /// Follows a handler that has run to its end.
+    #[inline]
+    fn end_write(
+        &mut self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        effects: &mut dyn Effects,
+    ) -> WriteOutcome {
+        if self.waits.is_in_transaction {
+            effects.command_done();
+            self.allow_evictions(args);
+            return WriteOutcome::Done;
+        }
+        if !self.commit(effects, true) {
+            return self.pause_at(Ending::Commit);
+        }
         effects.command_done();
         self.begin_wait(spec, database, args, effects);
-        self.serve_waits(effects);
-        self.evict_after_write(args, effects);
-        WriteOutcome::Done
+        self.allow_evictions(args);
+        self.settle(effects)
     }
 
     /// Executes a command that only reads.
     pub fn read(
         &self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        env: &ReadEnv,
+        out: &mut Encoder<'_>,
+    ) -> ReadOutcome {
+        self.read_after(&mut 0, spec, database, args, env, out)
+    }
+
+    /// Executes a read of a transaction. `steps` holds the steps of its earlier reads, which share
+    /// one budget.
+    pub fn read_after(
+        &self,
+        steps: &mut u64,
         spec: &CommandSpec,
         database: u8,
         args: &[&[u8]],
@@ -88,18 +130,84 @@ impl Store {
             out.error(errors::DATABASE_OUT_OF_RANGE);
             return ReadOutcome::Done;
         }
-        let first_env = self.paused_env.get().filter(|_| self.work.has_task());
-        let env = first_env.unwrap_or(*env);
-        self.work.extend_turn(args.len());
-        let context = ReadContext::new(self, database, env, true);
-        handler(&context, args, out);
+        let is_script = matches!(spec.bound, Bound::Script);
+        let read = match self.paused_read.take() {
+            // A script sees the clock of each turn.
+            Some(read) if is_script => PausedRead { env: *env, ..*read },
+            Some(read) => *read,
+            None => {
+                let budget = Budget::of_read(self, is_script);
+                if let Some(budget) = &budget {
+                    budget.spend(*steps);
+                    budget.begin_command(0);
+                }
+                PausedRead { env: *env, budget }
+            }
+        };
+        let outcome = self.run_read(&read, is_script, (handler, database, args), out);
+        if outcome == ReadOutcome::Paused {
+            self.paused_read.replace(Some(Box::new(read)));
+        } else if let Some(budget) = &read.budget {
+            *steps = budget.steps_taken();
+        }
+        outcome
+    }
+
+    /// Runs or continues a read under its budget.
+    #[inline]
+    fn run_read(
+        &self,
+        read: &PausedRead,
+        is_script: bool,
+        (handler, database, args): (ReadHandler, u8, &[&[u8]]),
+        out: &mut Encoder<'_>,
+    ) -> ReadOutcome {
+        // A script meters its commands one by one.
+        let budget = read.budget.as_ref().filter(|_| !is_script);
+        let start = budget.map_or(Meter::UNLIMITED, Budget::command_start);
+        let resumed = self.work.has_task().then_some(Meter::UNLIMITED);
+        let context = ReadContext::new(self, database, read.env, read.budget.as_ref(), true);
+        let ended = meter::run(resumed.unwrap_or(start), || {
+            meter::charge(argument_steps(args));
+            handler(&context, args, out);
+        });
         if context.is_due() {
             // The read starts again in the log.
             self.work.take_task();
-        } else if self.work.has_task() {
-            self.paused_env.set(Some(env));
+            self.work.take_stop();
+            return ReadOutcome::DueByClock;
         }
-        context.outcome()
+        let steps = match (ended, budget) {
+            (Err(resource), Some(budget)) => {
+                self.work.stop(budget.limit(resource).error("the command"));
+                budget.steps_left()
+            }
+            _ if self.work.is_paused() => return ReadOutcome::Paused,
+            _ => ended.map_or(0, |end| end.steps_since(start)),
+        };
+        self.work.spend(steps);
+        if let Some(budget) = budget {
+            budget.spend(steps);
+        }
+        match self.work.take_stop() {
+            true => ReadOutcome::Stopped,
+            false => ReadOutcome::Done,
+        }
+    }
+
+    /// Returns the error of the command that was just stopped.
+    pub fn take_stop_error(&self) -> String {
+        self.work.take_stop_error()
+    }
+
+    /// Returns the steps of all writes since this store was created or loaded.
+    pub fn applied_steps(&self) -> u64 {
+        self.work.applied_steps()
+    }
+
+    /// Returns the bytes that were charged to all writes with a budget. Tests compare them between replicas.
+    pub fn charged_bytes(&self) -> u64 {
+        self.work.charged_bytes()
     }
 
     /// Starts a turn in which long commands may take `steps` steps. Without this call they never
@@ -112,17 +220,10 @@ impl Store {
         }
     }
 
-    /// Counts the work of a transaction, after each of its commands. Returns true if the remaining commands must
-    /// wait for the next turn. Short transactions never pause.
-    pub fn pauses_transaction(&self, commands_left: u32) -> bool {
-        const COMMANDS_AT_ONCE: u32 = 128;
-        if commands_left == 0 || !commands_left.is_multiple_of(COMMANDS_AT_ONCE) {
-            return false;
-        }
-        // Decoding, checking and counting a command cost about as much as its change.
-        self.work
-            .spend(u64::from(COMMANDS_AT_ONCE) * 2 * steps::CHANGE);
-        self.work.steps_left() == 0
+    /// Returns true if the commands of this turn have taken so long that the next one must wait.
+    #[inline]
+    pub fn is_turn_over(&self) -> bool {
+        self.work.is_overdrawn()
     }
 
     /// Returns true if keys can change only by expiry, or within the [`Footprint`](crate::Footprint) of
@@ -131,7 +232,10 @@ impl Store {
         const NO_EVICTION: u64 = 0;
         let may_evict =
             self.setting(&MAXMEMORY) != 0 && self.setting(&MAXMEMORY_POLICY) != NO_EVICTION;
-        !may_evict && self.work.job().is_none() && self.waiting_gateways().next().is_none()
+        !may_evict
+            && self.unit.ending.is_none()
+            && self.work.job().is_none()
+            && self.waiting_gateways().next().is_none()
     }
 
     /// Sets the paused native command aside, so that reads of other keys can run. Call
@@ -139,7 +243,7 @@ impl Store {
     pub fn suspend_paused(&self) -> Suspended {
         Suspended {
             task: self.work.take_task(),
-            env: self.paused_env.take(),
+            read: self.paused_read.take(),
             trace: self.trace.take(),
         }
     }
@@ -150,12 +254,19 @@ impl Store {
         if let Some(task) = suspended.task {
             self.work.pause_task(task);
         }
-        self.paused_env.set(suspended.env);
+        self.paused_read.replace(suspended.read);
         self.trace.replace(suspended.trace);
+    }
+
+    /// Gives up the command that is paused: it only reads, and its client is gone.
+    pub fn give_up_read(&self) {
+        self.paused_read.take();
+        self.work.take_task();
+        self.give_up_script();
     }
 
     /// Returns true if a command is paused: see [`WriteOutcome::Paused`].
     pub fn is_paused(&self) -> bool {
-        self.work.is_paused()
+        self.work.is_paused() || self.unit.ending.is_some()
     }
 }

@@ -1,6 +1,6 @@
 //! Keys of every type: existence, names, iteration, expiry.
 
-use crate::command::{AclCategories, CommandSpec, Group};
+use crate::command::{AclCategories, Bound, CommandSpec, Group};
 use crate::commands::{dump, expire, keys, scan, server_data, sort};
 use crate::key_spec::KeySpec;
 use crate::table::row::flag::{DENYOOM, FAST, LOADING, MOVABLEKEYS, READONLY, STALE, WRITE};
@@ -21,6 +21,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of keys and of the elements they hold",
             "key [key ...]",
         )
+        .bound(Bound::Arguments)
         .writes(keys::del),
     command(201, "unlink", -2)
         .in_group(Group::Generic, "4.0.0")
@@ -33,6 +34,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of keys",
             "key [key ...]",
         )
+        .bound(Bound::Arguments)
         .writes(keys::unlink),
     command(202, "exists", -2)
         .in_group(Group::Generic, "1.0.0")
@@ -66,6 +68,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key newkey",
         )
+        .bound(Bound::Arguments)
         .writes(keys::rename),
     command(205, "renamenx", 3)
         .in_group(Group::Generic, "1.0.0")
@@ -77,6 +80,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key newkey",
         )
+        .bound(Bound::Arguments)
         .writes(keys::renamenx),
     command(206, "copy", -3)
         .in_group(Group::Generic, "6.2.0")
@@ -102,6 +106,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key db",
         )
+        .bound(Bound::Arguments)
         .writes(keys::move_),
     command(208, "touch", -2)
         .in_group(Group::Generic, "3.2.1")
@@ -155,6 +160,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key seconds [NX | XX | GT | LT]",
         )
+        .bound(Bound::Arguments)
         .writes(expire::expire),
     command(213, "pexpire", -3)
         .in_group(Group::Generic, "2.6.0")
@@ -166,6 +172,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key milliseconds [NX | XX | GT | LT]",
         )
+        .bound(Bound::Arguments)
         .writes(expire::pexpire),
     command(214, "expireat", -3)
         .in_group(Group::Generic, "1.2.0")
@@ -177,6 +184,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key unix-time-seconds [NX | XX | GT | LT]",
         )
+        .bound(Bound::Arguments)
         .writes(expire::expireat),
     command(215, "pexpireat", -3)
         .in_group(Group::Generic, "2.6.0")
@@ -188,6 +196,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key unix-time-milliseconds [NX | XX | GT | LT]",
         )
+        .bound(Bound::Arguments)
         .writes(expire::pexpireat),
     command(216, "ttl", 2)
         .in_group(Group::Generic, "1.0.0")
@@ -237,6 +246,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs("Takes the expiry off a key.", "O(1)", "key")
+        .bound(Bound::Arguments)
         .writes(expire::persist),
     command(221, "object", -2)
         .in_group(Group::Generic, "2.2.3")

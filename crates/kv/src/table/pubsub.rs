@@ -1,6 +1,6 @@
 //! Commands that publish messages.
 
-use crate::command::{CommandSpec, Group};
+use crate::command::{Bound, CommandSpec, Group};
 use crate::commands::server_data;
 use crate::table::row::flag::{FAST, LOADING, PUBSUB, STALE};
 use crate::table::row::{access, command, keys};
@@ -15,6 +15,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(N+M), N being the number of listeners and M of patterns",
             "channel message",
         )
+        .bound(Bound::Arguments)
         .writes(server_data::publish),
     command(507, "spublish", 3)
         .in_group(Group::PubSub, "7.0.0")
@@ -25,5 +26,6 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of listeners",
             "shardchannel message",
         )
+        .bound(Bound::Arguments)
         .writes(server_data::spublish),
 ];

@@ -1,6 +1,6 @@
 //! The subcommands of QUORATE that go through the log.
 
-use crate::command::{CommandSpec, Group};
+use crate::command::{Bound, CommandSpec, Group};
 use crate::commands::dump;
 use crate::settings;
 use crate::table::row::flag::{ADMIN, DENYOOM, NOSCRIPT, STALE, WRITE};
@@ -24,6 +24,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(750, "quorate", -2)
                 "parameter value [parameter value ...]",
             )
             .level(2)
+            .bound(Bound::Exempt)
             .writes(settings::set),
         subcommand(771, "quorate", "upload", 5)
             .level(2)

@@ -4,7 +4,7 @@ use std::any::Any;
 
 use super::DATA_COMMANDS;
 use crate::command::{
-    AclCategories, ArgumentsLevel, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
+    AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
     Handler, ReadHandler, WriteHandler,
 };
 use crate::key_spec::{BeginSearch, FindKeys, KeyFlags, KeySpec, legacy_range};
@@ -64,6 +64,7 @@ pub const fn subcommand(
         subcommands: &[],
         arguments: "",
         handler: Handler::Session,
+        bound: Bound::Unknown,
         session: None,
         feature_level: 1,
         counted_from: 1,
@@ -314,6 +315,11 @@ impl CommandSpec {
 
     pub const fn writes(mut self, handler: WriteHandler) -> Self {
         self.handler = Handler::Write(handler);
+        self
+    }
+
+    pub const fn bound(mut self, bound: Bound) -> Self {
+        self.bound = bound;
         self
     }
 

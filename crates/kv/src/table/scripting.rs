@@ -1,6 +1,6 @@
 //! Scripts and functions.
 
-use crate::command::{CommandFlags, CommandSpec, Group};
+use crate::command::{Bound, CommandFlags, CommandSpec, Group};
 use crate::functions;
 use crate::scripts;
 use crate::table::row::flag::{
@@ -143,6 +143,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "script numkeys [key [key ...]] [arg [arg ...]]",
         )
         .level(2)
+        .bound(Bound::Script)
         .writes(scripts::eval),
     command(810, "evalsha", -3)
         .in_group(Group::Scripting, "2.6.0")
@@ -155,6 +156,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         )
         .level(2)
+        .bound(Bound::Script)
         .writes(scripts::evalsha),
     command(811, "eval_ro", -3)
         .in_group(Group::Scripting, "7.0.0")
@@ -168,6 +170,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "script numkeys [key [key ...]] [arg [arg ...]]",
         )
         .level(2)
+        .bound(Bound::Script)
         .reads(scripts::eval_read_only),
     command(812, "evalsha_ro", -3)
         .in_group(Group::Scripting, "7.0.0")
@@ -181,6 +184,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         )
         .level(2)
+        .bound(Bound::Script)
         .reads(scripts::evalsha_read_only),
     command(815, "fcall", -3)
         .in_group(Group::Scripting, "7.0.0")
@@ -193,6 +197,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "function numkeys [key [key ...]] [arg [arg ...]]",
         )
         .level(2)
+        .bound(Bound::Script)
         .writes(functions::call),
     command(816, "fcall_ro", -3)
         .in_group(Group::Scripting, "7.0.0")
@@ -206,6 +211,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "function numkeys [key [key ...]] [arg [arg ...]]",
         )
         .level(2)
+        .bound(Bound::Script)
         .reads(functions::call_read_only),
 ];
 

@@ -1,6 +1,6 @@
 //! Server commands that read or change data.
 
-use crate::command::{CommandSpec, Group};
+use crate::command::{Bound, CommandSpec, Group};
 use crate::commands::server_data;
 use crate::table::row::flag::{ADMIN, FAST, LOADING, NOSCRIPT, READONLY, STALE, WRITE};
 use crate::table::row::{access, category, command, keys, subcommand};
@@ -24,6 +24,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of keys in the database",
             "[ASYNC | SYNC]",
         )
+        .bound(Bound::Arguments)
         .writes(server_data::flushdb),
     command(417, "flushall", -1)
         .in_group(Group::Server, "1.0.0")
@@ -35,6 +36,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of keys",
             "[ASYNC | SYNC]",
         )
+        .bound(Bound::Arguments)
         .writes(server_data::flushall),
     command(421, "memory", -2)
         .in_group(Group::Server, "4.0.0")

@@ -4,9 +4,13 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::{Task, steps};
+use crate::meter;
 
 /// The number of rows that are sorted without a pause. Longer runs are merged.
 const RUN_LENGTH: usize = 1 << 10;
+
+/// The average size from which rows are merged one by one.
+const LONG_ROW_BYTES: usize = 1 << 10;
 
 /// Byte strings with a score each. They share one allocation, so millions are freed quickly.
 #[derive(Debug, Default)]
@@ -41,6 +45,9 @@ struct Slot {
 impl Rows {
     /// Adds a row that holds the concatenation of `pieces`.
     pub(crate) fn push(&mut self, pieces: &[&[u8]], score: f64, tag: u64) {
+        let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
+        // A sort needs each slot twice.
+        meter::charge_stored(bytes + 2 * size_of::<Slot>());
         let start = self.bytes.len();
         for piece in pieces {
             self.bytes.extend_from_slice(piece);
@@ -61,15 +68,27 @@ impl Rows {
         });
     }
 
-    /// Replaces neighbours with equal bytes by one row, and joins their scores.
-    pub(crate) fn join_equal(&mut self, task: &mut Task, join: impl Fn(f64, f64) -> f64) {
+    /// Replaces each run of rows with equal bytes by its first row, with the score that `join` returns.
+    pub(crate) fn join_equal(
+        &mut self,
+        task: &mut Task,
+        mut join: impl FnMut(&mut dyn Iterator<Item = Row<'_>>) -> f64,
+    ) {
         task.repeat(0..self.len(), steps::VISIT, |part| {
-            for slot in &self.slots[part] {
-                match self.output.last_mut() {
-                    Some(last) if last.row(&self.bytes).bytes == slot.row(&self.bytes).bytes => {
-                        last.score = join(last.score, slot.score);
-                    }
-                    _ => self.output.push(*slot),
+            for index in part {
+                let row = self.slots[index].row(&self.bytes);
+                meter::charge_read(row.bytes.len());
+                if self
+                    .output
+                    .last()
+                    .is_none_or(|last| last.row(&self.bytes).bytes != row.bytes)
+                {
+                    let rest = self.slots[index..].iter().map(|slot| slot.row(&self.bytes));
+                    let score = join(&mut rest.take_while(|other| other.bytes == row.bytes));
+                    self.output.push(Slot {
+                        score,
+                        ..self.slots[index]
+                    });
                 }
             }
         });
@@ -81,7 +100,8 @@ impl Rows {
     }
 
     pub(crate) fn range(&self, range: Range<usize>) -> impl DoubleEndedIterator<Item = Row<'_>> {
-        self.slots[range].iter().map(|slot| slot.row(&self.bytes))
+        let rows = self.slots[range].iter().map(|slot| slot.row(&self.bytes));
+        rows.inspect(|row| meter::charge_read(row.bytes.len()))
     }
 
     /// Continues a bottom-up merge sort for about `comparisons_max` comparisons. Returns true when it is done.
@@ -90,6 +110,11 @@ impl Rows {
         comparisons_max: usize,
         compare: &impl Fn(Row<'_>, Row<'_>) -> Ordering,
     ) -> bool {
+        // A run of long rows would take too long without a pause.
+        let first_length = match self.bytes.len() / self.len().max(1) {
+            ..LONG_ROW_BYTES => RUN_LENGTH,
+            _ => 1,
+        };
         let mut comparisons = 0;
         while self.run_length < self.len() {
             if comparisons >= comparisons_max {
@@ -97,18 +122,23 @@ impl Rows {
             }
             if self.run_length == 0 {
                 let start = self.output.len();
-                let end = self.len().min(start + RUN_LENGTH);
+                let end = self.len().min(start + first_length);
+                // The library's sort may compare differently in another release, so this is a formula.
+                let levels = (end - start).ilog2() as usize + 1;
+                let run = self.slots[start..end].iter();
+                let run_bytes: usize = run.map(|slot| slot.end - slot.start).sum();
+                meter::charge(levels * (end - start + run_bytes / meter::READ_BYTES_PER_STEP));
                 self.output.extend_from_slice(&self.slots[start..end]);
                 let bytes = &self.bytes;
                 self.output[start..].sort_by(|a, b| compare(a.row(bytes), b.row(bytes)));
-                comparisons += (end - start) * RUN_LENGTH.ilog2() as usize;
+                comparisons += (end - start) * levels;
             } else {
                 self.merge_one(compare);
                 comparisons += 1;
             }
             if self.output.len() == self.len() {
                 self.end_pass();
-                self.run_length = RUN_LENGTH.max(2 * self.run_length);
+                self.run_length = first_length.max(2 * self.run_length);
             }
         }
         self.run_length = 0;
@@ -130,7 +160,9 @@ impl Rows {
             true => &mut self.left,
             false => &mut self.right,
         };
-        self.output.push(self.slots[run.start]);
+        let slot = self.slots[run.start];
+        meter::charge_read(slot.end - slot.start);
+        self.output.push(slot);
         run.start += 1;
     }
 
@@ -150,9 +182,9 @@ impl Row<'_> {
         by_score.then_with(|| left.bytes.cmp(right.bytes))
     }
 
-    /// Orders by tag, then by bytes.
+    /// Orders by the lower half of the tag, then by bytes.
     pub(crate) fn by_tag(left: Row<'_>, right: Row<'_>) -> Ordering {
-        (left.tag, left.bytes).cmp(&(right.tag, right.bytes))
+        (left.tag as u32, left.bytes).cmp(&(right.tag as u32, right.bytes))
     }
 }
 

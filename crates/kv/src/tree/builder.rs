@@ -11,6 +11,7 @@ use super::record;
 use super::share::Sharer;
 use super::strip::Strip;
 use super::sum::{ByKey, ByPlace, Sum};
+use crate::meter;
 use crate::pool::Pool;
 
 /// Builds a [`Tree`] from its elements in order, much faster than inserting them: for snapshots.
@@ -121,6 +122,7 @@ impl<L: Layout> Builder<L> {
     fn add(&mut self, element: L::Element<'_>) {
         let length = record::length::<L>(element);
         let size = record::size(length);
+        meter::charge_stored(size);
         if self.sum.count > 0 && self.records.len() + size > LEAF_RECORDS_MAX {
             self.close_leaf();
         }

@@ -6,6 +6,7 @@ use std::ops::Range;
 use super::Tree;
 use super::layout::Layout;
 use super::record;
+use crate::meter;
 
 /// The elements of a [`Tree`] in a range of indexes.
 ///
@@ -46,6 +47,7 @@ impl<'a, L: Layout> Iterator for TreeIter<'a, L> {
         let (record, rest) = record::split_first(self.front)?;
         self.front = rest;
         self.range.start += 1;
+        meter::charge_read(record.len());
         Some(L::read(record))
     }
 
@@ -57,6 +59,7 @@ impl<'a, L: Layout> Iterator for TreeIter<'a, L> {
         // A few elements are skipped faster than a leaf is found.
         const WALKED_MAX: usize = 32;
         if count > WALKED_MAX {
+            meter::charge_search(self.tree.len());
             self.range.start = self.range.start.saturating_add(count).min(self.range.end);
             self.front = &[];
         } else {
@@ -82,7 +85,9 @@ impl<'a, L: Layout> DoubleEndedIterator for TreeIter<'a, L> {
             }
         }
         self.range.end -= 1;
-        self.back.pop().map(L::read)
+        let record = self.back.pop()?;
+        meter::charge_read(record.len());
+        Some(L::read(record))
     }
 }
 

@@ -10,6 +10,7 @@ use super::layout::Layout;
 use super::leaf::LEAF_BYTES_MAX;
 use super::record;
 use super::sum::{Change, Sum};
+use crate::meter;
 use crate::pool::{self, Pool, SHARED_BYTES_MIN};
 
 /// The strip's own data before the records: their bytes (`u32`), their number (`u32`), their hash (`u64`).
@@ -57,6 +58,7 @@ impl<L: Layout> Strip<L> {
 
     /// Appends an element.
     pub fn push(&mut self, element: L::Element<'_>) {
+        self.charge_change(record::length::<L>(element));
         self.splice(self.end(), 0, Some(element));
     }
 
@@ -65,6 +67,7 @@ impl<L: Layout> Strip<L> {
     /// # Panics
     /// If there are fewer.
     pub fn insert_at(&mut self, index: usize, element: L::Element<'_>) {
+        self.charge_change(record::length::<L>(element));
         self.splice(self.spot(index), 0, Some(element));
     }
 
@@ -73,6 +76,7 @@ impl<L: Layout> Strip<L> {
     /// # Panics
     /// If there is no element at `index`.
     pub fn replace_at(&mut self, index: usize, element: L::Element<'_>) {
+        self.charge_change(record::length::<L>(element));
         self.splice(self.spot(index), 1, Some(element));
     }
 
@@ -81,6 +85,7 @@ impl<L: Layout> Strip<L> {
     /// # Panics
     /// If there is no element at `index`.
     pub fn take_at(&mut self, index: usize, visit: impl FnOnce(L::Element<'_>)) {
+        self.charge_change(0);
         let spot = self.spot(index);
         visit(self.element_at(spot).expect("the index is in range"));
         self.splice(spot, 1, None);
@@ -91,6 +96,7 @@ impl<L: Layout> Strip<L> {
     /// # Panics
     /// If the range is not within the strip.
     pub fn remove_range(&mut self, range: Range<usize>) {
+        self.charge_change(0);
         self.splice(self.spot(range.start), range.len(), None);
     }
 
@@ -101,6 +107,7 @@ impl<L: Layout> Strip<L> {
 
     /// All elements in their order.
     pub fn iter(&self) -> StripIter<'_, L> {
+        self.charge_walk();
         StripIter {
             records: self.records(),
             layout: PhantomData,
@@ -152,6 +159,19 @@ impl<L: Layout> Strip<L> {
     pub(super) fn share_leaf(&mut self, pool: &mut Pool) {
         let sum = self.sum();
         pool.share_bytes(sum.hash, &mut self.bytes, HEAD_BYTES + sum.bytes);
+    }
+
+    /// Charges for a walk to any element. That is cheaper than a charge for each one.
+    #[inline]
+    fn charge_walk(&self) {
+        meter::charge(1 + self.len() / 8);
+    }
+
+    #[inline]
+    fn charge_change(&self, added_bytes: usize) {
+        self.charge_walk();
+        meter::charge(2 + self.packed_bytes() / 1024);
+        meter::charge_stored(added_bytes);
     }
 
     /// The element with a key, of a strip that is ordered by key.

@@ -8,6 +8,7 @@ use resp::Encoder;
 use crate::context::ReadContext;
 use crate::errors;
 use crate::glob;
+use crate::meter;
 use crate::number::parse_integer;
 use crate::rolling;
 use crate::task::{Task, steps};
@@ -15,6 +16,7 @@ use crate::task::{Task, steps};
 /// The hash by which large hashes, sets and sorted sets order their members. It is part of the state: cursors
 /// name it, and replies come in its order.
 pub(crate) fn member_hash(member: &[u8]) -> u32 {
+    meter::charge(member.len() / meter::READ_BYTES_PER_STEP);
     (rolling::of_bytes(rolling::SEEDS[3], member) >> 32) as u32
 }
 
@@ -64,7 +66,13 @@ impl Picks {
 
     /// Picks distinct places below `length`, in ascending order. A negative count picks any, in any order.
     pub(crate) fn draw(&mut self, task: &mut Task, seed: u64, count: i64, length: usize) {
-        task.once(|| self.random = Random(seed));
+        task.once(|| {
+            let picked =
+                usize::try_from(count).map_or(count.unsigned_abs() as usize, |it| it.min(length));
+            // A pick is in `distinct` and in `places`.
+            meter::charge_bytes(picked * 3 * size_of::<usize>());
+            self.random = Random(seed);
+        });
         match usize::try_from(count) {
             Ok(count) if count >= length => {
                 task.repeat(0..length, steps::VISIT, |part| self.places.extend(part));

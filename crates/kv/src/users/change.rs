@@ -17,7 +17,7 @@ use super::{
     DEFAULT_NAME, FILE_NAMES_KEY, FILES_KEY, LAST_ID_KEY, REQUIREPASS_KEY, RESETS_KEY, RuleError,
     Sha256, USER_PREFIX, User, UserId, Users, UsersFile, is_one_word, is_users_key,
 };
-use crate::command::CommandSpec;
+use crate::command::{Bound, CommandSpec};
 use crate::context::WriteContext;
 use crate::database::Expiry;
 use crate::errors;
@@ -32,6 +32,7 @@ use crate::table::row::subcommand;
 pub static CHANGE: CommandSpec = subcommand(780, "acl", "setuser", -3)
     .flags(&[WRITE, ADMIN, NOSCRIPT, SKIP_MONITOR])
     .level(2)
+    .bound(Bound::Exempt)
     .writes(apply);
 
 /// The number of files, and of resets, that the log remembers.

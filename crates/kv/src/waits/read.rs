@@ -4,7 +4,9 @@ use std::ops::Range;
 
 use resp::Encoder;
 
+use crate::budget::Budget;
 use crate::context::{ReadContext, ReadEnv};
+use crate::meter::{self, Meter};
 use crate::store::Store;
 
 /// A read that has found nothing and waits. It takes nothing away, so only its node knows of it.
@@ -33,18 +35,27 @@ impl Store {
         self.waits.read.take()
     }
 
-    /// Runs a waiting read again. Returns false if it keeps waiting; the caller then discards the reply.
+    /// Runs a waiting read again. Returns false if it keeps waiting, and writes nothing then.
     pub fn read_again(&self, wait: &ReadWait, out: &mut Encoder<'_>) -> bool {
         let args: Vec<&[u8]> = wait.args.iter().map(Vec::as_slice).collect();
         let env = ReadEnv {
             wall_ms: self.time_ms(),
             seed: 0,
         };
-        crate::types::stream::read_again(
-            &ReadContext::new(self, wait.database, env, false),
-            &args,
-            out,
-        )
+        let budget = Budget::of_read(self, false);
+        let start = budget.as_ref().map(|budget| budget.begin_command(0));
+        let context = ReadContext::new(self, wait.database, env, budget.as_ref(), false);
+        let (mut reply, mut has_found) = (Vec::new(), false);
+        let ended = meter::run(start.unwrap_or(Meter::UNLIMITED), || {
+            let out = &mut Encoder::new(&mut reply, out.protocol());
+            has_found = crate::types::stream::read_again(&context, &args, out);
+        });
+        match (ended, &budget) {
+            (Err(resource), Some(budget)) => out.error(budget.limit(resource).error("the command")),
+            _ if has_found => out.raw(&reply),
+            _ => return false,
+        }
+        true
     }
 }
 

@@ -1,11 +1,12 @@
 //! Begins, serves and ends waits.
 
-use std::collections::BTreeSet;
-
 use resp::{Encoder, Protocol};
 
 use super::record::Record;
-use super::{PREFIX, PopId, UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient, name_of};
+use super::{
+    Cursor, PREFIX, PopId, UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient, name_of,
+};
+use crate::budget::{BUDGET_LEVEL, Estimate};
 use crate::command::{CommandSpec, Handler};
 use crate::context::{Effects, WriteContext};
 use crate::database::Expiry;
@@ -21,22 +22,32 @@ const ENDED_PER_ENTRY_MAX: usize = 1_000;
 /// The reply to a client that CLIENT UNBLOCK … ERROR frees.
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
+/// The steps of trying a wait, apart from its command.
+const ATTEMPT_STEPS: u64 = 50;
+
+/// A wait whose command is being executed again.
+#[derive(Debug)]
+pub(super) struct Attempt {
+    cursor: Cursor,
+    client: WaitingClient,
+    reply: Vec<u8>,
+    /// The number of changed keys before the attempt.
+    changed_count: usize,
+}
+
+/// The result of an [`Attempt`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Tried {
+    /// The wait has its elements or its error, or was over before.
+    Ended,
+    FoundNothing,
+    Paused,
+}
+
 impl Store {
     /// Sets the node that sent the following commands.
     pub fn set_gateway(&mut self, gateway: u64) {
         self.waits.gateway = gateway;
-    }
-
-    /// Begins a transaction. Until its end no command waits, and no client that waits is served.
-    pub fn begin_transaction(&mut self) {
-        self.waits.is_in_transaction = true;
-    }
-
-    /// Ends a transaction, and serves the clients that wait for its keys.
-    pub fn end_transaction(&mut self, effects: &mut dyn Effects) {
-        self.waits.is_in_transaction = false;
-        self.serve_waits(effects);
-        self.evict_after_unit(effects);
     }
 
     /// Times out due waits, ordered by (time, id). Call it after [`Store::begin_entry`].
@@ -121,6 +132,10 @@ impl Store {
         let Some(request) = self.waits.request.take() else {
             return;
         };
+        if self.feature_level() >= BUDGET_LEVEL {
+            // XREADGROUP may have created its consumer. That gives older waits nothing.
+            self.waits.forget_changes(0);
+        }
         let record = Record {
             gateway: self.waits.gateway,
             until_ms: request.until_ms,
@@ -146,65 +161,111 @@ impl Store {
     /// The oldest wait of all changed keys comes first. Going key by key would let a client that waits for two keys take an
     /// element of the second key ahead of that key's older clients.
     pub(crate) fn serve_waits(&mut self, effects: &mut dyn Effects) {
-        if self.waits.is_in_transaction || self.waits.changed.is_empty() {
-            return;
+        if !self.waits.is_in_transaction {
+            self.serve(effects, false);
         }
-        let mut next = BTreeSet::new();
-        loop {
-            while let Some((database, key)) = self.waits.next_changed() {
-                let first = self.waits.next_for(database, &key, WaitId(0));
-                next.extend(first.map(|wait| (wait, database, key)));
-            }
-            let Some((wait, database, key)) = next.pop_first() else {
-                return;
-            };
-            if self.holds_elements(database, &key) {
-                self.try_wait(wait, effects);
-                let behind = self.waits.next_for(database, &key, WaitId(wait.0 + 1));
-                next.extend(behind.map(|wait| (wait, database, key)));
-            } else {
-                for wait in self.waits.hearing_of_loss(database, &key) {
-                    self.try_wait(wait, effects);
+    }
+
+    /// Like [`Store::serve_waits`], but returns false if that takes another turn.
+    #[inline]
+    pub(crate) fn serve_waits_in_turn(&mut self, effects: &mut dyn Effects) -> bool {
+        self.waits.is_settled() || self.serve(effects, true)
+    }
+
+    fn serve(&mut self, effects: &mut dyn Effects, may_pause: bool) -> bool {
+        while let Some(mut attempt) = self.next_attempt(effects) {
+            match self.try_wait(&mut attempt, may_pause, effects) {
+                Tried::Paused => {
+                    self.waits.attempt = Some(Box::new(attempt));
+                    return false;
                 }
+                // Older levels try every wait, which updates the times of its consumer.
+                Tried::FoundNothing if self.feature_level() >= BUDGET_LEVEL => {}
+                Tried::FoundNothing | Tried::Ended => self.waits.advance(attempt.cursor),
+            }
+            self.work().finish_write(ATTEMPT_STEPS);
+            if may_pause && self.is_turn_over() {
+                return self.waits.is_settled();
+            }
+        }
+        true
+    }
+
+    /// Returns the paused attempt, or begins the next one.
+    fn next_attempt(&mut self, effects: &dyn Effects) -> Option<Attempt> {
+        if let Some(paused) = self.waits.attempt.take() {
+            return Some(*paused);
+        }
+        loop {
+            let cursor = self.waits.next_cursor()?;
+            if cursor.lane.hears_of_loss || self.holds_elements(cursor.database, &cursor.key) {
+                let gateway = self.with_record(cursor.wait, |record| record.gateway);
+                let client = gateway.map(|gateway| effects.waiting_client(gateway, cursor.wait));
+                return Some(Attempt {
+                    cursor,
+                    client: client.unwrap_or(WaitingClient::Elsewhere),
+                    reply: Vec::new(),
+                    changed_count: self.waits.changed_count(),
+                });
             }
         }
     }
 
     /// Executes the command of a wait again. It goes on waiting if there is nothing for it.
-    fn try_wait(&mut self, wait: WaitId, effects: &mut dyn Effects) {
-        let Some(bytes) = self.record_bytes(wait) else {
-            return;
-        };
+    fn try_wait(
+        &mut self,
+        attempt: &mut Attempt,
+        may_pause: bool,
+        effects: &mut dyn Effects,
+    ) -> Tried {
+        let (wait, client) = (attempt.cursor.wait, attempt.client);
+        let bytes = self.record_bytes(wait).unwrap_or_default();
         // A wait for several keys may have been served through another one.
         let Some(mut record) = Record::decode(&bytes).filter(|record| record.parcel.is_none())
         else {
-            return;
+            return Tried::Ended;
         };
-        let Some(Handler::Write(handler)) = table::by_id(record.command).map(|spec| spec.handler)
+        let Some((spec, Handler::Write(handler))) =
+            table::by_id(record.command).map(|spec| (spec, spec.handler))
         else {
-            return;
+            return Tried::Ended;
         };
-        let client = effects.waiting_client(record.gateway, wait);
-        let mut reply = Vec::new();
-        let version = self.current_version();
-        let changed_count = self.waits.changed.len();
+        let (database, args) = (record.database, &record.args[..]);
+        if !self.work().is_paused() {
+            self.begin_unit(&Estimate::of(self, spec, database, args), u64::MAX);
+        }
         self.waits.is_serving = true;
-        let mut context = WriteContext::new(self, record.database, version, effects);
-        handler(&mut context, &record.args, &mut encoder(client, &mut reply));
+        let out = &mut encoder(client, &mut attempt.reply);
+        let is_kept = self.run_handler((spec, handler), database, args, may_pause, effects, out);
         self.waits.is_serving = false;
+        if !is_kept {
+            self.undo(false);
+            let error = self.take_stop_error();
+            self.end_wait(wait, effects, |out| out.error(error));
+            return Tried::Ended;
+        } else if self.work().is_paused() {
+            return Tried::Paused;
+        }
+        self.commit(effects, false);
         if self.waits.request.take().is_some() {
             // XREADGROUP may have updated its consumer. That change must not wake other waits.
-            return self.waits.forget_changes(changed_count);
+            self.waits.forget_changes(attempt.changed_count);
+            return Tried::FoundNothing;
         }
         record.parcel = self.waits.parcel.take();
         if record.parcel.is_some() && self.setting(&CONFIRM_BLOCKING_POPS) != 0 {
             self.waits.dequeue(wait, &record);
             self.set_stored(PREFIX, wait, &record.encode());
-            return effects.wait_event(record.gateway, wait, WaitEvent::SetAside);
+            effects.wait_event(record.gateway, wait, WaitEvent::SetAside);
+            return Tried::Ended;
         }
         self.remove_record(wait, &record);
-        let event = delivery(&record, client, None).unwrap_or(WaitEvent::Answered(reply));
+        // The client may have left during a pause.
+        let client = effects.waiting_client(record.gateway, wait);
+        let reply = WaitEvent::Answered(std::mem::take(&mut attempt.reply));
+        let event = delivery(&record, client, None).unwrap_or(reply);
         effects.wait_event(record.gateway, wait, event);
+        Tried::Ended
     }
 
     /// Ends a wait with a reply.

@@ -175,6 +175,10 @@ impl Replica {
             self.store.begin_turn(self.steps_per_turn);
             let (part, outcome) = self.execute_for_a_turn(args);
             reply += &part;
+            if outcome == ReadOutcome::Stopped {
+                let error = self.store.take_stop_error();
+                return (format!("-{error}|"), ReadOutcome::Done);
+            }
             if outcome != ReadOutcome::Paused {
                 return (reply, outcome);
             }
@@ -214,6 +218,7 @@ impl Replica {
                 match outcome {
                     WriteOutcome::Done => ReadOutcome::Done,
                     WriteOutcome::Paused => ReadOutcome::Paused,
+                    WriteOutcome::Stopped => ReadOutcome::Stopped,
                 }
             }
             Handler::Session => panic!("{full_name} is executed by the session"),

@@ -88,9 +88,18 @@ impl Runner<'_> {
         }
         if matches!(self.point, Point::Failed(_)) {
             // An error replaces the reply of the paused command.
-            let kept = self.partial.bytes.len() - self.partial.command_bytes;
-            self.partial.bytes.truncate(kept);
+            self.drop_command_reply(self.out.len());
         }
+    }
+
+    /// Drops the reply of the current command, whose part of this turn begins at `start`.
+    pub(super) fn drop_command_reply(&mut self, start: usize) {
+        self.out.truncate(start);
+        let command_bytes = std::mem::take(&mut self.partial.command_bytes);
+        let kept = self.partial.bytes.len().saturating_sub(command_bytes);
+        self.partial.bytes.truncate(kept);
+        // A transaction whose earlier replies are lost stays too large.
+        self.partial.is_cut &= self.transaction.is_some();
     }
 
     /// Puts the parts of earlier turns in front of the last part, or replaces a reply that is too large.

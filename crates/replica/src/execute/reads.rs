@@ -84,8 +84,21 @@ impl<'a> Runner<'a> {
         let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);
         let store = &group.machine.store;
         self.gateway.before_command(self.client, store);
-        let mut outcome = store.read(spec, command.db, &command.args, &env, &mut out);
+        let steps = match &mut self.transaction {
+            Some(transaction) => &mut transaction.read_steps,
+            None => &mut 0,
+        };
+        let mut outcome = store.read_after(steps, spec, command.db, &command.args, &env, &mut out);
         self.partial.is_cut |= out.is_cut();
+        if outcome == ReadOutcome::Stopped {
+            let error = store.take_stop_error();
+            // A reply that was cut before has its own error.
+            if !self.partial.is_cut {
+                self.drop_command_reply(length);
+                self.encoder().error(error);
+            }
+            outcome = ReadOutcome::Done;
+        }
         if outcome == ReadOutcome::Paused && self.is_early() {
             // Only one command can be paused. This one starts again later.
             group.machine.store.give_up_read();

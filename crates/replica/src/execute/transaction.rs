@@ -6,7 +6,7 @@ use crate::group::Group;
 use crate::plan::Step;
 use crate::transaction::refused_exec;
 
-use super::{Point, Runner};
+use super::{PartialReply, Point, Runner};
 
 /// A transaction whose commands are being run.
 #[derive(Clone, Copy, Debug)]
@@ -14,6 +14,10 @@ pub(super) struct Transaction {
     pub(super) steps_left: u32,
     /// True if the transaction is a record of the batch.
     pub(super) is_logged: bool,
+    /// The steps of its reads so far. Only this node runs them, so they have a budget of their own.
+    pub(super) read_steps: u64,
+    /// The client's database at its start.
+    database: u8,
 }
 
 impl Runner<'_> {
@@ -63,10 +67,32 @@ impl Runner<'_> {
         if !runs {
             self.skip(steps_left);
         }
+        let session = self
+            .client
+            .and_then(|client| self.gateway.sessions.find(client));
         self.transaction = Some(Transaction {
             steps_left: if runs { steps_left } else { 0 },
             is_logged: is_logged && runs,
+            read_steps: 0,
+            database: session.map_or(0, |session| session.db),
         });
+    }
+
+    /// Replaces the reply of a transaction that a limit has stopped, and skips its remaining steps.
+    pub(super) fn stop_exec(&mut self, transaction: Transaction, error: &str, group: &Group) {
+        let start = self.begun.length;
+        self.out.truncate(start);
+        self.partial = PartialReply::default();
+        self.encoder().error(refused_exec(error.as_bytes()));
+        self.silence(start);
+        self.skip(transaction.steps_left);
+        if let Some(session) = self
+            .client
+            .and_then(|client| self.gateway.sessions.find_mut(client))
+        {
+            session.db = transaction.database;
+        }
+        self.end_exec(group);
     }
 
     /// Ends a transaction whose steps have all run or were skipped.

@@ -89,7 +89,13 @@ impl Sink for Runner<'_> {
     ) {
         let start = self.write_start;
         self.partial.is_cut |= is_cut;
-        if outcome == WriteOutcome::Done {
+        let error =
+            (outcome == WriteOutcome::Stopped).then(|| group.machine.store.take_stop_error());
+        if let Some(error) = &error {
+            self.drop_command_reply(start);
+            self.encoder().error(error);
+        }
+        if outcome != WriteOutcome::Paused {
             self.gateway.note_began(self.client, self.is_silent);
             self.count(group, command, start);
         }
@@ -102,9 +108,10 @@ impl Sink for Runner<'_> {
             apply_local_config(&mut Node::new(self.gateway, group), client);
         }
         self.silence(start);
-        match outcome {
-            WriteOutcome::Done => self.end_logged_command(group),
-            WriteOutcome::Paused => self.partial.command_bytes += self.out.len() - start,
+        match (outcome, error.zip(self.transaction)) {
+            (WriteOutcome::Paused, _) => self.partial.command_bytes += self.out.len() - start,
+            (_, Some((error, transaction))) => self.stop_exec(transaction, &error, group),
+            (_, None) => self.end_logged_command(group),
         }
     }
 }

@@ -320,6 +320,8 @@ impl Replica {
             self.gateway.send_invalidations();
             self.answer_refused();
             self.group.check_state(entry.id.index);
+            let steps = self.group.machine.store.applied_steps();
+            self.group.compaction.note_steps(steps);
             self.group.consensus.applied = entry.id.index;
             self.apply_position.finish(entry.id.index);
         }

@@ -20,9 +20,6 @@ const STEPS_PER_TURN: u64 = 50_000;
 /// The steps of a turn that the simulator shortens, so that short commands pause too.
 const STEPS_PER_SHORT_TURN: u64 = 20;
 
-/// Stopped scripts that took this many steps cause a snapshot, so that a restart does not run them again.
-const UNDONE_STEPS_MAX: u64 = 5_000_000;
-
 /// The work that a replica resumes in its next turn.
 #[derive(Debug)]
 pub(super) enum Unfinished {
@@ -103,10 +100,6 @@ impl Replica {
 
     /// Ends a turn: wakes the clients that a long command has held back, if it is done.
     pub(super) fn end_busy_turn(&mut self) {
-        let store = &mut self.group.machine.store;
-        if store.undone_steps() >= UNDONE_STEPS_MAX && self.group.compaction.request().is_some() {
-            store.reset_undone_steps();
-        }
         let was_held = self.gateway.holds_requests();
         self.gateway
             .note_busy(self.group.machine.store.paused_command());

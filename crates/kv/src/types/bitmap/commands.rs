@@ -60,6 +60,11 @@ pub(crate) fn setbit(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     }
 }
 
+/// Returns the length to which SETBIT pads a string.
+pub(super) fn setbit_length(args: &[&[u8]]) -> u64 {
+    parse_offset(args[2], None).map_or(0, |offset| offset / 8 + 1)
+}
+
 /// `GETBIT key offset`
 pub(crate) fn getbit(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let offset = match parse_offset(args[2], None) {

@@ -47,6 +47,13 @@ pub(crate) fn bitfield(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
     }
 }
 
+/// Returns the length to which BITFIELD pads a string.
+pub(super) fn length(args: &[&[u8]]) -> u64 {
+    let operations = parse(&args[2..]).unwrap_or_default();
+    let last_bits = operations.iter().filter_map(Operation::last_bit_written);
+    last_bits.max().map_or(0, |bit| bit / 8 + 1)
+}
+
 /// `BITFIELD_RO key [GET encoding offset [GET encoding offset ...]]`
 pub(crate) fn bitfield_ro(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let operations = match parse(&args[2..]) {

@@ -1,7 +1,7 @@
 //! The rows of the command table for bitmaps.
 
 use super::{commands, field};
-use crate::command::{CommandSpec, Group};
+use crate::command::{Bound, CommandSpec, Group};
 use crate::table::row::flag::{DENYOOM, FAST, READONLY, WRITE};
 use crate::table::row::{access, category, keys, noted};
 
@@ -23,6 +23,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key offset value",
         )
+        .bound(Bound::Length(commands::setbit_length))
         .writes(commands::setbit),
     command(1401, "getbit", 3, "2.2.0")
         .flags(&[READONLY, FAST])
@@ -76,6 +77,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
              value | INCRBY encoding offset increment> [GET encoding offset | [OVERFLOW <WRAP | \
              SAT | FAIL>] <SET encoding offset value | INCRBY encoding offset increment> ...]]",
         )
+        .bound(Bound::Length(field::length))
         .writes(field::bitfield),
     command(1406, "bitfield_ro", -2, "6.0.0")
         .flags(&[READONLY, FAST])

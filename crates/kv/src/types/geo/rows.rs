@@ -1,7 +1,7 @@
 //! The rows of the command table for geospatial indexes.
 
 use super::{commands, search};
-use crate::command::{CommandSpec, Group};
+use crate::command::{Bound, CommandSpec, Group};
 use crate::key_spec::KeySpec;
 use crate::table::row::flag::{DENYOOM, MOVABLEKEYS, READONLY, WRITE};
 use crate::table::row::{access, category, command, keys, keys_after};
@@ -30,6 +30,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::geoadd),
     row(1601, "geopos", -2, "3.2.0")
         .flags(&[READONLY])
@@ -64,8 +65,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs(
             "Replies the members in a circle or a rectangle.",
             "O(N+log M) with N members near the area and M in all",
-            "key FROMMEMBER member|FROMLONLAT longitude latitude BYRADIUS radius M|KM|FT|MI|BYBOX width \
-             height M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
+            "key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius M|KM|FT|MI | \
+             BYBOX width height M|KM|FT|MI> [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
         )
         .reads(search::geosearch),
     row(1605, "geosearchstore", -8, "6.2.0")
@@ -74,8 +75,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs(
             "Stores the members in a circle or a rectangle.",
             "O(N+log M) with N members near the area and M in all",
-            "destination source FROMMEMBER member|FROMLONLAT longitude latitude BYRADIUS radius \
-             M|KM|FT|MI|BYBOX width height M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [STOREDIST]",
+            "destination source <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS \
+             radius M|KM|FT|MI | BYBOX width height M|KM|FT|MI> [ASC|DESC] \
+             [COUNT count [ANY]] [STOREDIST]",
         )
         .writes(search::geosearchstore),
     row(1606, "georadius", -6, "3.2.0")
@@ -85,7 +87,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "Replies or stores the members in a circle.",
             "O(N+log M) with N members near the area and M in all",
             "key longitude latitude radius M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] \
-             [ASC|DESC] [STORE key|STOREDIST key]",
+             [ASC|DESC] [STORE key | STOREDIST key]",
         )
         .deprecated("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` argument")
         .writes(search::georadius),
@@ -107,7 +109,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "Replies or stores the members in a circle around one.",
             "O(N+log M) with N members near the area and M in all",
             "key member radius M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC|DESC] \
-             [STORE key|STOREDIST key]",
+             [STORE key | STOREDIST key]",
         )
         .deprecated("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` and `FROMMEMBER` arguments")
         .writes(search::georadiusbymember),

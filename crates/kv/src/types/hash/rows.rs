@@ -1,7 +1,7 @@
 //! The rows of the command table for hashes.
 
 use super::{commands, counters, expire, get_set_expire, random};
-use crate::command::{CommandSpec, Group, ReadHandler, WriteHandler};
+use crate::command::{Bound, CommandSpec, Group, ReadHandler, WriteHandler};
 use crate::table::row::flag::{DENYOOM, FAST, READONLY, WRITE};
 use crate::table::row::{access, category, command, keys};
 
@@ -26,11 +26,12 @@ macro_rules! reads {
 
 /// Returns the row of a write command with these key flags.
 macro_rules! writes {
-    ($id:expr, $name:expr, $arity:expr, $since:expr, [$($flag:expr),*], $access:expr, $handler:expr, $docs:expr) => {
+    ($id:expr, $name:expr, $arity:expr, $since:expr, [$($flag:expr),*], $access:expr, $bound:ident, $handler:expr, $docs:expr) => {
         row($id, $name, $arity, $since)
             .flags(&[WRITE, $($flag),*])
             .keys(&[keys(1, 0, 1, $access)])
             .docs($docs.0, $docs.1, $docs.2)
+            .bound(Bound::$bound)
             .writes($handler as WriteHandler)
     };
 }
@@ -44,6 +45,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "2.0.0",
         [DENYOOM, FAST],
         access::ALTER,
+        Arguments,
         commands::hset,
         (
             "Sets fields of a hash.",
@@ -58,6 +60,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "2.0.0",
         [DENYOOM, FAST],
         access::EXTEND,
+        Arguments,
         commands::hsetnx,
         (
             "Sets a field of a hash unless it exists.",
@@ -72,6 +75,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "2.0.0",
         [DENYOOM, FAST],
         access::ALTER,
+        Arguments,
         commands::hmset,
         (
             "Sets fields of a hash.",
@@ -119,6 +123,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "2.0.0",
         [FAST],
         access::REDUCE,
+        Arguments,
         commands::hdel,
         (
             "Deletes fields of a hash.",
@@ -187,6 +192,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "2.0.0",
         [DENYOOM, FAST],
         access::MODIFY,
+        Arguments,
         counters::hincrby,
         (
             "Adds to an integer in a field.",
@@ -201,6 +207,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "2.6.0",
         [DENYOOM, FAST],
         access::MODIFY,
+        Values,
         counters::hincrbyfloat,
         (
             "Adds to a number in a field.",
@@ -243,6 +250,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "8.0.0",
         [FAST],
         access::TAKE,
+        Arguments,
         commands::hgetdel,
         (
             "Replies fields of a hash and deletes them.",
@@ -257,6 +265,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "7.4.0",
         [DENYOOM, FAST],
         access::ALTER,
+        Arguments,
         expire::hexpire,
         (
             "Makes fields of a hash expire in seconds from now.",
@@ -271,6 +280,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "7.4.0",
         [DENYOOM, FAST],
         access::ALTER,
+        Arguments,
         expire::hpexpire,
         (
             "Makes fields of a hash expire in milliseconds from now.",
@@ -285,6 +295,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "7.4.0",
         [DENYOOM, FAST],
         access::ALTER,
+        Arguments,
         expire::hexpireat,
         (
             "Makes fields of a hash expire at a Unix time in seconds.",
@@ -299,6 +310,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "7.4.0",
         [DENYOOM, FAST],
         access::ALTER,
+        Arguments,
         expire::hpexpireat,
         (
             "Makes fields of a hash expire at a Unix time in milliseconds.",
@@ -367,6 +379,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "7.4.0",
         [FAST],
         access::ALTER,
+        Arguments,
         expire::hpersist,
         (
             "Keeps fields of a hash from expiring.",
@@ -381,6 +394,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "8.0.0",
         [FAST],
         access::MODIFY,
+        Values,
         get_set_expire::hgetex,
         (
             "Replies fields of a hash, and may change when they expire.",
@@ -395,6 +409,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         "8.0.0",
         [DENYOOM, FAST],
         access::ALTER,
+        Arguments,
         get_set_expire::hsetex,
         (
             "Sets fields of a hash, and may make them expire.",

@@ -1,5 +1,8 @@
 //! The times at which fields expire.
+//!
+//! A snapshot does not record whether they are in a strip or in trees. So they make their own charges.
 
+use crate::meter;
 use crate::pool::Pool;
 use crate::rolling;
 use crate::tree::{Garbage, MemberScores, Tree};
@@ -11,6 +14,9 @@ pub(crate) const TIME_MAX: u64 = (1 << 46) - 1;
 
 /// Times of more bytes do not fit into a small sorted set.
 const FEW_BYTES_MAX: usize = 10_000;
+
+/// The steps of changing a time in both trees.
+const CHANGE_STEPS: usize = 30;
 
 /// Fields with the times at which they expire, ordered by (time, field).
 #[derive(Clone, Debug, Default)]
@@ -42,11 +48,12 @@ impl Times {
 
     /// The time at which a field expires.
     pub(super) fn of(&self, field: &[u8]) -> Option<u64> {
-        self.fields.score(field).map(|time| time as u64)
+        self.look(field.len(), |fields| fields.score(field))
+            .map(|time| time as u64)
     }
 
     pub(super) fn set(&mut self, field: &[u8], time: u64) {
-        let before = self.fields.insert(field, time as f64);
+        let before = self.change(field, |fields| fields.insert(field, time as f64));
         if let Some(before) = before {
             self.sum = self.sum.wrapping_sub(hash(field, before as u64));
         }
@@ -55,7 +62,7 @@ impl Times {
 
     /// Forgets the time of a field. Returns it.
     pub(super) fn remove(&mut self, field: &[u8]) -> Option<u64> {
-        let time = self.fields.remove(field)? as u64;
+        let time = self.change(field, |fields| fields.remove(field))? as u64;
         self.sum = self.sum.wrapping_sub(hash(field, time));
         Some(time)
     }
@@ -63,12 +70,13 @@ impl Times {
     /// The number of fields that have expired at a time.
     pub(super) fn expired_count(&self, time_ms: u64) -> usize {
         let behind = (time_ms.min(TIME_MAX) + 1) as f64;
-        self.fields.place(behind, b"").unwrap_or_else(|place| place)
+        self.look(0, |fields| fields.place(behind, b""))
+            .unwrap_or_else(|place| place)
     }
 
     /// Returns the field at `place` and its expiry.
     pub(super) fn at(&self, place: usize) -> Option<(&[u8], u64)> {
-        let (field, time) = self.fields.at(place)?;
+        let (field, time) = self.look(0, |fields| fields.at(place))?;
         Some((field, time as u64))
     }
 
@@ -92,6 +100,17 @@ impl Times {
 
     pub(super) fn into_garbage(self) -> Garbage {
         self.fields.into_garbage()
+    }
+
+    fn look<'a, T>(&'a self, field_bytes: usize, look: impl FnOnce(&'a ZSetValue) -> T) -> T {
+        meter::charge_search(self.len());
+        meter::charge_read(field_bytes);
+        meter::free(|| look(&self.fields))
+    }
+
+    fn change<T>(&mut self, field: &[u8], change: impl FnOnce(&mut ZSetValue) -> T) -> T {
+        meter::charge(CHANGE_STEPS + field.len() / 32);
+        meter::free(|| change(&mut self.fields))
     }
 }
 

@@ -9,6 +9,7 @@ use rdb::{Element, Kind, Writer};
 use super::encoding::{self, HashDecoder};
 use super::expiry::Expiring;
 use crate::memory::COLLECTION_BYTES;
+use crate::meter;
 use crate::pool::Pool;
 use crate::task::{Task, steps};
 use crate::tree::{Fields, Garbage, Pairs, Strip, Tree};
@@ -304,13 +305,15 @@ impl DataType for HashValue {
 
     fn next_expiry(&self, after_ms: u64) -> Option<u64> {
         let times = &self.expiring()?.times;
-        Some(times.at(times.expired_count(after_ms))?.1)
+        // The keyspace asks at times that differ between replicas.
+        meter::free(|| Some(times.at(times.expired_count(after_ms))?.1))
     }
 
     fn is_expired(&self, time_ms: u64) -> bool {
         self.expiring().is_some_and(|expiring| {
             let (fields, times) = (&expiring.fields, &expiring.times);
-            times.len() == fields.untimed_len() && times.expired_count(time_ms) == times.len()
+            times.len() == fields.untimed_len()
+                && meter::free(|| times.expired_count(time_ms)) == times.len()
         })
     }
 

@@ -10,8 +10,9 @@ use super::moves::{move_element, parse_lmpop};
 use super::value::{End, List};
 use crate::context::WriteContext;
 use crate::errors;
+use crate::meter;
 use crate::types::{Replied, Variant as _};
-use crate::waits::{Fields, Parcel, parse_timeout, push_bytes};
+use crate::waits::{ELEMENT_BYTES, Fields, Parcel, parse_timeout, push_bytes};
 
 /// Elements that were taken from an end of a list.
 #[derive(Debug)]
@@ -70,16 +71,26 @@ fn take(
         };
         let Some(list) = list else { continue };
         let range = at_end(list, end, count.unwrap_or(1));
-        let elements = list.range(range.clone()).map(<[u8]>::to_vec);
-        let mut popped = Popped {
+        let (mut task, mut elements) = context.task::<Vec<Vec<u8>>>();
+        let take = |element: &[u8]| {
+            meter::charge_stored(ELEMENT_BYTES + element.len());
+            elements.push(element.to_vec());
+        };
+        task.walk(
+            range.clone(),
+            end == End::Right,
+            |part| list.range(part),
+            take,
+        );
+        let Some(elements) = task.finish(context.work(), elements) else {
+            return;
+        };
+        let popped = Popped {
             key: key.to_vec(),
             end,
             is_array: count.is_some(),
-            elements: elements.collect(),
+            elements,
         };
-        if end == End::Right {
-            popped.elements.reverse();
-        }
         remove(context, key, range, end.popped(), out);
         return context.hand_out(Parcel::List(popped), out);
     }

@@ -1,7 +1,7 @@
 //! The rows of the command table for lists.
 
 use super::{blocking, commands, moves, search};
-use crate::command::{CommandSpec, Group};
+use crate::command::{Bound, CommandSpec, Group};
 use crate::table::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, NOSCRIPT, READONLY, WRITE};
 use crate::table::row::{access, category, command, counted_keys, keys};
 
@@ -18,6 +18,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of elements added",
             "key element [element ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::lpush),
     command(901, "rpush", -3)
         .level(2)
@@ -30,6 +31,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of elements added",
             "key element [element ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::rpush),
     command(902, "lpushx", -3)
         .level(2)
@@ -42,6 +44,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of elements added",
             "key element [element ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::lpushx),
     command(903, "rpushx", -3)
         .level(2)
@@ -54,6 +57,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of elements added",
             "key element [element ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::rpushx),
     command(904, "lpop", -2)
         .level(2)
@@ -66,6 +70,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N + M), M being the number of elements replied",
             "key [count]",
         )
+        .bound(Bound::Count)
         .writes(commands::lpop),
     command(905, "rpop", -2)
         .level(2)
@@ -78,6 +83,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N + M), M being the number of elements replied",
             "key [count]",
         )
+        .bound(Bound::Count)
         .writes(commands::rpop),
     command(906, "llen", 2)
         .level(2)
@@ -106,6 +112,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key index element",
         )
+        .bound(Bound::Arguments)
         .writes(commands::lset),
     command(909, "lrange", 4)
         .level(2)
@@ -130,6 +137,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key start stop",
         )
+        .bound(Bound::Arguments)
         .writes(commands::ltrim),
     command(911, "lrem", 4)
         .level(2)
@@ -142,6 +150,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N)",
             "key count element",
         )
+        .bound(Bound::Values)
         .writes(search::lrem),
     command(912, "linsert", 5)
         .level(2)
@@ -154,6 +163,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of elements before the other",
             "key <BEFORE | AFTER> pivot element",
         )
+        .bound(Bound::Values)
         .writes(search::linsert),
     command(913, "lpos", -3)
         .level(2)
@@ -178,6 +188,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "source destination <LEFT | RIGHT> <LEFT | RIGHT>",
         )
+        .bound(Bound::Values)
         .writes(moves::lmove),
     command(915, "rpoplpush", 3)
         .level(2)
@@ -191,6 +202,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "source destination",
         )
+        .bound(Bound::Values)
         .writes(moves::rpoplpush),
     command(916, "lmpop", -4)
         .level(2)
@@ -203,6 +215,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N + M), M being the number of elements replied",
             "numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
         )
+        .bound(Bound::Values)
         .writes(moves::lmpop),
     command(917, "blpop", -3)
         .level(2)
@@ -215,6 +228,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N), and O(K) for a command that waits for K keys",
             "key [key ...] timeout",
         )
+        .bound(Bound::Arguments)
         .writes(blocking::blpop),
     command(918, "brpop", -3)
         .level(2)
@@ -227,6 +241,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N), and O(K) for a command that waits for K keys",
             "key [key ...] timeout",
         )
+        .bound(Bound::Arguments)
         .writes(blocking::brpop),
     command(919, "blmove", 6)
         .level(2)
@@ -239,6 +254,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout",
         )
+        .bound(Bound::Values)
         .writes(blocking::blmove),
     command(920, "brpoplpush", 4)
         .level(2)
@@ -252,6 +268,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "source destination timeout",
         )
+        .bound(Bound::Values)
         .writes(blocking::brpoplpush),
     command(921, "blmpop", -5)
         .level(2)
@@ -264,5 +281,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N + M), M being the number of elements replied",
             "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
         )
+        .bound(Bound::Values)
         .writes(blocking::blmpop),
 ];

@@ -8,6 +8,7 @@ use super::value::List;
 use crate::context::{ReadContext, WriteContext};
 use crate::errors;
 use crate::events::KeyEvent;
+use crate::meter;
 use crate::number::parse_integer;
 use crate::task::{Task, mirror, steps};
 use crate::tree::Garbage;
@@ -148,6 +149,7 @@ impl PositionOptions {
             if element == wanted {
                 matches.seen += 1;
                 if matches.seen > skipped {
+                    meter::charge_bytes(size_of_val(&index));
                     matches.indexes.push(index);
                 }
             }

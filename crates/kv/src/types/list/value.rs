@@ -1,6 +1,7 @@
 //! The list type.
 //!
 //! A small list is a strip, a large one a tree. Nothing shows which: Redis 7.0 calls both `quicklist`.
+//! Replicas may differ in that, so a list makes its own charges, and mutes those of its container.
 
 use std::hash::Hasher;
 use std::ops::Range;
@@ -12,6 +13,7 @@ use rdb::{Element, Kind, Writer};
 use super::encoding::{self, ListDecoder};
 use crate::events::KeyEvent;
 use crate::memory::COLLECTION_BYTES;
+use crate::meter;
 use crate::pool::Pool;
 use crate::task::Task;
 use crate::tree::{Builder, Garbage, Items, Strip, Tree, TreeIter};
@@ -26,6 +28,9 @@ const REMOVED_ALONE_MAX: usize = 64;
 
 /// A rebuild costs as much as removing this fraction of the elements one by one.
 const REBUILT_FROM: usize = 16;
+
+/// The steps of a change, apart from finding its place.
+const CHANGE_STEPS: usize = 6;
 
 /// A list of byte strings.
 #[derive(Clone, Debug)]
@@ -80,20 +85,24 @@ impl List {
 
     /// Inserts an element so that `index` others are before it.
     pub(super) fn insert(&mut self, index: usize, element: &[u8]) {
-        self.prepare(element, self.len());
-        match self {
-            List::Small(strip) => strip.insert_at(index, element),
-            List::Large(tree) => Arc::make_mut(tree).insert_at(index, element),
-        }
+        self.change(element.len(), |list| {
+            list.prepare(element, list.len());
+            match list {
+                List::Small(strip) => strip.insert_at(index, element),
+                List::Large(tree) => Arc::make_mut(tree).insert_at(index, element),
+            }
+        });
     }
 
     /// Puts an element in the place of another.
     pub(super) fn replace(&mut self, index: usize, element: &[u8]) {
-        self.prepare(element, self.len() - 1);
-        match self {
-            List::Small(strip) => strip.replace_at(index, element),
-            List::Large(tree) => Arc::make_mut(tree).replace_at(index, element),
-        }
+        self.change(element.len(), |list| {
+            list.prepare(element, list.len() - 1);
+            match list {
+                List::Small(strip) => strip.replace_at(index, element),
+                List::Large(tree) => Arc::make_mut(tree).replace_at(index, element),
+            }
+        });
     }
 
     /// Passes the element at an end to `visit`, then removes it. The list must not be empty.
@@ -102,21 +111,23 @@ impl List {
             End::Left => 0,
             End::Right => self.len() - 1,
         };
-        match self {
+        let bytes = self.data_bytes();
+        self.change(0, |list| match list {
             List::Small(strip) => strip.take_at(index, visit),
             List::Large(tree) => Arc::make_mut(tree).take_at(index, visit),
-        }
+        });
+        meter::charge_read(2 * (bytes - self.data_bytes()));
     }
 
     /// Removes a range of elements.
     pub(super) fn remove(&mut self, range: Range<usize>) -> Garbage {
-        match self {
+        self.change(0, |list| match list {
             List::Small(strip) => {
                 strip.remove_range(range);
                 Garbage::default()
             }
             List::Large(tree) => Arc::make_mut(tree).remove_range(range),
-        }
+        })
     }
 
     /// Removes the elements at some indexes, which are in ascending order.
@@ -141,21 +152,24 @@ impl List {
 
     /// Returns the element at `index`.
     pub(super) fn at(&self, index: usize) -> Option<&[u8]> {
-        match self {
+        meter::charge_search(self.len());
+        let element = meter::free(|| match self {
             List::Small(strip) => strip.at(index),
             List::Large(tree) => tree.at(index),
-        }
+        });
+        element.inspect(|element| meter::charge_read(element.len()))
     }
 
     /// The elements in a range of indexes, which is within the list.
     pub(crate) fn range(&self, range: Range<usize>) -> Elements<'_> {
-        match self {
+        meter::charge_search(self.len());
+        meter::free(|| match self {
             List::Small(strip) => {
                 let elements = strip.iter().skip(range.start).take(range.len());
                 Elements::Small(elements.collect::<Vec<_>>().into_iter())
             }
             List::Large(tree) => Elements::Large(tree.range(range)),
-        }
+        })
     }
 
     /// The number of elements.
@@ -164,6 +178,15 @@ impl List {
             List::Small(strip) => strip.len(),
             List::Large(tree) => tree.len(),
         }
+    }
+
+    /// Charges for a change that stores `added_bytes`, and makes it.
+    #[inline]
+    fn change<T>(&mut self, added_bytes: usize, change: impl FnOnce(&mut List) -> T) -> T {
+        meter::charge_search(self.len());
+        meter::charge(CHANGE_STEPS);
+        meter::charge_stored(added_bytes + 1);
+        meter::free(|| change(self))
     }
 
     /// Makes a small list large if it has no room for an element beside `other_count` others.
@@ -305,7 +328,7 @@ impl<'a> Iterator for Elements<'a> {
 
     fn next(&mut self) -> Option<&'a [u8]> {
         match self {
-            Elements::Small(elements) => elements.next(),
+            Elements::Small(elements) => elements.next().inspect(charge_as_tree),
             Elements::Large(elements) => elements.next(),
         }
     }
@@ -321,13 +344,18 @@ impl<'a> Iterator for Elements<'a> {
 impl DoubleEndedIterator for Elements<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
         match self {
-            Elements::Small(elements) => elements.next_back(),
+            Elements::Small(elements) => elements.next_back().inspect(charge_as_tree),
             Elements::Large(elements) => elements.next_back(),
         }
     }
 }
 
 impl ExactSizeIterator for Elements<'_> {}
+
+/// Charges for an element of a small list as [`TreeIter`] does.
+fn charge_as_tree(element: &&[u8]) {
+    meter::charge_read(element.len());
+}
 
 #[cfg(test)]
 mod tests {

@@ -1,5 +1,7 @@
 //! Commands on several sets.
 
+use std::collections::BTreeSet;
+
 use resp::Encoder;
 
 use super::SetValue;
@@ -9,13 +11,37 @@ use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
 use crate::task::{Task, steps};
-use crate::types::DataType;
+use crate::types::{DataType, Replied};
 
 /// The sets at some keys, absent ones as `None`.
 type Sets<'a> = Vec<Option<&'a SetValue>>;
 
 /// Adds the result of an operation to an empty set.
-type Combine = fn(&mut Task, &Sets<'_>, &mut SetValue);
+type Combine = fn(&mut Task, &Sets<'_>, &mut Combined);
+
+/// The variables of an operation.
+#[derive(Default)]
+struct Combined {
+    result: SetValue,
+    /// The union of the sets that a difference subtracts, if they are many.
+    subtracted: SetValue,
+}
+
+/// Looks up the sets at `keys`. A key counts once, except that the first may occur once more: a
+/// difference must see that.
+fn find_sets<'a>(
+    keys: &[&[u8]],
+    mut lookup: impl FnMut(&[u8]) -> Result<Option<&'a SetValue>, Replied>,
+) -> Result<Sets<'a>, Replied> {
+    let (mut sets, mut named) = (Vec::new(), BTreeSet::new());
+    for (place, key) in keys.iter().enumerate() {
+        let set = lookup(key)?;
+        if place == 0 || keys.len() == 2 || named.insert(key) {
+            sets.push(set);
+        }
+    }
+    Ok(sets)
+}
 
 /// Visits the members that all sets have, in the order of the smallest set, until `visit` returns true.
 fn visit_common(task: &mut Task, sets: &Sets<'_>, mut visit: impl FnMut(&[u8]) -> bool) {
@@ -35,14 +61,18 @@ fn member_steps(sets: &Sets<'_>) -> u64 {
     steps::LOOKUP * sets.len() as u64 + steps::CHANGE
 }
 
-fn intersection(task: &mut Task, sets: &Sets<'_>, result: &mut SetValue) {
+fn intersection(task: &mut Task, sets: &Sets<'_>, combined: &mut Combined) {
     visit_common(task, sets, |member| {
-        result.insert(member);
+        combined.result.insert(member);
         false
     });
 }
 
-fn union(task: &mut Task, sets: &Sets<'_>, result: &mut SetValue) {
+fn union(task: &mut Task, sets: &Sets<'_>, combined: &mut Combined) {
+    insert_all(task, sets, &mut combined.result);
+}
+
+fn insert_all(task: &mut Task, sets: &[Option<&SetValue>], result: &mut SetValue) {
     for set in sets.iter().flatten() {
         task.repeat(0..set.len(), steps::CHANGE, |part| {
             for member in set.iter_from(part.start).take(part.len()) {
@@ -53,17 +83,31 @@ fn union(task: &mut Task, sets: &Sets<'_>, result: &mut SetValue) {
 }
 
 /// The members of the first set that no other has.
-fn difference(task: &mut Task, sets: &Sets<'_>, result: &mut SetValue) {
+fn difference(task: &mut Task, sets: &Sets<'_>, combined: &mut Combined) {
     let Some((Some(first), others)) = sets.split_first() else {
         return;
     };
-    task.repeat(0..first.len(), member_steps(sets), |part| {
+    let mut others: Sets<'_> = others.iter().copied().filter(Option::is_some).collect();
+    if is_union_cheaper(first.len(), others.iter().flatten().map(|set| set.len())) {
+        insert_all(task, &others, &mut combined.subtracted);
+        others = vec![Some(&combined.subtracted)];
+    }
+    task.repeat(0..first.len(), member_steps(&others), |part| {
         for member in first.iter_from(part.start).take(part.len()) {
             if !others.iter().flatten().any(|set| set.contains(&member)) {
-                result.insert(&member);
+                combined.result.insert(&member);
             }
         }
     });
+}
+
+/// Returns true if a difference should join the sets of these lengths, instead of looking each of
+/// `first_length` members up in all of them.
+pub(crate) fn is_union_cheaper(first_length: usize, lengths: impl Iterator<Item = usize>) -> bool {
+    let (count, total) = lengths.fold((0_usize, 0), |(count, total), length| {
+        (count + 1, total + length)
+    });
+    4 * total < first_length.saturating_mul(count.saturating_sub(1))
 }
 
 fn reply(task: &mut Task, set: &SetValue, out: &mut Encoder<'_>) {
@@ -76,18 +120,15 @@ fn reply(task: &mut Task, set: &SetValue, out: &mut Encoder<'_>) {
 }
 
 fn read(context: &ReadContext<'_>, keys: &[&[u8]], out: &mut Encoder<'_>, combine: Combine) {
-    let mut sets = Vec::with_capacity(keys.len());
-    for key in keys {
-        match context.lookup::<SetValue>(key, out) {
-            Ok(set) => sets.push(set),
-            Err(_) => return,
-        }
-    }
-    let (mut task, mut result) = context.task::<SetValue>();
-    combine(&mut task, &sets, &mut result);
-    reply(&mut task, &result, out);
-    if let Some(result) = task.finish(context.work(), result) {
-        context.work().discard(result.into_garbage());
+    let Ok(sets) = find_sets(keys, |key| context.lookup(key, out)) else {
+        return;
+    };
+    let (mut task, mut combined) = context.task::<Combined>();
+    combine(&mut task, &sets, &mut combined);
+    reply(&mut task, &combined.result, out);
+    if let Some(combined) = task.finish(context.work(), combined) {
+        context.work().discard(combined.result.into_garbage());
+        context.work().discard(combined.subtracted.into_garbage());
     }
 }
 
@@ -98,18 +139,15 @@ fn store(
     out: &mut Encoder<'_>,
     combine: Combine,
 ) {
-    let mut sets = Vec::with_capacity(args.len());
-    for key in &args[2..] {
-        match context.lookup::<SetValue>(key, out) {
-            Ok(set) => sets.push(set),
-            Err(_) => return,
-        }
-    }
-    let (mut task, mut result) = context.task::<SetValue>();
-    combine(&mut task, &sets, &mut result);
-    let Some(result) = task.finish(context.work(), result) else {
+    let Ok(sets) = find_sets(&args[2..], |key| context.lookup(key, out)) else {
         return;
     };
+    let (mut task, mut combined) = context.task::<Combined>();
+    combine(&mut task, &sets, &mut combined);
+    let Some(Combined { result, subtracted }) = task.finish(context.work(), combined) else {
+        return;
+    };
+    context.discard(subtracted.into_garbage());
     let length = result.len();
     if length == 0 {
         context.remove(KeyEvent::DEL, args[1]);
@@ -187,13 +225,9 @@ pub(crate) fn sintercard(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
         };
         options = rest;
     }
-    let mut sets = Vec::with_capacity(count);
-    for key in keys {
-        match context.lookup::<SetValue>(key, out) {
-            Ok(set) => sets.push(set),
-            Err(_) => return,
-        }
-    }
+    let Ok(sets) = find_sets(keys, |key| context.lookup(key, out)) else {
+        return;
+    };
     let (mut task, mut found) = context.task::<usize>();
     visit_common(&mut task, &sets, |_| {
         found += 1;

@@ -7,5 +7,6 @@ mod random;
 mod rows;
 mod value;
 
+pub(crate) use algebra::is_union_cheaper;
 pub(crate) use rows::ROWS;
 pub(crate) use value::SetValue;

@@ -1,7 +1,7 @@
 //! The rows of the command table for sets.
 
 use super::{algebra, commands, random};
-use crate::command::{CommandSpec, Group};
+use crate::command::{Bound, CommandSpec, Group};
 use crate::table::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::table::row::{access, category, command, counted_keys, keys};
 
@@ -25,6 +25,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key member [member ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::sadd),
     row(1101, "srem", -3, "1.0.0")
         .flags(&[WRITE, FAST])
@@ -34,6 +35,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key member [member ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::srem),
     row(1102, "smove", 4, "1.0.0")
         .flags(&[WRITE, FAST])
@@ -43,6 +45,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "source destination member",
         )
+        .bound(Bound::Arguments)
         .writes(commands::smove),
     row(1103, "scard", 2, "1.0.0")
         .flags(&[READONLY, FAST])
@@ -92,6 +95,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key [count]",
         )
+        .bound(Bound::Count)
         .writes(random::spop),
     row(1109, "srandmember", -2, "1.0.0")
         .flags(&[READONLY])

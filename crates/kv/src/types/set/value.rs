@@ -67,7 +67,8 @@ impl SetValue {
     /// Adds a member. Returns true if it is new.
     pub(crate) fn insert(&mut self, member: &[u8]) -> bool {
         if let Repr::Shared(shared) = &mut self.0
-            && let Some(Shared::Large(tree)) = Arc::get_mut(shared)
+            && matches!(**shared, Shared::Large(_))
+            && let Shared::Large(tree) = Arc::make_mut(shared)
         {
             let key = (member_hash(member), member);
             return tree.upsert(key, |found| found.is_none().then_some(key));

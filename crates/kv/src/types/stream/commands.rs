@@ -1,5 +1,7 @@
 //! Entries: XADD, XDEL, XTRIM, XSETID.
 
+use std::ops::Range;
+
 use resp::Encoder;
 
 use super::Stream;
@@ -10,6 +12,7 @@ use crate::context::WriteContext;
 use crate::errors;
 use crate::events::KeyEvent;
 use crate::number::parse_integer;
+use crate::task::steps;
 use crate::types::Replied;
 
 /// The most bytes of an entry's fields and values.
@@ -81,17 +84,19 @@ pub(super) fn xdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         Ok(None) => return out.integer(0),
         Err(Replied) => return,
     }
-    let ids: Result<Vec<StreamId>, _> = args[2..].iter().map(|id| StreamId::parse(id, 0)).collect();
-    let ids = match ids {
-        Ok(ids) => ids,
-        Err(error) => return out.error(error),
+    let (mut task, (mut ids, mut removed)) = context.task::<(Vec<StreamId>, i64)>();
+    let parse = |id: &&[u8]| StreamId::parse(id, 0).map(|id| ids.push(id));
+    if let Err(error) = task.try_each(&args[2..], steps::VISIT, parse) {
+        return out.error(error);
+    }
+    let remove = |stream: &mut Stream, part: Range<usize>| {
+        removed += ids[part].iter().filter(|id| stream.remove(**id)).count() as i64;
+        removed > 0
     };
-    let removed = context.update(args[1], out, |stream: &mut Stream| {
-        let removed = ids.iter().filter(|id| stream.remove(**id)).count();
-        (removed, (removed > 0).then_some(KeyEvent::Stream("xdel")))
-    });
-    if let Ok(removed) = removed {
-        out.integer(removed as i64);
+    let (all, event) = (0..args.len() - 2, KeyEvent::Stream("xdel"));
+    let updated = context.update_in_parts(&mut task, args[1], all, event, out, remove);
+    if let (Ok(()), Some((_, removed))) = (updated, task.finish(context.work(), (ids, removed))) {
+        out.integer(removed);
     }
 }
 

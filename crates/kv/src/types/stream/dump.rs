@@ -22,50 +22,69 @@ pub(super) fn dump(stream: &Stream, task: &mut Task, writer: &mut Writer) {
             });
         }
     });
-    task.once(|| dump_groups(stream, writer));
+    dump_groups(stream, task, writer);
 }
 
 /// Writes the counters and the groups, which follow the entries.
-fn dump_groups(stream: &Stream, writer: &mut Writer) {
+fn dump_groups(stream: &Stream, task: &mut Task, writer: &mut Writer) {
     let counters = stream.counters();
-    writer.push(Element::Stream(StreamState {
-        last_id: to_rdb(counters.last_id),
-        max_deleted_id: to_rdb(counters.last_deleted),
-        entries_added: counters.entries_added,
-    }));
+    task.once(|| {
+        writer.push(Element::Stream(StreamState {
+            last_id: to_rdb(counters.last_id),
+            max_deleted_id: to_rdb(counters.last_deleted),
+            entries_added: counters.entries_added,
+        }));
+    });
     let groups = stream.groups();
     for (name, group) in groups.iter_from(0) {
-        writer.push(Element::Group {
-            name,
-            last_id: to_rdb(group.last_id),
-            entries_read: group.entries_read,
+        task.once(|| {
+            writer.push(Element::Group {
+                name,
+                last_id: to_rdb(group.last_id),
+                entries_read: group.entries_read,
+            });
         });
-        dump_consumers(groups, name, group.number, writer);
+        dump_consumers(groups, name, group.number, task, writer);
     }
 }
 
 /// Writes a group's consumers and their pending entries.
-fn dump_consumers(groups: &Groups, group: &[u8], number: u64, writer: &mut Writer) {
+fn dump_consumers(
+    groups: &Groups,
+    group: &[u8],
+    number: u64,
+    task: &mut Task,
+    writer: &mut Writer,
+) {
     for (_, name, consumer) in groups.consumers(groups.consumer_places(number)) {
-        writer.push(Element::Consumer {
-            group,
-            name,
-            seen_ms: consumer.seen_ms,
-            active_ms: consumer.active_ms,
+        if task.has_paused() {
+            return;
+        }
+        task.once(|| {
+            writer.push(Element::Consumer {
+                group,
+                name,
+                seen_ms: consumer.seen_ms,
+                active_ms: consumer.active_ms,
+            });
         });
         let owned = groups.owned_places(number, consumer.number, StreamId::MIN);
-        for id in groups.owned(owned) {
-            let Some(delivery) = groups.delivery(number, id) else {
-                continue;
-            };
-            writer.push(Element::Pending {
-                group,
-                consumer: name,
-                id: to_rdb(id),
-                delivered_ms: delivery.time_ms,
-                deliveries: delivery.count,
-            });
-        }
+        task.each(
+            owned,
+            steps::LOOKUP,
+            |part| groups.owned(part),
+            |id| {
+                if let Some(delivery) = groups.delivery(number, id) {
+                    writer.push(Element::Pending {
+                        group,
+                        consumer: name,
+                        id: to_rdb(id),
+                        delivered_ms: delivery.time_ms,
+                        deliveries: delivery.count,
+                    });
+                }
+            },
+        );
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use resp::Encoder;
 
 use super::id::StreamId;
+use crate::meter;
 use crate::pool::Pool;
 use crate::rolling;
 use crate::types::{MalformedPiece, piece};
@@ -145,12 +146,14 @@ impl PartialEq for Fields<'_> {
 
 /// Replies an entry: its id, and its fields with their values.
 pub(super) fn reply_entry(id: StreamId, fields: Fields<'_>, out: &mut Encoder<'_>) {
+    let count = fields.iter().count();
+    meter::charge(2 + count);
     if out.is_discarding() {
         return;
     }
     out.array(2);
     id.reply(out);
-    out.array(fields.iter().count() * 2);
+    out.array(count * 2);
     for (name, value) in fields.iter() {
         out.bulk(name);
         out.bulk(value);

@@ -1,5 +1,7 @@
 //! XINFO: reports on streams, groups and consumers.
 
+use std::ops::Range;
+
 use resp::Encoder;
 
 use super::Stream;
@@ -7,12 +9,13 @@ use super::fields::reply_entry;
 use super::groups::{Consumer, Group, Groups};
 use super::id::StreamId;
 use super::progress::Progress;
-use super::ranges::reply_entries;
+use super::ranges::reply_in_parts;
 use super::trim::BLOCK_ENTRIES_MAX;
 use super::xgroup::{no_group, syntax_error};
 use crate::context::ReadContext;
 use crate::errors;
 use crate::number::parse_integer;
+use crate::task::{Task, steps};
 use crate::types::Replied;
 
 /// The number of entries and of pending ones that FULL shows.
@@ -41,8 +44,9 @@ pub(super) fn stream(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
             reply_summary(stream, out);
         }
         Ok(Some(count)) => {
-            reply_head(stream, 9, out);
-            reply_full(stream, count, out);
+            let (mut task, ()) = context.task();
+            reply_full(&mut task, stream, count, out);
+            task.finish(context.work(), ());
         }
         Err(error) => out.error(error),
     }
@@ -103,42 +107,56 @@ fn reply_summary(stream: &Stream, out: &mut Encoder<'_>) {
     }
 }
 
-fn reply_full(stream: &Stream, count: usize, out: &mut Encoder<'_>) {
+fn reply_full(task: &mut Task, stream: &Stream, count: usize, out: &mut Encoder<'_>) {
     let (groups, progress) = (stream.groups(), Progress::of(stream));
-    out.bulk(b"entries");
-    reply_entries(stream, 0..stream.len(), count, out);
-    out.bulk(b"groups");
-    out.array(groups.len());
+    task.once(|| {
+        reply_head(stream, 9, out);
+        out.bulk(b"entries");
+    });
+    reply_in_parts(task, stream, 0..stream.len(), count, false, out);
+    task.once(|| {
+        out.bulk(b"groups");
+        out.array(groups.len());
+    });
     for (name, group) in groups.iter_from(0) {
-        out.map(7);
-        out.bulk(b"name");
-        out.bulk(name);
-        reply_progress(&group, &progress, out);
         let places = groups.pending_places(group.number, StreamId::MIN, StreamId::MAX);
-        out.bulk(b"pel-count");
-        out.integer(places.len() as i64);
-        out.bulk(b"pending");
-        let end = places.start + places.len().min(count);
-        let pending = groups.pending(places.start..end);
-        out.array(pending.len());
-        for (group, id, delivery) in pending {
-            let name = groups.name_of(group, delivery.consumer);
-            out.array(4);
-            id.reply(out);
-            out.bulk(name.unwrap_or_default());
-            out.integer(delivery.time_ms as i64);
-            out.integer(delivery.count as i64);
-        }
+        let shown = places.start..places.start + places.len().min(count);
+        task.once(|| {
+            out.map(7);
+            out.bulk(b"name");
+            out.bulk(name);
+            reply_progress(&group, &progress, out);
+            out.bulk(b"pel-count");
+            out.integer(places.len() as i64);
+            out.bulk(b"pending");
+            out.array(shown.len());
+        });
+        task.repeat(shown, steps::LOOKUP, |part| {
+            for (group, id, delivery) in groups.pending(part) {
+                let name = groups.name_of(group, delivery.consumer);
+                out.array(4);
+                id.reply(out);
+                out.bulk(name.unwrap_or_default());
+                out.integer(delivery.time_ms as i64);
+                out.integer(delivery.count as i64);
+            }
+        });
         let consumers = groups.consumers(groups.consumer_places(group.number));
-        out.bulk(b"consumers");
-        out.array(consumers.len());
+        task.once(|| {
+            out.bulk(b"consumers");
+            out.array(consumers.len());
+        });
         for (group, name, consumer) in consumers {
-            reply_consumer(groups, group, name, &consumer, count, out);
+            if task.has_paused() {
+                return;
+            }
+            reply_consumer(task, groups, group, name, &consumer, count, out);
         }
     }
 }
 
 fn reply_consumer(
+    task: &mut Task,
     groups: &Groups,
     group: u64,
     name: &[u8],
@@ -146,28 +164,31 @@ fn reply_consumer(
     count: usize,
     out: &mut Encoder<'_>,
 ) {
-    out.map(5);
-    out.bulk(b"name");
-    out.bulk(name);
-    out.bulk(b"seen-time");
-    out.integer(consumer.seen_ms as i64);
-    out.bulk(b"active-time");
-    out.integer(consumer.active_ms.map_or(-1, |time_ms| time_ms as i64));
     let places = groups.owned_places(group, consumer.number, StreamId::MIN);
-    out.bulk(b"pel-count");
-    out.integer(places.len() as i64);
-    out.bulk(b"pending");
-    let end = places.start + places.len().min(count);
-    let owned = groups.owned(places.start..end);
-    out.array(owned.len());
-    for id in owned {
-        let delivery = groups.delivery(group, id);
-        let (time_ms, count) = delivery.map_or((0, 0), |it| (it.time_ms, it.count));
-        out.array(3);
-        id.reply(out);
-        out.integer(time_ms as i64);
-        out.integer(count as i64);
-    }
+    let shown = places.start..places.start + places.len().min(count);
+    task.once(|| {
+        out.map(5);
+        out.bulk(b"name");
+        out.bulk(name);
+        out.bulk(b"seen-time");
+        out.integer(consumer.seen_ms as i64);
+        out.bulk(b"active-time");
+        out.integer(consumer.active_ms.map_or(-1, |time_ms| time_ms as i64));
+        out.bulk(b"pel-count");
+        out.integer(places.len() as i64);
+        out.bulk(b"pending");
+        out.array(shown.len());
+    });
+    task.repeat(shown, steps::LOOKUP, |part| {
+        for id in groups.owned(part) {
+            let delivery = groups.delivery(group, id);
+            let (time_ms, count) = delivery.map_or((0, 0), |it| (it.time_ms, it.count));
+            out.array(3);
+            id.reply(out);
+            out.integer(time_ms as i64);
+            out.integer(count as i64);
+        }
+    });
 }
 
 /// Replies how far a group has read.
@@ -190,8 +211,10 @@ pub(super) fn groups(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
         return;
     };
     let (groups, progress) = (stream.groups(), Progress::of(stream));
-    out.array(groups.len());
-    for (name, group) in groups.iter_from(0) {
+    let (mut task, ()) = context.task();
+    task.once(|| out.array(groups.len()));
+    let of_part = |part: Range<usize>| groups.iter_from(part.start).take(part.len());
+    task.each(0..groups.len(), steps::CHANGE, of_part, |(name, group)| {
         let pending = groups.pending_places(group.number, StreamId::MIN, StreamId::MAX);
         out.map(6);
         out.bulk(b"name");
@@ -201,7 +224,8 @@ pub(super) fn groups(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
         out.bulk(b"pending");
         out.integer(pending.len() as i64);
         reply_progress(&group, &progress, out);
-    }
+    });
+    task.finish(context.work(), ());
 }
 
 /// `XINFO CONSUMERS key group`
@@ -215,9 +239,12 @@ pub(super) fn consumers(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Enc
     };
     let now_ms = context.now_ms();
     let since = |time_ms: u64| now_ms.saturating_sub(time_ms) as i64;
-    let consumers = groups.consumers(groups.consumer_places(group.number));
-    out.array(consumers.len());
-    for (group, name, consumer) in consumers {
+    let (places, of_part) = (groups.consumer_places(group.number), |part| {
+        groups.consumers(part)
+    });
+    let (mut task, ()) = context.task();
+    task.once(|| out.array(places.len()));
+    task.each(places, steps::CHANGE, of_part, |(group, name, consumer)| {
         let pending = groups.owned_places(group, consumer.number, StreamId::MIN);
         out.map(4);
         out.bulk(b"name");
@@ -228,5 +255,6 @@ pub(super) fn consumers(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Enc
         out.integer(since(consumer.seen_ms));
         out.bulk(b"inactive");
         out.integer(consumer.active_ms.map_or(-1, since));
-    }
+    });
+    task.finish(context.work(), ());
 }

@@ -21,7 +21,6 @@ mod value;
 mod xgroup;
 
 pub(crate) use growth::enlarges_group;
-pub(crate) use read::read_again;
-pub(crate) use read::waits;
+pub(crate) use read::{group_of, read_again, waits};
 pub(crate) use rows::ROWS;
 pub(crate) use value::Stream;

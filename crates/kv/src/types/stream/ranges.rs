@@ -79,19 +79,6 @@ pub(super) fn reply_in_parts(
     );
 }
 
-/// Replies the entries at some places, `count` at most.
-pub(super) fn reply_entries(
-    stream: &Stream,
-    places: Range<usize>,
-    count: usize,
-    out: &mut Encoder<'_>,
-) {
-    let end = places.start + places.len().min(count);
-    let entries = stream.range(places.start..end);
-    out.array(entries.len());
-    entries.for_each(|(id, fields)| reply_entry(id, fields, out));
-}
-
 /// The first id, the last one, and the greatest number of entries.
 fn parse(
     [start, end]: [&[u8]; 2],

@@ -133,6 +133,11 @@ pub(super) fn xread(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
     }
 }
 
+/// Returns the consumer group of an XREADGROUP.
+pub(crate) fn group_of<'a>(args: &'a [&'a [u8]]) -> Option<&'a [u8]> {
+    Some(Request::parse_of_group(args).ok()?.1.group)
+}
+
 /// Repeats the XREAD of a waiting client. Returns false if it keeps waiting. A key that has changed
 /// its type is no error here.
 pub(crate) fn read_again(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) -> bool {

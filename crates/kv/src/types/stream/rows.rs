@@ -1,7 +1,7 @@
 //! The rows of the command table for streams.
 
 use super::{claims, commands, info, pending, ranges, read, read_group, xgroup};
-use crate::command::{CommandSpec, Group};
+use crate::command::{Bound, CommandSpec, Group};
 use crate::key_spec::{BeginSearch, FindKeys, KeySpec};
 use crate::table::row::flag::{
     BLOCKING, DENYOOM, FAST, LOADING, MOVABLEKEYS, READONLY, STALE, WRITE,
@@ -25,6 +25,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N), and O(1) for each block of entries that is trimmed",
             "key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::xadd),
     command(1301, "xlen", 2)
         .level(2)
@@ -69,6 +70,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of ids",
             "key id [id ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::xdel),
     command(1305, "xtrim", -4)
         .level(2)
@@ -82,6 +84,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::xtrim),
     command(1306, "xsetid", -3)
         .level(2)
@@ -187,6 +190,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of entries replied",
             "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
         )
+        .bound(Bound::Values)
         .writes(read_group::xreadgroup),
     command(1316, "xack", -4)
         .level(2)
@@ -199,6 +203,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of ids",
             "key group id [id ...]",
         )
+        .bound(Bound::Arguments)
         .writes(pending::xack),
     command(1317, "xpending", -3)
         .level(2)

@@ -2,6 +2,7 @@
 
 use resp::Encoder;
 
+use super::ranges::{UNPAUSED_BYTES_MAX, reply_range};
 use super::set_options::{Condition, ExpiryOption, SetOptions, TimeUnit, parse_getex_options};
 use crate::context::{ReadContext, WriteContext};
 use crate::database::Expiry;
@@ -13,7 +14,14 @@ use crate::types::{Replied, StringValue, Value, Variant, typed};
 
 /// `GET key`
 pub(crate) fn get(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    reply_string(context.get(args[1]), out);
+    match typed::<StringValue>(context.get(args[1]), out) {
+        Ok(Some(string)) if string.is_longer_than(UNPAUSED_BYTES_MAX) => {
+            reply_range(context, string, 0..string.length(), out);
+        }
+        Ok(Some(string)) => string.reply(out),
+        Ok(None) => out.null(),
+        Err(Replied) => {}
+    }
 }
 
 /// `MGET key [key ...]`: a key of another type counts as absent.

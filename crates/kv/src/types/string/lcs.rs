@@ -11,6 +11,7 @@ use resp::Encoder;
 use super::ranges::STRING_BYTES_MAX;
 use crate::context::ReadContext;
 use crate::errors;
+use crate::meter;
 use crate::number::parse_integer;
 use crate::types::{StringValue, Variant};
 
@@ -144,6 +145,7 @@ impl Table {
         if cell_count.saturating_mul(size_of::<u32>() as u64) > STRING_BYTES_MAX {
             return Err(TABLE_TOO_LARGE);
         }
+        meter::charge_bytes(cell_count as usize * size_of::<u32>());
         let mut cells = Vec::new();
         cells
             .try_reserve_exact(cell_count as usize)

@@ -14,6 +14,9 @@ use crate::types::{Replied, StringValue};
 /// The longest string there may be: Redis' `proto-max-bulk-len`, 512 MiB.
 pub(crate) const STRING_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
+/// The longest reply that is made in one piece. A pause costs a copy of it.
+pub(super) const UNPAUSED_BYTES_MAX: usize = 8 << 20;
+
 const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 const OFFSET_OUT_OF_RANGE: &str = "ERR offset is out of range";
 
@@ -73,13 +76,40 @@ pub(crate) fn setrange(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
     }
 }
 
+/// Returns the offset up to which SETRANGE pads a string.
+pub(super) fn setrange_length(args: &[&[u8]]) -> u64 {
+    let offset = parse_integer(args[2]).and_then(|offset| u64::try_from(offset).ok());
+    offset.map_or(0, |offset| offset.min(STRING_BYTES_MAX))
+}
+
+/// Replies with a range within a string. A long one can pause.
+pub(super) fn reply_range(
+    context: &ReadContext<'_>,
+    string: &StringValue,
+    range: Range<usize>,
+    out: &mut Encoder<'_>,
+) {
+    if range.len() <= UNPAUSED_BYTES_MAX {
+        return string.reply_range(range, out);
+    }
+    let (mut task, ()) = context.task();
+    task.once(|| out.begin_bulk(range.len()));
+    task.repeat_bytes(range, 1, |part| {
+        string.for_each_slice(part, |_, slice| out.raw(slice));
+        false
+    });
+    if task.finish(context.work(), ()).is_some() {
+        out.end_bulk();
+    }
+}
+
 /// `GETRANGE key start end`: both ends belong to the range, negative ones count from the end.
 pub(crate) fn getrange(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (Some(start), Some(end)) = (parse_integer(args[2]), parse_integer(args[3])) else {
         return out.error(errors::NOT_AN_INTEGER);
     };
     match context.lookup::<StringValue>(args[1], out) {
-        Ok(Some(string)) => string.reply_range(clip(string.length(), start, end), out),
+        Ok(Some(string)) => reply_range(context, string, clip(string.length(), start, end), out),
         Ok(None) => out.bulk(b""),
         Err(Replied) => {}
     }

@@ -126,6 +126,14 @@ impl Rope {
         })
     }
 
+    /// Copies a range within the rope.
+    pub(super) fn copy(&self, range: Range<usize>) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(range.len());
+        self.slices(range)
+            .for_each(|slice| bytes.extend_from_slice(slice));
+        bytes
+    }
+
     pub(super) fn length(&self) -> usize {
         self.length
     }

@@ -1,7 +1,7 @@
 //! The rows of the command table for strings.
 
 use super::{commands, counters, increx, lcs, ranges};
-use crate::command::{CommandSpec, Group};
+use crate::command::{Bound, CommandSpec, Group};
 use crate::table::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::table::row::{access, category, command, counted_keys, keys, noted};
 
@@ -31,6 +31,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
              KEEPTTL]",
         )
         .newer_arguments(commands::set_level)
+        .bound(Bound::Arguments)
         .writes(commands::set),
     command(102, "setnx", 3)
         .in_group(Group::String, "1.0.0")
@@ -42,6 +43,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key value",
         )
+        .bound(Bound::Arguments)
         .writes(commands::setnx),
     command(103, "setex", 4)
         .in_group(Group::String, "2.0.0")
@@ -53,6 +55,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key seconds value",
         )
+        .bound(Bound::Arguments)
         .writes(commands::setex),
     command(104, "psetex", 4)
         .in_group(Group::String, "2.6.0")
@@ -64,6 +67,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key milliseconds value",
         )
+        .bound(Bound::Arguments)
         .writes(commands::psetex),
     command(105, "getset", 3)
         .in_group(Group::String, "1.0.0")
@@ -76,6 +80,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key value",
         )
+        .bound(Bound::Arguments)
         .writes(commands::getset),
     command(106, "getdel", 2)
         .in_group(Group::String, "6.2.0")
@@ -87,6 +92,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key",
         )
+        .bound(Bound::Arguments)
         .writes(commands::getdel),
     command(107, "getex", -2)
         .in_group(Group::String, "6.2.0")
@@ -102,6 +108,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT \
              unix-time-milliseconds | PERSIST]",
         )
+        .bound(Bound::Values)
         .writes(commands::getex),
     command(108, "mget", -2)
         .in_group(Group::String, "1.0.0")
@@ -129,6 +136,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of keys",
             "key value [key value ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::mset),
     command(110, "msetnx", -3)
         .in_group(Group::String, "1.0.1")
@@ -141,6 +149,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of keys",
             "key value [key value ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::msetnx),
     command(111, "append", 3)
         .in_group(Group::String, "2.0.0")
@@ -152,6 +161,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M), M being the length of what is added",
             "key value",
         )
+        .bound(Bound::Arguments)
         .writes(ranges::append),
     command(112, "strlen", 2)
         .in_group(Group::String, "2.2.0")
@@ -194,6 +204,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M), M being the length of what is written",
             "key offset value",
         )
+        .bound(Bound::Length(ranges::setrange_length))
         .writes(ranges::setrange),
     command(116, "incr", 2)
         .in_group(Group::String, "1.0.0")
@@ -201,6 +212,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs("Adds one to the integer at a key.", "O(1)", "key")
+        .bound(Bound::Arguments)
         .writes(counters::incr),
     command(117, "decr", 2)
         .in_group(Group::String, "1.0.0")
@@ -208,6 +220,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs("Takes one from the integer at a key.", "O(1)", "key")
+        .bound(Bound::Arguments)
         .writes(counters::decr),
     command(118, "incrby", 3)
         .in_group(Group::String, "1.0.0")
@@ -219,6 +232,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key increment",
         )
+        .bound(Bound::Arguments)
         .writes(counters::incrby),
     command(119, "decrby", 3)
         .in_group(Group::String, "1.0.0")
@@ -230,6 +244,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key decrement",
         )
+        .bound(Bound::Arguments)
         .writes(counters::decrby),
     command(120, "incrbyfloat", 3)
         .in_group(Group::String, "2.6.0")
@@ -241,6 +256,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key increment",
         )
+        .bound(Bound::Values)
         .writes(counters::incrbyfloat),
     command(121, "lcs", -3)
         .in_group(Group::String, "7.0.0")
@@ -264,6 +280,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key value",
         )
+        .bound(Bound::Arguments)
         .writes(commands::delifeq),
     command(123, "msetex", -4)
         .level(2)
@@ -282,6 +299,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | \
              EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::msetex),
     command(124, "increx", -2)
         .level(2)
@@ -296,5 +314,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
              [SATURATE] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT \
              unix-time-milliseconds | PERSIST] [ENX]",
         )
+        .bound(Bound::Values)
         .writes(increx::increx),
 ];

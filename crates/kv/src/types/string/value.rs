@@ -17,6 +17,7 @@ use resp::Encoder;
 
 use super::encoding::{self, StringDecoder};
 use super::rope::Rope;
+use crate::meter;
 use crate::number::{integer_text_len, parse_integer};
 use crate::pool::{Pool, SHARED_BYTES_MIN};
 use crate::rolling;
@@ -112,24 +113,46 @@ impl StringValue {
         match &self.0 {
             Repr::Integer(integer) => Some(*integer),
             Repr::Rope(_) => None,
-            _ => self.with_bytes(parse_integer),
+            _ => self.with_flat(parse_integer),
         }
     }
 
     /// Calls `use_bytes` with the text of the string. A rope is copied for this.
     pub(crate) fn with_bytes<T>(&self, use_bytes: impl FnOnce(&[u8]) -> T) -> T {
+        self.charge_whole();
+        self.with_flat(use_bytes)
+    }
+
+    /// Charges for the bytes of the string in one piece. A long string may be a rope on one replica
+    /// and a vector on another, so the charge depends only on the length.
+    #[inline]
+    fn charge_whole(&self) {
+        if !matches!(self.0, Repr::Integer(_) | Repr::Inline { .. }) {
+            meter::charge(match self.length() {
+                length @ ..=FLAT_BYTES_MAX => length / (4 * meter::READ_BYTES_PER_STEP),
+                length => length / meter::STORED_BYTES_PER_STEP,
+            });
+        }
+    }
+
+    /// Like [`StringValue::with_bytes`], without a charge.
+    #[inline]
+    fn with_flat<T>(&self, use_bytes: impl FnOnce(&[u8]) -> T) -> T {
         match &self.0 {
             Repr::Integer(integer) => use_bytes(itoa::Buffer::new().format(*integer).as_bytes()),
             Repr::Inline { length, bytes } => use_bytes(&bytes[..usize::from(*length)]),
             Repr::Shared(bytes) => use_bytes(bytes),
             Repr::Growing(bytes) => use_bytes(bytes),
-            Repr::Rope(rope) => use_bytes(&self.copy(0..rope.length())),
+            Repr::Rope(rope) => use_bytes(&rope.copy(0..rope.length())),
         }
     }
 
     /// Calls `use_bytes` with the first 64 KiB, which suffice to reject a number or a header.
     pub(crate) fn with_head<T>(&self, use_bytes: impl FnOnce(&[u8]) -> T) -> T {
-        self.with_range(0..self.length().min(FLAT_BYTES_MAX), use_bytes)
+        match self.length() {
+            ..=FLAT_BYTES_MAX => self.with_flat(use_bytes),
+            _ => self.with_range(0..FLAT_BYTES_MAX, use_bytes),
+        }
     }
 
     /// Calls `use_bytes` with a range within the string. Copies the range if it spans chunks.
@@ -138,20 +161,22 @@ impl StringValue {
         range: Range<usize>,
         use_bytes: impl FnOnce(&[u8]) -> T,
     ) -> T {
+        meter::charge_read(range.len());
         let Repr::Rope(rope) = &self.0 else {
-            return self.with_bytes(|bytes| use_bytes(&bytes[range]));
+            return self.with_flat(|bytes| use_bytes(&bytes[range]));
         };
         match rope.slices(range.clone()).next() {
             Some(slice) if slice.len() == range.len() => use_bytes(slice),
-            _ => use_bytes(&self.copy(range)),
+            _ => use_bytes(&rope.copy(range)),
         }
     }
 
     /// Calls `visit` with the offset and the bytes of consecutive slices of a range within the string.
     pub(crate) fn for_each_slice(&self, range: Range<usize>, mut visit: impl FnMut(usize, &[u8])) {
+        meter::charge_read(range.len());
         let mut offset = range.start;
         let Repr::Rope(rope) = &self.0 else {
-            return self.with_bytes(|bytes| visit(offset, &bytes[range]));
+            return self.with_flat(|bytes| visit(offset, &bytes[range]));
         };
         for slice in rope.slices(range) {
             visit(offset, slice);
@@ -161,6 +186,7 @@ impl StringValue {
 
     /// Copies a range within the string.
     pub(crate) fn copy(&self, range: Range<usize>) -> Vec<u8> {
+        meter::charge_stored(range.len());
         let mut bytes = Vec::with_capacity(range.len());
         self.for_each_slice(range, |_, slice| bytes.extend_from_slice(slice));
         bytes
@@ -170,15 +196,22 @@ impl StringValue {
     #[inline]
     pub(crate) fn reply(&self, out: &mut Encoder<'_>) {
         match &self.0 {
-            Repr::Rope(rope) => self.reply_range(0..rope.length(), out),
-            _ => self.with_bytes(|bytes| out.bulk(bytes)),
+            Repr::Integer(_) | Repr::Inline { .. } => self.with_flat(|bytes| out.bulk(bytes)),
+            Repr::Shared(bytes) => {
+                meter::charge(bytes.len() / meter::READ_BYTES_PER_STEP);
+                out.bulk(bytes);
+            }
+            _ => self.reply_range(0..self.length(), out),
         }
     }
 
     /// Replies with a range within the string.
     pub(crate) fn reply_range(&self, range: Range<usize>, out: &mut Encoder<'_>) {
+        meter::charge(range.len() / meter::READ_BYTES_PER_STEP);
         out.begin_bulk(range.len());
-        self.for_each_slice(range, |_, slice| out.raw(slice));
+        if !out.is_discarding() {
+            meter::free(|| self.for_each_slice(range, |_, slice| out.raw(slice)));
+        }
         out.end_bulk();
     }
 
@@ -187,17 +220,19 @@ impl StringValue {
     pub(crate) fn grow(&mut self, length: usize) -> bool {
         let before = self.length();
         let length = length.max(before);
+        meter::charge((length - before) / (4 * meter::READ_BYTES_PER_STEP));
+        meter::charge_bytes(length - before);
         match &mut self.0 {
             Repr::Rope(_) if length == before => {}
             Repr::Rope(rope) => Arc::make_mut(rope).grow(length),
             _ if length > FLAT_BYTES_MAX => {
-                let mut rope = self.with_bytes(Rope::new);
+                let mut rope = self.with_flat(Rope::new);
                 rope.grow(length);
                 self.0 = Repr::Rope(Arc::new(rope));
             }
             Repr::Growing(_) if length == before => {}
             _ => {
-                let bytes = self.make_mut();
+                let bytes = self.buffer();
                 capacity::reserve(bytes, length);
                 bytes.resize(length, 0);
             }
@@ -208,10 +243,11 @@ impl StringValue {
     /// Overwrites the bytes at `offset`, after growing the string as [`StringValue::grow`] does.
     pub(crate) fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
+        meter::charge(1 + bytes.len() / meter::STORED_BYTES_PER_STEP);
         self.grow(end);
         match &mut self.0 {
             Repr::Rope(rope) => Arc::make_mut(rope).write(offset, bytes),
-            _ => self.make_mut()[offset..end].copy_from_slice(bytes),
+            _ => self.buffer()[offset..end].copy_from_slice(bytes),
         }
     }
 
@@ -237,8 +273,17 @@ impl StringValue {
     /// Returns a mutable buffer and makes the encoding `raw`. Copies the bytes if they are shared
     /// or have no buffer yet. Use [`StringValue::write`] for strings that may be long.
     pub(crate) fn make_mut(&mut self) -> &mut Vec<u8> {
+        self.charge_whole();
+        self.buffer()
+    }
+
+    /// Like [`StringValue::make_mut`], without a charge.
+    fn buffer(&mut self) -> &mut Vec<u8> {
         if !matches!(self.0, Repr::Growing(_)) {
-            let bytes = self.copy(0..self.length());
+            let bytes = match &self.0 {
+                Repr::Rope(rope) => rope.copy(0..rope.length()),
+                _ => self.with_flat(<[u8]>::to_vec),
+            };
             self.0 = Repr::Growing(Arc::new(bytes));
         }
         match &mut self.0 {
@@ -285,6 +330,12 @@ impl StringValue {
             Repr::Rope(rope) => rope.length(),
             Repr::Growing(bytes) => bytes.len(),
         }
+    }
+
+    /// Compares the length with a limit above that of any integer, whose length takes time to find.
+    #[inline]
+    pub(super) fn is_longer_than(&self, bytes: usize) -> bool {
+        self.as_integer().is_none() && self.length() > bytes
     }
 
     /// Returns true if the string is exactly this text.
@@ -347,12 +398,11 @@ impl DataType for StringValue {
     fn rolling_hash(&self) -> u64 {
         // An integer is short, and finding its length would take time.
         if self.as_integer().is_some() || self.length() <= HASHED_WHOLE_BYTES_MAX {
-            return self.with_bytes(|bytes| rolling::of_bytes(rolling::SEEDS[0], bytes));
+            return self.with_flat(|bytes| rolling::of_bytes(rolling::SEEDS[0], bytes));
         }
         let hash_end = |seed, start| {
-            self.with_range(start..start + HASHED_END_BYTES, |bytes| {
-                rolling::of_bytes(seed, bytes)
-            })
+            let range = start..start + HASHED_END_BYTES;
+            meter::free(|| self.with_range(range, |bytes| rolling::of_bytes(seed, bytes)))
         };
         let length = self.length();
         hash_end(

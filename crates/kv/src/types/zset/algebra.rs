@@ -2,6 +2,7 @@
 //! for each member.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use resp::Encoder;
@@ -11,9 +12,11 @@ use super::{ZSetBuilder, ZSetValue};
 use crate::context::{ReadContext, WriteContext};
 use crate::double::parse_double;
 use crate::errors;
+use crate::meter;
 use crate::number::parse_integer;
 use crate::task::{Row, Task, steps};
-use crate::types::{SetValue, Value};
+use crate::types::set::is_union_cheaper;
+use crate::types::{DataType, SetValue, Value};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Operation {
@@ -21,6 +24,12 @@ enum Operation {
     Intersection,
     Difference,
 }
+
+/// The weighted scores that are joined in a step.
+const TERMS_PER_STEP: usize = 4;
+
+/// The result of an operation, and the union of the sets that a difference subtracts.
+type Combined = (ZSetBuilder, SetValue);
 
 /// The rule for combining a member's scores from several sets.
 #[derive(Clone, Copy, Debug)]
@@ -30,10 +39,18 @@ enum Aggregate {
     Max,
 }
 
-/// A set or sorted set, and the factor of its scores.
-#[derive(Clone, Copy, Debug)]
+/// A set or sorted set. A key that is named several times is one source.
+#[derive(Clone, Debug)]
 struct Source<'a> {
     value: SourceValue<'a>,
+    /// Its places among the terms, in ascending order.
+    terms: Vec<usize>,
+}
+
+/// One mention of a source, with the factor of its scores.
+#[derive(Clone, Copy, Debug)]
+struct Term {
+    source: usize,
     weight: f64,
 }
 
@@ -55,6 +72,8 @@ enum Reply {
 
 struct Request<'a> {
     sources: Vec<Source<'a>>,
+    /// The terms, in the order in which their scores are joined. That shows in a sum's last digits.
+    terms: Vec<Term>,
     aggregate: Aggregate,
     with_scores: bool,
     limit: usize,
@@ -68,7 +87,10 @@ impl<'a> Source<'a> {
             Some(Value::SortedSet(zset)) => SourceValue::SortedSet(zset),
             Some(_) => return Err(errors::WRONG_TYPE),
         };
-        Ok(Source { value, weight: 1.0 })
+        Ok(Source {
+            value,
+            terms: Vec::new(),
+        })
     }
 
     fn len(&self) -> usize {
@@ -79,34 +101,31 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The weighted score of a member.
+    /// The score of a member.
     fn score(&self, member: &[u8]) -> Option<f64> {
-        let score = match self.value {
+        match self.value {
             SourceValue::Absent => None,
             SourceValue::Set(set) => set.contains(member).then_some(1.0),
             SourceValue::SortedSet(zset) => zset.score(member),
-        };
-        score.map(|score| score * self.weight)
+        }
     }
 
-    /// The members at some places, with their weighted scores. Large sets give them in the order of their hashes.
+    /// The members at some places, with their scores. Large sets give them in the order of their hashes.
     fn members(&self, part: Range<usize>) -> Box<dyn Iterator<Item = (Cow<'a, [u8]>, f64)> + 'a> {
-        let weight = self.weight;
-        let weighted = move |score| number_or_zero(weight * score);
         match self.value {
             SourceValue::Absent => Box::new(std::iter::empty()),
             SourceValue::Set(set) => {
                 let members = set.iter_from(part.start).take(part.len());
-                Box::new(members.map(move |it| (it, weighted(1.0))))
+                Box::new(members.map(|it| (it, 1.0)))
             }
             SourceValue::SortedSet(zset) => match zset.by_member() {
                 Some(tree) => {
                     let members = tree.range(part);
-                    Box::new(members.map(move |it| (Cow::Borrowed(it.0.1), weighted(it.1))))
+                    Box::new(members.map(|it| (Cow::Borrowed(it.0.1), it.1)))
                 }
                 None => {
                     let members = zset.range(part);
-                    Box::new(members.map(move |it| (Cow::Borrowed(it.0), weighted(it.1))))
+                    Box::new(members.map(|it| (Cow::Borrowed(it.0), it.1)))
                 }
             },
         }
@@ -146,9 +165,21 @@ impl<'a> Request<'a> {
         let (keys, mut options) = args[1..]
             .split_at_checked(key_count)
             .ok_or(errors::SYNTAX)?;
-        let sources = keys.iter().map(|key| Source::of(get(key)));
+        let (mut sources, mut terms, mut numbers) = (Vec::new(), Vec::new(), BTreeMap::new());
+        for key in keys {
+            let found = Source::of(get(key))?;
+            let source = *numbers.entry(key).or_insert(sources.len());
+            if source == sources.len() {
+                sources.push(found);
+            }
+            terms.push(Term {
+                source,
+                weight: 1.0,
+            });
+        }
         let mut request = Request {
-            sources: sources.collect::<Result<_, _>>()?,
+            sources,
+            terms,
             aggregate: Aggregate::Sum,
             with_scores: false,
             limit: usize::MAX,
@@ -159,8 +190,8 @@ impl<'a> Request<'a> {
             options = match rest {
                 _ if has_weights && rest.len() >= key_count && is("weights") => {
                     let (weights, rest) = rest.split_at(key_count);
-                    for (source, weight) in request.sources.iter_mut().zip(weights) {
-                        source.weight =
+                    for (term, weight) in request.terms.iter_mut().zip(weights) {
+                        term.weight =
                             parse_double(weight).ok_or("ERR weight value is not a float")?;
                     }
                     rest
@@ -190,59 +221,104 @@ impl<'a> Request<'a> {
                 _ => return Err(errors::SYNTAX.into()),
             };
         }
+        let Request { sources, terms, .. } = &mut request;
         if operation != Operation::Difference {
-            // The order in which scores are added up shows in their last digits.
-            request.sources.sort_by_key(Source::len);
+            terms.sort_by_key(|term| sources[term.source].len());
+        }
+        for (place, term) in terms.iter().enumerate() {
+            sources[term.source].terms.push(place);
         }
         Ok(request)
     }
 
     /// Adds the members of the result to `result`, in any order.
-    fn collect(&self, task: &mut Task, operation: Operation, result: &mut ZSetBuilder) {
+    fn collect(&self, task: &mut Task, operation: Operation, (result, subtracted): &mut Combined) {
         match operation {
             Operation::Union => self.union(task, result),
             Operation::Intersection => self.visit_common(task, |member, score| {
                 result.push(member, score);
                 false
             }),
-            Operation::Difference => self.difference(task, result),
+            Operation::Difference => self.difference(task, result, subtracted),
         }
     }
 
+    /// Holds one row for each member of each source, however often the source is named.
     fn union(&self, task: &mut Task, result: &mut ZSetBuilder) {
-        for source in &self.sources {
+        for (number, source) in self.sources.iter().enumerate() {
             task.repeat(0..source.len(), steps::REPLY, |part| {
                 for (member, score) in source.members(part) {
-                    result.push(&member, score);
+                    result.push_of_source(&member, score, number as u32);
                 }
             });
         }
-        // The sort is stable, so scores are joined in the order of the sources.
         result.rows.sort(task, Row::by_tag);
-        result
-            .rows
-            .join_equal(task, |left, right| self.aggregate.join(left, right));
+        let mut scores = Vec::new();
+        result.rows.join_equal(task, |rows| {
+            scores.clear();
+            for row in rows {
+                let source = &self.sources[ZSetBuilder::source_of(row) as usize];
+                meter::charge(source.terms.len() / TERMS_PER_STEP);
+                scores.extend(source.terms.iter().map(|&place| (place, row.score)));
+            }
+            scores.sort_by_key(|(place, _)| *place);
+            let weighted = scores
+                .iter()
+                .map(|&(place, score)| number_or_zero(self.terms[place].weight * score));
+            let joined = weighted.reduce(|left, right| self.aggregate.join(left, right));
+            joined.expect("a source has a term")
+        });
     }
 
     /// Visits the members that all sources have, until `visit` returns true.
     fn visit_common(&self, task: &mut Task, mut visit: impl FnMut(&[u8], f64) -> bool) {
-        let (smallest, others) = self.sources.split_first().expect("there is a key");
+        let (first, others) = self.terms.split_first().expect("there is a key");
+        let smallest = &self.sources[first.source];
+        let mut scores = vec![0.0; self.sources.len()];
         task.repeat_until(0..smallest.len(), self.member_steps(), |part| {
             smallest.members(part).any(|(member, score)| {
-                let score = others.iter().try_fold(score, |score, other| {
-                    Some(self.aggregate.join(score, other.score(&member)?))
-                });
-                score.is_some_and(|score| visit(&member, score))
+                for (number, source) in self.sources.iter().enumerate() {
+                    match (number == first.source)
+                        .then_some(score)
+                        .or_else(|| source.score(&member))
+                    {
+                        Some(score) => scores[number] = score,
+                        None => return false,
+                    }
+                }
+                meter::charge(others.len() / TERMS_PER_STEP);
+                let weighted = others.iter().map(|term| scores[term.source] * term.weight);
+                let join = |left, right| self.aggregate.join(left, right);
+                visit(
+                    &member,
+                    weighted.fold(number_or_zero(first.weight * score), join),
+                )
             })
         });
     }
 
-    /// Adds the members of the first source that no other has.
-    fn difference(&self, task: &mut Task, result: &mut ZSetBuilder) {
+    /// Adds the members of the first source that no other has. `subtracted` is scratch space.
+    fn difference(&self, task: &mut Task, result: &mut ZSetBuilder, subtracted: &mut SetValue) {
         let (first, others) = self.sources.split_first().expect("there is a key");
-        task.repeat(0..first.len(), self.member_steps(), |part| {
+        if first.terms.len() > 1 {
+            return;
+        }
+        let mut others: Vec<&Source<'_>> = others.iter().filter(|it| it.len() > 0).collect();
+        if is_union_cheaper(first.len(), others.iter().map(|other| other.len())) {
+            for other in others.drain(..) {
+                task.repeat(0..other.len(), steps::CHANGE, |part| {
+                    for (member, _) in other.members(part) {
+                        subtracted.insert(&member);
+                    }
+                });
+            }
+        }
+        let steps_each = steps::LOOKUP * (1 + others.len() as u64);
+        task.repeat(0..first.len(), steps_each, |part| {
             for (member, score) in first.members(part) {
-                if others.iter().all(|other| other.score(&member).is_none()) {
+                if !subtracted.contains(&member)
+                    && others.iter().all(|other| other.score(&member).is_none())
+                {
                     result.push(&member, score);
                 }
             }
@@ -265,10 +341,10 @@ fn read(
     let get = |key: &[u8]| context.get(key);
     match Request::parse(&args[1..], name, operation, Reply::Members, get) {
         Ok(request) => {
-            let (mut task, mut result) = context.task::<ZSetBuilder>();
-            request.collect(&mut task, operation, &mut result);
-            result.rows.sort(&mut task, Row::by_score);
-            let rows = &result.rows;
+            let (mut task, mut combined) = context.task::<Combined>();
+            request.collect(&mut task, operation, &mut combined);
+            combined.0.rows.sort(&mut task, Row::by_score);
+            let rows = &combined.0.rows;
             task.once(|| begin_members(rows.len(), request.with_scores, out));
             task.walk(
                 0..rows.len(),
@@ -276,7 +352,9 @@ fn read(
                 |part| rows.range(part),
                 |row| reply_member((row.bytes, row.score), request.with_scores, out),
             );
-            task.finish(context.work(), result);
+            if let Some((_, subtracted)) = task.finish(context.work(), combined) {
+                context.work().discard(subtracted.into_garbage());
+            }
         }
         Err(error) => out.error(&*error),
     }
@@ -294,10 +372,11 @@ fn combine(
         Ok(request) => request,
         Err(error) => return out.error(&*error),
     };
-    let (mut task, mut result) = context.task::<ZSetBuilder>();
-    request.collect(&mut task, operation, &mut result);
-    result.build(&mut task);
-    if let Some(result) = task.finish(context.work(), result) {
+    let (mut task, mut combined) = context.task::<Combined>();
+    request.collect(&mut task, operation, &mut combined);
+    combined.0.build(&mut task);
+    if let Some((result, subtracted)) = task.finish(context.work(), combined) {
+        context.discard(subtracted.into_garbage());
         store(context, args[1], result.finish(), name, out);
     }
 }

@@ -4,12 +4,14 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use super::pop::{parse_zmpop, remove};
+use super::pop::parse_zmpop;
+use super::range::Removal;
 use super::{End, ZSetValue};
 use crate::context::WriteContext;
 use crate::events::KeyEvent;
+use crate::meter;
 use crate::types::{Replied, Variant as _};
-use crate::waits::{Fields, Parcel, parse_timeout, push_bytes};
+use crate::waits::{ELEMENT_BYTES, Fields, Parcel, parse_timeout, push_bytes};
 
 /// Members that were taken from an end of a sorted set.
 #[derive(Debug)]
@@ -71,17 +73,28 @@ fn take(
             },
         };
         let Some(zset) = zset else { continue };
-        let places = end.places(zset, count.unwrap_or(1));
-        let members = end.order(zset.range(places.clone()));
+        let (mut task, (mut removal, mut members)) = context.task::<(Removal, Vec<_>)>();
+        task.once(|| removal = Removal::new(zset, end.places(zset, count.unwrap_or(1))));
+        let take = |(member, score): (&[u8], f64)| {
+            meter::charge_stored(ELEMENT_BYTES + member.len());
+            members.push((member.to_vec(), score));
+        };
+        task.walk(
+            removal.places.clone(),
+            end == End::Max,
+            |part| zset.range(part),
+            take,
+        );
+        removal.run(context, &mut task, key, end.popped());
+        let Some((_, members)) = task.finish(context.work(), (removal, members)) else {
+            return;
+        };
         let popped = PoppedMembers {
             key: key.to_vec(),
             end,
             has_pairs: count.is_some(),
-            members: members
-                .map(|(member, score)| (member.to_vec(), score))
-                .collect(),
+            members,
         };
-        remove(context, key, places, end, out);
         return context.hand_out(Parcel::SortedSet(popped), out);
     }
     if !context.wait(keys, until_ms) {

@@ -11,7 +11,7 @@ use crate::types::collection::member_hash;
 /// The members of a new sorted set.
 #[derive(Default)]
 pub(crate) struct ZSetBuilder {
-    /// Each row is tagged with the hash of its member.
+    /// Each row is tagged with the number of its source and the hash of its member.
     pub(super) rows: Rows,
     by_score: Builder<Scores>,
     by_member: Builder<MemberScores>,
@@ -19,8 +19,17 @@ pub(crate) struct ZSetBuilder {
 
 impl ZSetBuilder {
     pub(crate) fn push(&mut self, member: &[u8], score: f64) {
-        self.rows
-            .push(&[member], score, u64::from(member_hash(member)));
+        self.push_of_source(member, score, 0);
+    }
+
+    /// Adds a member that comes from one of several sets.
+    pub(super) fn push_of_source(&mut self, member: &[u8], score: f64, source: u32) {
+        let tag = u64::from(source) << 32 | u64::from(member_hash(member));
+        self.rows.push(&[member], score, tag);
+    }
+
+    pub(super) fn source_of(row: Row<'_>) -> u32 {
+        (row.tag >> 32) as u32
     }
 
     /// Builds the trees of a large set. The members must be distinct.

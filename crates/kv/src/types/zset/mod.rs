@@ -19,4 +19,4 @@ pub(crate) use builder::ZSetBuilder;
 pub(crate) use commands::add;
 pub(crate) use range::store;
 pub(crate) use rows::ROWS;
-pub(crate) use value::{End, ZSetIter, ZSetValue};
+pub(crate) use value::{End, ZSetValue};

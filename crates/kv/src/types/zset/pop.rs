@@ -5,7 +5,7 @@ use std::ops::Range;
 use resp::{Encoder, Protocol};
 
 use super::range::Removal;
-use super::{End, ZSetIter, ZSetValue};
+use super::{End, ZSetValue};
 use crate::context::WriteContext;
 use crate::errors;
 use crate::events::KeyEvent;
@@ -38,22 +38,6 @@ impl End {
             End::Min => 0..count,
             End::Max => zset.len() - count..zset.len(),
         }
-    }
-
-    /// The members at some places, the one at this end first.
-    pub(super) fn order(
-        self,
-        members: ZSetIter<'_>,
-    ) -> impl ExactSizeIterator<Item = (&[u8], f64)> {
-        let mut members = members;
-        let count = members.len();
-        (0..count).map(move |_| {
-            let next = match self {
-                End::Min => members.next(),
-                End::Max => members.next_back(),
-            };
-            next.expect("an iterator knows its length")
-        })
     }
 }
 
@@ -182,23 +166,4 @@ fn reply_members(
             out.double(score);
         },
     );
-}
-
-/// Removes members from one end of an existing sorted set.
-pub(super) fn remove(
-    context: &mut WriteContext<'_>,
-    key: &[u8],
-    places: Range<usize>,
-    end: End,
-    out: &mut Encoder<'_>,
-) {
-    if places.is_empty() {
-        return;
-    }
-    let updated = context.update(key, out, |zset: &mut ZSetValue| {
-        (zset.remove_range(places), Some(end.popped()))
-    });
-    if let Ok(garbage) = updated {
-        context.discard(garbage);
-    }
 }

@@ -1,7 +1,7 @@
 //! The rows of the command table for sorted sets.
 
 use super::{algebra, blocking, commands, pop, range, walk};
-use crate::command::{CommandSpec, Group};
+use crate::command::{Bound, CommandSpec, Group};
 use crate::table::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, NOSCRIPT, READONLY, WRITE};
 use crate::table::row::{access, category, command, counted_keys, keys};
 
@@ -22,6 +22,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::zadd),
     row(1201, "zincrby", 4, "1.2.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -31,6 +32,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key increment member",
         )
+        .bound(Bound::Arguments)
         .writes(commands::zincrby),
     row(1202, "zrem", -3, "1.2.0")
         .flags(&[WRITE, FAST])
@@ -40,6 +42,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key member [member ...]",
         )
+        .bound(Bound::Arguments)
         .writes(commands::zrem),
     row(1203, "zcard", 2, "1.2.0")
         .flags(&[READONLY, FAST])
@@ -175,6 +178,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member removed",
             "key start stop",
         )
+        .bound(Bound::Values)
         .writes(range::zremrangebyrank),
     row(1218, "zremrangebyscore", 4, "1.2.0")
         .flags(&[WRITE])
@@ -184,6 +188,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member removed",
             "key min max",
         )
+        .bound(Bound::Values)
         .writes(range::zremrangebyscore),
     row(1219, "zremrangebylex", 4, "2.8.9")
         .flags(&[WRITE])
@@ -193,6 +198,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member removed",
             "key min max",
         )
+        .bound(Bound::Values)
         .writes(range::zremrangebylex),
     row(1220, "zpopmin", -2, "5.0.0")
         .flags(&[WRITE, FAST])
@@ -202,6 +208,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key [count]",
         )
+        .bound(Bound::Count)
         .writes(pop::zpopmin),
     row(1221, "zpopmax", -2, "5.0.0")
         .flags(&[WRITE, FAST])
@@ -211,6 +218,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key [count]",
         )
+        .bound(Bound::Count)
         .writes(pop::zpopmax),
     row(1222, "zmpop", -4, "7.0.0")
         .flags(&[WRITE, MOVABLEKEYS])
@@ -220,6 +228,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "numkeys key [key ...] MIN|MAX [COUNT count]",
         )
+        .bound(Bound::Values)
         .writes(pop::zmpop),
     row(1223, "zscan", -3, "2.8.0")
         .flags(&[READONLY])
@@ -256,6 +265,7 @@ row(1231, "zdiffstore", -4, "6.2.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(
             "O(log N), and O(K) for a command that waits for K keys",
             "key [key ...] timeout",
         )
+        .bound(Bound::Arguments)
         .writes(blocking::bzpopmin),
     row(1241, "bzpopmax", -3, "5.0.0")
         .flags(&[WRITE, NOSCRIPT, FAST, BLOCKING])
@@ -265,6 +275,7 @@ row(1231, "zdiffstore", -4, "6.2.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(
             "O(log N), and O(K) for a command that waits for K keys",
             "key [key ...] timeout",
         )
+        .bound(Bound::Arguments)
         .writes(blocking::bzpopmax),
     row(1242, "bzmpop", -5, "7.0.0")
         .flags(&[WRITE, BLOCKING, MOVABLEKEYS])
@@ -274,5 +285,6 @@ row(1231, "zdiffstore", -4, "6.2.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(
             "O(log N) for each member",
             "timeout numkeys key [key ...] MIN|MAX [COUNT count]",
         )
+        .bound(Bound::Values)
         .writes(blocking::bzmpop),
 ];

@@ -1,7 +1,7 @@
-//! The work of commands that scripts call, in steps, and the bytes that they write.
+//! The costs of a script's commands below feature level 5, where no meter limits them.
 //!
-//! Both counts stop endless scripts, so they must be equal on every replica. They are derived from
-//! a command's arguments, reply and values. Nothing is counted during execution.
+//! Old entries must stop at the same command as before, so nothing here may change. The counts come
+//! from a command's arguments and values.
 
 use std::sync::LazyLock;
 
@@ -10,6 +10,9 @@ use crate::number::parse_integer;
 use crate::request_keys::command_keys;
 use crate::store::Store;
 use crate::table;
+
+/// Bytes that the commands of a script may write, about.
+pub(super) const WRITTEN_BYTES_MAX: u64 = 1 << 30;
 
 /// The steps of a command that does next to nothing.
 const CALL_STEPS: u64 = 30;
