@@ -70,7 +70,7 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
     };
     survivor
         .check_target(&arguments.to)
-        .map_err(Failure::usage)?;
+        .map_err(Failure::running)?;
     match (arguments.before, all.len()) {
         (Some(point), _) => {
             eprintln!(
