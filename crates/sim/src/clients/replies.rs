@@ -27,18 +27,18 @@ pub(crate) fn error_kind(text: &[u8]) -> ErrorKind {
         b"ERR increment or decrement would overflow",
     ];
     const REFUSED: [&[u8]; 4] = [b"LOADING ", b"NOQUORUM ", b"DISKFULL ", b"EXECABORT "];
-    const REFUSED_ENDS: [&[u8]; 3] = [
-        b"and was stopped: nothing that it did took effect",
-        b", nothing was written",
-        b", nothing was read",
+    const REFUSED_PARTS: [&str; 4] = [
+        "and was stopped: nothing that it did took effect",
+        ", nothing was written",
+        ", nothing was read",
+        " needs feature level ",
     ];
+    let says = |part: &&str| String::from_utf8_lossy(text).contains(part);
     if EXECUTED.iter().any(|start| text.starts_with(start)) {
         ErrorKind::Executed
     } else if text.starts_with(b"UNCERTAIN ") {
         ErrorKind::Uncertain
-    } else if REFUSED.iter().any(|start| text.starts_with(start))
-        || REFUSED_ENDS.iter().any(|end| text.ends_with(end))
-        || String::from_utf8_lossy(text).contains(" needs feature level ")
+    } else if REFUSED.iter().any(|start| text.starts_with(start)) || REFUSED_PARTS.iter().any(says)
     {
         ErrorKind::Refused
     } else {
