@@ -5,8 +5,8 @@
 //!
 //! Between commands, a write holds its net growth of the data and its [journal](crate::journal).
 //! Within a command it also holds all that the command has allocated. It may hold
-//! `command-bytes-max` plus the size of the distinct keys that it reads. `maxmemory` and the members'
-//! free memory lower that limit.
+//! `command-bytes-max` plus the size of the distinct keys that it reads. `maxmemory` lowers that limit.
+//! Its real memory must also fit into the members' room.
 
 mod estimate;
 
@@ -58,11 +58,22 @@ pub(crate) struct Budget {
     steps_taken: Cell<u64>,
     /// The bytes that were charged to its finished commands.
     charged_bytes: Cell<u64>,
+    /// The bytes that the unit held after its last command.
+    held: Cell<Held>,
     /// The meter with which the current command began.
     command_start: Cell<Meter>,
     /// The bytes that credit has added to that meter.
     command_credit: Cell<u64>,
     credit: RefCell<Credit>,
+}
+
+/// The bytes that a write holds between two commands.
+#[derive(Clone, Copy, Debug, Default)]
+struct Held {
+    /// Its journal and its growth of the data, as `maxmemory` counts it.
+    counted_bytes: u64,
+    /// At least its real memory. Zeros and copies take none, and a replaced value stays until the end.
+    resident_bytes: u64,
 }
 
 /// A limit, with the setting that sets it.
@@ -129,7 +140,7 @@ impl Budget {
             ..Budget::new(store, estimate.has_script, room)
         };
         let fits = estimate.steps <= budget.steps.amount()
-            && estimate.bytes <= budget.bytes_limit().amount()
+            && estimate.bytes <= budget.bytes_left()
             && estimate.bytes <= budget.ceiling_bytes.saturating_sub(start_bytes);
         (!fits).then_some(budget)
     }
@@ -158,6 +169,7 @@ impl Budget {
             first_version: u64::MAX,
             steps_taken: Cell::new(0),
             charged_bytes: Cell::new(0),
+            held: Cell::default(),
             command_start: Cell::new(Meter::UNLIMITED),
             command_credit: Cell::new(0),
             credit: RefCell::default(),
@@ -192,7 +204,7 @@ impl Budget {
     }
 
     fn credit_large(&self, hash: u64, bytes: u64) {
-        let before = self.bytes_limit().amount();
+        let before = self.bytes_left();
         let mut credit = self.credit.borrow_mut();
         if credit.first.contains(&hash) {
             return;
@@ -203,16 +215,16 @@ impl Budget {
         }
         credit.bytes += bytes;
         drop(credit);
-        let allowed = self.bytes_limit().amount() - before;
+        let allowed = self.bytes_left() - before;
         self.command_credit.update(|sum| sum + allowed);
         meter::allow_bytes(allowed);
     }
 
-    /// Returns the meter for the next command, if the unit holds `held_bytes`.
+    /// Returns the meter for the next command.
     #[inline]
-    pub(crate) fn begin_command(&self, held_bytes: u64) -> Meter {
-        let bytes = self.bytes_limit().amount().saturating_sub(held_bytes);
-        self.command_start.set(Meter::new(self.steps_left(), bytes));
+    pub(crate) fn begin_command(&self) -> Meter {
+        self.command_start
+            .set(Meter::new(self.steps_left(), self.bytes_left()));
         self.command_credit.set(0);
         self.command_start()
     }
@@ -220,11 +232,6 @@ impl Budget {
     /// Returns the meter with which the current command began.
     pub(crate) fn command_start(&self) -> Meter {
         self.command_start.get()
-    }
-
-    /// Returns the bytes that a write holds when the data and its journal have these sizes.
-    pub(crate) fn held_bytes(&self, data_bytes: u64, journal_bytes: u64) -> u64 {
-        (data_bytes + journal_bytes).saturating_sub(self.start_bytes)
     }
 
     /// Checks a write after one of its commands. A single command that adds no data always passes,
@@ -236,21 +243,21 @@ impl Budget {
         is_single: bool,
     ) -> Result<(), Limit> {
         let has_grown = data_bytes > self.start_bytes;
-        let (held_bytes, limit) = (
-            self.held_bytes(data_bytes, journal.bytes()),
-            self.bytes_limit(),
-        );
-        // A write that replaces values keeps its size, but holds both versions.
+        let counted_bytes = (data_bytes + journal.bytes()).saturating_sub(self.start_bytes);
         let resident_bytes = self
             .charged_bytes
             .get()
-            .min(held_bytes + journal.old_value_bytes());
+            .min(counted_bytes + journal.old_value_bytes());
+        self.held.set(Held {
+            counted_bytes,
+            resident_bytes,
+        });
         if has_grown && data_bytes > self.ceiling_bytes {
             Err(Limit::Ceiling(self.ceiling_bytes))
         } else if is_single && !has_grown {
             Ok(())
-        } else if held_bytes > limit.amount() {
-            Err(limit)
+        } else if counted_bytes > self.counted_limit().amount() {
+            Err(self.counted_limit())
         } else if resident_bytes > self.room_bytes {
             Err(Limit::Room(self.room_bytes))
         } else {
@@ -270,17 +277,32 @@ impl Budget {
     pub(crate) fn limit(&self, resource: Resource) -> Limit {
         match resource {
             Resource::Steps => self.steps,
-            Resource::Bytes => self.bytes_limit(),
+            Resource::Bytes if self.room_left() == self.bytes_left() => {
+                Limit::Room(self.room_bytes)
+            }
+            Resource::Bytes => self.counted_limit(),
         }
     }
 
     #[inline]
-    fn bytes_limit(&self) -> Limit {
+    fn bytes_left(&self) -> u64 {
+        let counted_left = self
+            .counted_limit()
+            .amount()
+            .saturating_sub(self.held.get().counted_bytes);
+        counted_left.min(self.room_left())
+    }
+
+    #[inline]
+    fn room_left(&self) -> u64 {
+        self.room_bytes
+            .saturating_sub(self.held.get().resident_bytes)
+    }
+
+    #[inline]
+    fn counted_limit(&self) -> Limit {
         let credit = self.credit.borrow().bytes;
         match self.bytes {
-            limit if limit.amount().saturating_add(credit) > self.room_bytes => {
-                Limit::Room(self.room_bytes)
-            }
             Limit::BytesUnderMaxmemory(bytes) => Limit::BytesUnderMaxmemory(bytes + credit),
             limit => Limit::CommandBytes(limit.amount().saturating_add(credit)),
         }

@@ -626,7 +626,7 @@ impl<'a> WriteContext<'a> {
     /// Records that `key` is about to change, and returns its database.
     fn changing(&mut self, key: &[u8]) -> &mut Database {
         // A change also hashes the key, and may copy it.
-        meter::charge(2 * KEY_STEPS + key.len() / 32);
+        meter::charge(2 * KEY_STEPS + key.len() / 4);
         self.store.note_change(self.database, key);
         self.store.database_mut(self.database)
     }
@@ -634,5 +634,5 @@ impl<'a> WriteContext<'a> {
 
 #[inline]
 fn charge_key(key: &[u8]) {
-    meter::charge(KEY_STEPS + key.len() / 32);
+    meter::charge(KEY_STEPS + key.len() / 16);
 }

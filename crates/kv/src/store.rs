@@ -445,7 +445,9 @@ impl Store {
         for number in databases {
             self.waits.note_changes(number);
             let database = &mut self.databases[usize::from(number)];
-            meter::charge_read(database.keys().key_count());
+            // The first keys are freed at once.
+            let key_count = database.keys().key_count();
+            meter::charge(key_count.min(2_000) / 2 + key_count / 128);
             let bytes = database.keys().count().at_level(self.feature_level);
             match &mut self.unit.journal {
                 Some(journal) => journal.flush(number, database, bytes),

@@ -57,7 +57,10 @@ const BYTES_PER_STEP: usize = 64;
 const PART_STEPS: u64 = 4_096;
 
 /// The most elements in the first part of a loop. They may be far larger than usual.
-const FIRST_PART_MAX: usize = 128;
+const FIRST_PART_MAX: usize = 16;
+
+/// A part has at most this multiple of the elements of the part before it.
+const PART_GROWTH_MAX: usize = 8;
 
 /// The loops of one command in one turn.
 #[derive(Debug)]
@@ -154,7 +157,8 @@ impl Task {
             self.steps_taken += steps;
             self.position.elements_done += count;
             if self.position.elements_done < range.len() {
-                self.position.part_length = part_length(2 * length, steps / count as u64);
+                self.position.part_length =
+                    part_length(PART_GROWTH_MAX * length, steps / count as u64);
             }
         }
         self.end_loop();

@@ -16,6 +16,9 @@ use crate::gateway::Gateway;
 use crate::group::Group;
 use crate::node::Node;
 
+/// A transaction with this many writes left may overdraw its turn. A longer one pauses, so that reads pass it.
+const SHORT_WRITES_MAX: u32 = 256;
+
 /// The receiver of a batch's replies.
 pub(crate) trait Sink {
     /// Returns the receiver of the writes' effects.
@@ -142,7 +145,8 @@ pub(crate) fn apply(
                 }
             }
         }
-        if group.machine.store.is_turn_over() {
+        let store = &group.machine.store;
+        if store.is_turn_over() || (writes_left > Some(SHORT_WRITES_MAX) && store.is_turn_used()) {
             let at = batch.position();
             return Ok(Some(Cursor { at, writes_left }));
         }

@@ -86,7 +86,7 @@ impl Estimate {
         let (count, bytes) = (args.len() as u64, length(args) as u64);
         Estimate {
             // A search compares a long name with many others.
-            steps: count * ELEMENT_STEPS + bytes,
+            steps: count * ELEMENT_STEPS + 2 * bytes,
             // Sorted sets and the index of expiries hold a name twice.
             bytes: count * ARGUMENT_BYTES + 2 * bytes,
             has_script: false,

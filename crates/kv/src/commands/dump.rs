@@ -212,7 +212,7 @@ impl Reader {
             // Trees charge for storing their elements.
             match element {
                 Element::String(_) => meter::charge_stored(bytes as usize),
-                _ => meter::charge_read(bytes as usize),
+                _ => meter::charge(8 + bytes as usize / meter::READ_BYTES_PER_STEP),
             }
             if self.unpacked_bytes > VALUE_BYTES_MAX {
                 return Err(Malformed::Elements("the value is too large"));

@@ -149,6 +149,12 @@ fn prepare(
             return None;
         }
     };
+    // Only the turn counts the compiling, because other nodes may have the program already.
+    let source = || {
+        let source = source();
+        store.work().spend(source.len() as u64);
+        source
+    };
     let mut scripts = store.take_scripts();
     match scripts.compile(store.feature_level(), digest, source) {
         Ok((engine, program, flags)) => {

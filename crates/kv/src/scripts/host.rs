@@ -25,9 +25,6 @@ pub(super) trait Target {
     /// Returns `None` below the budget's feature level.
     fn budget(&self) -> Option<&Budget>;
 
-    /// Returns the bytes that the unit holds between two commands.
-    fn held_bytes(&self) -> u64;
-
     /// Chooses the time that TIME replies in this run.
     fn time_us(&self) -> u64;
 
@@ -237,7 +234,7 @@ impl<T: Target> Commands<'_, T> {
         store.trace_call(database, args);
         let begun = match self.target.budget() {
             Some(budget) => {
-                let start = budget.begin_command(self.target.held_bytes());
+                let start = budget.begin_command();
                 Begun::Metered(start.with_steps(self.steps_left))
             }
             None => match Cost::of(store, database, spec, args) {
@@ -373,10 +370,6 @@ impl Target for Applied<'_, '_> {
         self.store().unit.budget.as_ref()
     }
 
-    fn held_bytes(&self) -> u64 {
-        self.budget().map_or(0, |it| self.store().held_bytes(it))
-    }
-
     fn time_us(&self) -> u64 {
         clock::applied_time_us(self.store())
     }
@@ -458,10 +451,6 @@ impl Target for Served<'_, '_> {
 
     fn budget(&self) -> Option<&Budget> {
         self.0.budget()
-    }
-
-    fn held_bytes(&self) -> u64 {
-        0
     }
 
     fn time_us(&self) -> u64 {

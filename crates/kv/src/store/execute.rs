@@ -139,7 +139,7 @@ impl Store {
                 let budget = Budget::of_read(self, is_script);
                 if let Some(budget) = &budget {
                     budget.spend(*steps);
-                    budget.begin_command(0);
+                    budget.begin_command();
                 }
                 PausedRead { env: *env, budget }
             }
@@ -218,6 +218,11 @@ impl Store {
             // A long command allocates in every turn.
             self.tidy();
         }
+    }
+
+    /// Returns true if the commands of this turn have taken all its steps.
+    pub fn is_turn_used(&self) -> bool {
+        self.work.steps_left() == 0
     }
 
     /// Returns true if the commands of this turn have taken so long that the next one must wait.

@@ -122,9 +122,7 @@ impl Store {
     #[inline]
     fn start_meter(&self, is_metered: bool) -> Meter {
         match &self.unit.budget {
-            Some(budget) if is_metered && !self.work.has_task() => {
-                budget.begin_command(self.held_bytes(budget))
-            }
+            Some(budget) if is_metered && !self.work.has_task() => budget.begin_command(),
             Some(budget) if is_metered => budget.command_start(),
             _ => Meter::UNLIMITED,
         }
@@ -161,12 +159,6 @@ impl Store {
                 }));
         }
         !self.work.take_stop()
-    }
-
-    /// Returns the bytes that the unit holds between two commands.
-    pub(crate) fn held_bytes(&self, budget: &Budget) -> u64 {
-        let journal = self.unit.journal.as_ref();
-        journal.map_or(0, |it| budget.held_bytes(self.data_bytes(), it.bytes()))
     }
 
     /// Checks the bytes of the unit after one of its commands: see [`Budget::check`].

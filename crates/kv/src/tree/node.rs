@@ -297,10 +297,18 @@ fn splice_leaf<L: Layout>(
         return (strip.splice(path.spot, removed_count, element), Vec::new());
     }
     let mut change = strip.removal(path.spot, removed_count, 1);
-    let mut behind = strip.split_off(path.spot);
-    behind.remove_range(0..removed_count);
-    strip.shrink();
-    behind.shrink();
+    let behind = match (strip.packed_bytes() > LEAF_RECORDS_MAX, path.spot.index) {
+        // The leaf holds one huge element, which must not be copied.
+        (true, 0) => std::mem::take(strip),
+        (true, _) => Strip::default(),
+        _ => {
+            let mut behind = strip.split_off(path.spot);
+            behind.remove_range(0..removed_count);
+            strip.shrink();
+            behind.shrink();
+            behind
+        }
+    };
     let is_at_end = match path.end {
         Some(End::Front) => strip.is_empty(),
         Some(End::Back) => behind.is_empty(),

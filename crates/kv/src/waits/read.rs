@@ -43,7 +43,7 @@ impl Store {
             seed: 0,
         };
         let budget = Budget::of_read(self, false);
-        let start = budget.as_ref().map(|budget| budget.begin_command(0));
+        let start = budget.as_ref().map(|budget| budget.begin_command());
         let context = ReadContext::new(self, wait.database, env, budget.as_ref(), false);
         let (mut reply, mut has_found) = (Vec::new(), false);
         let ended = meter::run(start.unwrap_or(Meter::UNLIMITED), || {

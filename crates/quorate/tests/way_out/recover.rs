@@ -242,6 +242,10 @@ fn a_data_directory_is_never_taken_for_an_unfinished_attempt() {
     let dir = to.with_extension("unfinished");
     fs::rename(cluster.node(1).data_dir(), &dir).expect("renamed");
     let untouched = image(&dir);
-    assert_refused(&recover(&[&dir], "2", &to, &["--yes"]), "exists already");
+    let done = recover(&[&dir], "2", &to, &["--yes"]);
+    assert!(
+        done.code == 1 && done.stderr.contains("exists already"),
+        "{done:?}"
+    );
     assert!(image(&dir) == untouched, "the old directory has changed");
 }

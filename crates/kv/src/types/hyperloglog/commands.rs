@@ -3,19 +3,17 @@
 use resp::Encoder;
 
 use super::estimate::estimate;
-use super::sketch::{self, REGISTER_COUNT, Registers};
+use super::sketch::{self, PASS_STEPS, REGISTER_COUNT, Registers};
 use crate::context::{ReadContext, WriteContext};
 use crate::database::Expiry;
 use crate::errors;
 use crate::events::KeyEvent;
+use crate::meter;
 use crate::task::steps;
 use crate::types::{Replied, StringValue, Value, Variant};
 
 /// The event of every change.
 pub(super) const PFADD: KeyEvent = KeyEvent::String("pfadd");
-
-/// The cost of merging one sketch.
-const MERGE_STEPS: u64 = 500;
 
 /// `PFADD key [element [element ...]]`
 pub(crate) fn pfadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -108,7 +106,7 @@ pub(crate) fn pfcount(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encod
             }
             union.add(value)
         }
-        _ => task.try_each(keys, MERGE_STEPS, |key| union.add(context.get(key))),
+        _ => task.try_each(keys, PASS_STEPS as u64, |key| union.add(context.get(key))),
     };
     if let Err(error) = merged {
         return out.error(error);
@@ -149,7 +147,9 @@ impl Default for Union {
 pub(crate) fn pfmerge(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let destination = args[1];
     let (mut task, mut union) = context.task::<Union>();
-    if let Err(error) = task.try_each(&args[1..], MERGE_STEPS, |key| union.add(context.get(key))) {
+    if let Err(error) = task.try_each(&args[1..], PASS_STEPS as u64, |key| {
+        union.add(context.get(key))
+    }) {
         return out.error(error);
     }
     let Some(Union {
@@ -187,6 +187,7 @@ fn raise_all(
     if is_dense && sketch::encoding(sketch)? == sketch::Encoding::Sparse {
         sketch::make_dense(sketch)?;
     }
+    meter::charge(2 * PASS_STEPS);
     let registers = registers.iter().enumerate();
     for (index, value) in registers.filter(|(_, value)| **value > 0) {
         sketch::raise(sketch, index, *value)?;

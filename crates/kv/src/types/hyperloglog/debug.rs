@@ -9,6 +9,7 @@ use super::estimate::estimate;
 use super::sketch::{self, Encoding, HEADER_BYTES, REGISTER_COUNT};
 use super::sparse;
 use crate::context::{ReadContext, WriteContext};
+use crate::meter;
 use crate::types::{Replied, StringValue};
 
 /// `PFDEBUG <GETREG | DECODE | ENCODING | TODENSE> key`
@@ -29,6 +30,7 @@ pub(crate) fn pfdebug(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     let is_sparse = encoding == Encoding::Sparse;
     if is("getreg") {
         if let Some(registers) = registers(context, key, is_sparse, out) {
+            meter::charge(registers.len() / 2);
             out.array(registers.len());
             for value in *registers {
                 out.integer(i64::from(value));
@@ -98,6 +100,7 @@ fn describe(sketch: &[u8]) -> String {
 /// `PFSELFTEST`: adds ten thousand elements and looks at the estimates on the way. Redis adds ten million, for
 /// which a node would not answer anybody for a second.
 pub(crate) fn pfselftest(_: &ReadContext<'_>, _: &[&[u8]], out: &mut Encoder<'_>) {
+    meter::charge(100_000);
     match self_test() {
         Ok(()) => out.ok(),
         Err(error) => out.error(error),

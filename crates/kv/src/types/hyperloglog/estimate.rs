@@ -3,7 +3,8 @@
 //! It is that of Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches" (2017), as Redis
 //! computes it: sums, products and square roots, which are the same on every platform.
 
-use super::sketch::{REGISTER_BITS, REGISTER_COUNT, Registers};
+use super::sketch::{PASS_STEPS, REGISTER_BITS, REGISTER_COUNT, Registers};
+use crate::meter;
 
 /// 1 / (2 ln 2)
 const ALPHA: f64 = 0.721_347_520_444_481_7;
@@ -13,6 +14,7 @@ const VALUE_MAX: usize = (u64::BITS - REGISTER_BITS) as usize + 1;
 
 /// Estimates the number of different elements.
 pub(super) fn estimate(registers: &Registers) -> i64 {
+    meter::charge(PASS_STEPS);
     let mut counts = [0_u32; 64];
     for value in registers {
         counts[usize::from(value % 64)] += 1;

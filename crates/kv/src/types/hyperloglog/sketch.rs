@@ -13,10 +13,14 @@
 
 use super::element::register_of;
 use super::sparse::{self, Raised};
+use crate::meter;
 
 /// The bits of an element's hash that choose its register.
 pub(super) const REGISTER_BITS: u32 = 14;
 pub(super) const REGISTER_COUNT: usize = 1 << REGISTER_BITS;
+
+/// The steps of one pass over all registers.
+pub(super) const PASS_STEPS: usize = 500;
 
 /// The values of all registers.
 pub(super) type Registers = [u8; REGISTER_COUNT];
@@ -105,6 +109,7 @@ pub(super) fn raise(sketch: &mut Vec<u8>, index: usize, value: u8) -> Result<boo
 
 /// Raises `registers` to the values that a sketch has.
 pub(super) fn merge(sketch: &[u8], registers: &mut Registers) -> Result<(), &'static str> {
+    meter::charge(PASS_STEPS);
     let kept = &sketch[HEADER_BYTES..];
     match encoding(sketch)? {
         Encoding::Dense => {
@@ -136,6 +141,8 @@ pub(super) fn merge(sketch: &[u8], registers: &mut Registers) -> Result<(), &'st
 pub(super) fn make_dense(sketch: &mut Vec<u8>) -> Result<(), &'static str> {
     let mut registers = [0; REGISTER_COUNT];
     merge(sketch, &mut registers)?;
+    meter::charge(4 * PASS_STEPS);
+    meter::charge_bytes(DENSE_BYTES);
     sketch[ENCODING_AT] = 0;
     sketch.truncate(HEADER_BYTES);
     sketch.resize(DENSE_BYTES, 0);

@@ -10,6 +10,7 @@
 //! commands give the same bytes.
 
 use super::sketch::{CORRUPTED, HEADER_BYTES, REGISTER_COUNT};
+use crate::meter;
 use crate::types::capacity;
 
 /// A longer sketch becomes dense: Redis's default for `hll-sparse-max-bytes`.
@@ -89,6 +90,7 @@ pub(super) fn all_runs(bytes: &[u8]) -> Result<impl Iterator<Item = Run>, &'stat
 
 /// The value of a register; `None` if the runs end before it.
 pub(super) fn value(sketch: &[u8], index: usize) -> Option<u8> {
+    charge_scan(sketch);
     let mut end = 0;
     let mut runs = runs(&sketch[HEADER_BYTES..]);
     let run = runs.find(|run| {
@@ -98,11 +100,17 @@ pub(super) fn value(sketch: &[u8], index: usize) -> Option<u8> {
     run.map(|run| run.value)
 }
 
+/// Charges for finding a register among the runs.
+fn charge_scan(sketch: &[u8]) {
+    meter::charge(sketch.len() / 16);
+}
+
 /// Gives a register a value unless it has a higher one.
 pub(super) fn raise(sketch: &mut Vec<u8>, index: usize, value: u8) -> Result<Raised, &'static str> {
     if value > VALUE_MAX {
         return Ok(Raised::NoRoom);
     }
+    charge_scan(sketch);
     let (mut at, mut previous_at, mut first) = (HEADER_BYTES, HEADER_BYTES, 0);
     let (run, size) = loop {
         let (run, size) = first_run(&sketch[at..]).ok_or(CORRUPTED)?;

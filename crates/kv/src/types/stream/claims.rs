@@ -266,7 +266,7 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         return out.error(error);
     }
     // The consumer is created even if there are no ids.
-    task.repeat(0..ids.len().max(1), steps::CHANGE, |part| {
+    task.repeat(0..ids.len().max(1), 3 * steps::CHANGE, |part| {
         update_as_consumer(context, args, group.number, |stream, consumer| {
             if claim.last_id > group.last_id {
                 group.last_id = claim.last_id;

@@ -214,17 +214,22 @@ pub(super) fn groups(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
     let (mut task, ()) = context.task();
     task.once(|| out.array(groups.len()));
     let of_part = |part: Range<usize>| groups.iter_from(part.start).take(part.len());
-    task.each(0..groups.len(), steps::CHANGE, of_part, |(name, group)| {
-        let pending = groups.pending_places(group.number, StreamId::MIN, StreamId::MAX);
-        out.map(6);
-        out.bulk(b"name");
-        out.bulk(name);
-        out.bulk(b"consumers");
-        out.integer(groups.consumer_places(group.number).len() as i64);
-        out.bulk(b"pending");
-        out.integer(pending.len() as i64);
-        reply_progress(&group, &progress, out);
-    });
+    task.each(
+        0..groups.len(),
+        8 * steps::CHANGE,
+        of_part,
+        |(name, group)| {
+            let pending = groups.pending_places(group.number, StreamId::MIN, StreamId::MAX);
+            out.map(6);
+            out.bulk(b"name");
+            out.bulk(name);
+            out.bulk(b"consumers");
+            out.integer(groups.consumer_places(group.number).len() as i64);
+            out.bulk(b"pending");
+            out.integer(pending.len() as i64);
+            reply_progress(&group, &progress, out);
+        },
+    );
     task.finish(context.work(), ());
 }
 
@@ -244,17 +249,22 @@ pub(super) fn consumers(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Enc
     });
     let (mut task, ()) = context.task();
     task.once(|| out.array(places.len()));
-    task.each(places, steps::CHANGE, of_part, |(group, name, consumer)| {
-        let pending = groups.owned_places(group, consumer.number, StreamId::MIN);
-        out.map(4);
-        out.bulk(b"name");
-        out.bulk(name);
-        out.bulk(b"pending");
-        out.integer(pending.len() as i64);
-        out.bulk(b"idle");
-        out.integer(since(consumer.seen_ms));
-        out.bulk(b"inactive");
-        out.integer(consumer.active_ms.map_or(-1, since));
-    });
+    task.each(
+        places,
+        4 * steps::CHANGE,
+        of_part,
+        |(group, name, consumer)| {
+            let pending = groups.owned_places(group, consumer.number, StreamId::MIN);
+            out.map(4);
+            out.bulk(b"name");
+            out.bulk(name);
+            out.bulk(b"pending");
+            out.integer(pending.len() as i64);
+            out.bulk(b"idle");
+            out.integer(since(consumer.seen_ms));
+            out.bulk(b"inactive");
+            out.integer(consumer.active_ms.map_or(-1, since));
+        },
+    );
     task.finish(context.work(), ());
 }

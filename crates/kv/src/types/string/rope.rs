@@ -17,7 +17,7 @@ use crate::tree::{Garbage, Nodes};
 const COUNTS_BYTES: usize = 16;
 
 /// A chunk and its reference counts fill one block of the allocator.
-const CHUNK_BYTES: usize = (8 << 10) - COUNTS_BYTES;
+pub(super) const CHUNK_BYTES: usize = (8 << 10) - COUNTS_BYTES;
 
 /// Tests use small shelves, so that short ropes have several.
 const CHUNKS_PER_SHELF: usize = if cfg!(test) { 4 } else { 256 };

@@ -16,7 +16,7 @@ use rdb::{Element, Kind, Writer};
 use resp::Encoder;
 
 use super::encoding::{self, StringDecoder};
-use super::rope::Rope;
+use super::rope::{CHUNK_BYTES, Rope};
 use crate::meter;
 use crate::number::{integer_text_len, parse_integer};
 use crate::pool::{Pool, SHARED_BYTES_MIN};
@@ -221,7 +221,10 @@ impl StringValue {
         let before = self.length();
         let length = length.max(before);
         meter::charge((length - before) / (4 * meter::READ_BYTES_PER_STEP));
-        meter::charge_bytes(length - before);
+        meter::charge_bytes(match length {
+            ..=FLAT_BYTES_MAX => length - before,
+            _ => (length - before) / CHUNK_BYTES * size_of::<usize>(),
+        });
         match &mut self.0 {
             Repr::Rope(_) if length == before => {}
             Repr::Rope(rope) => Arc::make_mut(rope).grow(length),
@@ -244,6 +247,11 @@ impl StringValue {
     pub(crate) fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         meter::charge(1 + bytes.len() / meter::STORED_BYTES_PER_STEP);
+        let before = self.length();
+        if before.max(end) > FLAT_BYTES_MAX {
+            // Any chunk may be one of zeros or a shared one, which takes memory only now.
+            meter::charge_bytes(bytes.len() + if offset == before { 0 } else { CHUNK_BYTES });
+        }
         self.grow(end);
         match &mut self.0 {
             Repr::Rope(rope) => Arc::make_mut(rope).write(offset, bytes),
