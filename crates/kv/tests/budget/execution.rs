@@ -1,0 +1,112 @@
+//! Executes a request, and reports its charges.
+
+use kv::{CommandFlags, ReadEnv, ReadOutcome, Verdict, WriteOutcome};
+use resp::Encoder;
+
+use crate::requests::Request;
+use crate::support::{Replica, spec_of};
+
+/// A script that calls its arguments.
+const CALLER: &[u8] = b"return redis.pcall(unpack(ARGV))";
+
+/// The unit in which a request runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Alone,
+    InTransaction,
+    InScript,
+}
+
+impl Mode {
+    /// Returns the modes in which a request can run.
+    pub(crate) fn all_of(request: &Request) -> Vec<Mode> {
+        let spec = spec_of(&request.args());
+        let mut modes = vec![Mode::Alone];
+        modes.extend(spec.is_write().then_some(Mode::InTransaction));
+        modes.extend((!spec.flags.contains(CommandFlags::NOSCRIPT)).then_some(Mode::InScript));
+        modes
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Execution {
+    pub(crate) reply: Vec<u8>,
+    /// The error, if a limit has stopped the request.
+    pub(crate) stop: Option<String>,
+    pub(crate) steps: u64,
+    pub(crate) bytes: u64,
+}
+
+pub(crate) fn execute(replica: &mut Replica, request: &Request, mode: Mode) -> Execution {
+    execute_with(replica, request, mode, true, &mut |turn| turn())
+}
+
+/// Executes a request. `around` must call its argument, which runs one turn.
+pub(crate) fn execute_with(
+    replica: &mut Replica,
+    request: &Request,
+    mode: Mode,
+    has_client: bool,
+    around: &mut dyn FnMut(&mut dyn FnMut()),
+) -> Execution {
+    let mut args = request.args();
+    if mode == Mode::InScript {
+        args.splice(..0, [b"EVAL", CALLER, b"0"]);
+    }
+    let spec = spec_of(&args);
+    if spec.is_write() {
+        replica.begin_entry();
+    }
+    let store = &mut replica.store;
+    let (steps_before, bytes_before) = (store.applied_steps(), store.charged_bytes());
+    if mode == Mode::InTransaction {
+        store.begin_transaction();
+    }
+    let env = ReadEnv {
+        wall_ms: 0,
+        seed: 1,
+    };
+    let mut execution = Execution::default();
+    let (mut outcome, mut is_ending) = (WriteOutcome::Paused, false);
+    while outcome == WriteOutcome::Paused {
+        store.begin_turn(replica.steps_per_turn);
+        let out = &mut match has_client || !spec.is_write() {
+            true => Encoder::new(&mut execution.reply, replica.protocol),
+            false => Encoder::discard(replica.protocol),
+        };
+        let (effects, steps) = (&mut NoEffects, &mut execution.steps);
+        around(&mut || {
+            outcome = if is_ending {
+                store.end_transaction(effects)
+            } else if spec.is_write() {
+                store.write(spec, 0, &args, effects, out)
+            } else {
+                match store.read_after(steps, spec, 0, &args, &env, out) {
+                    ReadOutcome::Paused => WriteOutcome::Paused,
+                    ReadOutcome::Stopped => WriteOutcome::Stopped,
+                    ReadOutcome::Done | ReadOutcome::DueByClock => WriteOutcome::Done,
+                }
+            };
+        });
+        if store.killable_script().is_some() {
+            store.decide_script(Verdict::Proceed);
+        }
+        if outcome == WriteOutcome::Done && mode == Mode::InTransaction && !is_ending {
+            (outcome, is_ending) = (WriteOutcome::Paused, true);
+        }
+    }
+    execution.stop = (outcome == WriteOutcome::Stopped).then(|| store.take_stop_error());
+    execution.steps += store.applied_steps() - steps_before;
+    execution.bytes = store.charged_bytes() - bytes_before;
+    execution
+}
+
+struct NoEffects;
+
+impl kv::Effects for NoEffects {
+    fn publish(&mut self, _: bool, _: &[u8], _: &[u8]) -> i64 {
+        0
+    }
+
+    fn key_event(&mut self, _: kv::KeyEvent, _: u8, _: &[u8]) {}
+}

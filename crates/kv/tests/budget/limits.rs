@@ -1,0 +1,246 @@
+//! Commands, transactions and scripts at their limits.
+
+use kv::{Estimate, MemoryRoom, WriteOutcome};
+
+use crate::allocations::Meter;
+use crate::support::{Replica, spec_of};
+
+const NO_EFFECT: &str =
+    "and was stopped: nothing that it did took effect; do less at a time, or raise that setting|";
+
+/// Returns a replica with the set `s` of 1,000 members, the list `l` of 100 zeros, and 100 KB in `0`.
+fn replica(settings: &str) -> Replica {
+    let mut replica = Replica::new();
+    let members: Vec<String> = (0..1_000).map(|n| format!("member-{n}")).collect();
+    replica.run(&format!("SADD s {}", members.join(" ")));
+    replica.run(&format!("RPUSH l{}", " 0".repeat(100)));
+    replica.run(&format!("SET 0 {}", "x".repeat(100_000)));
+    assert_eq!(replica.run(&format!("QUORATE SET {settings}")), "+OK|");
+    replica.effects = Default::default();
+    replica
+}
+
+fn eval(replica: &mut Replica, source: &str) -> String {
+    replica.run_args(&[b"EVAL", source.as_bytes(), b"0"])
+}
+
+#[test]
+fn an_error_names_the_setting_and_says_that_nothing_took_effect() {
+    let sort = "SORT l GET * STORE copy";
+    for (settings, command, error) in [
+        (
+            "command-steps-max 1000",
+            "SDIFFSTORE copy s none",
+            "-ERR the command took more than 1000 steps (command-steps-max) ",
+        ),
+        (
+            "command-steps-max 1000",
+            "SMEMBERS s",
+            "-ERR the command took more than 1000 steps (command-steps-max) ",
+        ),
+        (
+            "command-bytes-max 1mb",
+            sort,
+            "-ERR the command needed more than 11",
+        ),
+        (
+            "maxmemory 1mb",
+            &format!("SORT l{} STORE copy", " GET *".repeat(10)),
+            "-OOM the command needed more than 67",
+        ),
+        (
+            "maxmemory 1mb",
+            "SORT l GET * GET * STORE copy",
+            "-OOM the command would take the data beyond 17825792 bytes (maxmemory) ",
+        ),
+    ] {
+        let mut replica = replica(settings);
+        let reply = replica.run(command);
+        assert!(reply.starts_with(error), "{command}: {reply:.200}");
+        assert!(reply.ends_with(NO_EFFECT), "{reply}");
+        replica.expect(&[("EXISTS copy", ":0|"), ("SET copy 1", "+OK|")]);
+    }
+}
+
+#[test]
+fn a_write_may_copy_the_keys_that_it_reads_but_only_once() {
+    let mut replica = replica("command-bytes-max 64kb");
+    replica.expect(&[
+        ("BITOP NOT inverse 0", ":100000|"),
+        ("SORT l LIMIT 0 1 BY none GET * STORE copy", ":1|"),
+    ]);
+    let reply = replica.run("SORT l LIMIT 0 2 BY none GET * STORE copy");
+    assert!(reply.contains("(command-bytes-max)"), "{reply}");
+}
+
+#[test]
+fn a_key_that_is_named_many_times_is_held_once() {
+    for command in ["SUNIONSTORE d", "SINTERSTORE d", "ZUNIONSTORE d 1000"] {
+        let mut replica = replica("command-bytes-max 1gb");
+        let line = format!("{command}{}", " s".repeat(1_000));
+        let meter = Meter::start();
+        assert_eq!(replica.run(&line), ":1000|");
+        assert!(meter.peak_bytes() < 1 << 20, "{command}");
+    }
+}
+
+#[test]
+fn a_stopped_transaction_leaves_no_write_message_or_event() {
+    let mut replica = replica("command-steps-max 100000");
+    replica.steps_per_turn = 100;
+    replica.begin_entry();
+    let before = (replica.store.state_hash(), replica.store.data_bytes());
+    replica.store.begin_transaction_of(&Estimate::UNKNOWN);
+    for line in [
+        "APPEND 0 more",
+        "PEXPIRE l 1000",
+        "PUBLISH channel message",
+        "SCRIPT LOAD return",
+        "EVAL redis.call('set','t',redis.call('time')[2]) 0",
+        "MOVE l 1",
+        "SWAPDB 1 2",
+        "FLUSHALL",
+        "SADD s new",
+    ] {
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        assert!(!replica.run_in_entry(&args).starts_with('-'), "{line}");
+    }
+    let long = vec![b'x'; 1 << 20];
+    let stopped = (0..10)
+        .map(|_| replica.run_in_entry(&[b"APPEND", b"long", &long]))
+        .find(|reply| reply.starts_with('-'));
+    let error = "-ERR the transaction took more than 100000 steps (command-steps-max) ";
+    assert_eq!(stopped, Some(format!("{error}{NO_EFFECT}")));
+    let after = (replica.store.state_hash(), replica.store.data_bytes());
+    assert_eq!(after, before);
+    assert_eq!(
+        (
+            replica.effects.published.len(),
+            replica.effects.events.len()
+        ),
+        (0, 0)
+    );
+    assert_eq!(replica.store.script_count(), 0);
+}
+
+#[test]
+fn a_transaction_within_its_budget_delivers_its_messages_at_its_end() {
+    let mut replica = replica("command-steps-max 100000");
+    replica.begin_entry();
+    replica.store.begin_transaction();
+    replica.run_in_entry(&[b"PUBLISH", b"channel", b"message"]);
+    assert_eq!(replica.effects.published.len(), 0);
+    let outcome = replica.store.end_transaction(&mut replica.effects);
+    assert_eq!(
+        (outcome, replica.effects.published.len()),
+        (WriteOutcome::Done, 1)
+    );
+}
+
+#[test]
+fn a_script_shares_the_budget_with_its_commands() {
+    for (settings, source, error) in [
+        (
+            "command-steps-max 100000",
+            "while true do redis.pcall('sscan', 's', 0, 'count', 1000, 'match', 'x') end",
+            "took more than 100000 steps (command-steps-max)",
+        ),
+        (
+            "command-bytes-max 1mb",
+            "for i = 1, 100 do redis.pcall('copy', '0', 'copy' .. i) end",
+            "(command-bytes-max)",
+        ),
+        (
+            "maxmemory 1mb",
+            "for i = 1, 500 do redis.pcall('copy', '0', 'copy' .. i) end",
+            "(maxmemory)",
+        ),
+    ] {
+        let mut replica = replica(settings);
+        let reply = eval(&mut replica, &format!("redis.call('del', 'l') {source}"));
+        assert!(
+            reply.contains(error) && reply.ends_with(NO_EFFECT),
+            "{reply}"
+        );
+        replica.expect(&[("DBSIZE", ":3|")]);
+    }
+}
+
+fn set_room(replica: &mut Replica, bytes: u64) {
+    let data_bytes = replica.store.data_bytes();
+    let args = MemoryRoom { bytes, data_bytes }.to_args();
+    replica.write_as(
+        spec_of(&[b"QUORATE", b"SET"]),
+        &args.each_ref().map(Vec::as_slice),
+    );
+}
+
+#[test]
+fn old_and_new_values_together_must_fit_into_the_free_memory() {
+    let mut replica = replica("command-bytes-max 1gb");
+    let rewrite = "local s = string.rep('x', 1e6) for i = 1, 40 do redis.call('set', i, s) end";
+    assert_eq!(eval(&mut replica, rewrite), "$-1|");
+    set_room(&mut replica, 20_000_000);
+    let reply = eval(&mut replica, rewrite);
+    assert!(reply.contains("(the free memory of a node)"), "{reply}");
+    for source in [
+        rewrite.replace("'set', i", "'set', 1"),
+        rewrite.replace("'set', i, s", "'copy', i, -i"),
+        rewrite.replace("'set', i, s", "'del', i"),
+        "redis.call('setbit', 'sparse', 4294967295, 1)".to_owned(),
+    ] {
+        set_room(&mut replica, 20_000_000);
+        assert_eq!(eval(&mut replica, &source), "$-1|", "{source}");
+    }
+    set_room(&mut replica, 20_000_000);
+    let fill = "for i = 1, 60000 do redis.call('setbit', 'sparse', i * 70000, 1) end";
+    let reply = eval(&mut replica, fill);
+    assert!(reply.contains("(the free memory of a node)"), "{reply}");
+}
+
+#[test]
+fn deletions_and_settings_pass_the_smallest_limits() {
+    let mut replica = replica("command-steps-max 1000 command-bytes-max 1kb maxmemory 1");
+    replica.expect(&[
+        ("DEL s 0", ":2|"),
+        ("FLUSHALL", "+OK|"),
+        ("QUORATE SET maxmemory 0", "+OK|"),
+    ]);
+}
+
+#[test]
+fn entries_of_older_levels_have_no_budget() {
+    let mut replica = replica("command-steps-max 1000 command-bytes-max 1kb");
+    replica.store.set_feature_level(4);
+    assert_eq!(replica.run("SORT l GET * STORE copy"), ":100|");
+}
+
+#[test]
+fn a_new_wait_does_not_run_the_older_ones() {
+    let mut replica = Replica::new();
+    replica.run("XGROUP CREATE x g $ MKSTREAM");
+    let mut steps_of = |line: &str| {
+        let before = replica.store.applied_steps();
+        replica.run(line);
+        replica.store.applied_steps() - before
+    };
+    let waits = (0..300).map(|n| format!("XREADGROUP GROUP g c{n} BLOCK 0 STREAMS x >"));
+    let steps: Vec<u64> = waits.map(|line| steps_of(&line)).collect();
+    assert!(steps[299] < 2 * steps[0], "{steps:?}");
+    // The entry goes to the first worker. The second one finds nothing, and so would all others.
+    assert!(steps_of("XADD x * f v") < 20 * steps[0]);
+}
+
+#[test]
+fn each_run_of_a_script_sees_a_later_time() {
+    let source = "local t = redis.call('time') return t[1] * 1000000 + t[2]";
+    let mut replica = Replica::new();
+    assert_eq!(eval(&mut replica, source), ":1000000000|");
+    assert_eq!(eval(&mut replica, source), ":1000000001|");
+    let mut replica = replica.reloaded();
+    assert_eq!(eval(&mut replica, source), ":1000000002|");
+    replica.time_ms += 1;
+    assert_eq!(eval(&mut replica, source), ":1000001000|");
+    replica.store.set_feature_level(4);
+    assert_eq!(eval(&mut replica, source), ":1000001000|");
+}

@@ -1,0 +1,210 @@
+//! Properties of every command in the table, on generated requests.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::path::Path;
+use std::sync::LazyLock;
+
+use kv::{Bound, CommandSpec, Group};
+use resp::Protocol;
+
+use crate::allocations::Meter;
+use crate::execution::{Execution, Mode, execute, execute_with};
+use crate::requests::{Request, commands, generate};
+use crate::world::World;
+
+/// The number of elements in a long value or request. Its loops have several parts.
+const SIZE: usize = 320;
+
+const REQUESTS_EACH: usize = 3;
+
+/// Requests of one command, each with the unit in which it runs.
+type Cases = Vec<(Request, Mode)>;
+
+/// The cases of every command, for seed 0 or for as many seeds as `QUORATE_TEST_SEEDS` says.
+static CASES: LazyLock<Vec<(&CommandSpec, Cases)>> = LazyLock::new(|| {
+    let seeds = std::env::var("QUORATE_TEST_SEEDS").map_or(1, |it| it.parse().expect("a number"));
+    let of_seed = |seed| commands().map(move |spec| (spec, cases(spec, seed)));
+    (0..seeds).flat_map(of_seed).collect()
+});
+
+/// Generates requests. They take turns in using the command's modes.
+fn cases(spec: &'static CommandSpec, seed: u64) -> Cases {
+    let requests = generate(
+        spec,
+        &mut World::loaded(spec.group, SIZE),
+        seed,
+        REQUESTS_EACH,
+    );
+    let with_mode = |(at, request): (usize, Request)| {
+        let modes = Mode::all_of(&request);
+        (request, modes[(at + seed as usize) % modes.len()])
+    };
+    requests.into_iter().enumerate().map(with_mode).collect()
+}
+
+/// Checks all commands, and fails with all complaints.
+fn check_all(mut check: impl FnMut(&CommandSpec, &Cases, &mut Vec<String>)) {
+    let mut complaints = Vec::new();
+    for (spec, cases) in CASES.iter() {
+        check(spec, cases, &mut complaints);
+    }
+    assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+}
+
+fn charges(execution: &Execution) -> (u64, u64) {
+    (execution.steps, execution.bytes)
+}
+
+#[test]
+fn charges_do_not_depend_on_layout_sharing_pauses_or_the_client() {
+    let mut worlds = BTreeMap::new();
+    check_all(|spec, cases, complaints| {
+        let world = worlds.entry(spec.group);
+        let world = world.or_insert_with(|| World::new(spec.group, SIZE));
+        for &(ref request, mode) in cases {
+            world.reset();
+            let mut unshared = world.reloaded();
+            match spec.group {
+                // These commands see the templates.
+                Group::Server | Group::Cluster => unshared.replica.begin_entry(),
+                _ => unshared.drop_templates(),
+            }
+            // Random choices depend on the entry's index.
+            world.replica.begin_entry();
+            let mut loaded = world.reloaded();
+            let expected = charges(&execute(&mut world.replica, request, mode));
+
+            loaded.replica.steps_per_turn = 1;
+            let silent = execute_with(&mut loaded.replica, request, mode, false, &mut |it| it());
+
+            unshared.replica.steps_per_turn = 5_000;
+            unshared.replica.protocol = Protocol::Resp3;
+            let other = execute(&mut unshared.replica, request, mode);
+
+            let found = [charges(&silent), charges(&other)];
+            if found != [expected; 2] {
+                complaints.push(format!("{request}{mode:?}: {expected:?}, but {found:?}"));
+            }
+        }
+    });
+}
+
+#[test]
+fn a_request_beyond_its_steps_is_stopped_and_has_no_effect() {
+    check_all(|spec, cases, complaints| {
+        let mut world = World::loaded(spec.group, SIZE);
+        for &(ref request, mode) in cases {
+            world.reset();
+            let whole = execute(&mut world.replica, request, mode);
+            if whole.steps < 2_500 || whole.stop.is_some() || matches!(spec.bound, Bound::Exempt) {
+                continue;
+            }
+            for limit in [whole.steps / 2, whole.steps - 1, 2 * whole.steps] {
+                world.reset();
+                world.run(&format!("QUORATE SET command-steps-max {limit}"));
+                world.replica.steps_per_turn = 700;
+                let (before, bytes) = (state(&world), world.replica.store.data_bytes());
+                let limited = execute(&mut world.replica, request, mode);
+                let removed_bytes = bytes.saturating_sub(world.replica.store.data_bytes());
+                let is_right = match &limited.stop {
+                    Some(error) => {
+                        error.contains(&format!(" {limit} steps (command-steps-max)"))
+                            && limit < whole.steps
+                            && state(&world) == before
+                    }
+                    // A write that only removes what it reads runs without a budget.
+                    None => limited.steps <= limit + removed_bytes / 16,
+                };
+                if !is_right {
+                    let (steps, stop) = (whole.steps, limited.stop);
+                    complaints.push(format!("{request}{mode:?}: {limit} of {steps}: {stop:?}"));
+                }
+            }
+        }
+    });
+}
+
+#[test]
+fn a_request_allocates_little_more_than_its_bytes() {
+    const LIMIT: u64 = 4 << 10;
+    check_all(|spec, cases, complaints| {
+        let mut world = World::loaded(spec.group, SIZE);
+        for &(ref request, mode) in cases {
+            // The engine has a heap of its own.
+            if mode == Mode::InScript || spec.group == Group::Scripting {
+                continue;
+            }
+            world.reset();
+            world.run(&format!("QUORATE SET command-bytes-max {LIMIT}"));
+            let allowed = LIMIT + size_of_keys(&mut world, request);
+            let (before, bytes) = (state(&world), world.replica.store.data_bytes());
+            let meter = Meter::start();
+            let limited = execute(&mut world.replica, request, mode);
+            let scratch = meter
+                .peak_bytes()
+                .saturating_sub(2 * limited.reply.capacity() as u64);
+            let growth = world.replica.store.data_bytes().saturating_sub(bytes);
+            let is_undone = limited.stop.is_none() || state(&world) == before;
+            let scratch_max = 3 * (allowed + request.bytes()) + (64 << 10);
+            if !is_undone || growth > allowed || scratch > scratch_max {
+                let stop = limited.stop;
+                complaints.push(format!(
+                    "{request}{mode:?}: {allowed} allowed, {growth} kept, {scratch} used: {stop:?}"
+                ));
+            }
+        }
+    });
+}
+
+/// Returns all that a stopped write must leave as it was.
+fn state(world: &World) -> impl PartialEq + use<> {
+    let store = &world.replica.store;
+    let blocks: Vec<_> = store.freeze().blocks().collect();
+    (blocks, store.data_bytes(), store.next_expiry())
+}
+
+/// Returns the size of the distinct keys that a request names.
+fn size_of_keys(world: &mut World, request: &Request) -> u64 {
+    let mut names = request.args();
+    names.sort_unstable();
+    names.dedup();
+    let mut size = |name| {
+        let reply = world.replica.run_args(&[b"MEMORY", b"USAGE", name]);
+        reply.trim_matches([':', '|']).parse().unwrap_or(0)
+    };
+    names.into_iter().map(&mut size).sum()
+}
+
+/// Replicas of different releases must stop a write at the same point.
+#[test]
+fn charges_are_those_of_the_feature_level() {
+    let mut found = String::new();
+    for (spec, cases) in &CASES[..commands().count()] {
+        let mut world = World::loaded(spec.group, SIZE);
+        let (mut steps, mut bytes) = (0, 0);
+        for &(ref request, mode) in cases {
+            world.reset();
+            let execution = execute(&mut world.replica, request, mode);
+            steps += execution.steps;
+            bytes += execution.bytes;
+        }
+        let name = spec.full_name();
+        writeln!(found, "{name} {steps} {bytes}").expect("a string");
+    }
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/charges-5.txt");
+    if std::env::var_os("QUORATE_TEST_WRITE_CHARGES").is_some() {
+        std::fs::write(&path, &found).expect("a writable fixture");
+    }
+    let pinned = std::fs::read_to_string(&path).expect("the fixture");
+    let changed: Vec<&str> = found
+        .lines()
+        .filter(|line| !pinned.lines().any(|it| it == *line))
+        .collect();
+    assert!(
+        changed.is_empty(),
+        "{changed:?} differ from {}; a released charge may change only with the feature level; \
+         for a new command, set QUORATE_TEST_WRITE_CHARGES",
+        path.display()
+    );
+}
