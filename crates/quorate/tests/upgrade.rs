@@ -307,7 +307,7 @@ impl Walk {
             ("feature-level-max", level.as_str()),
             ("state-check-entries", "8"),
             ("wal-segment-size", "256KiB"),
-            ("max-entry-size", "64KiB"),
+            ("max-entry-size", "96KiB"),
             ("max-batch-size", "32KiB"),
             ("snapshot-log-size-min", "512KiB"),
             ("snapshot-log-percent", "50"),
@@ -349,11 +349,22 @@ impl Walk {
             let collections = Collections::start(&self.cluster, id % 3 + 1);
             let load = self.load();
             self.lead(id);
+            self.write_many_keys(id % 3 + 1);
             self.stop(load, None);
             collections.into_iter().for_each(Collections::stop);
         }
         check_newer(&self.cluster);
         self.check();
+    }
+
+    /// Sends a write that release 9a34a21 puts into the log in parts.
+    fn write_many_keys(&self, id: usize) {
+        let value = format!("round-{:03}", self.rounds);
+        let keys: Vec<String> = (0..4_200).map(|number| format!("m:{number}")).collect();
+        let pairs = keys.iter().flat_map(|key| [key.as_str(), &value]);
+        let request: Vec<&str> = ["MSET"].into_iter().chain(pairs).collect();
+        assert_eq!(text(&self.cluster.node(id).ask(&request)), "OK");
+        assert_eq!(text(&self.cluster.ask_all(&["GET", "m:4199"])), value);
     }
 
     fn lead(&self, id: usize) {
