@@ -168,6 +168,8 @@ canaries! {
     ApplyUsesLocalState = 55;
     /// A script's step limit starts again after each pause.
     LimitForEachTurn = 55;
+    /// A write costs more steps on the node that makes its reply.
+    ChargeDependsOnNode = 55;
     /// A setting that a script has made in its engine is still there in the next run.
     ScriptStateSurvives = 55;
     /// A small set that was loaded from a snapshot has another order than one that commands built.
@@ -216,8 +218,12 @@ canaries! {
     RefusalOvertakesReplies = 68;
     /// EXEC ignores changes to watched keys.
     WatchIgnored = 69;
-    /// The undo of a stopped script forgets all keys but the first two.
+    /// The undo of a stopped write forgets all keys but the first two.
     UndoForgetsKey = 70;
+    /// The undo of a stopped command or transaction forgets the keys that it has created.
+    UndoKeepsNewKey = 70;
+    /// A transaction or script delivers its messages at once, although it may still be stopped.
+    StoppedWritePublishes = 70;
     /// A cursor skips a member once the set has been split into several leaves.
     CursorSkipsAfterSplit = 71;
     /// A leaf is changed in place although a snapshot shares it.
@@ -236,6 +242,10 @@ canaries! {
     NewestWaitServed = 74;
     /// A wait ends with any entry in its last 50 milliseconds.
     WaitEndsEarly = 75;
+    /// A full store runs a growing write that has passed its gateway.
+    FullStoreGrows = 76;
+    /// The gateway of a full store refuses DEL.
+    FullStoreRefusesDeletion = 76;
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use crate::encoding::{Command, MalformedCommand};
 use crate::gateway::Gateway;
 use crate::group::Group;
 use crate::node::Node;
+use crate::witness::{Applied, report};
 
 /// A transaction with this many writes left may overdraw its turn. A longer one pauses, so that reads pass it.
 const SHORT_WRITES_MAX: u32 = 256;
@@ -125,6 +126,10 @@ pub(crate) fn apply(
                 };
                 let store = &mut group.machine.store;
                 store.begin_record(batch.caller());
+                if buggify::ENABLED && !store.is_paused() {
+                    let data_bytes = store.data_bytes();
+                    sink.gateway().applied.push(Applied::Record { data_bytes });
+                }
                 match record {
                     Record::Command(command) => command,
                     Record::Transaction { watches, writes } => {
@@ -140,7 +145,9 @@ pub(crate) fn apply(
             WriteOutcome::Paused => return Ok(Some(Cursor { at, writes_left })),
             WriteOutcome::Done => writes_left = writes_left.map(|left| left - 1),
             WriteOutcome::Stopped => {
-                for _ in 1..writes_left.take().unwrap_or(0) {
+                let skipped = writes_left.take().map_or(0, |left| left - 1);
+                report(&mut sink.gateway().applied, || Applied::Stopped { skipped });
+                for _ in 0..skipped {
                     batch.next_command()?;
                 }
             }

@@ -5,7 +5,7 @@ use kv::{
     Effects, KeyEvent, Notifications, Pop, Store, WaitEvent, WaitId, WaitNote, WaitingClient,
     WriteOutcome,
 };
-use raft::NodeId;
+use raft::{LogIndex, NodeId};
 use resp::Encoder;
 
 use crate::batch::BatchHeader;
@@ -18,6 +18,7 @@ use crate::read_waits::ReadWaits;
 use crate::session::Sessions;
 use crate::tracking::Tracking;
 use crate::waits::LocalWaits;
+use crate::witness::{Applied, report};
 
 /// The parts of a node that receive the effects of commands.
 pub(crate) struct Delivery<'a> {
@@ -30,6 +31,7 @@ pub(crate) struct Delivery<'a> {
     flush: &'a mut Vec<ClientId>,
     waits: &'a mut LocalWaits,
     read_waits: &'a mut ReadWaits,
+    applied: &'a mut Vec<Applied>,
 }
 
 /// Borrows the data set together with the receivers of its effects.
@@ -46,6 +48,7 @@ pub(crate) fn delivery<'a>(
         flush: &mut gateway.flush,
         waits: &mut gateway.waits,
         read_waits: &mut gateway.read_waits,
+        applied: &mut gateway.applied,
     };
     (&mut group.machine.store, delivery)
 }
@@ -65,6 +68,7 @@ impl Effects for Delivery<'_> {
         if database >= kv::DATABASE_COUNT {
             return;
         }
+        report(self.applied, || Applied::Event(event, database, key.into()));
         self.read_waits.note_change(database, key);
         *self.changes += u64::from(!matches!(event, KeyEvent::New | KeyEvent::Expired));
         if self.tracking.is_in_use() {
@@ -97,6 +101,9 @@ impl Effects for Delivery<'_> {
 /// Notifies subscribers of the keys removed at the start of an entry.
 pub(crate) fn notify_expired(gateway: &mut Gateway, group: &mut Group) {
     let (store, mut delivery) = delivery(gateway, group);
+    report(delivery.applied, || {
+        Applied::Entry(LogIndex(store.applied()))
+    });
     for (event, database, key) in store.take_expired() {
         delivery.key_event(event, database, &key);
     }

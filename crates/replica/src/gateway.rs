@@ -32,7 +32,7 @@ use crate::subscriber_counts::SubscriberCounts;
 use crate::users::Access;
 use crate::waits::LocalWaits;
 use crate::watchers::Watchers;
-use crate::witness::Witness;
+use crate::witness::{Applied, Witness};
 
 /// Gateways hold new requests once a script has run this long. Earlier requests enter the log behind
 /// it.
@@ -98,6 +98,8 @@ pub(crate) struct Gateway {
     pub(crate) shutdown: Option<Shutdown>,
     /// The log positions of this turn's replies, for the simulator.
     pub(crate) witnesses: Vec<Witness>,
+    /// The steps that this turn has applied, for the simulator.
+    pub(crate) applied: Vec<Applied>,
 
     /// Counters for INFO and metrics.
     pub(crate) stats: Stats,
@@ -162,6 +164,7 @@ impl Gateway {
             resumed: Vec::new(),
             shutdown: None,
             witnesses: Vec::new(),
+            applied: Vec::new(),
             stats: Stats::default(),
             slowlog: Slowlog::default(),
             host: HostStats::default(),
@@ -183,6 +186,7 @@ impl Gateway {
         output.backups.append(&mut self.backups.take_requests());
         output.shutdown = self.shutdown.take();
         output.witnesses.append(&mut self.witnesses);
+        output.applied.append(&mut self.applied);
     }
 
     /// Returns the session of a connected client. Panics if the client is gone, which the caller

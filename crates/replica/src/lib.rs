@@ -145,4 +145,4 @@ pub use stats::{ACL_REASONS, Latencies, Traffic};
 pub use storage::StorageError;
 pub use users::sources::UserNews;
 pub use waits::RECEIPT_BYTES_MAX;
-pub use witness::{AFTER_ENTRY, Witness};
+pub use witness::{AFTER_ENTRY, Applied, Witness};

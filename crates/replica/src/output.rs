@@ -7,7 +7,7 @@ use crate::backup::BackupRequest;
 use crate::config::{ClientId, Membership};
 use crate::message::PeerMessage;
 use crate::snapshot::Snapshot;
-use crate::witness::Witness;
+use crate::witness::{Applied, Witness};
 
 /// Everything one turn produced. The caller keeps it and passes it in again, so that its vectors
 /// are allocated once.
@@ -44,6 +44,8 @@ pub struct Output {
     pub outdated: Option<Refused>,
     /// The log positions of this turn's replies, in order. Empty unless [`buggify::ENABLED`].
     pub witnesses: Vec<Witness>,
+    /// The steps that this turn has applied. Empty unless [`buggify::ENABLED`].
+    pub applied: Vec<Applied>,
 }
 
 /// One write for the log on disk: durable as a whole, after all writes before it.
@@ -80,5 +82,6 @@ impl Output {
         self.fatal = None;
         self.outdated = None;
         self.witnesses.clear();
+        self.applied.clear();
     }
 }

@@ -3,6 +3,7 @@
 //! A checker can then replay the log once instead of searching for a linearization. This is active
 //! only with [`buggify::ENABLED`].
 
+use kv::KeyEvent;
 use raft::LogIndex;
 
 use crate::config::ClientId;
@@ -26,3 +27,25 @@ pub struct Witness {
 
 /// The [`Witness::order`] of a read that saw all of its entry.
 pub const AFTER_ENTRY: u32 = u32::MAX;
+
+/// A step of applying the log. Every replica reports the same steps, so a checker learns the outcome
+/// of a write whose reply was lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Applied {
+    /// An entry begins.
+    Entry(LogIndex),
+    /// A record begins, with this [`kv::Store::data_bytes`].
+    Record { data_bytes: u64 },
+    /// A limit has stopped the record. This many writes of its transaction have not begun.
+    Stopped { skipped: u32 },
+    /// An event of a key in a database is delivered.
+    Event(KeyEvent, u8, Box<[u8]>),
+}
+
+/// Reports a step to the simulator.
+#[inline]
+pub(crate) fn report(steps: &mut Vec<Applied>, step: impl FnOnce() -> Applied) {
+    if buggify::ENABLED {
+        steps.push(step());
+    }
+}

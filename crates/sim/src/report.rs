@@ -78,6 +78,8 @@ pub struct RunReport {
     pub healed_starts: u64,
     /// Changes of members that were committed, those that leave a joint configuration included.
     pub changes: u64,
+    /// The writes that met a limit.
+    pub limits: LimitCounts,
     /// The failure, if any.
     pub failure: Option<Failure>,
     /// The choices that were not benign, if they were recorded.
@@ -88,6 +90,26 @@ pub struct RunReport {
     pub history: Option<crate::history::History>,
     /// A hash of everything that happened: equal seeds must have equal ones.
     pub fingerprint: u64,
+}
+
+/// The effects of the budget and of the memory limits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LimitCounts {
+    /// Commands, transactions and scripts of the log that exceeded their budget.
+    pub stopped: u64,
+    /// Writes that a full store refused, in the log or at their gateway.
+    pub refused: u64,
+    /// Keys that were evicted.
+    pub evicted: u64,
+}
+
+impl LimitCounts {
+    /// Adds those of another run.
+    pub fn merge(&mut self, other: LimitCounts) {
+        self.stopped += other.stopped;
+        self.refused += other.refused;
+        self.evicted += other.evicted;
+    }
 }
 
 /// The failure of a run.
@@ -254,6 +276,8 @@ fault_classes! {
     Unmounted = "disk not mounted";
     /// Two nodes are started on each other's data directories.
     DirectoriesSwapped = "directories swapped";
+    /// A node has little or no free memory for a while.
+    MemoryShort = "memory short";
 }
 
 /// How often each class of faults was injected.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use siphasher::sip::SipHasher13;
 
 use crate::judges::Violation;
-use crate::report::{Failure, FaultClass, FaultCounts, RunOptions, RunReport};
+use crate::report::{Failure, FaultClass, FaultCounts, LimitCounts, RunOptions, RunReport};
 
 /// The property that two runs of a seed agree.
 pub const DETERMINISM: &str = "determinism";
@@ -55,6 +55,8 @@ pub struct Totals {
     pub answered: u64,
     /// Elections won.
     pub elections: u64,
+    /// The writes that met a limit.
+    pub limits: LimitCounts,
     /// Partitions of histories whose check was given up.
     pub inconclusive: u64,
     /// Faults injected.
@@ -285,6 +287,7 @@ impl Summary {
         totals.operations += report.operations;
         totals.answered += report.answered;
         totals.elections += report.elections;
+        totals.limits.merge(report.limits);
         totals.inconclusive += report.inconclusive;
         totals.faults.merge(&report.faults);
         totals.busy += busy;

@@ -186,6 +186,16 @@ impl Focus {
             Canary::DeliveredElementReturned | Canary::NewestWaitServed | Canary::WaitEndsEarly => {
                 Focus::new(10, &[Consumers])
             }
+            Canary::ChargeDependsOnNode => Focus::new(30, &[Nodes(3), FewSteps, BusyClients]),
+            Canary::UndoForgetsKey | Canary::UndoKeepsNewKey => {
+                Focus::new(20, &[FewSteps, FewBytes, BusyClients])
+            }
+            Canary::StoppedWritePublishes => {
+                Focus::new(20, &[FewSteps, FewBytes, BusyClients]).caught_by("published order")
+            }
+            Canary::FullStoreGrows | Canary::FullStoreRefusesDeletion => {
+                Focus::new(20, &[Maxmemory, BusyClients]).caught_by("maxmemory")
+            }
             _ => Focus::NONE,
         }
     }

@@ -48,6 +48,12 @@ pub(crate) fn table(totals: &Totals) -> String {
         count(totals.operations),
         count(totals.answered)
     );
+    let limits = format!(
+        "{} writes stopped, {} refused for memory, {} keys evicted",
+        count(totals.limits.stopped),
+        count(totals.limits.refused),
+        count(totals.limits.evicted)
+    );
     let faults = format!(
         "{}, of {} classes of {}",
         count(totals.faults.total()),
@@ -59,6 +65,7 @@ pub(crate) fn table(totals: &Totals) -> String {
         ("simulated", simulated),
         ("events", events),
         ("operations", operations),
+        ("limits", limits),
         ("inconclusive", count(totals.inconclusive)),
         ("elections", count(totals.elections)),
         ("time", time(totals.wall)),

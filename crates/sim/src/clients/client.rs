@@ -195,6 +195,11 @@ impl Client {
         if subscribes {
             self.subscribe(shared, scene);
         }
+        if !keys.is_empty()
+            && let Some(command) = shared.workload.limits.lifted()
+        {
+            self.requests(shared, scene).script(&command);
+        }
         self.requests(shared, scene).read_all(keys);
         self.send(scene);
         if !shared.settled && !matches!(self.role, Role::Reader { .. }) {

@@ -1,15 +1,20 @@
 //! Generates the commands of an operation.
 
+mod limits;
 mod queues;
 mod types;
 
 use std::io::Write as _;
+
+use kv::CommandFlags;
 
 use crate::clients::connection::{Expect, Requests};
 use crate::clients::dice::Dice;
 use crate::clients::optimistic::Optimistic;
 use crate::clients::script;
 use crate::clients::workload::{DatabaseKey, FAMILIES, Family, Workload};
+
+pub(crate) use self::limits::Limits;
 
 /// How long a client thinks between the two halves of a transaction.
 const PAUSE_US_MAX: u64 = 400_000;
@@ -72,6 +77,8 @@ impl Workload {
             Family::Typed => author.alone_or_together(20, Author::typed, requests),
             Family::ListAppend => author.alone_or_together(70, Author::list_append, requests),
             Family::Produce => author.alone_or_together(20, Author::produce, requests),
+            Family::Limit => requests.script(&author.limit()),
+            Family::Costly => author.costly(requests),
         }
         None
     }
@@ -146,25 +153,25 @@ impl<'a> Author<'a> {
     }
 
     /// Sends commands as a script. Some scripts loop for longer than any limit that clients set.
-    fn scripted(&mut self, commands: Vec<Command>, requests: &mut Requests<'_>) {
+    fn scripted(&mut self, mut commands: Vec<Command>, requests: &mut Requests<'_>) {
+        let first_with = |flag| {
+            commands.iter().position(|command| {
+                let spec = replica::COMMANDS.lookup(&command[0]);
+                spec.is_some_and(|spec| spec.flags.contains(flag))
+            })
+        };
         // Judges expect an operation in the log only if it has a write.
-        let is_write = |command: &Command| {
-            replica::COMMANDS
-                .lookup(&command[0])
-                .is_some_and(|spec| spec.is_write())
-        };
-        // A long reply counts as steps. Only the loop may bring a script to its limit.
-        let is_long = |command: &Command| match &command[0][..] {
-            b"HGETALL" | b"SMEMBERS" | b"XRANGE" => true,
-            b"LRANGE" | b"ZRANGE" => command[3] == b"-1" && command[1][0] != b'l',
-            _ => false,
-        };
-        if !commands.iter().any(is_write) || commands.iter().any(is_long) {
+        let Some(write) = first_with(CommandFlags::WRITE) else {
             return requests.transaction(commands);
+        };
+        // A full store then refuses all of the script or nothing.
+        if let Some(growing) = first_with(CommandFlags::DENYOOM) {
+            commands.swap(write, growing);
         }
-        let turns = match self.dice.percent(20) {
-            true => script::LIMIT_MAX + script::FEW_TURNS_MAX,
-            false => self.dice.below(script::FEW_TURNS_MAX),
+        let turns = match self.dice.below(10) {
+            0..2 => script::LIMIT_MAX + script::FEW_TURNS_MAX,
+            2 => self.dice.below(script::LIMIT_MAX),
+            _ => self.dice.below(script::FEW_TURNS_MAX),
         };
         requests.scripted(commands, turns);
     }

@@ -20,6 +20,7 @@
 //! | `l` | lists that only grow: `RPUSH key token`, `LRANGE` |
 //! | `L`, `H`, `S`, `Z`, `X` | lists, hashes, sets, sorted sets, streams |
 //! | `U`, `B`, `P`, `G` | sets for `SPOP`, bitmaps, HyperLogLogs, positions |
+//! | `k`, `b` | strings and bitmaps for writes that come near a budget: `MSET`, `SETBIT`, `DEL` |
 //! | `q`, `y`, `g` | queues for blocking commands: lists, sorted sets, streams with a group |
 //!
 //! The same key in another database is another key: in the history, `r1` of database 9 is `r1@9`.
@@ -28,7 +29,7 @@
 //! their place: reading a list costs its length.
 //!
 //! Transactions and scripts mix `r` and `n`, or the capital letters, or queues, or are of `a` or `l` alone.
-//! Transactions that are
+//! Those on `k` and `b` first change other keys, or publish. Transactions that are
 //! discarded, or refused because a command in them is, are operations that certainly failed.
 
 mod client;

@@ -27,23 +27,36 @@ pub(crate) fn error_kind(text: &[u8]) -> ErrorKind {
         b"ERR increment or decrement would overflow",
     ];
     const REFUSED: [&[u8]; 4] = [b"LOADING ", b"NOQUORUM ", b"DISKFULL ", b"EXECABORT "];
-    const REFUSED_PARTS: [&str; 4] = [
-        "and was stopped: nothing that it did took effect",
+    const REFUSED_PARTS: [&str; 3] = [
         ", nothing was written",
         ", nothing was read",
         " needs feature level ",
     ];
-    let says = |part: &&str| String::from_utf8_lossy(text).contains(part);
+    let line = String::from_utf8_lossy(text);
     if EXECUTED.iter().any(|start| text.starts_with(start)) {
         ErrorKind::Executed
     } else if text.starts_with(b"UNCERTAIN ") {
         ErrorKind::Uncertain
-    } else if REFUSED.iter().any(|start| text.starts_with(start)) || REFUSED_PARTS.iter().any(says)
+    } else if REFUSED.iter().any(|start| text.starts_with(start))
+        || REFUSED_PARTS.iter().any(|part| line.contains(part))
+        || is_stopped(&line)
+        || is_out_of_memory(&line)
     {
         ErrorKind::Refused
     } else {
         ErrorKind::Unexpected
     }
+}
+
+/// Returns true for the error of a command, transaction or script that exceeded its budget.
+pub(crate) fn is_stopped(error: &str) -> bool {
+    error.contains("and was stopped: nothing that it did took effect")
+}
+
+/// Returns true for the error of a write that a full store refused.
+pub(crate) fn is_out_of_memory(error: &str) -> bool {
+    let reason = error.strip_prefix("EXECABORT Transaction discarded because of: ");
+    reason.unwrap_or(error).starts_with("OOM ") && !is_stopped(error)
 }
 
 /// The outcome of an operation of one command.
@@ -68,7 +81,13 @@ pub fn exec_outcome(value: Value, commands: usize, watches: usize) -> Result<Out
         Value::Array(values) if values.len() == commands => {
             let mut replies = vec![Reply::Text(b"OK".to_vec()); watches];
             for value in values {
-                replies.push(into_reply(value)?);
+                replies.push(match value {
+                    // The reads of a transaction have a budget of their own.
+                    Value::Error(text) if is_stopped(&String::from_utf8_lossy(&text)) => {
+                        Reply::Error(into_text(text))
+                    }
+                    value => into_reply(value)?,
+                });
             }
             Ok(Outcome::Done(replies))
         }

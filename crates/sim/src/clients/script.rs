@@ -8,17 +8,20 @@ pub(super) const LIMIT_MIN: u64 = 4_000;
 /// The greatest such value.
 pub(super) const LIMIT_MAX: u64 = 4_500;
 
-/// The turns of a script that stays far below every limit. Judges need not count steps to know whether a script is stopped.
+/// The turns of a script that stays far below that limit.
 pub(super) const FEW_TURNS_MAX: u64 = 200;
 
 /// The script first checks that a setting of the run before is gone. It loops last, so a stop must undo every command.
+/// It gives up if a full store refuses its first write.
 const SOURCE: &[u8] = b"
     assert(cjson.encode_max_depth() ~= 7, 'a setting has survived its run')
     cjson.encode_max_depth(7)
     local replies, at = {}, 2
     while ARGV[at] do
         local last = at + ARGV[at]
-        replies[#replies + 1] = redis.pcall(unpack(ARGV, at + 1, last))
+        local reply = redis.pcall(unpack(ARGV, at + 1, last))
+        if type(reply) == 'table' and reply.err and reply.err:sub(1, 3) == 'OOM' then return reply end
+        replies[#replies + 1] = reply
         at = last + 1
     end
     for i = 1, tonumber(ARGV[1]) do end

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 
-use crate::clients::commands::{Command, channel, words};
+use crate::clients::commands::{Command, Limits, channel, words};
 use crate::clients::dice::Dice;
 use crate::history::{Operation, Outcome};
 use crate::judges::model::typed::flatten;
@@ -16,6 +16,8 @@ use crate::tape::{Site, SiteKind, Tape};
 const SWARM_FIRST: usize = 128;
 /// The site of `Swarm` for the choices about other types than strings.
 const SWARM_TYPES: usize = 192;
+/// The site of `Swarm` for the choice of limits.
+const SWARM_LIMITS: usize = 193;
 /// Tokens that a key of the kind `a` or `l` gets before another takes its place.
 const APPENDS_MAX: u16 = 48;
 
@@ -38,10 +40,12 @@ pub(super) enum Family {
     Typed,
     ListAppend,
     Produce,
+    Limit,
+    Costly,
 }
 
 /// All of them, in the order of their declaration.
-pub(super) const FAMILIES: [Family; 16] = [
+pub(super) const FAMILIES: [Family; 18] = [
     Family::Register,
     Family::Counter,
     Family::Append,
@@ -58,6 +62,8 @@ pub(super) const FAMILIES: [Family; 16] = [
     Family::Typed,
     Family::ListAppend,
     Family::Produce,
+    Family::Limit,
+    Family::Costly,
 ];
 
 /// A key, and the database that it is in.
@@ -97,6 +103,7 @@ impl DatabaseKey {
             b'X' => format!("XRANGE {key} - +"),
             b'g' => format!("XPENDING {key} workers"),
             b'P' => format!("PFCOUNT {key}"),
+            b'b' => format!("BITCOUNT {key}"),
             _ => format!("GET {key}"),
         })
     }
@@ -173,6 +180,8 @@ pub(crate) struct Workload {
     pub(super) queues: &'static [u8],
     /// The prefixes of the keys of [`Family::Typed`].
     pub(crate) types: Vec<u8>,
+    /// The limits that clients set.
+    pub(crate) limits: Limits,
     /// The cursor that the last scan of each key returned.
     pub(super) cursors: BTreeMap<String, String>,
     /// The ids that consumers got from each stream and nobody has acknowledged.
@@ -184,30 +193,55 @@ pub(crate) struct Workload {
 impl Workload {
     /// Draws the options of a run.
     pub(crate) fn draw(profile: Profile, tape: &mut Tape) -> Workload {
-        const QUEUES: [&[u8]; 4] = [b"q", b"qy", b"qg", b"qyg"];
         let mut workload = Workload::draw_strings(profile, tape);
+        workload.draw_types(tape);
+        workload.draw_limits(tape);
+        workload
+    }
+
+    fn draw_types(&mut self, tape: &mut Tape) {
+        const QUEUES: [&[u8]; 4] = [b"q", b"qy", b"qg", b"qyg"];
         let choice = tape.below(Site::new(SiteKind::Swarm, SWARM_TYPES), 1 << 48);
         let mut dice = Dice::new(choice);
         if choice == 0 || dice.percent(30) {
-            return workload;
+            return;
         }
-        let weights = &mut workload.weights;
+        let weights = &mut self.weights;
         weights[Family::ScriptedTransaction as usize] =
             weights[Family::Script as usize].div_ceil(2);
         if dice.percent(60) {
             weights[Family::Typed as usize] = dice.between(4, 12);
-            workload.types = (0..3).map(|_| dice.pick(b"LHSSUZXBPG")).collect();
+            self.types = (0..3).map(|_| dice.pick(b"LHSSUZXBPG")).collect();
         }
         if dice.percent(30) {
             weights[Family::ListAppend as usize] = dice.between(1, 4);
         }
         if dice.percent(60) {
             weights[Family::Produce as usize] = dice.between(1, 8);
-            workload.consumers = dice.between(2, 6) as usize;
-            workload.queues = dice.pick(&QUEUES);
-            workload.switches_claims = dice.percent(20);
+            self.consumers = dice.between(2, 6) as usize;
+            self.queues = dice.pick(&QUEUES);
+            self.switches_claims = dice.percent(20);
         }
-        workload
+    }
+
+    fn draw_limits(&mut self, tape: &mut Tape) {
+        let choice = tape.below(Site::new(SiteKind::Swarm, SWARM_LIMITS), 1 << 48);
+        let mut dice = Dice::new(choice);
+        if choice == 0 || dice.percent(65) {
+            return;
+        }
+        let kinds = dice.between(1, 7);
+        self.limits = Limits {
+            steps: kinds & 1 != 0,
+            bytes: kinds & 2 != 0,
+            memory: kinds & 4 != 0,
+            evicts: kinds & 4 != 0 && dice.percent(50),
+        };
+        self.weights[Family::Limit as usize] = 1;
+        self.weights[Family::Costly as usize] = dice.between(2, 4);
+        if self.limits.evicts {
+            self.weights[Family::Expiry as usize] += 4;
+        }
     }
 
     /// Draws the options of a run that uses only strings.
@@ -242,6 +276,7 @@ impl Workload {
             Family::Session | Family::Spoiled | Family::ExecutedError => below(2),
             Family::Publish if listener_share == 0 => below(2),
             Family::ScriptedTransaction | Family::Typed | Family::ListAppend | Family::Produce => 0,
+            Family::Limit | Family::Costly => 0,
             // Half of the runs are without.
             _ => below(12).saturating_sub(5),
         });
@@ -276,6 +311,7 @@ impl Workload {
             switches_claims: false,
             queues: &[],
             types: Vec::new(),
+            limits: Limits::default(),
             cursors: BTreeMap::new(),
             unacknowledged: BTreeMap::new(),
             append_keys: BTreeMap::new(),
@@ -360,7 +396,7 @@ impl Workload {
         self.keys.div_ceil(2)
     }
 
-    fn numbered(&mut self, prefix: u8, db: u8, number: usize) -> DatabaseKey {
+    pub(super) fn numbered(&mut self, prefix: u8, db: u8, number: usize) -> DatabaseKey {
         let mut generation = 0;
         if matches!(prefix, b'a' | b'l') {
             let append_key = self.append_keys.entry((prefix, number)).or_default();

@@ -15,7 +15,7 @@
 //! - `ok`: it was answered. `replies` has one for each command. A reply is a string, a number, null,
 //!   a list of replies, or `{"error": "WRONGTYPE ..."}` for a command that was executed and failed.
 //!   `at` (optional) is the place in the log where it was executed: `[index, order]`.
-//! - `fail`: it certainly took no effect.
+//! - `fail`: it certainly took no effect. It has `at` if a limit stopped or refused it in the log.
 //! - `info`: no client knows whether it did, or will. It has `at`, too, if it was found in the log.
 //! - `message`: a message came to a listener, without `op`: see [`Delivery`] for its fields `process`,
 //!   `node`, `session`, `channel` and `message`. Only checkers of channels look at it.

@@ -76,17 +76,17 @@ pub fn check(history: &History) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The channel and the message, if the operation is a PUBLISH.
+/// The channel and the message, if the operation has a PUBLISH. None has two.
 fn publish(operation: &Operation) -> Option<(&[u8], &[u8])> {
-    let [command] = &operation.commands[..] else {
-        return None;
-    };
-    match &command[..] {
-        [name, channel, message] if name.eq_ignore_ascii_case(b"PUBLISH") => {
-            Some((channel, message))
-        }
-        _ => None,
-    }
+    operation
+        .commands
+        .iter()
+        .find_map(|command| match &command[..] {
+            [name, channel, message] if name.eq_ignore_ascii_case(b"PUBLISH") => {
+                Some((&channel[..], &message[..]))
+            }
+            _ => None,
+        })
 }
 
 /// Checks that a received message was sent. Returns its place in the log, if it is known.

@@ -13,6 +13,7 @@ pub mod list_append;
 pub mod members;
 pub(crate) mod model;
 pub mod one_history;
+pub mod outcomes;
 mod panel;
 pub mod queues;
 #[cfg(test)]

@@ -41,6 +41,12 @@ pub enum Condition {
     Consumers,
     /// Clients use the keys with this prefix, such as `S` for sets.
     Keys(u8),
+    /// Clients set a small `command-steps-max`.
+    FewSteps,
+    /// Clients set a small `command-bytes-max`.
+    FewBytes,
+    /// Clients set `maxmemory`.
+    Maxmemory,
 }
 
 /// Returns true if the run of this seed meets all conditions.
@@ -72,5 +78,8 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Condition::LargeValues => workload.big_percent > 1,
         Condition::Consumers => workload.consumers > 0,
         Condition::Keys(prefix) => workload.types.contains(&prefix),
+        Condition::FewSteps => workload.limits.steps,
+        Condition::FewBytes => workload.limits.bytes,
+        Condition::Maxmemory => workload.limits.memory,
     })
 }

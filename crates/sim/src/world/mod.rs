@@ -13,6 +13,7 @@
 //! | `queue` | the event heap |
 //! | `swarm`, `condition` | the options of a run |
 //! | `node`, `process` | disks, clocks, processes, and the disk thread |
+//! | `memory` | the free memory that nodes report |
 //! | `snapshots`, `transfers` | snapshots of nodes, written, sent and installed |
 //! | `network`, `peers`, `handshake` | packets, connections, and what nodes say when they meet |
 //! | `members` | dialling during membership changes, and stopping removed nodes |
@@ -29,6 +30,7 @@ mod founding;
 mod gateways;
 mod handshake;
 mod members;
+mod memory;
 mod nemesis;
 mod network;
 mod node;
@@ -50,6 +52,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::clients::{Action, Clients, Scene};
 use crate::history::History;
+use crate::judges::outcomes::Outcomes;
 use crate::judges::witness::Excuses;
 use crate::judges::{Judges, Shadow, Violation};
 use crate::report::{Failure, FaultClass, RunOptions, RunReport, TraceEvent};
@@ -82,6 +85,7 @@ struct World {
     history: History,
     shadow: Shadow,
     excuses: Excuses,
+    outcomes: Outcomes,
     judges: Judges,
     report: RunReport,
     trace: Vec<TraceEvent>,
@@ -191,6 +195,7 @@ impl World {
             history: History::default(),
             shadow: Shadow::default(),
             excuses: Excuses::default(),
+            outcomes: Outcomes::default(),
             judges: Judges::default(),
             trace: Vec::new(),
             faults: Vec::new(),

@@ -17,6 +17,7 @@ use crate::profile::Profile;
 use crate::report::{FaultClass, TraceKind};
 use crate::tape::{Site, SiteKind};
 use crate::world::World;
+use crate::world::memory::SPARE_BYTES;
 use crate::world::node::{DATA_DIR, Down};
 use crate::world::operator::Request;
 use crate::world::queue::Event;
@@ -38,6 +39,8 @@ pub(super) enum Undo {
     FastDisk(usize),
     /// A disk has room.
     Room(usize),
+    /// A node has free memory.
+    FreeMemory(usize),
     /// A clock goes on.
     Thaw(usize),
     /// A clock that has jumped is put right.
@@ -190,6 +193,7 @@ impl World {
             F::ClockJump | F::ClockFrozen => self.inject_in_clock(class),
             F::Unmounted => self.inject_unmounted(),
             F::DirectoriesSwapped => self.inject_swapped(),
+            F::MemoryShort => self.inject_short_memory(),
             F::SlowReader => self.inject_slow_reader(),
             F::NodeAdded
             | F::LearnerAdded
@@ -591,6 +595,7 @@ impl World {
             Undo::Resume(node) => self.resume(node),
             Undo::FastDisk(node) => self.nodes[node].slow_disk_us = 0,
             Undo::Room(node) => self.nodes[node].vfs.set_capacity(None),
+            Undo::FreeMemory(node) => self.nodes[node].spare_bytes = SPARE_BYTES,
             Undo::Ask(class, request) => self.ask_now(class, request),
             // The judges must see for how long a clock was wrong, so they read it before it is set.
             Undo::Thaw(node) => {

@@ -14,6 +14,7 @@ use wal::{DataDirError, KnownPeers, OpenError, Options, Record, Space, Wal, WalE
 
 use crate::tape::{Site, SiteKind, Tape};
 use crate::world::founding::Command;
+use crate::world::memory::SPARE_BYTES;
 use crate::world::snapshots::{Opened, Snapshots};
 use crate::world::swarm::Swarm;
 use crate::world::wrong_directory::{OldDisk, WrongDirectory};
@@ -108,6 +109,8 @@ pub(super) struct Node {
     pub(super) hung_until_us: u64,
     /// Added to each disk operation.
     pub(super) slow_disk_us: u64,
+    /// Its free memory beyond the reserve.
+    pub(super) spare_bytes: u64,
     /// The process crashes after this many more outputs.
     pub(super) crash_at_output: Option<u32>,
     /// The power fails after this many disk operations when the next snapshot gets its name.
@@ -212,6 +215,7 @@ impl Node {
             paused_until_us: 0,
             hung_until_us: 0,
             slow_disk_us: 0,
+            spare_bytes: SPARE_BYTES,
             crash_at_output: None,
             crash_in_snapshot: None,
             sessions: Vec::new(),

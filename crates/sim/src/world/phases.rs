@@ -83,6 +83,7 @@ impl World {
         self.demand(resend_us, |world| world.missing_quiet(&core));
         self.demand_equality(patience_us, &core);
         self.wait_out_old_packets();
+        self.demand(resend_us, |world| world.missing_memory(&core));
         self.demand_equality(patience_us, &core);
         for &node in &core {
             let id = self.nodes[node].id;
@@ -377,8 +378,11 @@ impl World {
     }
 
     fn history_verdict(&mut self) -> Result<(), Violation> {
+        let applied = self.outcomes.agreed()?;
         judges::queues::check(&self.history)?;
-        judges::witness::check(&mut self.history, &self.shadow, &self.excuses)?;
+        let stats =
+            judges::witness::check(&mut self.history, &self.shadow, applied, &self.excuses)?;
+        self.report.limits = stats.limits;
         judges::deliveries::check(&self.history)?;
         judges::list_append::check(&self.history)?;
         let limits = Limits {

@@ -232,7 +232,11 @@ impl World {
         let stops_at_us = process.stops_at_us;
         self.note_reach(node);
         let ticks = (late + 1).min(TICKS_PER_TURN_MAX);
+        let memory = self.memory_sample(node);
         self.input(node, |replica, now| {
+            if let Some(memory) = memory {
+                replica.sample_memory(now, || memory);
+            }
             for _ in 0..ticks {
                 replica.tick(now);
             }
@@ -270,6 +274,11 @@ impl World {
         };
         let mut output = std::mem::take(&mut process.output);
         process.replica.drain(now, &mut output);
+        let has_work = process.replica.has_work();
+        if self.nodes[node].wrong_directory.is_none() {
+            self.outcomes.see(self.nodes[node].id, &output.applied);
+        }
+        output.applied.clear();
         if let Some(refused) = output.outdated.take() {
             return self.turned_away(node, &refused.text);
         }
@@ -277,7 +286,6 @@ impl World {
             self.gave_up(node, &reason);
             return;
         }
-        let has_work = process.replica.has_work();
         let life = self.nodes[node].life;
         self.carry_out(node, &mut output);
         if self.nodes[node].life != life {

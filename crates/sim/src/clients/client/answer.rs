@@ -4,7 +4,9 @@ use resp::Value;
 
 use crate::clients::client::Client;
 use crate::clients::connection::{Expect, Pending};
-use crate::clients::replies::{ErrorKind, command_outcome, error_kind, exec_outcome};
+use crate::clients::replies::{
+    ErrorKind, command_outcome, error_kind, exec_outcome, is_out_of_memory, is_stopped,
+};
 use crate::clients::{Scene, Shared};
 use crate::history::{Delivery, Outcome, Reply};
 
@@ -38,7 +40,11 @@ impl Client {
         let outcome = self.outcome(pending, value)?;
         self.connection.pending.pop_front();
         if let Some(op) = pending.op {
-            let position = position.filter(|_| matches!(outcome, Outcome::Done(_)));
+            let position = position.filter(|_| match &outcome {
+                Outcome::Done(_) => true,
+                Outcome::Failed(error) => is_stopped(error) || is_out_of_memory(error),
+                Outcome::Open | Outcome::Unknown(_) => false,
+            });
             shared.complete(scene, op, outcome, position);
         }
         Ok(())

@@ -7,6 +7,7 @@ pub(crate) mod blocking;
 mod collections;
 mod encoded;
 pub(crate) mod parse;
+pub(crate) mod size;
 mod stream;
 pub(crate) mod typed;
 

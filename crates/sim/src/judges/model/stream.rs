@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::Reply;
+use crate::judges::model::size::Size;
 use crate::judges::model::{count, natural};
 
 /// The id of an entry: a time and a sequence number.
@@ -59,6 +60,17 @@ impl Stream {
 
     pub(super) fn len(&self) -> usize {
         self.entries.len()
+    }
+
+    /// Returns bounds for its size. Entries may share the names of their fields.
+    pub(super) fn size(&self) -> Size {
+        let fields = || self.entries.values().flatten();
+        let pending: usize = self.groups.values().map(|it| it.pending.len()).sum();
+        Size {
+            least: Size::of_elements(fields().skip(1).step_by(2)).least,
+            // The model forgets idle consumers.
+            ..Size::of_elements(fields()) + Size::at_most(pending, 2_048 * self.groups.len())
+        }
     }
 
     /// Adds an entry. The model has no clock, so the id must name its time.

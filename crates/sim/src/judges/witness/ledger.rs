@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kv::{WAIT_NOTE, WaitNote};
+use kv::{KeyEvent, WAIT_NOTE, WaitNote};
 use raft::NodeId;
+use replica::Applied;
 use replica::inspect::{Batch, BatchRecord, LoggedCommand};
 
 use crate::clients::script;
@@ -20,6 +21,8 @@ pub(super) struct Raw<'a> {
     pub(super) time_ms: u64,
     /// Its payload.
     pub(super) payload: &'a [u8],
+    /// The steps that the replicas took in it.
+    pub(super) applied: &'a [Applied],
 }
 
 /// A committed entry. The first has index 1.
@@ -34,6 +37,8 @@ pub(super) struct Entry<'a> {
     /// The records that take effect, in order: none if the batch was applied before, or comes too
     /// early.
     pub(super) records: Vec<Record<'a>>,
+    /// The keys that were evicted before the records, with their databases.
+    pub(super) evicted: Vec<(u8, &'a [u8])>,
 }
 
 /// One write or transaction that takes effect.
@@ -45,8 +50,25 @@ pub(super) struct Record<'a> {
     pub(super) calls: Vec<Call<'a>>,
     /// The turns of the loop, if a script makes the writes.
     pub(super) script_turns: Option<u64>,
+    /// The reads of that script.
+    pub(super) script_reads: Vec<Call<'a>>,
     /// A node's note about a waiting client. Such a record has no writes.
     pub(super) note: Option<WaitNote>,
+    /// The replicas' account of it.
+    pub(super) report: Report<'a>,
+}
+
+/// The replicas' account of a record. The model follows it only where the limits leave a choice.
+#[derive(Debug, Default)]
+pub(super) struct Report<'a> {
+    /// The size of the data before the record. `None` if no replica has reached it.
+    pub(super) data_bytes: Option<u64>,
+    /// The number of writes that did not begin, if the record was stopped.
+    pub(super) skipped: Option<u32>,
+    /// True if the record, or a wait that it served, caused a key event.
+    pub(super) has_events: bool,
+    /// The keys that were evicted after it, with their databases.
+    pub(super) evicted: Vec<(u8, &'a [u8])>,
 }
 
 /// Each gateway's last effective batch. The checker deduplicates batches independently.
@@ -81,6 +103,7 @@ pub(super) fn read<'a>(
             gateway: None,
             incarnation: 0,
             records: Vec::new(),
+            evicted: Vec::new(),
         };
         if raw.is_batch {
             let batch = Batch::decode(raw.payload).map_err(|error| {
@@ -96,9 +119,32 @@ pub(super) fn read<'a>(
                 entry.records = batch.records.iter().map(record).collect();
             }
         }
+        entry.add_reports(raw.applied);
         entries.push(entry);
     }
     Ok(entries)
+}
+
+impl<'a> Entry<'a> {
+    fn add_reports(&mut self, steps: &'a [Applied]) {
+        let mut before = Report::default();
+        let (mut report, mut records) = (&mut before, self.records.iter_mut());
+        for step in steps {
+            match *step {
+                Applied::Entry(_) => {}
+                Applied::Record { data_bytes } => {
+                    // The judge `exactly_once` objects to a batch that should have been skipped.
+                    let Some(record) = records.next() else { break };
+                    report = &mut record.report;
+                    report.data_bytes = Some(data_bytes);
+                }
+                Applied::Stopped { skipped } => report.skipped = Some(skipped),
+                Applied::Event(KeyEvent::Evicted, db, ref key) => report.evicted.push((db, key)),
+                Applied::Event(..) => report.has_events = true,
+            }
+        }
+        self.evicted = before.evicted;
+    }
 }
 
 fn record<'a>(record: &BatchRecord<'a>) -> Record<'a> {
@@ -116,8 +162,10 @@ fn record<'a>(record: &BatchRecord<'a>) -> Record<'a> {
                     ..*command
                 })
             });
+            let (script_reads, calls) = calls.partition(|call| call.kind == Kind::Read);
             return Record {
-                calls: calls.filter(|call| call.kind != Kind::Read).collect(),
+                calls,
+                script_reads,
                 script_turns: Some(script.turns),
                 ..Record::default()
             };

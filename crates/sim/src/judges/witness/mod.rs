@@ -7,19 +7,26 @@
 //! positions must also agree with what clients saw. They are not trusted: a wrong one shows in the
 //! replies, in the commands at that position or in the order of time.
 //!
+//! Near a limit the model cannot know whether a write runs, and the reply may be lost. It then
+//! follows the replicas' common report ([`Applied`]), and checks that against its own bounds.
+//!
 //! | property | file |
 //! |---|---|
 //! | every reply is the model's; a WATCH decides as versions say | `replay` |
 //! | what is answered before something else is asked stands before it; a client's operations are in order | `order` |
 //! | waiting clients: nothing lost, nothing twice, first come first served, no early time-out | `waits`, `excuses` |
+//! | a write far below its budget runs, one far above it is stopped, and a stopped one has no effect | `budget`, `replay` |
+//! | a full store refuses growth and nothing else; the count and the evictions fit the model | `memory`, `replay` |
 //! | a scan misses no member that stays | `scans` |
 //! | listeners hear every message of the log, in its order | `deliveries` |
 //! | acknowledged: in the log, at its place; failed: not in it; unknown: at most once; no increment lost or doubled | `presence`, `replay` |
 
+mod budget;
 mod deliveries;
 mod excuses;
 mod keyspace;
 mod ledger;
+mod memory;
 mod operations;
 mod order;
 mod presence;
@@ -30,11 +37,15 @@ mod waits;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use raft::{EntryKind, LogIndex, NodeId};
+use replica::Applied;
 
 use crate::history::{History, Position};
 use crate::judges::witness::ledger::Raw;
 use crate::judges::{Shadow, Violation};
+use crate::report::LimitCounts;
 
 pub use self::excuses::Excuses;
 
@@ -51,6 +62,8 @@ pub struct WitnessStats {
     pub compared_replies: u64,
     /// Messages that came to listeners.
     pub deliveries: u64,
+    /// The writes that met a limit.
+    pub limits: LimitCounts,
 }
 
 /// Checks a history against the log that was committed. Notes in it where operations of unknown outcome took effect.
@@ -60,13 +73,15 @@ pub struct WitnessStats {
 pub fn check(
     history: &mut History,
     shadow: &Shadow,
+    applied: &BTreeMap<LogIndex, Vec<Applied>>,
     excuses: &Excuses,
 ) -> Result<WitnessStats, Violation> {
     let committed = shadow.ledger().entries().iter();
-    let log = committed.map(|committed| Raw {
+    let log = (1..).zip(committed).map(|(index, committed)| Raw {
         is_batch: committed.held.kind() == Some(EntryKind::Batch),
         time_ms: committed.held.time_ms,
         payload: &committed.held.payload,
+        applied: applied.get(&LogIndex(index)).map_or(&[], Vec::as_slice),
     });
     let skipped = |node, index| shadow.has_skipped(node, LogIndex(index));
     let Checked { stats, found } = check_log(history, log, &skipped, excuses)?;
@@ -100,6 +115,7 @@ fn check_log<'a>(
     order::connection(&asked)?;
     let replayed = replay::replay(&asked, &entries, skipped, &mut stats)?;
     let found = presence::unwitnessed(&asked, &entries, &replayed.unwitnessed)?;
+    stats.limits.refused += replayed.memory.refusals_at_gateways(history, &asked)?;
     replayed.waits.nothing_lost(&asked, &entries, skipped)?;
     replayed.waits.unsent_pops_returned(excuses)?;
     stats.deliveries = deliveries::check(history, &replayed.published)?;

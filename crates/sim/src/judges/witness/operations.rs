@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::clients::replies::{is_out_of_memory, is_stopped};
 use crate::history::{History, Operation, Outcome, Reply};
 use crate::judges::witness::keyspace::{Call, Kind};
 
@@ -50,7 +51,11 @@ pub(super) enum Told<'a> {
     Replies(&'a [Reply]),
     /// A watched key had changed.
     Aborted,
-    /// No reply, or a failure.
+    /// It exceeded its budget.
+    Stopped,
+    /// The store was full.
+    OutOfMemory,
+    /// No reply, or another failure.
     Nothing,
 }
 
@@ -114,6 +119,8 @@ impl<'a> Asked<'a> {
                 [Reply::Null] if self.operation.commands.len() > 1 => Told::Aborted,
                 replies => Told::Replies(replies.get(self.watches.len()..).unwrap_or_default()),
             },
+            Outcome::Failed(error) if is_stopped(error) => Told::Stopped,
+            Outcome::Failed(error) if is_out_of_memory(error) => Told::OutOfMemory,
             _ => Told::Nothing,
         }
     }

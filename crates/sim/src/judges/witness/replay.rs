@@ -4,12 +4,17 @@ use std::collections::BTreeMap;
 
 use raft::NodeId;
 
+use crate::clients::replies::is_stopped;
 use crate::history::Reply;
 use crate::judges::Violation;
 use crate::judges::model::blocking::Blocking;
+use crate::judges::model::integer;
+use crate::judges::model::size::Size;
+use crate::judges::witness::budget::{self, Budget};
 use crate::judges::witness::deliveries::Published;
 use crate::judges::witness::keyspace::{Call, Clock, Expected, Keyspace, Kind, show};
 use crate::judges::witness::ledger::{Entry, Record};
+use crate::judges::witness::memory::{self, Memory};
 use crate::judges::witness::operations::{Asked, Moment, Told};
 use crate::judges::witness::scans::Scans;
 use crate::judges::witness::waits::Waits;
@@ -20,10 +25,12 @@ use crate::judges::witness::{WitnessStats, violation};
 pub(super) struct Replayed<'a> {
     /// All messages.
     pub(super) published: Published<'a>,
-    /// Records that no answered operation claims, and whether their watched keys were unchanged.
+    /// Records that no answered operation claims, and whether they took effect.
     pub(super) unwitnessed: BTreeMap<Moment, bool>,
     /// The clients that waited.
     pub(super) waits: Waits<'a>,
+    /// The memory limits.
+    pub(super) memory: Memory<'a>,
 }
 
 /// Replays all of the log. `asked` is in the order of the history.
@@ -37,7 +44,8 @@ pub(super) fn replay<'a>(
     for this in asked {
         match this.moment {
             Some(moment) => placed.push((moment, this)),
-            None if this.told() != Told::Nothing && !this.calls.is_empty() => {
+            None if matches!(this.told(), Told::Nothing | Told::OutOfMemory) => {}
+            None if !this.calls.is_empty() => {
                 return Err(violation(
                     "witness",
                     format!("{this} was answered without a log position"),
@@ -49,6 +57,7 @@ pub(super) fn replay<'a>(
     placed.sort_unstable_by_key(|(moment, this)| (*moment, this.op));
     let mut replay = Replay {
         model: Keyspace::default(),
+        budget: Budget::default(),
         scans: Scans::default(),
         is_in_script: false,
         placed: &placed,
@@ -71,6 +80,7 @@ pub(super) fn replay<'a>(
 
 struct Replay<'a, 'b> {
     model: Keyspace,
+    budget: Budget,
     scans: Scans,
     /// The calls that are being run belong to one script, and share its version.
     is_in_script: bool,
@@ -85,6 +95,8 @@ struct Replay<'a, 'b> {
 impl<'a, 'b> Replay<'a, 'b> {
     fn entry(&mut self, index: u64, entry: &Entry<'a>) -> Result<(), Violation> {
         self.model.begin_entry(index, entry.time_ms);
+        self.found.memory.begin_entry();
+        self.evict(index, &entry.evicted)?;
         self.found.waits.begin_entry(index, entry, &mut self.model);
         self.stats.replayed_entries += 1;
         let moment = |order, is_write| Moment {
@@ -97,6 +109,17 @@ impl<'a, 'b> Replay<'a, 'b> {
             self.reads(moment(order, false), entry)?;
             self.write(moment(order, true), record, entry)?;
             self.found.waits.serve(&mut self.model);
+            self.evict(index, &record.report.evicted)?;
+            if record.report.has_events
+                && record.note.is_none()
+                && self.found.memory.must_evict(&self.model)
+            {
+                let detail = format!(
+                    "{} exceeds maxmemory, and leaves a key to evict",
+                    moment(order, true)
+                );
+                return Err(violation(memory::PROPERTY, detail));
+            }
             if let Some(other) = self.next(moment(order, true)) {
                 return Err(violation(
                     "exactly once",
@@ -104,6 +127,7 @@ impl<'a, 'b> Replay<'a, 'b> {
                 ));
             }
         }
+        self.found.memory.note_state(index, self.size());
         self.reads(moment(entry.records.len() as u32, false), entry)?;
         self.reads(moment(Moment::AFTER_ENTRY, false), entry)?;
         match self.placed.first() {
@@ -129,33 +153,109 @@ impl<'a, 'b> Replay<'a, 'b> {
         if let Some(note) = &record.note {
             return self.found.waits.note(note, &mut self.model);
         }
-        if record
-            .script_turns
-            .is_some_and(|turns| self.model.stops_script(turns))
-        {
-            return self.next(moment).map_or(Ok(()), |this| {
-                Err(violation(
-                    "script limit",
-                    format!("{this} took more steps than it may, and was not stopped"),
-                ))
-            });
+        let this = self.next(moment);
+        if let Some(this) = this {
+            is_gateway(this, entry)?;
+            is_logged_as(this, record)?;
         }
-        let holds = self.holds(record);
-        if holds {
+        let told = this.map_or(Told::Nothing, Asked::told);
+        let has_run = record.report.has_events || matches!(told, Told::Replies(_));
+        let limited = self.limited(moment, record, has_run)?;
+        let has_failed = matches!(told, Told::Stopped | Told::OutOfMemory);
+        if let Some(this) = this.filter(|_| limited.map_or(has_failed, |it| it != told)) {
+            return Err(wrong_limit(this, limited));
+        }
+        let runs = limited.is_none() && self.holds(record);
+        if this.is_none() {
+            self.found.unwitnessed.insert(moment, runs);
+        }
+        if limited.is_some() {
+            return Ok(());
+        }
+        let before = self.budget.size_of(record, &self.model);
+        match this {
+            Some(this) => self.answered(record, this, runs)?,
+            None if runs => self.unanswered(moment, record, entry)?,
+            None => {}
+        }
+        if runs {
             self.found.published.note(record);
         }
-        if let Some(this) = self.next(moment) {
-            is_gateway(this, entry)?;
-            if record.blocking().is_some() && this.told() == Told::Replies(&[Reply::Null]) {
-                return Err(violation(
-                    "no early time-out",
-                    format!("{this} did not wait"),
-                ));
-            }
-            return self.record(record, this, holds);
+        let after = self.budget.size_of(record, &self.model);
+        if let Some(excess) = self
+            .budget
+            .excess(record, before, after)
+            .filter(|_| has_run)
+        {
+            let detail = format!("{moment} {excess}, and was not stopped");
+            return Err(violation(budget::PROPERTY, detail));
         }
-        self.found.unwitnessed.insert(moment, holds);
-        for call in record.calls.iter().filter(|_| holds) {
+        for call in record.calls.iter().filter(|call| call.name == "QUORATE") {
+            self.configure(&call.args[1..]);
+        }
+        Ok(())
+    }
+
+    /// Returns the error of a record that is stopped or refused, and uses up its versions.
+    fn limited(
+        &mut self,
+        moment: Moment,
+        record: &Record<'_>,
+        has_run: bool,
+    ) -> Result<Option<Told<'static>>, Violation> {
+        let wrong = |property, what: &str| Err(violation(property, format!("{moment} {what}")));
+        let (report, size) = (&record.report, self.size());
+        if let Some((count, Size { least, most, .. })) = report.data_bytes.zip(size)
+            && !(least..=most).contains(&count)
+        {
+            let what = format!("finds {count} bytes of data, by the log it is {least} to {most}");
+            return wrong(memory::PROPERTY, &what);
+        }
+        self.found.memory.note_state(moment.index, size);
+        let is_refused = self.found.memory.refuses(record, has_run);
+        let (error, property, begun) = match report.skipped {
+            Some(skipped) => {
+                let calls = record.calls.iter().chain(&record.script_reads);
+                // The model does not run a script that is no operation.
+                let is_opaque = record.calls.iter().any(|call| call.name == "EVAL");
+                if !is_opaque
+                    && !self
+                        .budget
+                        .may_stop(calls, record.script_turns, &self.model)
+                {
+                    return wrong(budget::PROPERTY, "was stopped far below its budget");
+                }
+                self.stats.limits.stopped += 1;
+                let begun = record.calls.len().saturating_sub(skipped as usize);
+                (Told::Stopped, budget::PROPERTY, begun)
+            }
+            None if is_refused => {
+                self.stats.limits.refused += 1;
+                let begun = usize::from(record.watches.is_none());
+                (Told::OutOfMemory, memory::PROPERTY, begun)
+            }
+            None => return Ok(None),
+        };
+        if report.has_events {
+            return wrong(
+                property,
+                &format!("caused key events, by the log it is {error:?}"),
+            );
+        }
+        for _ in (0..begun).filter(|_| !self.is_in_script) {
+            self.model.next_version();
+        }
+        Ok(Some(error))
+    }
+
+    /// Runs a record whose reply no client got.
+    fn unanswered(
+        &mut self,
+        moment: Moment,
+        record: &Record<'a>,
+        entry: &Entry<'a>,
+    ) -> Result<(), Violation> {
+        for call in &record.calls {
             let Some(expected) = self.run(call, Clock::Log, None) else {
                 return Err(unknown_command(call, &format!("in entry {}", moment.index)));
             };
@@ -168,6 +268,36 @@ impl<'a, 'b> Replay<'a, 'b> {
             }
         }
         Ok(())
+    }
+
+    /// Takes the names and values of settings.
+    fn configure(&mut self, pairs: &[&'a [u8]]) {
+        for &[name, value] in pairs.as_chunks().0 {
+            self.found.memory.set(name, value);
+            if let Some(number) = integer(value) {
+                self.budget.set(name, number.cast_unsigned());
+            }
+        }
+    }
+
+    /// Checks and removes the keys that the replicas have evicted.
+    fn evict(&mut self, index: u64, keys: &[(u8, &[u8])]) -> Result<(), Violation> {
+        for &(db, key) in keys {
+            let (expiry_ms, size) = (self.model.expiry_ms(db, key), self.size());
+            if let Some(objection) = self.found.memory.objection(expiry_ms, size, &self.model) {
+                let key = key.escape_ascii();
+                let detail = format!("entry {index} evicts {key}, but {objection}");
+                return Err(violation(memory::PROPERTY, detail));
+            }
+            self.model.evict(db, key);
+            self.stats.limits.evicted += 1;
+        }
+        Ok(())
+    }
+
+    fn size(&self) -> Option<Size> {
+        let waits = self.found.waits.stored_count();
+        self.found.memory.size(&self.model, waits)
     }
 
     fn run(&mut self, call: &Call<'_>, clock: Clock, told: Option<&Reply>) -> Option<Expected> {
@@ -220,32 +350,38 @@ impl<'a, 'b> Replay<'a, 'b> {
                     self.stats.compared_replies += 1;
                 }
                 Told::Replies(replies) => self.compare(this, replies, clock)?,
+                Told::Stopped if self.may_stop_reads(this) => {}
+                Told::Stopped | Told::OutOfMemory => return Err(wrong_limit(this, None)),
                 Told::Aborted | Told::Nothing => {}
             }
         }
         Ok(())
     }
 
-    /// Checks a record against its operation.
-    fn record(
+    /// Returns true if an operation's reads may exceed their budget. A served wait never does: it
+    /// has a budget of its own, and takes few elements.
+    fn may_stop_reads(&self, this: &Asked<'_>) -> bool {
+        let reads = this.calls.iter().filter(|call| call.kind == Kind::Read);
+        self.budget.may_stop(reads, None, &self.model)
+    }
+
+    /// Runs a record, and checks it against its operation.
+    fn answered(
         &mut self,
         record: &Record<'_>,
         this: &Asked<'_>,
         holds: bool,
     ) -> Result<(), Violation> {
-        let mut logged = record.calls.iter();
-        let is_same = this.writes().all(|call| logged.next() == Some(call));
-        if !is_same || logged.next().is_some() {
-            let calls: Vec<String> = record.calls.iter().map(Call::to_string).collect();
+        if record.blocking().is_some() && this.told() == Told::Replies(&[Reply::Null]) {
             return Err(violation(
-                "acknowledged is present",
-                format!("{this}, and there the log has: {}", calls.join("; ")),
+                "no early time-out",
+                format!("{this} did not wait"),
             ));
         }
         self.watched(record, this, holds)?;
         match this.told() {
             Told::Replies(replies) => self.compare(this, replies, Clock::Log),
-            Told::Aborted | Told::Nothing => Ok(()),
+            _ => Ok(()),
         }
     }
 
@@ -304,6 +440,13 @@ impl<'a, 'b> Replay<'a, 'b> {
             ));
         }
         for (call, reply) in this.calls.iter().zip(replies) {
+            if matches!(reply, Reply::Error(error) if is_stopped(error)) {
+                if call.kind == Kind::Read && self.may_stop_reads(this) {
+                    continue;
+                }
+                let detail = format!("{this}: {call} was stopped far below its budget");
+                return Err(violation(budget::PROPERTY, detail));
+            }
             let Some(expected) = self.run(call, clock, Some(reply)) else {
                 return Err(unknown_command(call, &format!("of {this}")));
             };
@@ -356,6 +499,38 @@ fn is_gateway(this: &Asked<'_>, entry: &Entry<'_>) -> Result<(), Violation> {
             format!("{this}, but that entry is no batch that takes effect"),
         )),
     }
+}
+
+/// Checks that a record holds the writes of its operation.
+fn is_logged_as(this: &Asked<'_>, record: &Record<'_>) -> Result<(), Violation> {
+    if this.writes().eq(&record.calls) {
+        return Ok(());
+    }
+    let calls: Vec<String> = record.calls.iter().map(Call::to_string).collect();
+    Err(violation(
+        "acknowledged is present",
+        format!("{this}, and there the log has: {}", calls.join("; ")),
+    ))
+}
+
+/// Describes an answer that disagrees with the limits. `expected` is `None` if none applies.
+fn wrong_limit(this: &Asked<'_>, expected: Option<Told<'_>>) -> Violation {
+    let (property, what) = match (expected, this.told()) {
+        (Some(Told::Stopped), _) => (budget::PROPERTY, "was stopped, and not told so"),
+        (Some(_), _) => (
+            memory::PROPERTY,
+            "can add data to a full store, and got no OOM",
+        ),
+        (None, Told::Stopped) => (
+            budget::PROPERTY,
+            "was told that it was stopped, without cause",
+        ),
+        (None, _) => (
+            memory::PROPERTY,
+            "got OOM, but it adds no data or the store is not full",
+        ),
+    };
+    violation(property, format!("{this} {what}"))
 }
 
 fn unknown_command(call: &Call<'_>, place: &str) -> Violation {

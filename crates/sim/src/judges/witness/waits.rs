@@ -301,6 +301,11 @@ impl<'a> Waits<'a> {
         Ok(())
     }
 
+    /// Returns an upper bound for the number of waits that the replicas store.
+    pub(super) fn stored_count(&self) -> usize {
+        self.open.len() + self.dropped.len()
+    }
+
     fn select(&self, is_wanted: impl Fn(&Wait<'a>) -> bool) -> Vec<u64> {
         let wanted = self.open.iter().filter(|(_, wait)| is_wanted(wait));
         wanted.map(|(id, _)| *id).collect()

@@ -74,7 +74,7 @@ pub(in crate::judges::witness) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// Returns true for a script, and for the limit of scripts. Scripts that are operations become their
+    /// Returns true for a script, and for a setting. Scripts that are operations become their
     /// commands when the log is read; the others leave the keys of operations as they were.
     pub(in crate::judges::witness) fn is_of_scripts(&self) -> bool {
         matches!(self.name, "EVAL" | "QUORATE")
@@ -107,6 +107,8 @@ impl<'a> Call<'a> {
         let Some((name, args)) = command.args.split_first() else {
             return Call::new(b"", 0, Vec::new()).0;
         };
+        // A node writes the memory room under an empty name.
+        let name = if name.is_empty() { b"QUORATE" } else { *name };
         Call::new(name, command.db, args.to_vec()).0
     }
 

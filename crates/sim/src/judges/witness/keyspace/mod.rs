@@ -9,6 +9,7 @@ use std::fmt;
 
 use crate::history::Reply;
 use crate::judges::model::blocking::Blocking;
+use crate::judges::model::size::Size;
 use crate::judges::model::typed::{Collection, Typed, flatten};
 use crate::judges::model::{self, Contents, Expect, Step, integer, parse};
 
@@ -20,6 +21,10 @@ const VERSION_OPERATION_BITS: u32 = 20;
 
 /// The number of databases.
 const DATABASES: usize = 16;
+
+/// The bytes that a key and a time to live count, each beside the key's name (docs/memory.md).
+const KEY_BYTES: usize = 80;
+const EXPIRY_BYTES: usize = 48;
 
 /// The reply that a call must have.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,8 +94,6 @@ pub(super) struct Keyspace {
     index: u64,
     /// Writes of the entry so far.
     operation: u64,
-    /// The value of `script-steps-max`, once a client has set it.
-    script_steps_max: Option<u64>,
     /// True while `confirm-blocking-pops` is `no`.
     pub(super) skips_claims: bool,
 }
@@ -142,9 +145,6 @@ impl Keyspace {
         told: Option<&Reply>,
     ) -> Option<Expected> {
         let (db, args) = (call.db, &call.args[..]);
-        if let ("QUORATE", [_, b"script-steps-max", steps]) = (call.name, args) {
-            self.script_steps_max = Some(u64::try_from(integer(steps)?).ok()?);
-        }
         if let ("QUORATE", [_, b"confirm-blocking-pops", value]) = (call.name, args) {
             self.skips_claims = matches!(*value, b"no");
         }
@@ -236,10 +236,32 @@ impl Keyspace {
         self.time_ms
     }
 
-    /// Returns true if a script with this many turns of its loop is stopped.
-    pub(super) fn stops_script(&self, turns: u64) -> bool {
-        self.script_steps_max
-            .is_some_and(|steps_max| turns > steps_max)
+    /// Returns the size of all keys.
+    pub(super) fn size(&self) -> Size {
+        let items = self.databases.iter().flatten();
+        items.map(|(key, item)| item.size(key, self.time_ms)).sum()
+    }
+
+    /// Returns the size of one key.
+    pub(super) fn size_of(&self, db: u8, key: &[u8]) -> Size {
+        let item = self.get(db, key);
+        item.map_or(Size::default(), |item| item.size(key, self.time_ms))
+    }
+
+    /// Returns the time at which a key expires.
+    pub(super) fn expiry_ms(&self, db: u8, key: &[u8]) -> Option<u64> {
+        self.get(db, key)?.expires_ms
+    }
+
+    /// Returns the time at which the next key expires.
+    pub(super) fn first_expiry_ms(&self) -> Option<u64> {
+        let items = self.databases.iter().flat_map(BTreeMap::values);
+        let live = items.filter(|item| item.exists_at(self.time_ms));
+        live.filter_map(|item| item.expires_ms).min()
+    }
+
+    pub(super) fn evict(&mut self, db: u8, key: &[u8]) {
+        self.databases[usize::from(db)].remove(key);
     }
 
     /// Returns the string that a key holds.
@@ -300,6 +322,14 @@ impl Keyspace {
 }
 
 impl Item {
+    fn size(&self, key: &[u8], time_ms: u64) -> Size {
+        if !self.exists_at(time_ms) {
+            return Size::default();
+        }
+        let expiry = self.expires_ms.map_or(0, |_| EXPIRY_BYTES + key.len());
+        Size::exactly(KEY_BYTES + key.len() + expiry) + self.contents.size()
+    }
+
     fn exists_at(&self, time_ms: u64) -> bool {
         self.contents.is_present()
             && self

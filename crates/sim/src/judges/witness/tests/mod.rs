@@ -1,11 +1,15 @@
 //! Fabricated runs: a correct one passes, and each kind of fault makes it fail.
 
+mod limits;
 mod random;
 mod types;
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv::CommandId;
 use raft::NodeId;
+use replica::Applied;
 use replica::inspect::{Batch, BatchRecord, LoggedCommand, WatchedKey};
 
 use crate::history::{Delivery, History, Outcome, Position, Reply};
@@ -25,6 +29,8 @@ struct Story {
     history: History,
     /// Time and payload of each entry.
     log: Vec<(u64, Bytes)>,
+    /// The steps that the replicas report, by entry.
+    applied: BTreeMap<u64, Vec<Applied>>,
     /// Batches so far, by node.
     sequences: [u64; 4],
     now: u64,
@@ -118,10 +124,11 @@ impl Story {
     }
 
     fn check(&self) -> Result<Checked, Violation> {
-        let log = self.log.iter().map(|(time_ms, payload)| Raw {
+        let log = (1..).zip(&self.log).map(|(index, (time_ms, payload))| Raw {
             is_batch: !payload.is_empty(),
             time_ms: *time_ms,
             payload,
+            applied: self.applied.get(&index).map_or(&[], Vec::as_slice),
         });
         check_log(&self.history, log, &|_, _| self.by_snapshot, &self.excuses)
     }

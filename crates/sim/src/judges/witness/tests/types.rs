@@ -195,15 +195,15 @@ fn a_script_takes_effect_whole_or_not_at_all() {
         let index = story.log_command(1, CommandId(1), &script::encode(&commands(line), turns));
         match told {
             Some(told) => story.answer(op, told, (index, 0)),
-            None => story.end(op, Outcome::Failed("stopped".into()), None),
+            None => story.fail(op, limits::STOPPED, index, &limits::stopped(0)),
         }
         story.read(2, "GET a; GET b", afterwards);
         story
     };
     run(1, Some("OK; x; OK"), "x; y").passes();
     run(1, Some("OK; nil; OK"), "x; y").breaks("wrong read", "GET a");
-    run(1, None, "x; y").breaks("failure is absent", "SET a x");
+    run(1, None, "x; y").breaks("budget", "far below");
     run(2_000, None, "nil; nil").passes();
     run(2_000, None, "nil; y").breaks("wrong read", "GET b");
-    run(2_000, Some("OK; x; OK"), "x; y").breaks("script limit", "not stopped");
+    run(2_000, Some("OK; x; OK"), "x; y").breaks("budget", "not stopped");
 }

@@ -1,0 +1,180 @@
+//! Decides which writes a full store refuses, and checks evictions (docs/memory.md).
+//!
+//! The replicas report their count of the data before each record. That count must lie within the
+//! model's bounds. It then decides exactly whether the store is full.
+
+use std::collections::BTreeSet;
+
+use crate::history::{History, HistoryEvent};
+use crate::judges::Violation;
+use crate::judges::model::integer;
+use crate::judges::model::size::Size;
+use crate::judges::witness::keyspace::{Call, Keyspace};
+use crate::judges::witness::ledger::Record;
+use crate::judges::witness::operations::{Asked, Told};
+use crate::judges::witness::violation;
+
+/// The name of the property.
+pub(super) const PROPERTY: &str = "maxmemory";
+
+/// The writes that can add data. Redis has the flag `denyoom` for the same ones.
+#[rustfmt::skip]
+const GROWING: [&str; 26] = [
+    "SET", "SETNX", "SETEX", "PSETEX", "GETSET", "MSET", "MSETNX", "APPEND", "INCR", "INCRBY", "DECR", "DECRBY",
+    "SETBIT", "PFADD", "LPUSH", "RPUSH", "LINSERT", "BLMOVE", "BRPOPLPUSH", "HSET", "HSETNX", "SADD", "ZADD",
+    "ZINCRBY", "GEOADD", "XADD",
+];
+
+/// More than the settings, the clients' scripts and the keys that only those scripts write.
+const UNMODELLED_BYTES_MAX: usize = 3 << 10;
+
+/// More than a waiting client counts, with the elements that are set aside for it.
+const WAIT_BYTES_MAX: usize = 1 << 10;
+
+/// The memory limits at one point of the log.
+#[derive(Debug, Default)]
+pub(super) struct Memory<'a> {
+    /// `maxmemory`; `None` for no limit.
+    limit: Option<u64>,
+    /// `maxmemory-policy`; `None` if it evicts nothing.
+    policy: Option<&'a [u8]>,
+    /// The room in the log, and the count from which growth uses it up.
+    room: Option<(u64, u64)>,
+    /// An earlier record of this entry has found room.
+    had_room: bool,
+    /// The entries in or after which a gateway may have seen a full store.
+    full_entries: BTreeSet<u64>,
+}
+
+impl<'a> Memory<'a> {
+    /// Takes a setting of CONFIG SET, or a room.
+    pub(super) fn set(&mut self, name: &[u8], value: &'a [u8]) {
+        let number = |text: &[u8]| u64::try_from(integer(text)?).ok();
+        match name {
+            b"maxmemory" => self.limit = number(value).filter(|limit| *limit != 0),
+            b"maxmemory-policy" => self.policy = Some(value).filter(|it| *it != b"noeviction"),
+            b"memory-room" => {
+                let mut numbers = value.split(|byte| *byte == b'/').map_while(number);
+                self.room = numbers.next().zip(numbers.next());
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn begin_entry(&mut self) {
+        self.had_room = false;
+    }
+
+    /// Returns bounds for the count, if there is a limit to compare it with.
+    pub(super) fn size(&self, model: &Keyspace, waits: usize) -> Option<Size> {
+        let others = Size::at_most(0, UNMODELLED_BYTES_MAX + waits * WAIT_BYTES_MAX);
+        self.limit.map(|_| model.size() + others)
+    }
+
+    /// Notes the state within or after an entry, for [`Memory::refusals_at_gateways`].
+    pub(super) fn note_state(&mut self, index: u64, size: Option<Size>) {
+        let is_above = size.is_some_and(|size| self.is_exceeded_by(size.most));
+        if is_above || self.room.is_some_and(|(bytes, _)| bytes == 0) {
+            self.full_entries.insert(index);
+        }
+    }
+
+    /// Returns true if the store must refuse a record. `has_run` is true if its reply or its events
+    /// show that it did not.
+    pub(super) fn refuses(&mut self, record: &Record<'_>, has_run: bool) -> bool {
+        let Some(count) = record.report.data_bytes else {
+            return false;
+        };
+        let has_room = self
+            .room
+            .is_none_or(|(bytes, from)| count.saturating_sub(from) < bytes);
+        self.had_room |= has_room;
+        // The SETs of an entry may share one check of the room.
+        let is_set = record.watches.is_none() && record.calls.iter().all(|it| it.name == "SET");
+        let is_spared = is_set && self.had_room && has_run;
+        // Only the first write of a script is checked.
+        let checked = record.script_turns.map_or(usize::MAX, |_| 1);
+        let is_full = self.is_exceeded_by(count) || !(has_room || is_spared);
+        is_full && record.calls.iter().take(checked).any(can_grow)
+    }
+
+    /// Returns the reason why a key must not be evicted from data of this size.
+    pub(super) fn objection(
+        &self,
+        expiry_ms: Option<u64>,
+        size: Option<Size>,
+        model: &Keyspace,
+    ) -> Option<&'static str> {
+        if !size.is_some_and(|size| self.is_exceeded_by(size.most)) {
+            return Some("the data is below maxmemory");
+        }
+        match self.policy {
+            None => Some("the policy is noeviction"),
+            Some(_) if expiry_ms.is_none() => Some("it has no time to live"),
+            Some(b"volatile-ttl") if expiry_ms != model.first_expiry_ms() => {
+                Some("another key expires first")
+            }
+            Some(_) => None,
+        }
+    }
+
+    /// Returns true if a write that ends with data of this size must evict another key.
+    pub(super) fn must_evict(&self, model: &Keyspace) -> bool {
+        self.policy.is_some()
+            && model.first_expiry_ms().is_some()
+            && self.is_exceeded_by(model.size().least)
+    }
+
+    /// Checks the writes that got OOM without reaching the log. Each must be able to add data, and
+    /// the store may have been full at some time while it was under way. Returns their number.
+    pub(super) fn refusals_at_gateways(
+        &self,
+        history: &History,
+        asked: &[Asked<'_>],
+    ) -> Result<u64, Violation> {
+        // An operation sees no older entry than those answered before it, and no newer one than
+        // those asked after it.
+        let mut spans = vec![(0, u64::MAX); asked.len()];
+        let index = |op: usize| asked[op].moment.map(|moment| moment.index);
+        let (mut floor, mut ceiling) = (0, u64::MAX);
+        for event in &history.events {
+            match *event {
+                HistoryEvent::Invoked(op) => spans[op].0 = floor,
+                HistoryEvent::Completed(op) => floor = floor.max(index(op).unwrap_or(0)),
+            }
+        }
+        for event in history.events.iter().rev() {
+            match *event {
+                HistoryEvent::Invoked(op) => ceiling = ceiling.min(index(op).unwrap_or(u64::MAX)),
+                HistoryEvent::Completed(op) => spans[op].1 = ceiling,
+            }
+        }
+        let is_refused = |it: &&Asked<'_>| it.moment.is_none() && it.told() == Told::OutOfMemory;
+        let mut count = 0;
+        for this in asked.iter().filter(is_refused) {
+            let (first, last) = spans[this.op];
+            let full = self.full_entries.range(first..).next();
+            if !this.calls.iter().any(can_grow) {
+                return Err(violation(
+                    PROPERTY,
+                    format!("{this} adds no data, and got OOM"),
+                ));
+            } else if full.is_none_or(|index| *index > last) {
+                let detail =
+                    format!("{this} got OOM, but the store was not full since entry {first}");
+                return Err(violation(PROPERTY, detail));
+            }
+            count += 1;
+        }
+        Ok(count)
+    }
+
+    fn is_exceeded_by(&self, bytes: u64) -> bool {
+        self.limit.is_some_and(|limit| bytes > limit)
+    }
+}
+
+fn can_grow(call: &Call<'_>) -> bool {
+    // The model knows only XGROUP CREATE.
+    GROWING.contains(&call.name) || call.name == "XGROUP"
+}

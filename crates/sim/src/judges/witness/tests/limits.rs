@@ -1,0 +1,189 @@
+//! Made-up runs with budgets and memory limits.
+
+use kv::KeyEvent;
+
+use super::*;
+
+pub(super) const STOPPED: &str = "ERR it was long and was stopped: nothing that it did took effect";
+
+pub(super) fn stopped(skipped: u32) -> [Applied; 2] {
+    [count(0), Applied::Stopped { skipped }]
+}
+
+fn count(data_bytes: u64) -> Applied {
+    Applied::Record { data_bytes }
+}
+
+fn event(event: KeyEvent, key: &str) -> Applied {
+    Applied::Event(event, 0, key.as_bytes().into())
+}
+
+impl Story {
+    fn with_settings(settings: &str) -> Story {
+        let mut story = Story::default();
+        story.log(1, &[&format!("QUORATE SET {settings}")]);
+        story
+    }
+
+    /// Ends an operation with an error from the first record of an entry.
+    pub(super) fn fail(&mut self, op: usize, error: &str, index: u64, steps: &[Applied]) {
+        self.applied.insert(index, steps.to_vec());
+        self.end(op, Outcome::Failed(error.into()), Some((index, 0)));
+    }
+
+    /// Continues with a write that the replicas apply in these steps. The answer `?` is a lost one.
+    fn then(&self, line: &str, steps: &[Applied], answer: &str) -> Story {
+        let mut story = self.clone();
+        let (op, index) = (story.ask(1, line), story.log(1, &[line]));
+        story.applied.insert(index, steps.to_vec());
+        match answer {
+            "?" => story.end(op, Outcome::Unknown("gone".into()), None),
+            STOPPED | kv::OUT_OF_MEMORY => story.fail(op, answer, index, steps),
+            _ => story.answer(op, answer, (index, 0)),
+        }
+        story
+    }
+
+    fn then_read(mut self, line: &str, reply: &str) -> Story {
+        self.read(2, line, reply);
+        self
+    }
+}
+
+#[test]
+fn only_a_write_near_its_steps_may_go_either_way() {
+    let story = Story::with_settings("command-steps-max 1000");
+    let [small, near, large] = [1, 100, 501].map(|pairs| format!("MSET{}", " a x".repeat(pairs)));
+    let ran = [count(0), event(KeyEvent::New, "a")];
+    story.then(&small, &ran, "OK").passes();
+    story
+        .then(&small, &stopped(0), STOPPED)
+        .breaks("budget", "far below");
+    story.then(&large, &stopped(0), STOPPED).passes();
+    story
+        .then(&large, &ran, "?")
+        .breaks("budget", "at least 1002 steps");
+    story
+        .then(&near, &ran, "?")
+        .then_read("GET a", "x")
+        .passes();
+    let lost = story.then(&near, &stopped(0), "?");
+    lost.clone().then_read("GET a", "nil").passes();
+    lost.then_read("GET a", "x").breaks("wrong read", "GET a");
+    story
+        .then(&near, &stopped(0), "OK")
+        .breaks("budget", "not told so");
+    story
+        .then(&near, &ran, STOPPED)
+        .breaks("budget", "without cause");
+    let loud = [&ran[..], &stopped(0)[1..]].concat();
+    story
+        .then(&near, &loud, STOPPED)
+        .breaks("budget", "key events");
+}
+
+#[test]
+fn a_write_may_add_its_bytes_and_the_size_of_its_keys() {
+    let mut story = Story::default();
+    story.put(1, "SETBIT old 80000 1", "0");
+    story.log(1, &["QUORATE SET command-bytes-max 2000"]);
+    story.then("SETBIT old 160000 1", &[], "0").passes();
+    story
+        .then("SETBIT new 80000 1", &stopped(0), STOPPED)
+        .passes();
+    story
+        .then("SETBIT new 80000 1", &[], "0")
+        .breaks("budget", "bytes of 2000");
+}
+
+#[test]
+fn a_stopped_transaction_uses_the_versions_of_the_writes_that_began() {
+    let mut story = Story::with_settings("command-steps-max 1000");
+    let long = format!("SET a x;MSET{};SET a y", " a x".repeat(100));
+    let ops = [story.ask(1, &long), story.ask(1, "SET r1 c")];
+    let index = story.log(1, &[&long, "SET r1 c"]);
+    story.fail(ops[0], STOPPED, index, &stopped(1));
+    story.answer(ops[1], "OK", (index, 1));
+    watched(&mut story, index << 20 | 3, "OK;OK;d");
+    story.passes();
+}
+
+#[test]
+fn a_full_store_refuses_growth_and_nothing_else() {
+    const OOM: &str = kv::OUT_OF_MEMORY;
+    for settings in ["maxmemory 1000", "memory-room 501/500"] {
+        let story = Story::with_settings(settings);
+        let (free, full) = (&[count(1_000)], &[count(1_001)]);
+        story.then("SET a x", free, "OK").passes();
+        story
+            .then("SET a x", free, OOM)
+            .breaks("maxmemory", "got OOM");
+        story
+            .then("SET a x", full, "OK")
+            .breaks("maxmemory", "got no OOM");
+        story.then("DEL a;SET a x", full, OOM).passes();
+        story
+            .then("SET a x", full, "?")
+            .then_read("GET a", "nil")
+            .passes();
+        story.then("DEL a", full, "0").passes();
+        story
+            .then("DEL a", full, OOM)
+            .breaks("maxmemory", "got OOM");
+        let grown = [count(1_001), event(KeyEvent::New, "a")];
+        story
+            .then("SET a x", &grown, "?")
+            .breaks("maxmemory", "key events");
+    }
+}
+
+#[test]
+fn the_count_must_fit_the_data() {
+    let story = Story::with_settings("maxmemory 100000").then("SET a xyz", &[], "OK");
+    story.then("DEL a", &[count(84)], "1").passes();
+    story
+        .then("DEL a", &[count(83)], "1")
+        .breaks("maxmemory", "it is 84 to");
+    story
+        .then("DEL a", &[count(9_000)], "1")
+        .breaks("maxmemory", "9000 bytes");
+}
+
+#[test]
+fn a_gateway_refuses_only_growth_and_only_while_the_store_can_be_full() {
+    let refused = |mut story: Story, line| {
+        let op = story.ask(1, line);
+        story.end(op, Outcome::Failed(kv::OUT_OF_MEMORY.into()), None);
+        story
+    };
+    let mut story = Story::with_settings("maxmemory 1");
+    refused(story.clone(), "SET a x").passes();
+    refused(story.clone(), "DEL a").breaks("maxmemory", "adds no data");
+    story.log(1, &["QUORATE SET maxmemory 0"]);
+    refused(story.clone(), "SET a x").passes();
+    story.put(2, "SET b x", "OK");
+    refused(story, "SET a x").breaks("maxmemory", "not full since entry 3");
+}
+
+#[test]
+fn a_write_evicts_by_the_policy() {
+    let evicting = |settings, keys: &[&str]| {
+        let mut story = Story::default();
+        for line in ["SET soon x PX 5000", "SET late x PX 9000", "SET never x"] {
+            story.put(1, line, "OK");
+        }
+        story.log(1, &[&format!("QUORATE SET {settings}")]);
+        let mut steps = vec![count(500), event(KeyEvent::New, "a")];
+        steps.extend(keys.iter().map(|key| event(KeyEvent::Evicted, key)));
+        story.then("SETBIT a 4000 1", &steps, "0")
+    };
+    let by_ttl = "maxmemory 800 maxmemory-policy volatile-ttl";
+    evicting(by_ttl, &["soon"])
+        .then_read("GET soon; GET late", "nil; x")
+        .passes();
+    evicting(by_ttl, &[]).breaks("maxmemory", "leaves a key to evict");
+    evicting(by_ttl, &["late"]).breaks("maxmemory", "another key");
+    evicting(by_ttl, &["never"]).breaks("maxmemory", "no time to live");
+    evicting("maxmemory 800", &["soon"]).breaks("maxmemory", "noeviction");
+    evicting("maxmemory 90000", &["soon"]).breaks("maxmemory", "below maxmemory");
+}

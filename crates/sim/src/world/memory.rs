@@ -1,0 +1,53 @@
+//! The free memory of the nodes. They measure it only in runs with [`FaultClass::MemoryShort`].
+
+use replica::MemorySample;
+
+use crate::report::FaultClass;
+use crate::world::World;
+use crate::world::nemesis::Undo;
+
+const TOTAL_BYTES: u64 = 1 << 30;
+
+/// The `memory-reserve` of the nodes. It is as small as their data.
+const RESERVE_BYTES: u64 = 8 << 10;
+
+/// The free memory beyond the reserve, without a fault.
+pub(super) const SPARE_BYTES: u64 = 256 << 20;
+
+/// The same during a fault: none, or so little that a few large values use it up.
+const SHORT_SPARE_BYTES: [u64; 4] = [0, 3 << 10, 6 << 10, 16 << 10];
+
+impl World {
+    pub(super) fn inject_short_memory(&mut self) {
+        let class = FaultClass::MemoryShort;
+        let node = self.pick_node(class);
+        let spare_bytes = SHORT_SPARE_BYTES[self.below(class, SHORT_SPARE_BYTES.len())];
+        let lasts_us = self.lasts_us(class, 500_000, 1_000_000);
+        self.nodes[node].spare_bytes = spare_bytes;
+        self.struck(class, &[node], || {
+            format!("{spare_bytes} bytes to spare, for {lasts_us} us")
+        });
+        self.undo_later(lasts_us, Undo::FreeMemory(node));
+    }
+
+    /// Returns a node's memory, if nodes measure it in this run.
+    pub(super) fn memory_sample(&self, node: usize) -> Option<MemorySample> {
+        let free_bytes = RESERVE_BYTES + self.nodes[node].spare_bytes;
+        let sample = MemorySample {
+            total_bytes: TOTAL_BYTES,
+            free_bytes,
+            resident_bytes: TOTAL_BYTES - free_bytes,
+            reserve_bytes: Some(RESERVE_BYTES),
+        };
+        self.swarm.is_on(FaultClass::MemoryShort).then_some(sample)
+    }
+
+    /// Describes a node whose log does not say yet that all members have free memory again.
+    pub(super) fn missing_memory(&self, core: &[usize]) -> Option<String> {
+        core.iter().find_map(|&node| {
+            let metrics = self.nodes[node].process.as_ref()?.replica.metrics();
+            let room = metrics.memory_room_bytes?;
+            (room < SPARE_BYTES / 4).then(|| format!("n{} has a room of {room} bytes", node + 1))
+        })
+    }
+}
