@@ -4,6 +4,7 @@
 //! - [`quorate`] and [`Running`] run any other command of the program.
 //! - [`Redis`] runs a real Redis, and [`FakeServer`] a scripted one.
 //! - [`poll`] and [`wait_until`] wait for a condition, and fail the test after [`PATIENCE`].
+//! - [`skip`] says that a test needs root or a tool.
 //!
 //! Every child process is killed when its handle is dropped.
 
@@ -18,6 +19,7 @@ mod process;
 mod proxy;
 pub mod quota;
 mod redis;
+mod skip;
 mod wait;
 
 pub use self::{
@@ -30,6 +32,7 @@ pub use self::{
     process::{Output, Running, output, output_with_input, program, quorate, signal},
     proxy::Network,
     redis::Redis,
+    skip::skip,
     wait::{PATIENCE, alone, poll, wait_until},
 };
 pub use rustix::process::Signal;

@@ -32,7 +32,7 @@ impl Redis {
     pub fn reference(settings: &[&str]) -> Option<Redis> {
         let version = installed_version()?;
         if !version.contains("v=7.0.") {
-            eprintln!("skipped: needs redis-server 7.0, not {version}");
+            crate::skip(&format!("redis-server is not 7.0: {version}"));
             return None;
         }
         Some(Redis::spawn(settings))
@@ -99,7 +99,7 @@ impl Drop for Redis {
 
 fn installed_version() -> Option<String> {
     let Ok(output) = Command::new("redis-server").arg("--version").output() else {
-        eprintln!("skipped: redis-server is not installed");
+        crate::skip("redis-server is not installed");
         return None;
     };
     Some(String::from_utf8_lossy(&output.stdout).into_owned())

@@ -11,7 +11,7 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Runs the tests of a file one at a time, because they are sensitive to CPU contention.
+/// Runs the tests that call it one at a time, because they are sensitive to CPU contention.
 pub fn alone() -> MutexGuard<'static, ()> {
     static ALONE: Mutex<()> = Mutex::new(());
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)

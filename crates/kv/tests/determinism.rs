@@ -1,11 +1,9 @@
 //! Replicas that apply the same entries are equal. The cluster's secret affects only iteration
 //! order.
 
-mod support;
-
+use crate::support::Replica;
 use proptest::prelude::*;
 use resp::Protocol;
-use support::Replica;
 
 /// Generates commands on a few keys, so that they interact.
 fn command() -> impl Strategy<Value = Vec<String>> {

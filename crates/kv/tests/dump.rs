@@ -3,11 +3,10 @@
 #[path = "../../../fuzz/src/restore.rs"]
 #[allow(unreachable_pub)]
 mod fuzz;
-mod support;
 
+use crate::support::{Replica, spec_of};
 use kv::{Handler, ReadEnv};
 use resp::{Encoder, Protocol};
-use support::{Replica, spec_of};
 
 /// The total bytes of damaged payloads to try per key. Small payloads get more attempts.
 const DAMAGED_BYTES: usize = 60_000;

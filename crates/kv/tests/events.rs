@@ -1,9 +1,7 @@
 //! Keyspace events have the same names as in Redis.
 
-mod support;
-
+use crate::support::Replica;
 use kv::KeyEvent;
-use support::Replica;
 
 #[test]
 fn commands_name_what_they_do_to_keys_and_nothing_else() {

@@ -1,9 +1,7 @@
 //! Expiry: commands, removal order and limit, and log time versus the node's clock.
 
-mod support;
-
+use crate::support::Replica;
 use kv::{EXPIRE_PER_ENTRY_MAX, ReadOutcome};
-use support::Replica;
 
 const NOT_AN_INTEGER: &str = "-ERR value is not an integer or out of range|";
 

@@ -1,9 +1,7 @@
 //! Snapshot blocks of every released encoding must stay loadable.
 
-mod support;
-
+use crate::support::Replica;
 use kv::{SnapshotLoader, Store};
-use support::Replica;
 
 const SECRET: [u8; 16] = *b"0123456789abcdef";
 

@@ -1,8 +1,6 @@
 //! Function libraries: loading, calling and replication.
 
-mod support;
-
-use support::Replica;
+use crate::support::Replica;
 
 const COUNTER: &str = "#!lua name=counter
     local calls = 0

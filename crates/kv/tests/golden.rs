@@ -5,13 +5,11 @@
 //! `3` by that in RESP2 and RESP3. A line break on the wire is written `|`, other bytes that do not
 //! print as in C.
 
-mod support;
-
 use std::path::Path;
 
+use crate::support::Replica;
 use kv::{Handler, ReadEnv, ReadOutcome, error_text};
 use resp::{Encoder, Protocol};
-use support::Replica;
 
 /// A time in 2023, chosen so that the recorded expiries are as far away as they were for Redis.
 const NOW_MS: u64 = 1_700_000_000_000;

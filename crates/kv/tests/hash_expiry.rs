@@ -1,12 +1,10 @@
 //! Hash field expiry: a model, the removal limit, and log time versus the node's clock.
 
-mod support;
-
 use std::collections::BTreeMap;
 
+use crate::support::Replica;
 use kv::{EXPIRE_PER_ENTRY_MAX, ReadOutcome, SnapshotLoader, Store};
 use proptest::prelude::*;
-use support::Replica;
 
 const SECRET: [u8; 16] = *b"0123456789abcdef";
 

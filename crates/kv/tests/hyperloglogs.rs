@@ -1,10 +1,8 @@
 //! HyperLogLogs: both encodings hold the same, a count changes nothing, and no string causes a panic.
 
-mod support;
-
+use crate::support::Replica;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use support::Replica;
 
 fn sketch(encoding: u8, estimate: u64, registers: &[u8]) -> Vec<u8> {
     let head = [b"HYLL".as_slice(), &[encoding, 0, 0, 0]].concat();

@@ -1,9 +1,7 @@
 //! INCREX, as the documentation of Redis 8.8 describes it.
 
-mod support;
-
+use crate::support::Replica;
 use resp::Protocol;
-use support::Replica;
 
 #[test]
 fn integers_stay_within_their_bounds() {

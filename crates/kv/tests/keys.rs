@@ -1,10 +1,8 @@
 //! Replies of the commands on keys of any type and on whole databases. The texts were taken from
 //! redis-server 7.0.15.
 
-mod support;
-
+use crate::support::{Published, Replica};
 use resp::Protocol;
-use support::{Published, Replica};
 
 const NO_SUCH_KEY: &str = "-ERR no such key|";
 const SYNTAX: &str = "-ERR syntax error|";

@@ -1,9 +1,7 @@
 //! At a lower feature level, newer requests in the log are treated as the first release treats
 //! them. They change nothing, and later keys get the same versions.
 
-mod support;
-
-use support::{Replica, spec_of};
+use crate::support::{Replica, spec_of};
 
 /// Applies an entry of several commands at a level. Returns the replies and the last key's version.
 fn apply(level: u32, lines: &[&str]) -> (Vec<String>, u64) {

@@ -1,9 +1,7 @@
 //! Native commands that pause: their results do not depend on where they pause.
 
-mod support;
-
+use crate::support::Replica;
 use kv::ReadOutcome;
-use support::Replica;
 
 const COUNT: usize = 1_200;
 

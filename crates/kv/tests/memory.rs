@@ -1,9 +1,7 @@
 //! The memory limit: the count, refusals and eviction.
 
-mod support;
-
+use crate::support::Replica;
 use kv::{EVICT_PER_ENTRY_MAX, KeyEvent, MemoryRoom};
-use support::Replica;
 
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.|";
 
@@ -16,7 +14,7 @@ fn limit(replica: &mut Replica, bytes: u64, policy: &str) {
 fn report_room(replica: &mut Replica, bytes: u64) -> String {
     let data_bytes = replica.store.data_bytes();
     let args = MemoryRoom { bytes, data_bytes }.to_args();
-    let spec = support::spec_of(&[b"QUORATE", b"SET"]);
+    let spec = crate::support::spec_of(&[b"QUORATE", b"SET"]);
     replica.write_as(spec, &args.each_ref().map(Vec::as_slice))
 }
 

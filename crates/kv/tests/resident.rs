@@ -1,11 +1,7 @@
 //! The memory that a store holds stays within twice its count, for any shape and history of data.
 
-#[path = "support/allocations.rs"]
-mod allocations;
-mod support;
-
-use allocations::Meter;
-use support::Replica;
+use crate::allocations::Meter;
+use crate::support::Replica;
 
 /// Memory that does not grow with the data, such as the last page of the keyspace.
 const FIXED_BYTES: u64 = 4_000;

@@ -1,11 +1,9 @@
 //! SCAN returns every key that exists throughout the scan, whatever happens to other keys.
 
-mod support;
-
 use std::collections::BTreeMap;
 
+use crate::support::Replica;
 use proptest::prelude::*;
-use support::Replica;
 
 /// Adds and removes keys that are not watched.
 fn churn(replica: &mut Replica, seed: u64, count: u64) {

@@ -1,8 +1,6 @@
 //! Lua scripts: their permissions, their effects, and agreement between replicas.
 
-mod support;
-
-use support::Replica;
+use crate::support::Replica;
 
 fn eval(replica: &mut Replica, source: &str, keys: &[&str]) -> String {
     let count = keys.len().to_string();

@@ -1,11 +1,7 @@
 //! A snapshot loads into the memory that its store had: copies and zeros are shared again.
 
-#[path = "support/allocations.rs"]
-mod allocations;
-mod support;
-
-use allocations::Meter;
-use support::Replica;
+use crate::allocations::Meter;
+use crate::support::Replica;
 
 /// Memory for blocks and other buffers while a snapshot loads.
 const BUFFER_BYTES: u64 = 600_000;

@@ -1,13 +1,11 @@
 //! A store loaded from a snapshot equals the original and behaves identically. Invalid blocks are
 //! refused.
 
-mod support;
-
+use crate::support::{Recorder, Replica};
 use kv::compression::{Compressor, INPUT_BYTES_MAX, decompress};
 use kv::{BLOCK_BYTES_TARGET, DATABASE_COUNT, Frozen, LoadError, SnapshotLoader, Store};
 use proptest::prelude::*;
 use resp::Protocol;
-use support::{Recorder, Replica};
 
 const SECRET: [u8; 16] = *b"0123456789abcdef";
 

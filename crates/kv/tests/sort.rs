@@ -1,9 +1,7 @@
 //! SORT behaviour that the recorded replies do not cover.
 
-mod support;
-
+use crate::support::Replica;
 use kv::ReadOutcome;
-use support::Replica;
 
 #[test]
 fn elements_that_by_makes_equal_keep_their_order_in_both_directions() {

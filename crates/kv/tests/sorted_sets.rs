@@ -1,12 +1,10 @@
 //! Sorted sets: both representations against a model, snapshots, and memory use.
 
-mod support;
-
 use std::collections::BTreeMap;
 
+use crate::support::Replica;
 use kv::{SnapshotLoader, Store};
 use proptest::prelude::*;
-use support::Replica;
 
 const SECRET: [u8; 16] = *b"0123456789abcdef";
 

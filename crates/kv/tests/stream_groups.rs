@@ -1,12 +1,10 @@
 //! Consumer groups: compared with a simple model, and with a replica that was loaded from a snapshot on the way.
 
-mod support;
-
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::support::Replica;
 use kv::{SnapshotLoader, Store};
 use proptest::prelude::*;
-use support::Replica;
 
 const SECRET: [u8; 16] = *b"0123456789abcdef";
 

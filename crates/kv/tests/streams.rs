@@ -1,8 +1,6 @@
 //! Stream ids derived from log time, and other behaviour that the recorded replies do not cover.
 
-mod support;
-
-use support::Replica;
+use crate::support::Replica;
 
 #[test]
 fn automatic_ids_are_the_log_time_and_always_increase() {

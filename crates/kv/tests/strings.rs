@@ -1,8 +1,6 @@
 //! String commands that are newer than Redis 7.0 or depend on time. `golden.rs` covers the rest.
 
-mod support;
-
-use support::Replica;
+use crate::support::Replica;
 
 #[test]
 fn set_ifeq_compares_and_sets() {

@@ -1,10 +1,8 @@
 //! Versions: the log position of a key's last change, which WATCH compares.
 
-mod support;
-
+use crate::support::{Recorder, Replica, spec_of};
 use kv::{DATABASE_COUNT, Store};
 use resp::{Encoder, Protocol};
-use support::{Recorder, Replica, spec_of};
 
 /// The version of the `operation`th command of the last entry.
 fn version_of(replica: &Replica, operation: u64) -> u64 {

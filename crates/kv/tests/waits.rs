@@ -1,15 +1,13 @@
 //! Waiting clients in the state machine: serving order, and delivery or return of elements.
 
-mod support;
-
 use std::collections::BTreeMap;
 
+use crate::support::spec_of;
 use kv::{
     Effects, ReadOutcome, SnapshotLoader, Store, UnblockReply, WaitEvent, WaitId, WaitNote,
     WaitingClient,
 };
 use resp::{Encoder, Protocol};
-use support::spec_of;
 
 /// The gateway that is told of its waits.
 const OWN: u64 = 1;

@@ -1,6 +1,5 @@
 //! Tests non-interactive `quorate cli` and `quorate status` against mock servers.
 
-#[path = "cli/options.rs"]
 mod options;
 
 use std::{

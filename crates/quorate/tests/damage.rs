@@ -288,7 +288,7 @@ fn a_leader_whose_disk_does_not_answer_hands_over() {
     // frozen disk cannot be killed.
     let mut cluster = Cluster::start(&small_files());
     let Some(disk) = FrozenDisk::mount(directory.path()) else {
-        eprintln!("skipped: a file system can be mounted and frozen by root only");
+        harness::skip("a file system can be mounted and frozen by root only");
         return;
     };
     // Its data moves to the disk that will be frozen.

@@ -53,7 +53,7 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
 /// Runs sections of the installation guide, by heading, on simulated machines.
 const DEBIAN_TEST: &str = "packaging/tests/test_debian.py";
 
-const BEGIN: &str = "<!-- commands: written from the command table; QUORATE_REWRITE=1 cargo test -p quorate --test docs -->\n";
+const BEGIN: &str = "<!-- commands: written from the command table; QUORATE_REWRITE=1 cargo test -p quorate docs:: -->\n";
 const END: &str = "<!-- /commands -->";
 
 fn root() -> PathBuf {
@@ -162,7 +162,7 @@ fn is_listed(command: &str) -> bool {
     {
         None => return false,
         Some((_, Needs(missing))) => {
-            println!("skipped, needs {missing}: {command}");
+            println!("no test has {missing}: {command}");
             return true;
         }
         Some((_, Ci(text))) => (".ci/run", *text),
@@ -221,10 +221,10 @@ impl Terminal<'_> {
             [] | ["#", ..] => {}
             ["redis-cli", flag, ..] if flag != "-p" => panic!("name the port first: {shown}"),
             [tool @ ("redis-cli" | "curl"), ..] if !is_installed(tool) => {
-                eprintln!("skipped, {tool} is not installed: {shown}");
+                harness::skip(&format!("{tool} is not installed: {shown}"));
             }
             _ if self.redis.is_none() && (shown.contains("import") || shown.contains("6379")) => {
-                eprintln!("skipped, Redis is not installed: {shown}");
+                harness::skip(&format!("Redis is not installed: {shown}"));
             }
             ["quorate", "dev"] => {
                 let mut dev = self.start(&format!("{command} --port {}", self.base_port));

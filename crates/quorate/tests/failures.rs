@@ -522,7 +522,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     let _alone = alone();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let Some(disk) = SmallDisk::mount(&directory.path().join("disk"), "16m") else {
-        eprintln!("skipped: a small file system can be mounted by root only");
+        harness::skip("a small file system can be mounted by root only");
         return;
     };
     let plan = Plan::of(1)

@@ -30,7 +30,7 @@ fn on_small_disks(
     let directory = tempfile::tempdir().expect("a temporary directory");
     let disks = (0..nodes).map(|number| mount(&directory.path().join(number.to_string())));
     let Some(disks) = disks.collect::<Option<Vec<_>>>() else {
-        eprintln!("skipped: this file system cannot be mounted here");
+        harness::skip("this file system cannot be mounted here");
         return None;
     };
     let mut cluster = Cluster::start(&small_segments(nodes));

@@ -1,8 +1,6 @@
 //! Startup refusals and shutdown of `quorate serve`.
 
-#[path = "serve/tools.rs"]
 mod tools;
-#[path = "serve/users.rs"]
 mod users;
 
 use std::{
@@ -312,7 +310,7 @@ fn data_files_are_for_their_owner_only_also_those_of_an_earlier_release() {
 fn a_directory_of_another_owner_is_refused_with_the_command_that_helps() {
     use std::os::unix::process::CommandExt as _;
     if !rustix::process::geteuid().is_root() {
-        return eprintln!("skipped: only root can run a node as another user");
+        return harness::skip("only root can run a node as another user");
     }
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path();

@@ -233,7 +233,7 @@ fn a_load_of_many_times_the_disk_is_taken_and_a_full_disk_is_left_again() {
     let _alone = alone();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let Some(disk) = SmallDisk::mount(&directory.path().join("disk"), "32m") else {
-        eprintln!("skipped: a small file system can be mounted by root only");
+        harness::skip("a small file system can be mounted by root only");
         return;
     };
     let plan = small(Plan::of(1)).set("snapshot-bytes-per-second", "64MiB");

@@ -1,11 +1,9 @@
 //! Tests that queues stay bounded when a disk hangs, a disk is slow or a link is dead.
 
 #[allow(dead_code, reason = "each test program uses a part of it")]
-mod common;
-
 use raft::{NodeId, Raft};
 
-use common::{Cluster, Disk};
+use crate::common::{Cluster, Disk};
 
 const LEADER: NodeId = NodeId(1);
 const FOLLOWER: NodeId = NodeId(2);

@@ -2,11 +2,9 @@
 //! find a stable leader that commits. Cloudflare's outage of 2020 was such a case.
 
 #[allow(dead_code, reason = "each test program uses a part of it")]
-mod common;
-
 use raft::{NodeId, Raft};
 
-use common::Cluster;
+use crate::common::Cluster;
 
 const SAMPLES: u32 = 100;
 

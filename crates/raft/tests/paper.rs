@@ -3,8 +3,6 @@
 //! Most look at a single server from outside: its responses, its writes and its role.
 
 #[allow(dead_code, reason = "each test program uses a part of it")]
-mod common;
-
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -14,7 +12,7 @@ use raft::{
     RequestPreVoteResponse, RequestVote, RequestVoteResponse, Role, Round, Session, Term,
 };
 
-use common::Cluster;
+use crate::common::Cluster;
 
 /// Server 1 of a group, with a disk that writes at once.
 struct Server {

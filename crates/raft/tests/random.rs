@@ -6,15 +6,13 @@
 //! A failure prints its seed. `QUORATE_SEEDS=N` runs more seeds.
 
 #[allow(dead_code, reason = "each test program uses a part of it")]
-mod common;
-
 use std::collections::BTreeSet;
 
 use raft::{ConfState, Envelope, MembershipChange, NodeId, Raft};
 
-use common::disk::Snapshot;
-use common::snapshots::Fate;
-use common::{Cluster, Disk};
+use crate::common::disk::Snapshot;
+use crate::common::snapshots::Fate;
+use crate::common::{Cluster, Disk};
 
 /// An xorshift64* generator, independent of the code under test.
 struct Chance(u64);

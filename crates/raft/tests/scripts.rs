@@ -28,8 +28,6 @@
 //! A link is `1->2`, `1->` or `->2`. A number after it limits the number of messages.
 
 #[allow(dead_code, reason = "each test program uses a part of it")]
-mod common;
-
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -38,8 +36,8 @@ use raft::{
     ConfState, EntryId, Envelope, HardState, LogIndex, MembershipChange, NodeId, Raft, Term,
 };
 
-use common::snapshots::Fate;
-use common::{Cluster, Disk, show};
+use crate::common::snapshots::Fate;
+use crate::common::{Cluster, Disk, show};
 
 /// A group, and the messages kept back from it.
 #[derive(Default)]

@@ -1,8 +1,6 @@
 //! Writes and reads that exceed their budget, on a cluster.
 
-mod common;
-
-use common::{Client, World, show};
+use crate::common::{Client, World, show};
 
 /// Returns a cluster with a small budget and a list that costs more, and a follower's client.
 fn world() -> (World, Client) {

@@ -1,8 +1,6 @@
 //! Writes of thousands of keys: they are atomic long commands, and reads of other keys pass them.
 
-mod common;
-
-use common::{Client, World};
+use crate::common::{Client, World};
 
 const KEYS: usize = 40_000;
 
@@ -37,7 +35,7 @@ fn send(world: &mut World, client: Client, lines: &str) {
 
 fn rest(world: &mut World, client: Client, count: usize) -> String {
     let replies = world.pipeline_rest(client, count);
-    Vec::from_iter(replies.iter().map(common::show)).join(" ")
+    Vec::from_iter(replies.iter().map(crate::common::show)).join(" ")
 }
 
 fn call(world: &mut World, client: Client, lines: &str) -> String {

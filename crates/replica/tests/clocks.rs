@@ -1,8 +1,6 @@
 //! The log's time, as each node of a cluster knows it.
 
-mod common;
-
-use common::{Fate, World};
+use crate::common::{Fate, World};
 use replica::PeerMessage;
 
 #[test]

@@ -1,8 +1,6 @@
 //! Client-visible behaviour of in-memory clusters under failures.
 
-mod common;
-
-use common::{World, show};
+use crate::common::{World, show};
 
 #[test]
 fn a_write_on_any_node_is_read_on_every_node() {
@@ -432,7 +430,7 @@ fn a_full_disk_on_the_leader_refuses_writes_on_every_node_and_serves_reads() {
     let now = world.now;
     world.replica(leader).disk_space(now, false);
     // The follower finds out when it resends the refused batch.
-    world.run_ms(2 * common::TICK_MS);
+    world.run_ms(2 * crate::common::TICK_MS);
     assert_eq!(world.show(b, &["SET", "d", "3"]), "OK");
     assert_eq!(world.show(a, &["GET", "d"]), "3");
 }
@@ -616,7 +614,7 @@ fn a_node_on_all_addresses_names_the_one_that_the_client_dialled() {
     let now = world.now;
     let id = world.replica(1).client_connected(now, info).expect("room");
     for view in ["SLOTS", "SHARDS", "NODES"] {
-        let reply = world.show(common::Client { node: 1, id }, &["CLUSTER", view]);
+        let reply = world.show(crate::common::Client { node: 1, id }, &["CLUSTER", view]);
         assert!(reply.contains("192.0.2.7"), "{reply}");
     }
 }

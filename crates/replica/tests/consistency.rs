@@ -1,8 +1,6 @@
 //! Replicas compare state hashes, and a replica that has diverged stops.
 
-mod common;
-
-use common::{Client, Fate, World};
+use crate::common::{Client, Fate, World};
 use raft::LogIndex;
 use replica::{Config, PeerMessage, StateHash};
 

@@ -1,8 +1,6 @@
 //! WAIT and WAITAOF through leaders and followers: they wait until other disks have a client's writes.
 
-mod common;
-
-use common::{Client, Fate, TICK_MS, World, show};
+use crate::common::{Client, Fate, TICK_MS, World, show};
 use replica::{FeatureLevels, PeerMessage};
 
 /// A ready cluster of three: its leader, a follower, and the other follower.

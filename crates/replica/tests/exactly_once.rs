@@ -1,11 +1,9 @@
 //! A batch is applied exactly once, despite lost messages and failures of its leader or gateway.
 
-mod common;
-
 use std::cell::Cell;
 use std::rc::Rc;
 
-use common::{Client, Fate, World, show};
+use crate::common::{Client, Fate, World, show};
 use replica::PeerMessage;
 
 fn is_forward(message: &PeerMessage) -> bool {

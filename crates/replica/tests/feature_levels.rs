@@ -1,9 +1,7 @@
 //! Clusters of mixed releases. The feature level rises only when all members support it, and nodes
 //! that do not are excluded.
 
-mod common;
-
-use common::{World, show};
+use crate::common::{World, show};
 use replica::{Config, FeatureLevels, StartError};
 
 /// A cluster of the first release, which knows level 1 alone.

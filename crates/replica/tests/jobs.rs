@@ -1,10 +1,8 @@
 //! Producers and workers on clusters that fail at random: no job is lost, and none is done twice.
 
-mod common;
-
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::{Client, Fate, World};
+use crate::common::{Client, Fate, World};
 use resp::Value;
 
 const NODES: u64 = 3;
@@ -153,7 +151,7 @@ impl Factory {
         if self.pushing.is_empty() && self.dice.one_in(3) {
             self.push();
         }
-        self.world.run_ms(common::TICK_MS);
+        self.world.run_ms(crate::common::TICK_MS);
     }
 
     fn push(&mut self) {

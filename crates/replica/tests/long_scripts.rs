@@ -1,9 +1,7 @@
 //! Scripts and commands that take several turns. The node stays responsive, and partial effects are
 //! never visible.
 
-mod common;
-
-use common::{Client, World};
+use crate::common::{Client, World};
 
 /// Counts the key up to the first argument, and returns the sum. Each iteration takes one or two
 /// steps.
@@ -34,7 +32,7 @@ fn await_pause(world: &mut World, node: u64) {
 
 fn rest(world: &mut World, client: Client, count: usize) -> Vec<String> {
     let replies = world.pipeline_rest(client, count);
-    replies.iter().map(common::show).collect()
+    replies.iter().map(crate::common::show).collect()
 }
 
 #[test]

@@ -1,11 +1,9 @@
 //! Members come and go while clients write: nothing that was acknowledged is lost, and no command
 //! fails.
 
-mod common;
-
 use std::collections::BTreeMap;
 
-use common::{Client, World, show};
+use crate::common::{Client, World, show};
 
 /// Returns the voters as reported by `node`.
 fn voters(world: &mut World, node: u64) -> String {

@@ -1,8 +1,6 @@
 //! Members with little free memory.
 
-mod common;
-
-use common::{TICK_MS, World};
+use crate::common::{TICK_MS, World};
 use replica::{FeatureLevels, MemorySample};
 
 const MIB: u64 = 1 << 20;
@@ -140,7 +138,7 @@ fn a_pipeline_cannot_outrun_the_reports() {
     requests.extend([&["MULTI"][..], &["SET", "k", "v"], &["EXEC"]]);
     let client = machines.world.client(2);
     let replies = machines.world.pipeline(client, &requests);
-    let replies = Vec::from_iter(replies.iter().map(common::show));
+    let replies = Vec::from_iter(replies.iter().map(crate::common::show));
     assert_eq!(replies.iter().position(|it| *it == no_room()), Some(50));
     assert!(
         replies[202].starts_with("-EXECABORT") && replies[202].contains("too little free memory")

@@ -1,9 +1,7 @@
 //! Every node refuses commands above the feature level. Once one node has served such a command,
 //! all do.
 
-mod common;
-
-use common::{Fate, World, show};
+use crate::common::{Fate, World, show};
 use raft::{EntryKind, Message};
 use replica::{FeatureLevels, PeerMessage};
 

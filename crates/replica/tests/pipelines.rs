@@ -1,8 +1,6 @@
 //! A pipeline of every kind of command gets the same replies wherever its bytes are split.
 
-mod common;
-
-use common::{World, show};
+use crate::common::{World, show};
 
 fn pipeline() -> (Vec<u8>, Vec<String>) {
     let steps: [(&[&str], &str); 33] = [

@@ -5,11 +5,9 @@
 //! - every request is answered by its deadline;
 //! - replicas that have applied the same entries are equal.
 
-mod common;
-
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::{Client, Fate, TICK_MS, World, show};
+use crate::common::{Client, Fate, TICK_MS, World, show};
 use replica::{Config, PeerMessage, Replica};
 
 const REQUEST_TIMEOUT_MS: u64 = 1_500;

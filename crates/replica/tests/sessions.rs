@@ -1,8 +1,6 @@
 //! A connection gets a reply to every request, in order.
 
-mod common;
-
-use common::{Client, World, show};
+use crate::common::{Client, World, show};
 
 fn encoded(request: &[&str]) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -102,7 +100,7 @@ fn while_the_leaders_disk_is_full_nothing_piles_up_at_a_gateway() {
     for _ in 0..100 {
         let reply = world.show(client, &["INCR", "n"]);
         assert!(reply.starts_with("-DISKFULL"), "{reply}");
-        world.run_ms(common::TICK_MS);
+        world.run_ms(crate::common::TICK_MS);
     }
     let metrics = world.replica(follower).metrics();
     assert!(metrics.batches_unapplied <= 1, "{metrics:?}");
@@ -362,8 +360,12 @@ fn waits_for_a_deaf_client(world: &mut World) -> usize {
     world.node(leader).socket_bytes_max = usize::MAX;
     let replies = world.pipeline_rest(slow, READS + 1);
     let (last, reads) = replies.split_last().expect("replies");
-    assert!(reads.iter().all(|reply| common::show(reply) == value));
-    assert_eq!(common::show(last), "1");
+    assert!(
+        reads
+            .iter()
+            .all(|reply| crate::common::show(reply) == value)
+    );
+    assert_eq!(crate::common::show(last), "1");
     waiting
 }
 

@@ -1,11 +1,9 @@
 //! Snapshots: when they are taken, restarts from them, and how installing one affects clients.
 
-mod common;
-
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use common::{Client, Fate, World, show};
+use crate::common::{Client, Fate, World, show};
 use replica::{Config, PeerMessage};
 
 /// A snapshot every few writes, and no log kept behind it.

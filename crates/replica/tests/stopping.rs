@@ -1,10 +1,8 @@
 //! Nodes that stop, alone and together: leadership goes to one that stays, and every client is answered.
 
-mod common;
-
 use std::collections::BTreeSet;
 
-use common::{Client, Fate, World};
+use crate::common::{Client, Fate, World};
 use replica::PeerMessage;
 
 /// Stops all nodes at once while a client of each waits for a write. Each node ends as soon as it may.

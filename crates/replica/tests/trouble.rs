@@ -1,11 +1,9 @@
 //! Replies and their timing under slow disks, one-way links, skewed clocks and full queues.
 
-mod common;
-
-use common::{Client, TICK_MS, World};
+use crate::common::{Client, TICK_MS, World};
 
 /// Runs until the client has this many replies, and says how long it took.
-fn wait_ms(world: &mut World, client: common::Client, count: usize) -> (Vec<String>, u64) {
+fn wait_ms(world: &mut World, client: crate::common::Client, count: usize) -> (Vec<String>, u64) {
     let before_us = world.now.mono_us;
     let mut replies = Vec::new();
     world.run_until("replies", |world| {
@@ -167,7 +165,7 @@ fn a_run_of_reads_that_meets_a_key_due_by_the_clock_is_answered_in_order() {
     // First with the write, in one run; then without it, so that the reads are deferred.
     for count in [9, 8] {
         let replies = world.pipeline(client, &requests[..count]);
-        let shown: Vec<String> = replies.iter().map(common::show).collect();
+        let shown: Vec<String> = replies.iter().map(crate::common::show).collect();
         assert_eq!(
             shown[..8],
             ["w", "v", "PONG", "OK", "QUEUED", "QUEUED", "[v w]", "w"]

@@ -1,8 +1,6 @@
 //! Users in a cluster: the same on every node, also on one that lags, starts or joins.
 
-mod common;
-
-use common::{Client, World, show};
+use crate::common::{Client, World, show};
 use replica::{UserNews, UsersFile};
 
 const NOAUTH: &str = "-NOAUTH";

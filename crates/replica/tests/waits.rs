@@ -1,10 +1,8 @@
 //! Clients that wait for lists, on clusters whose nodes die, get lost and are replaced.
 
-mod common;
-#[path = "waits/receipts.rs"]
 mod receipts;
 
-use common::{Client, Fate, World, show};
+use crate::common::{Client, Fate, World, show};
 use replica::{FeatureLevels, PeerMessage};
 
 /// Sends a command that is to wait, and lets it get into the log.

@@ -1,8 +1,6 @@
 //! The log positions of replies, which the replica reports to the simulator.
 
-mod common;
-
-use common::{Client, World, show};
+use crate::common::{Client, World, show};
 use replica::{AFTER_ENTRY, Witness};
 use resp::ReplyBuffer;
 

@@ -3,10 +3,6 @@
 //! `fuzz/` holds the targets themselves, for `cargo fuzz run`. An input that ever broke something is kept in
 //! `fuzz/corpus/`, and so is tried here for ever.
 
-#[path = "../../../fuzz/src/resp.rs"]
-#[allow(dead_code, unreachable_pub)]
-mod bodies;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -125,10 +121,10 @@ fn run(target: &str, body: fn(&[u8])) {
 
 #[test]
 fn resp_request() {
-    run("resp_request", bodies::resp_request);
+    run("resp_request", crate::bodies::resp_request);
 }
 
 #[test]
 fn resp_reply() {
-    run("resp_reply", bodies::resp_reply);
+    run("resp_reply", crate::bodies::resp_reply);
 }

@@ -2,11 +2,7 @@
 //!
 //! Its maps and sets are unordered and have no duplicates, so values are compared as its frames.
 
-#[path = "../../../fuzz/src/resp.rs"]
-#[allow(dead_code, unreachable_pub)]
-mod bodies;
-
-use bodies::{pieces, read_replies, read_requests};
+use crate::bodies::{pieces, read_replies, read_requests};
 use proptest::prelude::*;
 use redis_protocol::resp2::types::{OwnedFrame as Frame2, Resp2Frame};
 use redis_protocol::resp3::types::{OwnedFrame as Frame3, Resp3Frame, VerbatimStringFormat};

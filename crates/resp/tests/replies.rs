@@ -5,11 +5,7 @@
     reason = "3.141 is what Redis answers to DEBUG PROTOCOL DOUBLE"
 )]
 
-#[path = "../../../fuzz/src/resp.rs"]
-#[allow(dead_code, unreachable_pub)]
-mod bodies;
-
-use bodies::{pieces, read_replies, resp_reply};
+use crate::bodies::{pieces, read_replies, resp_reply};
 use proptest::prelude::*;
 use resp::{Protocol, ReplyBuffer, ReplyError, ReplyLimits, ReplyParser, Value};
 

@@ -1,11 +1,7 @@
 //! Tests the request parser's forms and limits, at every split of the input. The expectations come
 //! from redis-server 7.0.15, and `tests/redis_server.rs` rechecks them.
 
-#[path = "../../../fuzz/src/resp.rs"]
-#[allow(dead_code, unreachable_pub)]
-mod bodies;
-
-use bodies::{Request, Requests, pieces, read_requests};
+use crate::bodies::{Request, Requests, pieces, read_requests};
 use proptest::prelude::*;
 use resp::{Limits, ProtocolError, encode_request};
 

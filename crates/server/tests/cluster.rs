@@ -1,8 +1,6 @@
 //! Three nodes in one process, over real sockets and real files.
 
-mod common;
-
-use common::{Client, Cluster, bulk, ok};
+use crate::common::{Client, Cluster, bulk, ok};
 use resp::Value;
 
 #[test]

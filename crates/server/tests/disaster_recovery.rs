@@ -1,13 +1,11 @@
 //! Recovery into a new cluster does not modify the source directory.
 
-mod common;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use common::{Node, bulk, config, ok, options};
+use crate::common::{Node, bulk, config, ok, options};
 use resp::Value;
 use server::SurvivingData;
 use vfs::StdVfs;

@@ -1,11 +1,9 @@
 //! Tests each refusal of the peer handshake over a real socket.
 
-mod common;
-
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
-use common::{Node, PATIENCE, config, http_get, options, wait_until};
+use crate::common::{Node, PATIENCE, config, http_get, options, wait_until};
 use raft::{ClusterId, GroupId, NodeId, TimeoutNow};
 use replica::{FeatureLevels, PeerMessage};
 use server::peer::codec::{

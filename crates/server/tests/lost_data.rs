@@ -1,13 +1,11 @@
 //! A node whose data directory was lost, or replaced by an older copy, is not let back in.
 
-mod common;
-
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use common::{Cluster, PATIENCE, bulk, ok, options, wait_until};
+use crate::common::{Cluster, PATIENCE, bulk, ok, options, wait_until};
 use server::peer::handshake::RefusalReason;
 use server::{Config, ServeError, Server};
 use tracing_subscriber::fmt::MakeWriter;

@@ -1,13 +1,11 @@
 //! A running node detects a changed byte in its log, reports its position and stops. The others
 //! keep serving the data.
 
-mod common;
-
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use common::{Cluster, bulk, ok, options};
+use crate::common::{Cluster, bulk, ok, options};
 use server::{ServeError, Server};
 
 const SETTINGS: [(&str, &str); 6] = [

@@ -1,14 +1,12 @@
 //! One node, seen from its ports and its data directory.
 
-mod common;
-
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
-use common::{Node, bulk, config, http_get, ok, options, options_on, wait_until};
+use crate::common::{Node, bulk, config, http_get, ok, options, options_on, wait_until};
 use resp::Value;
 use server::{ServeError, Server};
 use vfs::{Fault, MemVfs, OperationKind};

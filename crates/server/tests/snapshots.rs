@@ -1,11 +1,9 @@
 //! Log compaction, restarts from snapshots, and snapshot transfers, over real sockets and files.
 
-mod common;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use common::{Client, Cluster, Node, bulk, config, http_get, ok, options, wait_until};
+use crate::common::{Client, Cluster, Node, bulk, config, http_get, ok, options, wait_until};
 use resp::Value;
 use server::{ServeError, Server};
 

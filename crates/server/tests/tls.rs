@@ -1,13 +1,11 @@
 //! TLS with certificates made for the test: between nodes, and for clients.
 
-mod common;
-
 use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use common::{Client, Cluster, Node, bulk, config, ok, options};
+use crate::common::{Client, Cluster, Node, bulk, config, ok, options};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -75,7 +73,7 @@ fn connect(
 ) -> Client<StreamOwned<ClientConnection, TcpStream>> {
     let stream = TcpStream::connect(node.client_addr).expect("the port is open");
     stream
-        .set_read_timeout(Some(common::PATIENCE))
+        .set_read_timeout(Some(crate::common::PATIENCE))
         .expect("a timeout");
     let name = ServerName::try_from("localhost").expect("a name");
     let session = ClientConnection::new(connector, name).expect("a session");

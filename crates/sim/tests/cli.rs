@@ -116,7 +116,9 @@ fn every_patch_applies() {
         .args(["mistakes/run", "--check"])
         .output()
     {
-        Err(error) if error.kind() == ErrorKind::NotFound => eprintln!("skipped: no python3"),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            harness::skip("python3 is not installed")
+        }
         output => {
             let output = output.unwrap();
             assert!(output.status.success(), "{}", text(&output.stderr));

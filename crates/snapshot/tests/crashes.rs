@@ -1,8 +1,6 @@
 //! Cuts the power at every operation. Either the old or the new snapshot must survive intact.
 
-mod common;
-
-use common::{
+use crate::common::{
     blocks_of, choose, meta, read_all, remove_older_than, try_directory, try_write, write,
 };
 use snapshot::{Directory, FileId, ReceiveError, Receiver, SnapshotError, Source};
@@ -93,13 +91,13 @@ fn judge(disk: &MemVfs, progress: Progress, context: &str) {
 #[test]
 fn a_snapshot_that_a_dead_process_has_renamed_stays_when_the_power_fails() {
     let disk = with_an_old_snapshot();
-    let directory = common::directory(&disk, "/snapshots");
+    let directory = crate::common::directory(&disk, "/snapshots");
     // The last operation of writing a snapshot is the sync of the directory.
     let before = disk.operations();
     write(&directory, 9, &blocks_of(9));
     let operations = disk.operations() - before;
     let disk = with_an_old_snapshot();
-    let directory = common::directory(&disk, "/snapshots");
+    let directory = crate::common::directory(&disk, "/snapshots");
     disk.halt_at_operation(disk.operations() + operations);
     assert!(try_write(&directory, &meta(9), &blocks_of(9)).is_err());
     let (kind, _) = disk.halted_in().expect("in its last operation");
@@ -116,7 +114,7 @@ fn a_snapshot_that_a_dead_process_has_renamed_stays_when_the_power_fails() {
 
 fn with_an_old_snapshot() -> MemVfs {
     let disk = MemVfs::new(1);
-    let directory = common::directory(&disk, "/snapshots");
+    let directory = crate::common::directory(&disk, "/snapshots");
     write(&directory, 5, &blocks_of(5));
     disk
 }
@@ -144,7 +142,11 @@ fn a_crash_in_each_operation_of_writing_leaves_the_old_snapshot_or_the_new() {
 fn a_crash_in_each_operation_of_receiving_leaves_the_old_snapshot_or_the_new() {
     let prepare = || {
         let disk = with_an_old_snapshot();
-        write(&common::directory(&disk, "/sender"), 9, &blocks_of(9));
+        write(
+            &crate::common::directory(&disk, "/sender"),
+            9,
+            &blocks_of(9),
+        );
         disk
     };
     crash_everywhere(prepare, |disk, progress| {
@@ -163,7 +165,7 @@ fn a_crash_in_each_operation_of_receiving_leaves_the_old_snapshot_or_the_new() {
 #[test]
 fn a_reception_goes_on_after_each_crash() {
     let disk = MemVfs::new(3);
-    let sender = common::directory(&disk, "/sender");
+    let sender = crate::common::directory(&disk, "/sender");
     let sent = write(&sender, 9, &blocks_of(9));
     let mut operation = 0;
     loop {
@@ -172,12 +174,12 @@ fn a_reception_goes_on_after_each_crash() {
         for crash in CRASHES {
             let disk = disk.copy();
             let source = Source::open(&disk, &sent).expect("readable");
-            let directory = common::directory(&disk, "/snapshots");
+            let directory = crate::common::directory(&disk, "/snapshots");
             disk.halt_at_operation(disk.operations() + operation);
             finished += usize::from(receive(&directory, &source, source.id()).is_ok());
             disk.crash(crash);
             let source = Source::open(&disk, &sent).expect("readable");
-            let directory = common::directory(&disk, "/snapshots");
+            let directory = crate::common::directory(&disk, "/snapshots");
             receive(&directory, &source, source.id())
                 .unwrap_or_else(|error| panic!("operation {operation}, {crash:?}: {error}"));
             let newest = choose(&directory).expect("readable");
@@ -194,14 +196,14 @@ fn a_crash_while_a_damaged_file_is_set_aside_leaves_it_under_one_of_the_names() 
     for operation in 1..=3 {
         for crash in CRASHES {
             let disk = with_an_old_snapshot();
-            let directory = common::directory(&disk, "/snapshots");
+            let directory = crate::common::directory(&disk, "/snapshots");
             let damaged = write(&directory, 9, &blocks_of(9));
             disk.flip_bit(&damaged.path, 100, 0).expect("inside");
             disk.halt_at_operation(disk.operations() + operation);
             let choice = choose(&directory).expect("readable");
             let _ = choice.settle(&directory, 0);
             disk.crash(crash);
-            let directory = common::directory(&disk, "/snapshots");
+            let directory = crate::common::directory(&disk, "/snapshots");
             let newest = choose(&directory).expect("readable");
             newest.settle(&directory, 0).expect("the power is back");
             assert_eq!(newest.found.map(|found| found.meta.index), Some(5));
@@ -225,5 +227,5 @@ fn receive(directory: &Directory, source: &Source, id: FileId) -> Result<(), Rec
         receiver.chunk(offset, &chunk)?;
         offset += chunk.len() as u64;
     }
-    common::finish(receiver).map(|_| ())
+    crate::common::finish(receiver).map(|_| ())
 }

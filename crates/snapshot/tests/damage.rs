@@ -1,10 +1,8 @@
 //! Tests that all damage is detected and located, and that no input causes a panic.
 
-mod common;
-
 use std::path::Path;
 
-use common::{blocks_of, choose, directory, meta, read_all, remove_older_than, write};
+use crate::common::{blocks_of, choose, directory, meta, read_all, remove_older_than, write};
 use proptest::prelude::*;
 use snapshot::format::{HEADER_BYTES, Header, RECORD_HEADER_BYTES, RecordHeader, RecordKind};
 use snapshot::{DamageKind, LogMismatch, Position, SnapshotError, identify, verify};

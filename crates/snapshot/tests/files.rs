@@ -1,10 +1,8 @@
 //! Files are written, listed, found, removed.
 
-mod common;
-
 use std::sync::Arc;
 
-use common::{
+use crate::common::{
     CLUSTER, Counting, GROUP, blocks_of, choose, directory, meta, read_all, remove_older_than,
     try_write, write,
 };

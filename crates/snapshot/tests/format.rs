@@ -4,11 +4,9 @@
 //! format has changed, and needs a new version. `QUORATE_WRITE_FIXTURES=1` writes it if it is
 //! missing.
 
-mod common;
-
 use std::path::{Path, PathBuf};
 
-use common::{directory, meta, read_all, write};
+use crate::common::{directory, meta, read_all, write};
 use snapshot::format::{
     BLOCK_BYTES_MAX, DAMAGED_SUFFIX, END_BODY_BYTES, End, FORMAT_VERSION, HEAD_BYTES_MAX,
     HEADER_BYTES, Header, MAGIC, RECORD_HEADER_BYTES, RecordHeader, RecordKind, finished_name,

@@ -1,8 +1,6 @@
 //! Tests that a transfer resumes after any interruption, and never publishes a partial file.
 
-mod common;
-
-use common::{
+use crate::common::{
     CLUSTER, Counting, GROUP, blocks_of, choose, directory, finish, meta, read_all,
     remove_older_than, try_write, write,
 };

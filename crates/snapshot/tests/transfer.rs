@@ -1,8 +1,6 @@
 //! Tests the choice of file for a follower, and the follower's answer.
 
-mod common;
-
-use common::{CLUSTER, GROUP, blocks_of, directory, write};
+use crate::common::{CLUSTER, GROUP, blocks_of, directory, write};
 use snapshot::{
     Answer, CheckedFiles, Directory, Found, NoTransfer, Receiver, SnapshotError, Source,
     TransferSource,
@@ -111,7 +109,7 @@ fn a_file_that_is_of_no_use_to_the_sender_is_not_gone_on_with() {
     let mut other = begun.id();
     other.checksum ^= 1;
     assert_eq!(go_on(9, other), (false, 12));
-    common::remove_older_than(&from, newest.meta.index).unwrap();
+    crate::common::remove_older_than(&from, newest.meta.index).unwrap();
     assert_eq!(go_on(9, begun.id()), (false, 12));
 }
 

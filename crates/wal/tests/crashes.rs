@@ -2,14 +2,12 @@
 //!
 //! Synced records survive, no unwritten record appears, and every recovered record is durable.
 
-mod common;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::common::{GROUP, SEGMENT_BYTES, entry_of};
 use bytes::Bytes;
-use common::{GROUP, SEGMENT_BYTES, entry_of};
 use vfs::{Crash, MemVfs, OperationKind};
 use wal::{DataDir, Options, Preparation, Record, RecordKind, Recovery, Wal};
 
@@ -109,7 +107,7 @@ fn run(disk: &MemVfs, ledger: &mut Ledger) -> Option<()> {
     for round in 0..10_u64 {
         let first = round * 3 + 1;
         let records = vec![
-            state(common::GROUP, round as u8 + 1),
+            state(crate::common::GROUP, round as u8 + 1),
             entry_of(1, first, 300),
             entry_of(1, first + 1, 900),
         ];
@@ -124,7 +122,7 @@ fn run(disk: &MemVfs, ledger: &mut Ledger) -> Option<()> {
     let (_dir, mut log, _) = open(disk, ledger)?;
     for round in 0..6_u64 {
         let first = 25 - round;
-        let mut records = vec![Record::truncate(common::GROUP, first)];
+        let mut records = vec![Record::truncate(crate::common::GROUP, first)];
         records.extend((first..first + 4).map(|index| entry_of(2 + round, index, 600)));
         let other = Record {
             group: OTHER_GROUP,
@@ -180,15 +178,15 @@ fn compacting_round(log: &mut Wal, ledger: &mut Ledger, round: u64) -> Option<()
     ledger.append(
         log,
         vec![
-            state(common::GROUP, round as u8 + 1),
-            Record::base(common::GROUP, 1 + round / 3, index, 1000 + index),
+            state(crate::common::GROUP, round as u8 + 1),
+            Record::base(crate::common::GROUP, 1 + round / 3, index, 1000 + index),
         ],
     )?;
     if kept > 0 {
         ledger.append(
             log,
             vec![
-                Record::truncate(common::GROUP, first + 8),
+                Record::truncate(crate::common::GROUP, first + 8),
                 entry_of(1 + round / 3, first + 8, 700),
             ],
         )?;

@@ -1,8 +1,6 @@
 //! One test per kind of damage. Each checks that it is cut off, or refused at the right position.
 
-mod common;
-
-use common::{
+use crate::common::{
     GROUP, IDENTITY, SEGMENT_BYTES, check_entries, dir, entry, image, last_index, open, options,
     refused, restore, segment_path, written,
 };
@@ -295,7 +293,8 @@ fn record_of_an_earlier_life_of_the_same_place_does_not_follow() {
     let mut places = Vec::new();
     for index in 1..=3 {
         places.push(log.position());
-        log.append(&[common::entry_of(9, index, BODY)]).unwrap();
+        log.append(&[crate::common::entry_of(9, index, BODY)])
+            .unwrap();
         log.sync().unwrap();
     }
     let old = bytes_of(&earlier, places[1], record_bytes(BODY as u64) as usize);

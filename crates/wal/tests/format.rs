@@ -4,13 +4,11 @@
 //! fails, the format has changed, and needs a new version. `QUORATE_WRITE_FIXTURES=1` writes those
 //! that are missing.
 
-mod common;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::common::{GROUP, IDENTITY, SEGMENT_BYTES, entry_of};
 use bytes::Bytes;
-use common::{GROUP, IDENTITY, SEGMENT_BYTES, entry_of};
 use vfs::MemVfs;
 use wal::format::{
     BASE_EMPTIES, CARRY_BASE_BYTES, CARRY_HAS_BASE, CARRY_HAS_STATE, CarryBody, DiskKind, END_MARK,
@@ -239,7 +237,7 @@ fn oldest_file_is_as_documented() {
     assert_rows_are_gapless(&rows, wal::oldest::OLDEST_BYTES);
     let disk = MemVfs::new(1);
     write_fixture(&disk);
-    let bytes = disk.contents(&common::dir().join("OLDEST")).unwrap();
+    let bytes = disk.contents(&crate::common::dir().join("OLDEST")).unwrap();
     assert_eq!(field(&rows, "magic", &bytes), wal::oldest::OLDEST_MAGIC);
     let version = wal::oldest::OLDEST_VERSION.to_le_bytes();
     assert_eq!(field(&rows, "version", &bytes), version);
@@ -350,7 +348,7 @@ fn records_of_format_1() -> Vec<Vec<Record>> {
 /// The fixture of format 2: as that of format 1, then a base that keeps entries and one that empties a
 /// group, in segments whose older ones are removed.
 fn write_fixture(disk: &MemVfs) {
-    let (mut log, _) = common::open(disk).unwrap();
+    let (mut log, _) = crate::common::open(disk).unwrap();
     let mut appends = records_of_format_1();
     appends.push(vec![
         Record::base(GROUP, 4, 21, 1021),
@@ -367,14 +365,14 @@ fn write_fixture(disk: &MemVfs) {
     while log.prepare_next().unwrap() == wal::Preparation::More {}
 }
 
-/// A fixture's files, as they would lie in [`common::dir`].
+/// A fixture's files, as they would lie in [`crate::common::dir`].
 fn fixture(version: &str) -> Option<Vec<(PathBuf, Vec<u8>)>> {
     let files = std::fs::read_dir(fixture_dir(version)).ok()?;
     let mut stored: Vec<(PathBuf, Vec<u8>)> = files
         .map(|entry| entry.unwrap().path())
         .map(|path| {
             (
-                common::dir().join(path.file_name().unwrap()),
+                crate::common::dir().join(path.file_name().unwrap()),
                 std::fs::read(&path).unwrap(),
             )
         })
@@ -389,8 +387,8 @@ fn fixture_dir(version: &str) -> PathBuf {
 
 fn open_fixture(version: &str) -> (MemVfs, Wal, wal::Recovery) {
     let disk = MemVfs::new(1);
-    common::restore(&disk, &fixture(version).unwrap());
-    let (log, recovery) = common::open(&disk).unwrap();
+    crate::common::restore(&disk, &fixture(version).unwrap());
+    let (log, recovery) = crate::common::open(&disk).unwrap();
     assert_eq!(
         SEGMENT_BYTES, 8192,
         "the fixtures' segments have this length"
@@ -420,7 +418,7 @@ fn log_of_format_1_is_read_and_continued() {
     log.sync().unwrap();
     assert_eq!(log.position().0, 3, "a segment of version 1 is filled up");
     drop(log);
-    let (mut log, recovery) = common::open(&disk).unwrap();
+    let (mut log, recovery) = crate::common::open(&disk).unwrap();
     check_format_1(&log, &recovery);
 
     log.append(&[Record::base(GROUP, 4, 20, 1020)]).unwrap();
@@ -431,7 +429,7 @@ fn log_of_format_1_is_read_and_continued() {
     log.sync().unwrap();
     while log.remove_obsolete().unwrap() {}
     assert!(
-        disk.contents(&common::segment_path(1)).is_ok(),
+        disk.contents(&crate::common::segment_path(1)).is_ok(),
         "entries from 21 on are in segments of version 1"
     );
     log.append(&[
@@ -441,9 +439,9 @@ fn log_of_format_1_is_read_and_continued() {
     .unwrap();
     log.sync().unwrap();
     while log.remove_obsolete().unwrap() {}
-    assert!(disk.contents(&common::segment_path(3)).is_err());
+    assert!(disk.contents(&crate::common::segment_path(3)).is_err());
     drop(log);
-    let (log, recovery) = common::open(&disk).unwrap();
+    let (log, recovery) = crate::common::open(&disk).unwrap();
     let group = &recovery.groups[&GROUP];
     assert_eq!((group.base, group.last), ((4, 58), (4, 60)));
     assert_eq!(group.state.as_deref(), Some(&b"state 20"[..]));
@@ -455,7 +453,7 @@ fn log_of_format_1_is_read_and_continued() {
 fn log_of_format_2_is_read_and_written_as_ever() {
     let fresh = MemVfs::new(1);
     write_fixture(&fresh);
-    let fresh = common::image(&fresh);
+    let fresh = crate::common::image(&fresh);
     if fixture("2-oldest").is_none() && std::env::var_os("QUORATE_WRITE_FIXTURES").is_some() {
         std::fs::create_dir_all(fixture_dir("2-oldest")).unwrap();
         for (path, bytes) in &fresh {
@@ -536,8 +534,8 @@ fn log_whose_older_segments_were_deleted_is_read_from_its_carries() {
     bytes.resize(SEGMENT_BYTES as usize, 0);
 
     let disk = MemVfs::new(1);
-    common::restore(&disk, &[(common::segment_path(3), bytes)]);
-    let (mut log, recovery) = common::open(&disk).unwrap();
+    crate::common::restore(&disk, &[(crate::common::segment_path(3), bytes)]);
+    let (mut log, recovery) = crate::common::open(&disk).unwrap();
     let group = &recovery.groups[&GROUP];
     assert_eq!(group.state.as_deref(), Some(&state[..]));
     assert_eq!(
@@ -553,7 +551,7 @@ fn log_whose_older_segments_were_deleted_is_read_from_its_carries() {
     log.append(&more).unwrap();
     log.sync().unwrap();
     drop(log);
-    let (log, recovery) = common::open(&disk).unwrap();
+    let (log, recovery) = crate::common::open(&disk).unwrap();
     assert_eq!(
         (recovery.groups[&GROUP].first, recovery.groups[&GROUP].last),
         (401, (11, 420))

@@ -1,8 +1,6 @@
 //! A disk that is full, and one that fails.
 
-mod common;
-
-use common::{GROUP, SEGMENT_BYTES, check_entries, entry, last_index, open};
+use crate::common::{GROUP, SEGMENT_BYTES, check_entries, entry, last_index, open};
 use vfs::{Crash, Fault, MemVfs, OperationKind, Vfs};
 use wal::{OpenError, Preparation, Space, WalError};
 
@@ -43,7 +41,10 @@ fn a_full_disk_is_seen_early_refused_cleanly_and_forgotten_when_space_returns() 
     assert!(last > index + 5);
 
     let position = log.position();
-    let (before, names) = (common::image(&disk), disk.list(common::dir()).unwrap());
+    let (before, names) = (
+        crate::common::image(&disk),
+        disk.list(crate::common::dir()).unwrap(),
+    );
     assert!(matches!(
         log.append(&[entry(last + 1, BODY)]),
         Err(WalError::Full)
@@ -53,11 +54,11 @@ fn a_full_disk_is_seen_early_refused_cleanly_and_forgotten_when_space_returns() 
     assert_eq!(log.prepare_next().unwrap(), Preparation::NoSpace);
     assert_eq!(log.position(), position);
     assert_eq!(
-        common::image(&disk),
+        crate::common::image(&disk),
         before,
         "nothing was written, and nothing is left behind"
     );
-    assert_eq!(disk.list(common::dir()).unwrap(), names);
+    assert_eq!(disk.list(crate::common::dir()).unwrap(), names);
     assert!(!log.is_latched());
     check_entries(&log, last, BODY);
     log.append(&[wal::Record::state(
@@ -111,10 +112,10 @@ fn what_does_not_fit_gets_a_segment_of_its_size_if_no_other_fits() {
         ..wal::Options::default()
     };
     let disk = MemVfs::new(1);
-    let dir = common::dir();
+    let dir = crate::common::dir();
     let open = || {
         let disk = std::sync::Arc::new(disk.clone());
-        wal::Wal::open(disk, dir, common::IDENTITY, options.clone())
+        wal::Wal::open(disk, dir, crate::common::IDENTITY, options.clone())
     };
     let (mut log, _) = open().unwrap();
     log.append(&[entry(1, 200 << 10)]).unwrap();
@@ -167,7 +168,7 @@ fn a_batch_over_several_segments_is_written_whole_or_not_at_all() {
 #[test]
 fn a_log_that_exists_opens_on_a_full_disk() {
     let disk = MemVfs::new(1);
-    common::written(&disk, 5, BODY);
+    crate::common::written(&disk, 5, BODY);
     disk.set_capacity(Some(0));
     let (mut log, recovery) = open(&disk).unwrap();
     assert_eq!(last_index(&recovery), 5);
@@ -180,7 +181,7 @@ fn a_new_log_on_a_full_disk_is_refused_and_leaves_nothing() {
     let disk = MemVfs::new(1);
     disk.set_capacity(Some(100));
     assert!(matches!(open(&disk), Err(OpenError::Full { .. })));
-    assert!(disk.list(common::dir()).unwrap().is_empty());
+    assert!(disk.list(crate::common::dir()).unwrap().is_empty());
     disk.set_capacity(None);
     assert!(open(&disk).unwrap().1.is_new);
 }
@@ -214,7 +215,7 @@ fn a_failed_sync_latches_for_ever() {
 fn a_failed_write_latches_and_loses_nothing_that_was_synced() {
     for fault in [Fault::Io, Fault::NoSpace] {
         let disk = MemVfs::new(1);
-        common::written(&disk, 5, BODY);
+        crate::common::written(&disk, 5, BODY);
         let (mut log, _) = open(&disk).unwrap();
         disk.inject(OperationKind::Write, 1, fault);
         assert!(matches!(
@@ -378,10 +379,10 @@ fn large_bodies_are_written_again_after_a_sync_without_space() {
     let open = || {
         let options = wal::Options {
             segment_bytes: 256 << 10,
-            ..common::options()
+            ..crate::common::options()
         };
         let disk = std::sync::Arc::new(disk.clone());
-        wal::Wal::open(disk, common::dir(), common::IDENTITY, options)
+        wal::Wal::open(disk, crate::common::dir(), crate::common::IDENTITY, options)
             .unwrap()
             .0
     };

@@ -1,12 +1,10 @@
 //! Damage that a snapshot covers. The log then opens with all that it held after the snapshot, or
 //! not at all.
 
-mod common;
-
 use std::sync::Arc;
 
+use crate::common::{GROUP, IDENTITY, dir, entry_of, image, open, options, restore, segment_path};
 use bytes::Bytes;
-use common::{GROUP, IDENTITY, dir, entry_of, image, open, options, restore, segment_path};
 use vfs::{Crash, MemVfs, Vfs};
 use wal::{
     GroupLog, OpenError, Options, ReadOnlyLog, Record, Recovery, SnapshotEnd, Wal, verify_with,

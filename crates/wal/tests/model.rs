@@ -1,12 +1,10 @@
 //! Random appends, truncations, syncs, reopenings and crashes, against a map in memory.
 
-mod common;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::common::SEGMENT_BYTES;
 use bytes::Bytes;
-use common::SEGMENT_BYTES;
 use proptest::prelude::*;
 use vfs::{Crash, MemVfs};
 use wal::{Record, WalError};
@@ -102,12 +100,12 @@ const KEPT_TAG: u8 = 9;
 fn open_keeping(disk: &MemVfs) -> Result<(wal::Wal, wal::Recovery), wal::OpenError> {
     let options = wal::Options {
         keep_tags: &[KEPT_TAG],
-        ..common::options()
+        ..crate::common::options()
     };
     wal::Wal::open(
         Arc::new(disk.clone()),
-        common::dir(),
-        common::IDENTITY,
+        crate::common::dir(),
+        crate::common::IDENTITY,
         options,
     )
 }
@@ -240,7 +238,7 @@ proptest! {
                 Operation::Prepare => { log.prepare_next().unwrap(); }
                 Operation::Remove => {
                     while log.remove_obsolete().unwrap() {}
-                    let mut names = vfs::Vfs::list(&disk, common::dir()).unwrap();
+                    let mut names = vfs::Vfs::list(&disk, crate::common::dir()).unwrap();
                     names.retain(|name| name != wal::oldest::OLDEST_NAME);
                     prop_assert_eq!(log.disk_bytes(), names.len() as u64 * SEGMENT_BYTES);
                     // The needed entries, the active segment and the reserve.
@@ -301,17 +299,17 @@ proptest! {
         grow: bool,
     ) {
         let disk = MemVfs::new(1);
-        common::written(&disk, 14, 700);
-        let path = common::segment_path(segment);
+        crate::common::written(&disk, 14, 700);
+        let path = crate::common::segment_path(segment);
         let room = if grow { garbage.len() } else { garbage.len().min((SEGMENT_BYTES - offset) as usize) };
         disk.overwrite(&path, offset, &garbage[..room]).unwrap();
         let opened = open_keeping(&disk).map(|(log, recovery)| {
-            let last = common::last_index(&recovery);
-            common::check_entries(&log, last, 700);
+            let last = crate::common::last_index(&recovery);
+            crate::common::check_entries(&log, last, 700);
         });
         drop(opened);
-        wal::verify(&disk, common::dir()).unwrap().to_string();
-        wal::dump(&disk, common::dir(), &mut |line| drop(line.to_string())).unwrap();
+        wal::verify(&disk, crate::common::dir()).unwrap().to_string();
+        wal::dump(&disk, crate::common::dir(), &mut |line| drop(line.to_string())).unwrap();
     }
 }
 
@@ -319,30 +317,30 @@ proptest! {
 fn what_cannot_follow_is_refused_and_changes_nothing() {
     let disk = MemVfs::new(1);
     let (mut log, _) = open_keeping(&disk).unwrap();
-    log.append(&[common::entry(1, 10), common::entry(2, 10)])
+    log.append(&[crate::common::entry(1, 10), crate::common::entry(2, 10)])
         .unwrap();
     log.sync().unwrap();
     let position = log.position();
-    let group = common::GROUP;
+    let group = crate::common::GROUP;
     let refused = [
-        vec![common::entry(2, 10)],
-        vec![common::entry(4, 10)],
-        vec![common::entry(3, 10), common::entry(3, 10)],
+        vec![crate::common::entry(2, 10)],
+        vec![crate::common::entry(4, 10)],
+        vec![crate::common::entry(3, 10), crate::common::entry(3, 10)],
         vec![Record::truncate(group, 4)],
         vec![Record::truncate(group, 0)],
         vec![Record::truncate(group + 1, 1)],
         vec![Record {
             group: group + 1,
-            ..common::entry(0, 10)
+            ..crate::common::entry(0, 10)
         }],
-        vec![Record::truncate(group, 2), common::entry(3, 10)],
+        vec![Record::truncate(group, 2), crate::common::entry(3, 10)],
         vec![Record::base(group, 1, u64::MAX, 0)],
-        vec![Record::base(group, 1, 1, 0), common::entry(2, 10)],
+        vec![Record::base(group, 1, 1, 0), crate::common::entry(2, 10)],
         vec![Record::base(group, 1, 2, 0), Record::base(group, 1, 1, 0)],
         vec![Record::base(group, 1, 1, 0), Record::truncate(group, 1)],
-        vec![Record::base(group, 2, 1, 0), common::entry(3, 10)],
+        vec![Record::base(group, 2, 1, 0), crate::common::entry(3, 10)],
         vec![
-            common::entry(3, 10),
+            crate::common::entry(3, 10),
             Record::base(group, 2, 3, 0),
             Record::truncate(group, 3),
         ],
@@ -353,29 +351,29 @@ fn what_cannot_follow_is_refused_and_changes_nothing() {
         assert_eq!(log.position(), position);
     }
     let error = log
-        .append(&[common::entry(3, SEGMENT_BYTES as usize)])
+        .append(&[crate::common::entry(3, SEGMENT_BYTES as usize)])
         .unwrap_err();
     assert!(matches!(error, WalError::TooLarge { .. }), "{error}");
     log.append(&[
         Record::truncate(group, 2),
-        common::entry(2, 11),
-        common::entry(3, 10),
+        crate::common::entry(2, 11),
+        crate::common::entry(3, 10),
     ])
     .unwrap();
     assert_eq!(log.read(group, 1, 9, usize::MAX).unwrap().len(), 3);
     // A base sees the entries and truncations earlier in the same call.
     log.append(&[
-        common::entry(4, 10),
+        crate::common::entry(4, 10),
         Record::base(group, 1, 4, 0),
-        common::entry(5, 10),
+        crate::common::entry(5, 10),
         Record::truncate(group, 5),
-        common::entry_of(2, 5, 10),
+        crate::common::entry_of(2, 5, 10),
         Record::base(group, 1, 5, 7),
-        common::entry_of(2, 6, 10),
+        crate::common::entry_of(2, 6, 10),
         Record::base(group, 2, 6, 7),
     ])
     .unwrap();
-    log.append(&[common::entry_of(2, 7, 10)]).unwrap();
+    log.append(&[crate::common::entry_of(2, 7, 10)]).unwrap();
     assert_eq!(log.read(group, 7, 9, usize::MAX).unwrap().len(), 1);
 }
 
@@ -383,10 +381,12 @@ fn what_cannot_follow_is_refused_and_changes_nothing() {
 fn a_log_may_begin_behind_a_snapshot() {
     let disk = MemVfs::new(1);
     let (mut log, _) = open_keeping(&disk).unwrap();
-    log.append(&[common::entry(500, 10), common::entry(501, 10)])
+    log.append(&[crate::common::entry(500, 10), crate::common::entry(501, 10)])
         .unwrap();
     log.sync().unwrap();
-    let error = log.read(common::GROUP, 499, 501, usize::MAX).unwrap_err();
+    let error = log
+        .read(crate::common::GROUP, 499, 501, usize::MAX)
+        .unwrap_err();
     assert!(
         matches!(error, WalError::NotHeld { first: 500, .. }),
         "{error}"
@@ -395,13 +395,15 @@ fn a_log_may_begin_behind_a_snapshot() {
     let (log, recovery) = open_keeping(&disk).unwrap();
     assert_eq!(
         (
-            recovery.groups[&common::GROUP].first,
-            common::last_index(&recovery)
+            recovery.groups[&crate::common::GROUP].first,
+            crate::common::last_index(&recovery)
         ),
         (500, 501)
     );
     assert_eq!(
-        log.read(common::GROUP, 500, 501, usize::MAX).unwrap().len(),
+        log.read(crate::common::GROUP, 500, 501, usize::MAX)
+            .unwrap()
+            .len(),
         2
     );
 }

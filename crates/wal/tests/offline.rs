@@ -1,10 +1,8 @@
 //! `verify` and `dump`, which look at a log and change nothing.
 
-mod common;
-
 use std::sync::Arc;
 
-use common::{GROUP, dir, entry, image, open, segment_path, written};
+use crate::common::{GROUP, dir, entry, image, open, segment_path, written};
 use vfs::{MemVfs, Vfs};
 use wal::{
     Damage, DataDir, DumpLine, OfflineError, Options, Preparation, Problem, Record, SegmentState,
@@ -29,7 +27,7 @@ fn an_intact_log_is_reported_and_left_alone() {
     let before = image(&disk);
     let report = verify(&disk, dir()).unwrap();
     assert!(report.is_intact());
-    assert_eq!(report.identity, Some(common::IDENTITY));
+    assert_eq!(report.identity, Some(crate::common::IDENTITY));
     assert_eq!(report.segments.len() as u64, last + 1);
     assert_eq!(report.segments.last().unwrap().state, SegmentState::Spare);
     assert_eq!(report.groups[0].1.last, (1, 30));
@@ -254,7 +252,7 @@ fn dump_marks_the_entries_that_the_log_drops_again() {
     records.extend([Record::truncate(GROUP, 4), entry(4, BODY)]);
     records.extend([Record::truncate(GROUP, 3), entry(3, BODY), entry(4, BODY)]);
     records.extend([entry(5, BODY), Record::base(GROUP, 9, 4, 0)]);
-    records.push(common::entry_of(9, 5, BODY));
+    records.push(crate::common::entry_of(9, 5, BODY));
     log.append(&records).unwrap();
     let entries = dumped(&disk).into_iter().filter_map(|line| match line {
         DumpLine::Record(it) if it.body.len() == BODY => Some((it.index, it.is_dropped)),

@@ -1,12 +1,12 @@
 //! Tests base records and the removal of obsolete segments.
 
-mod common;
-
 use std::iter;
 use std::sync::Arc;
 
+use crate::common::{
+    GROUP, IDENTITY, SEGMENT_BYTES, dir, entry, entry_of, open, refused, segment_path,
+};
 use bytes::Bytes;
-use common::{GROUP, IDENTITY, SEGMENT_BYTES, dir, entry, entry_of, open, refused, segment_path};
 use vfs::{Crash, Fault, MemVfs, OperationKind, Vfs};
 use wal::format::{CARRY_BASE_BYTES, SEGMENT_HEADER_BYTES, record_bytes, segment_number};
 use wal::oldest::{OLDEST_BYTES, OLDEST_NAME};
@@ -227,7 +227,7 @@ fn a_base_is_torn_or_damaged_like_any_record() {
     log.append(&[base(3)]).unwrap();
     log.sync().unwrap();
     drop(log);
-    let intact = common::image(&disk);
+    let intact = crate::common::image(&disk);
     let record = disk.contents(&segment_path(segment)).unwrap();
     let record = &record[start as usize..][..record_bytes(0) as usize];
     for byte in 0..record.len() {
@@ -241,7 +241,7 @@ fn a_base_is_torn_or_damaged_like_any_record() {
     }
     for kept in 1..record.len() {
         let torn = MemVfs::new(1);
-        common::restore(&torn, &intact);
+        crate::common::restore(&torn, &intact);
         let zeros = vec![0; record.len() - kept];
         torn.overwrite(&segment_path(segment), start + kept as u64, &zeros)
             .unwrap();
@@ -308,7 +308,7 @@ fn carries_that_a_crash_kept_out_are_written_by_the_next_start() {
             };
             let is_begun = log.position().0 > segment;
             let (_, recovery) = open(&disk).unwrap();
-            let last = common::last_index(&recovery);
+            let last = crate::common::last_index(&recovery);
             lost += u64::from(is_begun && last == 5);
             // Everything before the segment that was cut short goes: reading begins there.
             append(&mut log, last + 1..=last + 40);
@@ -445,10 +445,10 @@ fn a_damaged_oldest_is_passed_over_and_what_is_missing_without_it_is_noticed() {
     let mut log = with_base(&disk);
     assert!(log.remove_obsolete().unwrap());
     drop(log);
-    let intact = common::image(&disk);
+    let intact = crate::common::image(&disk);
     for byte in 0..OLDEST_BYTES as u64 {
         let disk = MemVfs::new(1);
-        common::restore(&disk, &intact);
+        crate::common::restore(&disk, &intact);
         disk.flip_bit(&oldest_path(), byte, (byte % 8) as u8)
             .unwrap();
         check(&disk);

@@ -1,8 +1,6 @@
 //! Tests that scrubbing covers the durable log in bounded pieces and finds any changed byte.
 
-mod common;
-
-use common::{SEGMENT_BYTES, entry, segment_path};
+use crate::common::{SEGMENT_BYTES, entry, segment_path};
 use vfs::{Fault, MemVfs, OperationKind, Vfs};
 use wal::{Damage, Record, ScrubStep, Wal, WalError, Why};
 
@@ -26,8 +24,8 @@ fn pass(log: &mut Wal, bytes_max: u64) -> Result<Vec<ScrubStep>, Damage> {
 }
 
 fn filled(disk: &MemVfs) -> Wal {
-    common::written(disk, 24, 900);
-    let (mut log, _) = common::open(disk).unwrap();
+    crate::common::written(disk, 24, 900);
+    let (mut log, _) = crate::common::open(disk).unwrap();
     log.append(&[entry(25, 6000), Record::state(9, "state".into())])
         .unwrap();
     log.sync().unwrap();
@@ -131,7 +129,7 @@ fn the_place_is_kept_while_segments_are_begun_and_removed() {
     assert!(after.offset > before.offset);
     // Removing the segment that is being scrubbed also removes its damage.
     disk.flip_bit(&segment_path(1), 600, 0).unwrap();
-    log.append(&[Record::base(common::GROUP, 1, 50, 0)])
+    log.append(&[Record::base(crate::common::GROUP, 1, 50, 0)])
         .unwrap();
     log.sync().unwrap();
     while log.remove_obsolete().unwrap() {}
@@ -152,7 +150,7 @@ fn the_place_is_kept_while_segments_are_begun_and_removed() {
 #[test]
 fn an_empty_log_has_its_header_only() {
     let disk = MemVfs::new(1);
-    let (mut log, _) = common::open(&disk).unwrap();
+    let (mut log, _) = crate::common::open(&disk).unwrap();
     let steps = pass(&mut log, 1 << 20).unwrap();
     assert_eq!(steps.iter().map(|step| step.bytes).sum::<u64>(), 512);
     let steps = pass(&mut log, 1 << 20).unwrap();

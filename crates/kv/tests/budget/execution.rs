@@ -3,7 +3,7 @@
 use kv::{CommandFlags, ReadEnv, ReadOutcome, Verdict, WriteOutcome};
 use resp::Encoder;
 
-use crate::requests::Request;
+use super::requests::Request;
 use crate::support::{Replica, spec_of};
 
 /// A script that calls its arguments.

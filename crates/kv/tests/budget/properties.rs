@@ -8,10 +8,10 @@ use std::sync::LazyLock;
 use kv::{Bound, CommandSpec, Group};
 use resp::Protocol;
 
+use super::execution::{Execution, Mode, execute, execute_with};
+use super::requests::{Request, commands, generate};
+use super::world::World;
 use crate::allocations::Meter;
-use crate::execution::{Execution, Mode, execute, execute_with};
-use crate::requests::{Request, commands, generate};
-use crate::world::World;
 
 /// The number of elements in a long value or request. Its loops have several parts.
 const SIZE: usize = 320;

@@ -4,9 +4,9 @@ use std::fmt;
 
 use kv::{CommandSpec, Group, Handler};
 
-use crate::execution::{Mode, execute};
-use crate::syntax::{self, Part};
-use crate::world::{LARGE_COUNT, LIBRARY, SCRIPT, World, keys_of, large};
+use super::execution::{Mode, execute};
+use super::syntax::{self, Part};
+use super::world::{LARGE_COUNT, LIBRARY, SCRIPT, World, keys_of, large};
 
 /// The most requests that are generated to find one that the command accepts.
 const ATTEMPTS_MAX: u64 = 300;

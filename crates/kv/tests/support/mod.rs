@@ -1,7 +1,5 @@
 //! A test replica without a log. It applies each command as a separate entry.
 
-#![allow(dead_code, reason = "each test file uses a part")]
-
 use kv::row::{command, flag};
 use kv::{CommandSpec, Effects, Handler, KeyEvent, ReadEnv, ReadOutcome, Store, WriteOutcome};
 use resp::{Encoder, Protocol};

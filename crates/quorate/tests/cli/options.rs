@@ -2,7 +2,7 @@
 
 use std::{net::TcpListener, process::Command};
 
-use crate::{cli, one_shot, scan_reply, store};
+use super::{cli, one_shot, scan_reply, store};
 use harness::{FakeServer, Reply, Running, output, output_with_input, quorate};
 
 fn words(line: &str) -> Vec<&str> {
@@ -36,7 +36,7 @@ fn shapes() -> FakeServer {
 #[test]
 fn output_is_that_of_redis_cli() {
     if Command::new("redis-cli").arg("--version").output().is_err() {
-        return eprintln!("skipped: redis-cli is not installed");
+        return harness::skip("redis-cli is not installed");
     }
     let server = shapes();
     let theirs = |line| {

@@ -1,7 +1,7 @@
 //! Loads the intended differences from `differences.toml`.
 
-use crate::compare::{show, show_command};
-use crate::generator::Command;
+use super::compare::{show, show_command};
+use super::generator::Command;
 
 /// One intended difference.
 pub struct Difference {

@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, io::Write, net::Shutdown};
 use harness::{Cluster, Connection, PATIENCE, Plan, Redis, encode};
 use resp::Value;
 
-use crate::compare::{Reply, show, show_command};
-use crate::generator::{Command, Random};
+use super::compare::{Reply, show, show_command};
+use super::generator::{Command, Random};
 
 /// The two servers, new and empty.
 pub struct Servers {
@@ -51,7 +51,7 @@ impl Servers {
             let _ = sender.shutdown(Shutdown::Write);
             let rest = side
                 .connection
-                .receive_rest(crate::SILENCE)
+                .receive_rest(super::SILENCE)
                 .expect("an end");
             let (mut bytes, is_closed) = rest;
             if !is_closed {

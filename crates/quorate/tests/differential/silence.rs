@@ -1,8 +1,8 @@
 //! Compares which replies CLIENT REPLY suppresses.
 
-use crate::generator::Random;
-use crate::pair::Servers;
-use crate::{Report, seed, without_version};
+use super::generator::Random;
+use super::pair::Servers;
+use super::{Report, seed, without_version};
 use harness::alone;
 
 /// Commands that may follow CLIENT REPLY OFF and SKIP.

@@ -2,10 +2,10 @@
 
 use resp::Value;
 
-use crate::compare::{show, show_command};
-use crate::generator::{Command, Random};
-use crate::pair::Servers;
-use crate::seed;
+use super::compare::{show, show_command};
+use super::generator::{Command, Random};
+use super::pair::Servers;
+use super::seed;
 use harness::alone;
 
 const RULES: &str = "on,off,nopass,resetpass,>a,>b,#0,reset,clearselectors,skip-sanitize-payload,~a*,~b,%R~b,%W~?,%rw~c,\

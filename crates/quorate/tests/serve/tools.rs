@@ -6,7 +6,7 @@ use harness::{Output, Running, output, quorate, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use crate::{free_port, serve, stop};
+use super::{free_port, serve, stop};
 
 fn run(directory: &Path, line: &str) -> Output {
     let mut command = quorate();

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use crate::{contents, free_port, serve, stop};
+use super::{contents, free_port, serve, stop};
 use harness::{Running, output, quorate, wait_until};
 
 /// Runs `quorate cli` over the node's Unix socket, and returns its output.

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use harness::{Cluster, Running, alone, free_ports, output, poll, quorate, text, wait_until};
 
-use crate::{plan, start_endless_script};
+use super::{plan, start_endless_script};
 
 /// The digest of the endless script.
 const NAME: &str = "script 694a5fe1ddb97a4c6a1bf299d9537c7d3d0f84e7";

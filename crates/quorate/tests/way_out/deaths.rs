@@ -4,7 +4,7 @@ use std::fs;
 
 use harness::{Cluster, Node, Signal, alone, encode, poll, signal, wait_until};
 
-use crate::{find, plan, start_endless_script};
+use super::{find, plan, start_endless_script};
 
 const REPORT: &str = "this node has died";
 

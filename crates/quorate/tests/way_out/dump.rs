@@ -5,7 +5,7 @@ use std::path::Path;
 use harness::{Cluster, alone, encode, wait_until};
 use serde_json::{Value, json};
 
-use crate::{dump, find, plan};
+use super::{dump, find, plan};
 
 /// Returns the senders and commands of the writes that pass a filter.
 fn writes(dir: &Path, flags: &[&str]) -> Vec<String> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use harness::{Cluster, Node, Output, alone, encode, output, poll, quorate, text, wait_until};
 use resp::Value;
 
-use crate::{find, plan};
+use super::{find, plan};
 
 fn recover(dirs: &[&Path], before: &str, to: &Path, flags: &[&str]) -> Output {
     let mut command = quorate();
@@ -204,7 +204,7 @@ fn a_killed_script_stays_killed_although_its_verdict_is_cut_off() {
     let (dir, to) = (cluster.node(1).data_dir(), cluster.directory().join("new"));
     let (index, _) = find(dir, &["--key", "bad"]);
     assert_eq!(find(dir, &["--command", "eval"]).0, index - 1);
-    let records = crate::dump(dir, &[]).stdout;
+    let records = super::dump(dir, &[]).stdout;
     assert!(records.find("SET bad") < records.find("script verdict"));
 
     assert_eq!(recover(&[dir], &index.to_string(), &to, &["--yes"]).code, 0);
@@ -224,7 +224,7 @@ fn a_log_of_level_4_is_rescued_from_its_sort() {
         done.code == 0 && done.stderr.contains(": SORT "),
         "{done:?}"
     );
-    assert_eq!(crate::dump(&to, &["--command", "sort"]).code, 1);
+    assert_eq!(super::dump(&to, &["--command", "sort"]).code, 1);
     serve(cluster.node_mut(1), &to);
     let kept = cluster
         .node(1)

@@ -1,10 +1,6 @@
 //! A single-threaded test cluster with a controllable network, disks and clocks.
 
-#![allow(
-    dead_code,
-    unreachable_pub,
-    reason = "each test file uses its own part of what is public to all of them"
-)]
+#![allow(unreachable_pub, reason = "nothing of a test is public")]
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;

@@ -2,8 +2,8 @@
 
 use replica::PeerMessage;
 
+use super::{cut_off_at_claim, disconnect, reconnect, reconnect_by_snapshot, wait};
 use crate::common::{Client, Fate, World};
-use crate::{cut_off_at_claim, disconnect, reconnect, reconnect_by_snapshot, wait};
 
 const POP: &[&str] = &["BLPOP", "jobs", "0"];
 

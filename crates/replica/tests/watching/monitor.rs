@@ -1,6 +1,6 @@
 //! MONITOR.
 
-use crate::{cluster, received, run};
+use super::{cluster, received, run};
 
 #[test]
 fn a_monitor_sees_the_commands_of_its_own_node_without_secrets() {

@@ -1,7 +1,7 @@
 //! Keyspace notifications: `notify-keyspace-events`.
 
+use super::{cluster, received, run};
 use crate::common::{Client, World};
-use crate::{cluster, received, run};
 
 /// Selects event classes, and returns a client of `node` that has subscribed to all channels.
 fn listener(world: &mut World, node: u64, classes: &str) -> Client {

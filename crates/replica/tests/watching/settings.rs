@@ -2,8 +2,8 @@
 
 use replica::ClusterSetting;
 
+use super::{cluster, received, run};
 use crate::common::World;
-use crate::{cluster, received, run};
 
 const OOM: &str = kv::OUT_OF_MEMORY;
 

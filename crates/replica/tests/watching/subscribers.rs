@@ -1,7 +1,7 @@
 //! PUBSUB counts the subscribers of all nodes.
 
+use super::{cluster, received, run};
 use crate::common::World;
-use crate::{cluster, received, run};
 
 fn subscribe_everywhere(world: &mut World) {
     for node in 1..=3 {

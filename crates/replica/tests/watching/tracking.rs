@@ -1,7 +1,7 @@
 //! CLIENT TRACKING at a follower, with the writer at the leader.
 
+use super::{cluster, received, run};
 use crate::common::{Client, World};
-use crate::{cluster, received, run};
 
 fn tracked(options: &str) -> (World, Client, Client) {
     let (mut world, writer, reader) = cluster();

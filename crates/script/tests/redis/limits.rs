@@ -3,7 +3,7 @@
 use resp::{Encoder, Protocol};
 use script::{Engine, Host, Outcome, Rules, Stop};
 
-use crate::NoCommands;
+use super::NoCommands;
 
 const MEMORY_MAX: usize = 1 << 20;
 

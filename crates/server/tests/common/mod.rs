@@ -1,11 +1,6 @@
 //! Nodes on threads of the test process, and a client that speaks plain RESP to them.
 
-#![allow(
-    dead_code,
-    unused_imports,
-    unreachable_pub,
-    reason = "each test program uses its own part"
-)]
+#![allow(unreachable_pub, reason = "nothing of a test is public")]
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

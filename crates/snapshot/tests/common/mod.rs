@@ -1,7 +1,5 @@
 //! Files of a cluster 7, group 1.
 
-#![allow(dead_code, reason = "each test file uses a part")]
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

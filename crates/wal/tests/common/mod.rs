@@ -1,6 +1,4 @@
 //! Shared test support: a small log on a simulated disk.
-#![allow(dead_code, reason = "each test file uses a part")]
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

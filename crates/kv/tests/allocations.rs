@@ -1,7 +1,5 @@
 //! An allocator that counts the memory of each thread, in the block sizes of mimalloc.
 
-#![allow(dead_code, reason = "each test file uses a part")]
-
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 

@@ -1,14 +1,12 @@
 //! Keyspace events, client-side caching, MONITOR, PUBSUB, and the settings of the cluster.
 
-#[path = "../common/mod.rs"]
-mod common;
 mod monitor;
 mod notifications;
 mod settings;
 mod subscribers;
 mod tracking;
 
-use common::{Client, World};
+use crate::common::{Client, World};
 
 /// Sends a pipeline, with `; ` between its requests. Returns all that the client has received by
 /// the time the cluster is idle.

@@ -1,0 +1,33 @@
+//! The crate's integration tests. They form one program, because each program costs a link.
+
+mod allocations;
+mod budget;
+mod determinism;
+mod dump;
+mod events;
+mod expiry;
+mod formats;
+mod functions;
+mod golden;
+mod hash_expiry;
+mod hyperloglogs;
+mod increx;
+mod keys;
+mod levels;
+mod long_commands;
+mod memory;
+mod purity;
+mod resident;
+mod scan;
+mod scripts;
+mod sharing;
+mod snapshot;
+mod sort;
+mod sorted_sets;
+mod stream_groups;
+mod streams;
+mod strings;
+mod support;
+mod tree_memory;
+mod versions;
+mod waits;

@@ -1,0 +1,5 @@
+//! The crate's integration tests. They form one program, because each program costs a link.
+
+mod costly;
+mod functions;
+mod redis;

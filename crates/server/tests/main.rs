@@ -1,0 +1,12 @@
+//! The crate's integration tests. They form one program, because each program costs a link.
+
+mod cluster;
+mod common;
+mod disaster_recovery;
+mod formats;
+mod handshake;
+mod lost_data;
+mod scrub;
+mod single;
+mod snapshots;
+mod tls;

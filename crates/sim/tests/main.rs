@@ -1,0 +1,6 @@
+//! The crate's integration tests. They form one program, because each program costs a link.
+
+mod cli;
+mod healing;
+mod limits;
+mod members;
