@@ -176,7 +176,7 @@ def describe(folder, systems, quorate):
             versions[name.capitalize()] = f"{fields.get('v')} (build {fields.get('build')})"
     if "etcd" in systems:
         versions["etcd"] = (output("etcd", "--version").splitlines() or ["unknown"])[0].removeprefix("etcd Version: ")
-    changes = output("git", "status", "--porcelain", "--untracked-files=no", "--", "crates", "Cargo.toml", "Cargo.lock")
+    changes = output("git", "status", "--porcelain", "--untracked-files=no", "--", "crates", "bench/load", "Cargo.toml", "Cargo.lock")
     return {
         "processor": processor,
         "cores": os.cpu_count(),

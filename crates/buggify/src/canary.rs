@@ -3,7 +3,7 @@
 /// Declares the canaries: description, name and row.
 macro_rules! canaries {
     ($($(#[doc = $doc:literal])+ $name:ident = $row:literal;)+) => {
-        /// A known mistake, added by `crates/sim/mistakes/NAME.patch`.
+        /// A known mistake, added by `testing/sim/mistakes/NAME.patch`.
         /// Mistakes of one kind share a row number.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]

@@ -4,7 +4,7 @@
 //! after one command. This makes rare states common. FoundationDB calls such places BUGGIFY.
 //!
 //! A [`Canary`] names a known bug that the simulator must catch. The bugs are not in the production
-//! code: the patches in `crates/sim/mistakes` add them to a copy of it.
+//! code: the patches in `testing/sim/mistakes` add them to a copy of it.
 //!
 //! Without the feature `on`, [`point`] is the constant `false`, and the compiler removes the rare
 //! path. With it, each thread has its own switches, because each thread simulates its own cluster.
@@ -23,7 +23,7 @@ pub use crate::switches::{Armed, arm, canary, is_active};
 /// True if the switches are compiled in.
 pub const ENABLED: bool = cfg!(feature = "on");
 
-/// True only in the copy of the source that `crates/sim/mistakes/run` patches.
+/// True only in the copy of the source that `testing/sim/mistakes/run` patches.
 pub const HAS_CANARIES: bool = false;
 
 /// Returns true if the caller should take its rare path.

@@ -34,7 +34,7 @@ use sim::tape_file;
 pub(crate) const EXIT_CODES: &str = "Exit codes: 0 success; 1 a property broke; 2 invalid arguments, \
      or a file that cannot be read; 3 nothing broke, but a check was inconclusive.";
 
-const PATCHED_PROGRAM: &str = "crates/sim/mistakes/run";
+const PATCHED_PROGRAM: &str = "testing/sim/mistakes/run";
 
 /// The program's exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -45,7 +45,7 @@ pub(crate) struct RunArguments {
     /// Simulated seconds of each run.
     #[arg(long, value_name = "SECONDS", default_value = "120", value_parser = cli::seconds_as_us)]
     duration: u64,
-    /// A known mistake to switch on; `profiles --canaries` lists them. Needs crates/sim/mistakes/run.
+    /// A known mistake to switch on; `profiles --canaries` lists them. Needs testing/sim/mistakes/run.
     #[arg(long, value_name = "NAME", value_parser = cli::canary)]
     canary: Option<Canary>,
     /// Draw the seeds from this text, so that each commit has its own.

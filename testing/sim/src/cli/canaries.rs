@@ -11,7 +11,7 @@ use sim::report::RunOptions;
 use crate::cli::{self, Exit, UsageError, default_jobs, files, run};
 
 /// Runs seeds with each canary (a known mistake) until a judge catches it, and prints the number of
-/// seeds needed. Fails if a canary is missed. Start it with crates/sim/mistakes/run.
+/// seeds needed. Fails if a canary is missed. Start it with testing/sim/mistakes/run.
 #[derive(Debug, Args)]
 #[command(after_help = cli::EXIT_CODES)]
 pub(crate) struct CanariesArguments {

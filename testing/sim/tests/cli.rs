@@ -73,8 +73,8 @@ fn wrong_use_is_one_line_and_exit_code_2() {
     for (arguments, reason) in [
         ("run --profile wild", "no profile \"wild\""),
         ("run --canary Tweety", "no canary \"Tweety\""),
-        ("run --canary WatchIgnored", "crates/sim/mistakes/run"),
-        ("canaries --quick", "crates/sim/mistakes/run"),
+        ("run --canary WatchIgnored", "testing/sim/mistakes/run"),
+        ("canaries --quick", "testing/sim/mistakes/run"),
         ("run --seeds 0", "0"),
         (
             "run --trace nowhere/run.html",
