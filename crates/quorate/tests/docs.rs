@@ -31,7 +31,10 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
     ),
     ("cargo test --workspace", Ci("cargo test --workspace")),
     ("cargo run -p sim --release -- run", Ci("simulator run")),
-    ("testing/sim/mistakes/run canaries", Ci("simulator canaries")),
+    (
+        "testing/sim/mistakes/run canaries",
+        Ci("simulator canaries"),
+    ),
     ("cargo run -p sim --release -- model", Ci("simulator model")),
     ("bench/failover", Ci("bench/failover --smoke")),
     ("bench/large", Ci("bench/large --smoke")),

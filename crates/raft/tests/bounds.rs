@@ -1,6 +1,5 @@
 //! Tests that queues stay bounded when a disk hangs, a disk is slow or a link is dead.
 
-#[allow(dead_code, reason = "each test program uses a part of it")]
 use raft::{NodeId, Raft};
 
 use crate::common::{Cluster, Disk};

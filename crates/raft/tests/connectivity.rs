@@ -1,7 +1,6 @@
 //! Tests partial connectivity. As long as some node has two-way links to a quorum, the group must
 //! find a stable leader that commits. Cloudflare's outage of 2020 was such a case.
 
-#[allow(dead_code, reason = "each test program uses a part of it")]
 use raft::{NodeId, Raft};
 
 use crate::common::Cluster;

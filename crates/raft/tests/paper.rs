@@ -2,7 +2,6 @@
 //!
 //! Most look at a single server from outside: its responses, its writes and its role.
 
-#[allow(dead_code, reason = "each test program uses a part of it")]
 use std::collections::BTreeSet;
 
 use bytes::Bytes;

@@ -5,7 +5,6 @@
 //!
 //! A failure prints its seed. `QUORATE_SEEDS=N` runs more seeds.
 
-#[allow(dead_code, reason = "each test program uses a part of it")]
 use std::collections::BTreeSet;
 
 use raft::{ConfState, Envelope, MembershipChange, NodeId, Raft};

@@ -27,7 +27,6 @@
 //!
 //! A link is `1->2`, `1->` or `->2`. A number after it limits the number of messages.
 
-#[allow(dead_code, reason = "each test program uses a part of it")]
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

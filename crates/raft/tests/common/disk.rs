@@ -119,10 +119,6 @@ impl Durable {
             || in_snapshot().is_some_and(|entry| entry.id == id)
     }
 
-    pub(crate) fn entry(&self, index: LogIndex) -> Option<&Entry> {
-        self.log.entry(index)
-    }
-
     /// Stores a snapshot if it is the newest.
     pub(crate) fn keep_snapshot(&mut self, snapshot: &Snapshot) {
         let newest = self.snapshot.as_ref().map(|kept| kept.meta.last.index);

@@ -70,10 +70,6 @@ impl Node {
     pub(crate) fn writes_under_way(&self) -> usize {
         self.writes.len()
     }
-
-    pub(crate) fn reads_under_way(&self) -> usize {
-        self.reads.len()
-    }
 }
 
 /// The group.
