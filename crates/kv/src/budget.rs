@@ -113,7 +113,7 @@ impl Budget {
 
     /// Returns the budget of a write, or `None` if the write needs none: the estimate shows that it
     /// stays within its limits, or the level is below [`BUDGET_LEVEL`].
-    #[inline]
+    #[inline(always)]
     pub(crate) fn of_write(
         store: &Store,
         estimate: &Estimate,
@@ -127,6 +127,7 @@ impl Budget {
         }
     }
 
+    #[inline(never)]
     fn of_large_write(store: &Store, estimate: &Estimate, first_version: u64) -> Option<Budget> {
         let start_bytes = store.data_bytes();
         let room = store.measured_room().map(|room| room.left(start_bytes));

@@ -455,9 +455,16 @@ impl<'a> WriteContext<'a> {
     }
 
     /// Raises events for the expired keys that the last change removed.
+    #[inline]
     fn notify_expired(&mut self) {
-        let expired = self.store.database_mut(self.database).take_expired();
-        for key in expired {
+        if self.store.database(self.database).has_expired() {
+            self.notify_each_expired();
+        }
+    }
+
+    #[cold]
+    fn notify_each_expired(&mut self) {
+        for key in self.store.database_mut(self.database).take_expired() {
             self.notify(KeyEvent::Expired, &key);
         }
     }
@@ -624,6 +631,7 @@ impl<'a> WriteContext<'a> {
     }
 
     /// Records that `key` is about to change, and returns its database.
+    #[inline]
     fn changing(&mut self, key: &[u8]) -> &mut Database {
         // A change also hashes the key, and may copy it.
         meter::charge(2 * KEY_STEPS + key.len() / 4);

@@ -275,6 +275,11 @@ impl Database {
         })
     }
 
+    /// Returns true if [`Database::take_expired`] has any keys.
+    pub(crate) fn has_expired(&self) -> bool {
+        !self.expired.is_empty()
+    }
+
     /// Returns the expired keys that commands have removed since the last call.
     pub(crate) fn take_expired(&mut self) -> Vec<Key> {
         std::mem::take(&mut self.expired)

@@ -47,6 +47,7 @@ impl Expiries {
     }
 
     /// Moves a key within the index, or into it, or out of it.
+    #[inline]
     pub(crate) fn update(&mut self, key: &[u8], before: Option<Due>, after: Option<Due>) {
         if before == after {
             return;

@@ -291,6 +291,7 @@ impl Keyspace {
     }
 
     /// Adds the hash of the `open` entry to `sum`.
+    #[inline]
     fn settle(&mut self) {
         if let Some(place) = self.open.take() {
             let entry = self.directory.get(place.segment).entry(place.rank);

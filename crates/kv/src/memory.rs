@@ -203,6 +203,7 @@ impl Store {
 
     /// Ends a write. The write pays for the evictions that its arguments can cause, so that a large
     /// batch does not exhaust the entry's allowance.
+    #[inline]
     pub(crate) fn allow_evictions(&mut self, args: &[&[u8]]) {
         if self.setting(&MAXMEMORY) != 0 {
             let keys: usize = args.iter().map(|arg| 1 + arg.len() / KEY_BYTES).sum();
@@ -211,6 +212,7 @@ impl Store {
     }
 
     /// Ends the unit that is under way, if there is one.
+    #[inline]
     pub(crate) fn evict_after_unit(&mut self, effects: &mut dyn Effects) {
         if std::mem::take(&mut self.memory.is_in_unit) && self.exceeds_maxmemory() {
             while let Some((database, key)) = self.evict_one() {

@@ -217,6 +217,7 @@ impl Waits {
     }
 
     /// Notes a change of a key.
+    #[inline]
     pub(crate) fn note_change(&mut self, database: u8, key: &[u8]) {
         let queues = self.queues.get_mut(usize::from(database));
         if let Some(queue) = queues.and_then(|queues| queues.get_mut(key))

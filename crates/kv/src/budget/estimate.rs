@@ -39,7 +39,7 @@ impl Estimate {
     };
 
     /// Estimates a single write.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn of(store: &Store, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Estimate {
         match spec.bound {
             Bound::Arguments => Estimate::of_arguments(args),
@@ -57,6 +57,7 @@ impl Estimate {
         self.has_script |= other.has_script;
     }
 
+    #[inline(never)]
     fn by_bound(
         spec: &CommandSpec,
         args: &[&[u8]],

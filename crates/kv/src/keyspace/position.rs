@@ -1,7 +1,5 @@
 //! Slots and positions, which define the order of keys.
 
-use std::hash::Hasher;
-
 use siphasher::sip::SipHasher13;
 
 /// The number of hash slots, as in Redis Cluster.
@@ -86,11 +84,10 @@ impl Placement {
         }
     }
 
+    #[inline]
     pub(crate) fn position(&self, key: &[u8]) -> Position {
         let slot = u64::from(key_slot(key));
-        let mut hasher = self.keyed;
-        hasher.write(key);
-        Position(slot << HASH_BITS | hasher.finish() >> (64 - HASH_BITS))
+        Position(slot << HASH_BITS | self.keyed.hash(key) >> (64 - HASH_BITS))
     }
 }
 

@@ -58,6 +58,7 @@ impl Segment {
 
     /// Returns `Ok` with the key's rank, or `Err` with its insertion point. `range` is the
     /// segment's range of positions and only improves the first estimate.
+    #[inline]
     pub(super) fn find(
         &self,
         position: Position,

@@ -77,7 +77,7 @@ impl Store {
     }
 
     /// Follows a handler that has run to its end.
-    #[inline]
+    #[inline(always)]
     fn end_write(
         &mut self,
         spec: &CommandSpec,

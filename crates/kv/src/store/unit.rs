@@ -66,7 +66,7 @@ impl Store {
     }
 
     /// Gives a write its budget and its journal, unless it cannot reach any limit.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn begin_unit(&mut self, estimate: &Estimate, first_version: u64) {
         if let Some(budget) = Budget::of_write(self, estimate, first_version) {
             self.unit.budget = Some(budget);
@@ -82,13 +82,14 @@ impl Store {
         self.unit.script_start = self.unit.journal.as_ref().map(|it| it.change_count());
     }
 
+    #[inline(never)]
     fn begin_journal(&mut self) {
         self.unit.journal = Some(Box::new(Journal::new()));
         self.unit.changed_count = self.waits.changed_count();
     }
 
     /// Runs or continues a handler under the unit's budget. Returns false if it was stopped.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn run_handler(
         &mut self,
         (spec, handler): (&CommandSpec, WriteHandler),
@@ -129,6 +130,7 @@ impl Store {
     }
 
     /// Counts a handler's turn against the budget. Returns false if the unit must be stopped.
+    #[inline(never)]
     fn end_limited(&mut self, start: Option<Meter>, ended: Result<Meter, meter::Resource>) -> bool {
         let Some(budget) = &self.unit.budget else {
             return true;
@@ -170,7 +172,7 @@ impl Store {
     }
 
     /// Keeps the unit's changes and delivers its effects. Returns false if that takes another turn.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn commit(&mut self, effects: &mut dyn Effects, may_pause: bool) -> bool {
         let Some(journal) = &mut self.unit.journal else {
             return true;
@@ -217,7 +219,7 @@ impl Store {
     }
 
     /// Serves the clients that wait for the unit's keys, and evicts.
-    #[inline]
+    #[inline(always)]
     pub(super) fn settle(&mut self, effects: &mut dyn Effects) -> WriteOutcome {
         if self.serve_waits_in_turn(effects) {
             self.evict_after_unit(effects);
