@@ -98,7 +98,7 @@ fn pausing(_: &[u8], number: usize, stream: &mut TcpStream) -> bool {
 }
 
 fn load(flags: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_quorate-load"))
+    Command::new(harness::built("quorate-load"))
         .args(flags)
         .output()
         .unwrap()

@@ -29,7 +29,7 @@ pub use self::{
     fake_server::{FakeServer, Reply},
     node::{Exit, Info, Node},
     ports::free_ports,
-    process::{Output, Running, output, output_with_input, program, quorate, signal},
+    process::{Output, Running, built, output, output_with_input, program, quorate, signal},
     proxy::Network,
     redis::Redis,
     skip::skip,

@@ -34,13 +34,17 @@ impl From<std::process::Output> for Output {
 /// Returns the path of the program under test: `$QUORATE` if set, or the build that Cargo made for
 /// the tests of the `quorate` package.
 pub fn program() -> PathBuf {
-    if let Some(path) = env::var_os("QUORATE").or_else(|| env::var_os("CARGO_BIN_EXE_quorate")) {
-        return path.into();
-    }
-    // Older versions of Cargo set the variable only at compile time. Tests are in PROFILE/deps.
+    env::var_os("QUORATE").map_or_else(|| built("quorate"), PathBuf::from)
+}
+
+/// Returns the path of a program that Cargo has built for the running test.
+///
+/// Cargo names it in a variable too, but the compiler's wrapper drops variables with a hyphen.
+pub fn built(name: &str) -> PathBuf {
+    // Tests are in PROFILE/deps.
     let test = env::current_exe().expect("the path of the test");
     let profile = test.ancestors().nth(2).expect("a target directory");
-    profile.join("quorate")
+    profile.join(name)
 }
 
 /// Returns a command for the program, without inherited Quorate settings.

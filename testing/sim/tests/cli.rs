@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use buggify::Canary;
 
 fn simulator(directory: &Path, arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_quorate-sim"))
+    Command::new(harness::built("quorate-sim"))
         .args(arguments)
         .current_dir(directory)
         .output()
@@ -140,7 +140,7 @@ fn every_canary_has_a_patch() {
 fn a_closed_pipe_is_no_error() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-sim"));
+    let mut command = Command::new(harness::built("quorate-sim"));
     let output = command.arg("profiles").stdout(writer).output().unwrap();
     assert_eq!(text(&output.stderr), "");
     assert_eq!(output.status.code(), Some(0));
