@@ -15,7 +15,7 @@ use tracing_subscriber::fmt::MakeWriter;
 struct Log(Arc<Mutex<Vec<u8>>>);
 
 impl Log {
-    /// Captures the process-wide log. This file can therefore hold only one test.
+    /// Captures the process-wide log. The test must have its own process.
     fn capture() -> Log {
         let log = Log::default();
         tracing_subscriber::fmt()
@@ -98,6 +98,10 @@ impl Scene {
 
 #[test]
 fn a_node_without_its_newest_data_directory_is_not_let_in() {
+    harness::in_own_process("lost_data::", try_wrong_directories);
+}
+
+fn try_wrong_directories() {
     let root = tempfile::tempdir().expect("a directory");
     let log = Log::capture();
     let mut scene = Scene {

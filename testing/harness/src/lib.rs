@@ -29,7 +29,9 @@ pub use self::{
     fake_server::{FakeServer, Reply},
     node::{Exit, Info, Node},
     ports::free_ports,
-    process::{Output, Running, built, output, output_with_input, program, quorate, signal},
+    process::{
+        Output, Running, built, in_own_process, output, output_with_input, program, quorate, signal,
+    },
     proxy::Network,
     redis::Redis,
     skip::skip,

@@ -47,6 +47,19 @@ pub fn built(name: &str) -> PathBuf {
     profile.join(name)
 }
 
+/// Runs a test that needs process-wide state in a new process. `name` must select only that test.
+pub fn in_own_process(name: &str, test: fn()) {
+    const MARK: &str = "QUORATE_TEST_IS_ALONE";
+    if env::var_os(MARK).is_some() {
+        return test();
+    }
+    let program = env::current_exe().expect("the path of the test");
+    let run = Command::new(program).arg(name).env(MARK, "1").output();
+    let run = run.expect("the test program starts");
+    let report = String::from_utf8_lossy(&run.stdout);
+    assert!(report.contains("test result: ok. 1 passed"), "{report}");
+}
+
 /// Returns a command for the program, without inherited Quorate settings.
 pub fn quorate() -> Command {
     without_settings(&program())

@@ -177,13 +177,13 @@ fn a_write_evicts_by_the_policy() {
         steps.extend(keys.iter().map(|key| event(KeyEvent::Evicted, key)));
         story.then("SETBIT a 4000 1", &steps, "0")
     };
-    let by_ttl = "maxmemory 800 maxmemory-policy volatile-ttl";
+    let by_ttl = "maxmemory 850 maxmemory-policy volatile-ttl";
     evicting(by_ttl, &["soon"])
         .then_read("GET soon; GET late", "nil; x")
         .passes();
     evicting(by_ttl, &[]).breaks("maxmemory", "leaves a key to evict");
     evicting(by_ttl, &["late"]).breaks("maxmemory", "another key");
     evicting(by_ttl, &["never"]).breaks("maxmemory", "no time to live");
-    evicting("maxmemory 800", &["soon"]).breaks("maxmemory", "noeviction");
+    evicting("maxmemory 850", &["soon"]).breaks("maxmemory", "noeviction");
     evicting("maxmemory 90000", &["soon"]).breaks("maxmemory", "below maxmemory");
 }
