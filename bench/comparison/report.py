@@ -6,8 +6,8 @@ from .disks import SLOW_SYNC_MS
 from .machine import ROOT, Trouble
 from .works import ALL, KEYS, OTHER_DISKS, TYPES, VALUE_BYTES, WORKS
 
-DOCUMENT = ROOT / "docs/benchmarks.md"
-PLOTS_FOLDER = ROOT / "docs/bench"
+DOCUMENT = ROOT / "docs/reference/benchmarks.md"
+PLOTS_FOLDER = ROOT / "docs/reference/bench"
 BEGIN = "<!-- bench/run: from here to the next mark, it writes this part anew -->"
 END = "<!-- /bench/run -->"
 METRICS = [

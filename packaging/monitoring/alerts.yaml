@@ -1,4 +1,4 @@
-# Prometheus alerts for Quorate. docs/monitoring.md explains each one.
+# Prometheus alerts for Quorate. docs/operating/monitoring.md explains each one.
 # quorate_node_info supplies the labels `cluster` and `node`: give each cluster its own cluster-name.
 groups:
   - name: quorate

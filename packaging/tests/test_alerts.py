@@ -91,4 +91,4 @@ class Alerts(Case):
         self.assertEqual({f"{rule['alert']} {rule['labels']['severity']}" for rule in rules},
                          {"Quorate" + alert for case in CASES for alert in case[-1]})
         for rule in rules:
-            self.assertIn(rule["alert"], (DOCS / "monitoring.md").read_text())
+            self.assertIn(rule["alert"], (DOCS / "operating/monitoring.md").read_text())

@@ -53,7 +53,7 @@ class Machine:
 
 def guide(heading):
     """Returns the shell commands under a heading of the installation guide."""
-    section = (DOCS / "install.md").read_text().split(f"# {heading}\n")[1].split("\n##")[0]
+    section = (DOCS / "starting/install.md").read_text().split(f"# {heading}\n")[1].split("\n##")[0]
     return re.findall(r"```sh\n(.*?)```", section, re.S)
 
 

@@ -4,7 +4,7 @@
 //! and gives the whole table to each store, because scripts and ACL rules can name any command.
 //!
 //! The session layer validates requests against the table, and the log stores its command numbers.
-//! COMMAND, the ACL categories, the prompt's hints and `docs/commands.md` are generated from it.
+//! COMMAND, the ACL categories, the prompt's hints and `docs/reference/commands.md` come from it.
 //! Clients rely on arity, flags, key positions and categories, so a test compares these with
 //! redis-server 7.0.15.
 //!

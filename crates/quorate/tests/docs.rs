@@ -70,6 +70,27 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(root().join(path)).expect(path)
 }
 
+/// Returns the paths of all files below a folder, relative to the root of the repository.
+/// Skips hidden files and the output of builds.
+fn files(folder: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(root().join(folder)).expect(folder) {
+        let entry = entry.expect("an entry");
+        let name = entry.file_name().display().to_string();
+        if name.starts_with('.') || name == "target" || name == "node_modules" {
+            continue;
+        }
+        let path = Path::new(folder).join(name).display().to_string();
+        if entry.file_type().expect("a file type").is_dir() {
+            found.extend(files(&path));
+        } else {
+            found.push(path);
+        }
+    }
+    found.sort();
+    found
+}
+
 #[test]
 fn the_manual_lists_the_commands_of_the_table() {
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
@@ -91,12 +112,12 @@ fn the_manual_lists_the_commands_of_the_table() {
     tables.push_str("\n## Refused\n\n| command | reason |\n|---|---|\n");
     tables.push_str(&refused);
 
-    let text = read("docs/commands.md");
+    let text = read("docs/reference/commands.md");
     let start = text.find(BEGIN).expect("the mark") + BEGIN.len();
     let end = text.find(END).expect("the end mark");
     if std::env::var_os("QUORATE_REWRITE").is_some() {
         let text = format!("{}{tables}{}", &text[..start], &text[end..]);
-        std::fs::write(root().join("docs/commands.md"), text).expect("written");
+        std::fs::write(root().join("docs/reference/commands.md"), text).expect("written");
         return;
     }
     assert_eq!(
@@ -110,14 +131,14 @@ fn the_manual_lists_the_commands_of_the_table() {
 fn every_command_that_the_manual_shows_runs() {
     // The README starts `quorate dev`, and the other pages use that cluster.
     let mut pages = vec!["README.md".to_owned()];
-    for entry in std::fs::read_dir(root().join("docs")).expect("the manual") {
-        let name = entry.expect("an entry").file_name();
-        pages.push(format!("docs/{}", name.display()));
-    }
-    pages.retain(|page| page.ends_with(".md") && page != "docs/cluster.md");
-    pages[1..].sort();
+    pages.extend(files("docs"));
+    // That page starts its own cluster.
+    const CLUSTER: &str = "docs/operating/cluster.md";
+    pages.retain(|page| page.ends_with(".md") && page != CLUSTER);
+    // The pages share data and settings, so their order must not change with their folders.
+    pages[1..].sort_by_key(|page| Path::new(page).file_name().map(ToOwned::to_owned));
     follow(&pages);
-    follow(&["docs/cluster.md".to_owned()]);
+    follow(&[CLUSTER.to_owned()]);
 }
 
 /// Follows the pages from top to bottom, in one new directory.
@@ -149,7 +170,7 @@ fn follow(pages: &[String]) {
                 }
             } else if let Some(step) = line.strip_prefix("<!-- test: ") {
                 terminal.hidden_step(step.trim_end_matches(" -->"));
-            } else if line.starts_with('#') && page == "docs/install.md" {
+            } else if line.starts_with('#') && page == "docs/starting/install.md" {
                 let heading = line.trim_start_matches(['#', ' ']);
                 runs_in_debian_test = debian_test.contains(&format!("guide({heading:?})"));
             }

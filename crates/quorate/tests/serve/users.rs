@@ -86,7 +86,7 @@ fn the_documented_users_can_do_their_work_and_a_restore_may_leave_them_out() {
     await_reply(here, "-a first dbsize", "0\n");
     fs::write(here.join("password"), "root\n").expect("written");
     await_reply(here, "-a root dbsize", "0\n");
-    let page = include_str!("../../../../docs/users.md");
+    let page = include_str!("../../../../docs/operating/users.md");
     for user in page.lines().filter_map(|line| line.strip_prefix("user ")) {
         assert_eq!(
             cli(here, &format!("-a root acl setuser {user} >root")),

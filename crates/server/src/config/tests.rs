@@ -623,7 +623,10 @@ fn the_page_of_settings_is_current() {
             cells.map(|cell| cell.replace('|', "\\|")).join(" | ")
         );
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/settings.md");
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/reference/settings.md"
+    );
     let page = std::fs::read_to_string(path).expect("the page");
     let (prose, written) = page.split_once(MARK).expect("the mark");
     match std::env::var_os("QUORATE_REWRITE") {

@@ -52,7 +52,10 @@ fn the_page_of_metrics_is_current() {
         "\n| Metric | Type | Labels | Meaning |\n|---|---|---|---|\n{}",
         rows.concat()
     );
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring.md");
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/operating/monitoring.md"
+    );
     let page = std::fs::read_to_string(path).expect("the page");
     let (prose, written) = page.split_once(MARK).expect("the mark");
     match std::env::var_os("QUORATE_REWRITE") {

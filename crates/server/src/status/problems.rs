@@ -18,7 +18,7 @@ const CLOCK_OFF_MS_MAX: u64 = 1_000;
 /// The page of the manual that explains each problem.
 pub(super) const TROUBLESHOOTING_URL: &str = concat!(
     env!("CARGO_PKG_REPOSITORY"),
-    "/blob/main/docs/troubleshooting.md#the-status-reports-a-problem"
+    "/blob/main/docs/operating/troubleshooting.md#the-status-reports-a-problem"
 );
 
 /// The urgency of a problem, worst first.

@@ -180,7 +180,7 @@ fn only_a_problem_points_to_the_troubleshooting_page() {
         let status = three(fields, "");
         for face in [status.to_text(), page::render(&status, None)] {
             assert_eq!(
-                face.matches("docs/troubleshooting.md").count(),
+                face.matches("docs/operating/troubleshooting.md").count(),
                 count,
                 "{face}"
             );

@@ -42,7 +42,7 @@ labels:
 
 {{- define "quorate.tlsSecret" -}}
 {{- if eq (empty .Values.tls.existingSecret) (empty .Values.tls.issuerRef) }}
-  {{- fail "peers need certificates: set either tls.existingSecret or tls.issuerRef (see docs/kubernetes.md)" }}
+  {{- fail "peers need certificates: set either tls.existingSecret or tls.issuerRef (see docs/starting/kubernetes.md)" }}
 {{- end }}
 {{- .Values.tls.existingSecret | default (print (include "quorate.name" .) "-tls") }}
 {{- end }}

@@ -1,4 +1,5 @@
-//! Bounds for the size of values, as `maxmemory` counts it (docs/memory.md). A string counts
+//! Bounds for the size of values, as `maxmemory` counts it (docs/operating/memory.md).
+//! A string counts
 //! exactly. The packing of elements is the server's choice.
 
 use std::iter::Sum;
