@@ -48,7 +48,8 @@
 //!
 //! - *A write or sync fails.* The log *latches*: every later call fails, and the process must exit.
 //!   A retry could report success for pages that the kernel has dropped. For the same reason,
-//!   recovery rewrites the part of the log that is not proven durable.
+//!   recovery rewrites the part of the log that is not proven durable. The one exception is a lack
+//!   of space: with [`Wal::wait_for_space_with`], the log waits and writes all unsynced bytes again.
 //! - *The power fails.* Unsynced data may survive in part. Recovery cuts it off and reports
 //!   [`Recovery::torn_bytes_cut`].
 //! - *Synced data is damaged.* [`OpenError::Damaged`] gives the segment, offset and reason, and the

@@ -3,6 +3,10 @@
 //! The world shows every [`Fact`] to every judge as it happens. A judge keeps what it needs to
 //! remember and returns a [`Violation`] when its property is broken. It never looks into the world and
 //! never asks a replica for more than the fact carries, so each can be tested on made-up facts.
+//!
+//! The judges trust no replica. They track the committed entries, and keep a [`Shadow`] of every
+//! node: the log handed to its disk, the configurations in that log, and its durable part. They count
+//! quorums with their own code, so that a mistake in Raft's count cannot hide itself.
 
 pub mod deliveries;
 pub mod duties;

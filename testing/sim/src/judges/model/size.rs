@@ -1,6 +1,5 @@
 //! Bounds for the size of values, as `maxmemory` counts it (docs/operating/memory.md).
-//! A string counts
-//! exactly. The packing of elements is the server's choice.
+//! A string counts exactly. The packing of elements is the server's choice.
 
 use std::iter::Sum;
 use std::ops::Add;
