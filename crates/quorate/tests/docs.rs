@@ -1,4 +1,5 @@
-//! Tests the manual: its list of commands matches the command table, and its `sh` blocks run.
+//! Tests the manual: its list of commands matches the command table, its links resolve, and its
+//! `sh` blocks run.
 //!
 //! Every command in such a block runs here, unless [`ELSEWHERE`] lists it or the test of the Debian
 //! package runs its section. A page marks steps that it describes only in prose, such as the loss
@@ -25,10 +26,6 @@ use Elsewhere::{Ci, Needs, Test};
 /// Commands that do not run here, by prefix.
 const ELSEWHERE: &[(&str, Elsewhere)] = &[
     ("cargo build --release", Ci("cargo build --release")),
-    (
-        "cargo install --locked --path crates/quorate",
-        Ci("cargo build --release"),
-    ),
     ("cargo test --workspace", Ci("cargo test --workspace")),
     ("cargo run -p sim --release -- run", Ci("simulator run")),
     (
@@ -41,7 +38,6 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
     ("bench/operations", Ci("bench/operations --smoke")),
     ("bench/run", Ci("bench/run --smoke")),
     ("tests/apps/run", Ci("tests/apps/run --quick")),
-    ("tests/real/run", Ci("tests/real/run --quick")),
     ("tests/upgrade/run", Ci("tests/upgrade/run\n")),
     ("apt install ./quorate_", Test(DEBIAN_TEST, "--install")),
     (
@@ -125,6 +121,93 @@ fn the_manual_lists_the_commands_of_the_table() {
         tables,
         "QUORATE_REWRITE=1 updates the page"
     );
+}
+
+#[test]
+fn every_relative_link_resolves() {
+    let mut broken = Vec::new();
+    let mut link_count = 0;
+    for page in files("").iter().filter(|file| file.ends_with(".md")) {
+        let folder = Path::new(page).parent().expect("a folder");
+        for line in prose(&read(page)) {
+            for rest in line.split("](").skip(1) {
+                let (link, _) = rest.split_once(')').expect("the end of a link");
+                let target = match link.starts_with('#') {
+                    true => format!("{page}{link}"),
+                    false => folder.join(link).display().to_string(),
+                };
+                link_count += 1;
+                if !link.contains("://") && !resolves(&target) {
+                    broken.push(format!("{page}: {link}"));
+                }
+            }
+        }
+    }
+    assert!(link_count > 0, "no page has a link");
+    assert!(broken.is_empty(), "broken links: {broken:#?}");
+}
+
+#[test]
+fn every_page_that_the_sources_name_exists() {
+    let is_in_path = |letter: char| letter.is_ascii_alphanumeric() || "/._#-".contains(letter);
+    let mut missing = Vec::new();
+    let mut path_count = 0;
+    for file in ["bench", "crates", "packaging", "testing"]
+        .into_iter()
+        .flat_map(files)
+    {
+        let bytes = std::fs::read(root().join(&file)).expect(&file);
+        let text = String::from_utf8_lossy(&bytes);
+        for (start, _) in text.match_indices("docs/") {
+            let path = text[start..].split(|letter| !is_in_path(letter)).next();
+            let path = path.expect("a first piece").trim_end_matches('.');
+            if path.contains(".md") {
+                path_count += 1;
+                if !resolves(path) {
+                    missing.push(format!("{file}: {path}"));
+                }
+            }
+        }
+    }
+    assert!(path_count > 0, "no source names a page");
+    assert!(missing.is_empty(), "missing pages: {missing:#?}");
+}
+
+/// Returns true if the file of `path` or `path#anchor` exists, and has a heading with that anchor.
+fn resolves(target: &str) -> bool {
+    let Some((path, wanted)) = target.split_once('#') else {
+        return root().join(target).exists();
+    };
+    let text = std::fs::read_to_string(root().join(path)).unwrap_or_default();
+    let lines = prose(&text);
+    lines
+        .iter()
+        .any(|line| line.starts_with('#') && anchor(line) == wanted)
+}
+
+/// Returns the anchor that GitHub gives to a heading. A link may stand only at the heading's end.
+fn anchor(heading: &str) -> String {
+    let title = heading.split_once("](").map_or(heading, |(text, _)| text);
+    let mut anchor = title
+        .trim_start_matches(['#', ' '])
+        .to_lowercase()
+        .replace(' ', "-");
+    anchor.retain(|letter| letter.is_alphanumeric() || "-_".contains(letter));
+    anchor
+}
+
+/// Returns the lines of a page that lie outside of fenced blocks.
+fn prose(text: &str) -> Vec<&str> {
+    let mut lines = Vec::new();
+    let mut is_fenced = false;
+    for line in text.lines() {
+        if line.trim_start().starts_with("```") {
+            is_fenced = !is_fenced;
+        } else if !is_fenced {
+            lines.push(line);
+        }
+    }
+    lines
 }
 
 #[test]
@@ -239,7 +322,8 @@ impl Terminal<'_> {
     }
 
     fn enter(&mut self, shown: &str) {
-        let command = self.with_free_ports(shown);
+        let built = shown.replace("cargo run --release --", "quorate");
+        let command = self.with_free_ports(&built);
         let words: Vec<&str> = command.split_whitespace().collect();
         match words[..] {
             [] | ["#", ..] => {}
