@@ -64,7 +64,7 @@ pub(crate) struct BackupArguments {
 enum BackupCommand {
     /// Check every byte of a backup.
     ///
-    /// The exit code is 0 if it is good, else 1.
+    /// The exit code is 0 if the backup is intact, else 1.
     Verify {
         /// The file.
         file: PathBuf,
@@ -181,9 +181,8 @@ fn obtain_between_scripts(cluster: &mut Cluster) -> Result<Offer, Failure> {
         let look = || status::ask(address, login, SCRIPT_PATIENCE).ok()?.script;
         while let Some(script) = look() {
             was_busy = true;
-            progress.show(|| {
-                format!("waiting, because {script}; `quorate status` says what can be done")
-            });
+            progress
+                .show(|| format!("waiting, because {script}; `quorate status` says how to end it"));
             std::thread::sleep(LOOK_INTERVAL);
         }
         if !was_busy {
@@ -336,7 +335,7 @@ fn fetch_pieces(
         let end = offset + piece.len() as u64;
         if piece.is_empty() || end > offer.bytes {
             return Err(Failure::running(format!(
-                "{} sent {} bytes at {offset} of a snapshot of {}; try again",
+                "{} sent {} bytes at offset {offset} of a snapshot of {} bytes; try again",
                 connection.address(),
                 piece.len(),
                 offer.bytes

@@ -45,10 +45,10 @@ pub(crate) struct CertArguments {
     /// Another name or IP address for every certificate, such as a load balancer or *.example.com.
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = host)]
     host: Vec<String>,
-    /// Days for which a node's certificate is valid.
+    /// Lifetime of a node's certificate in days.
     #[arg(long, value_name = "COUNT", default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=i64::from(AUTHORITY_DAYS)))]
     days: u32,
-    /// Replace the certificates and keys of the nodes. Without it, those that exist are kept.
+    /// Replace the certificates and keys of the nodes. Without it, existing files are kept.
     #[arg(long)]
     renew: bool,
     /// Also write a random password to the file `password`, unless that file exists.
@@ -127,7 +127,7 @@ fn warn_of_early_end(pair: &Pair, authority: &Pair, days: u32) {
     let left = end.duration_since(SystemTime::now()).unwrap_or_default();
     if left + DAY < DAY * days {
         eprintln!(
-            "warning: {} is good for only {} days, because {} ends first; another --dir makes a new authority",
+            "warning: {} is good for only {} days, because {} ends first; choose another --dir to make a new authority",
             pair.cert.display(),
             left.as_secs() / DAY.as_secs(),
             authority.cert.display()

@@ -54,7 +54,7 @@ pub(crate) fn run(
 
 fn sample_config() -> String {
     let mut text = String::from(
-        "## Every setting of `quorate serve` with its default, or with the form of its value.\n",
+        "## Every setting of `quorate serve` with its default, or with a placeholder if it has none.\n",
     );
     for setting in Config::settings()
         .iter()

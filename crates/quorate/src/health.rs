@@ -28,7 +28,7 @@ pub(crate) struct HealthArguments {
     /// The node's settings [default: QUORATE_CONFIG, else /etc/quorate/quorate.toml]
     #[arg(long, value_name = "FILE", conflicts_with = "admin")]
     config: Option<PathBuf>,
-    /// Ask only if the process runs (/healthz), not if it can serve (/readyz).
+    /// Check only that the process runs (/healthz), not that it can serve (/readyz).
     #[arg(long)]
     live: bool,
     /// Print JSON.

@@ -44,20 +44,20 @@ const ITEMS_BETWEEN_LOOKS: u64 = 256;
 /// Arguments of `quorate import`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Keys of all types are imported, with their expiry and into their database. Values of modules and \
-    functions are counted and skipped. Without --replace or --keep, nothing is imported into a database that holds \
-    keys. A large value is sent in pieces, and has its name when all are there.\n\n\
-    Of a running Redis Cluster, all masters are read. A file is checked to its end before the first key is sent. What is written to a running Redis during the import \
-    may or may not be in the copy: stop its writers first if that matters.\n\n\
-    An import that ended early may be begun again, with --replace or --keep. The exit code is 0 if nothing failed \
-    (what was skipped has not failed), 1 if something did, 2 if nothing was sent."
+    after_help = "Keys keep their expiry and their database. Functions and values of modules are counted and \
+    skipped. A database that holds keys needs --replace or --keep. A large value is sent in pieces. Its key appears \
+    when the last piece has arrived.\n\n\
+    The whole file is checked before the first key is sent. For a Redis Cluster, --from reads all masters. The copy \
+    may miss writes that Redis receives during the import, so stop the writers first if you need an exact copy.\n\n\
+    Repeat an interrupted import with --replace or --keep. The exit code is 0 on success, also with skipped keys. \
+    It is 1 if a key or the import failed, and 2 if nothing was sent."
 )]
 pub(crate) struct ImportArguments {
     /// RDB file, of Redis up to 8.10 or Valkey up to 10.
     #[arg(value_name = "DUMP.RDB", required_unless_present = "from")]
     file: Option<PathBuf>,
-    /// A running Redis: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]`. Without /DB all its databases. The password may
-    /// also be given in QUORATE_FROM_PASSWORD.
+    /// A running Redis: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]`. Without /DB, all databases
+    /// are imported. The password can also come from QUORATE_FROM_PASSWORD.
     #[arg(long, value_name = "URL", conflicts_with = "file")]
     from: Option<RedisUrl>,
     /// Nodes of the cluster to import into.
@@ -79,7 +79,7 @@ pub(crate) struct ImportArguments {
     /// Maximum number of keys per second.
     #[arg(long, value_name = "KEYS", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
-    /// How long the cluster, or the source, may be out of reach before the import is given up.
+    /// Time to wait for an unreachable cluster or source before the import fails.
     #[arg(long, value_name = "SECONDS", default_value = "60")]
     patience: u64,
     #[command(flatten)]
@@ -104,7 +104,7 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
         }
         (Some(path), _) => from_file(path, &mut target)?,
         (None, Some(url)) => from_redis(url, patience, &mut target)?,
-        (None, None) => return Err(Failure::usage("name an RDB file, or a Redis by --from")),
+        (None, None) => return Err(Failure::usage("name an RDB file, or give --from URL")),
     };
     let summary = target.tally.summary(started.elapsed()).to_string();
     arguments
@@ -233,7 +233,7 @@ fn survey(file: &File, length: u64) -> Result<Survey, RdbError> {
     if !reader.has_checksum() {
         let version = reader.version();
         eprintln!(
-            "note: the file (RDB version {version}) has no checksum, so not every damage would be noticed"
+            "note: the file (RDB version {version}) has no checksum, so damage may go unnoticed"
         );
     }
     Ok(survey)

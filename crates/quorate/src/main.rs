@@ -40,7 +40,7 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
 
-/// A key-value store that any Redis client can use and that never loses an acknowledged write.
+/// A Redis-compatible key-value store that never loses an acknowledged write.
 #[derive(Debug, Parser)]
 #[command(
     name = "quorate",
@@ -87,7 +87,7 @@ enum Command {
     Restore(Box<restore::RestoreArguments>),
     /// Create a new cluster from a node's data, after the majority is lost or to undo a write.
     Recover(recover::RecoverArguments),
-    /// Inspect the log of a stopped node.
+    /// Verify a node's log, or find writes in it.
     #[command(subcommand)]
     Wal(wal_tools::WalCommand),
     /// Generate man pages, shell completions or a sample configuration.

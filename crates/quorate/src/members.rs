@@ -41,7 +41,7 @@ pub(crate) struct AddArguments {
     /// Peer address of the new node.
     #[arg(value_name = "PEER-HOST:PORT")]
     peer_address: Address,
-    /// The id of the new node, if not the next free one. Ids are never used twice.
+    /// Id of the new node; by default the next free one. Ids are never reused.
     #[arg(long, value_name = "ID")]
     id: Option<u64>,
     /// Keep the node as a learner, without a vote.

@@ -57,7 +57,7 @@ fn timestamp(text: &str, now: &ZonedDateTime) -> Result<Timestamp, String> {
     };
     let time = zone.to_ambiguous_timestamp(on_day(&zone)).unambiguous();
     time.map_err(|_| {
-        "a change of the clocks repeats or skips this time; add its offset, such as +02:00".into()
+        "a daylight saving change repeats or skips this time; add its offset, such as +02:00".into()
     })
 }
 

@@ -37,8 +37,8 @@ pub(crate) struct RecoverArguments {
     /// lost.
     #[arg(long, required_unless_present = "before")]
     force_new_cluster: bool,
-    /// Create it from the state just before this position or time. All later writes are lost.
-    /// `quorate wal dump` finds the position of a write.
+    /// Create the cluster from the state just before this position or time. All later writes are
+    /// lost. `quorate wal dump` finds the position of a write.
     #[arg(long, value_name = "POINT", value_parser = point::parse)]
     before: Option<Point>,
     /// Data directory of a stopped node. Repeat this for every surviving node. The most up-to-date
@@ -48,7 +48,7 @@ pub(crate) struct RecoverArguments {
     /// Directory for the new cluster's data. It must not exist yet.
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
-    /// Name of the cluster, if it is not `quorate`.
+    /// Name of the cluster.
     #[arg(long, value_name = "NAME", default_value = "quorate")]
     cluster_name: String,
     /// Do not ask for confirmation.

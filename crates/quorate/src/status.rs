@@ -68,7 +68,7 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
         {
             row.node = Err(Absence::Unwilling {
                 wish: "is starting",
-                advice: "its log and `quorate health` say what it waits for",
+                advice: "its log and `quorate health` say why it is waiting",
             });
         }
         // The next look must find the cluster even if the seeds have died.

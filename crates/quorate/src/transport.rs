@@ -141,7 +141,8 @@ pub(crate) fn handshake_failure(error: &rustls::Error) -> String {
     use rustls::CertificateError::{BadSignature, UnknownIssuer};
     match error {
         rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
-            "its certificate is from an unknown authority: name that one with --cacert FILE".into()
+            "its certificate is from an unknown authority: trust that authority with --cacert FILE"
+                .into()
         }
         rustls::Error::AlertReceived(CertificateRequired | UnknownCA | DecryptError) => {
             "it wants a client certificate from its tls-ca: add --cacert, --cert and --key, or add \

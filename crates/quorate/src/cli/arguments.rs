@@ -257,7 +257,7 @@ impl CliArguments {
             ),
             (
                 intrinsic_latency.is_some(),
-                "--intrinsic-latency: it needs no server, so use redis-cli; or try --latency",
+                "--intrinsic-latency: use redis-cli, which measures it without a server, or try --latency",
             ),
         ];
         let refused = advice.into_iter().find(|(is_given, _)| *is_given);

@@ -152,7 +152,7 @@ impl Plan {
             && std::fs::read_dir(&self.directory).is_ok_and(|mut entries| entries.next().is_some())
         {
             return Err(Failure::usage(format!(
-                "{}: --ephemeral would remove the files that are already there: name an empty directory, or none",
+                "{}: --ephemeral would remove the files that are already there: name an empty directory, or omit --data-dir",
                 self.directory.display()
             )));
         }

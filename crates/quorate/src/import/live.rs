@@ -216,7 +216,7 @@ impl Source {
             };
             if error.is_of_the_login() || started.elapsed() >= self.patience {
                 return Err(Failure::running(format!(
-                    "cannot read the source: {error}; the imported keys remain, begin again with --replace or --keep"
+                    "cannot read the source: {error}; the imported keys remain, so repeat the import with --replace or --keep"
                 )));
             }
             std::thread::sleep(RETRY_PAUSE);

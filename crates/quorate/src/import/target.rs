@@ -149,7 +149,7 @@ impl Target {
             let size = ask(connection, &["DBSIZE"])?;
             let Some(keys) = size.as_integer() else {
                 return Err(Failure::running(format!(
-                    "cannot see whether {} is empty: {}",
+                    "cannot check if {} is empty: {}",
                     connection.address(),
                     error_text(&size)
                 )));
@@ -157,7 +157,7 @@ impl Target {
             if keys > 0 {
                 return Err(Failure::usage(format!(
                     "database {database} of {} holds {keys} keys, nothing was imported: add \
-                     --replace to overwrite those that are imported too, or --keep to leave them",
+                     --replace to overwrite keys of the same name, or --keep to leave them",
                     connection.address()
                 )));
             }
@@ -260,8 +260,8 @@ impl Target {
 
     fn gave_up(&self, hindrance: &str) -> Failure {
         Failure::running(format!(
-            "gave up, nothing was confirmed for {} s: {hindrance}; the imported keys remain, begin again with \
-             --replace or --keep",
+            "gave up, nothing was confirmed for {} s: {hindrance}; the imported keys remain, so repeat the \
+             import with --replace or --keep",
             self.patience.as_secs()
         ))
     }

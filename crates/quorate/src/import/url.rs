@@ -81,7 +81,7 @@ fn decode(text: &str) -> Result<Vec<u8>, String> {
         }
         let digits = [rest.next(), rest.next()].map(|digit| char::from(digit?).to_digit(16));
         let [Some(high), Some(low)] = digits else {
-            return Err("a % in the password is written %25".to_owned());
+            return Err("write a % in the password as %25".to_owned());
         };
         bytes.push((high * 16 + low) as u8);
     }

@@ -116,7 +116,9 @@ pub(super) fn run(dir: &Path, filter: &Filter, format: Format) -> Result<ExitCod
     written?;
     match searched.map(|ends| ends.map(|(index, ms)| format!("{index} ({})", time_text(ms)))) {
         _ if is_found => Ok(ExitCode::SUCCESS),
-        None => Err(Failure::running("no write matches: the log holds none")),
+        None => Err(Failure::running(
+            "no write matches: the log holds no writes",
+        )),
         Some([first, last]) => Err(Failure::running(format!(
             "no write matches in the entries {first} to {last}"
         ))),

@@ -25,7 +25,9 @@ pub(crate) enum Damage {
     #[error("not an RDB file: it does not begin with REDIS and four digits")]
     NotRdb,
     /// It is compressed as a whole.
-    #[error("the whole file is compressed: let Valkey save it with rdb-compression yes or no")]
+    #[error(
+        "the whole file is compressed: set Valkey's rdb-compression to yes or no, and save again"
+    )]
     CompressedWhole,
     /// A newer program made it.
     #[error(
@@ -47,19 +49,17 @@ pub(crate) enum Damage {
     UnknownType(u8),
     /// Slots were being moved to the server that wrote the file.
     #[error(
-        "slots were being moved to this server, so their keys are not all in the file: save it again when that is done"
+        "slots were being moved to this server, so the file lacks some keys: save it again after the move"
     )]
     SlotMigration,
     /// Something that only release candidates have written.
-    #[error("{0}, which only a release candidate of Redis has written, cannot be read")]
+    #[error("cannot read {0} in the format of a release candidate of Redis")]
     PreRelease(&'static str),
     /// The number of a database is too large to be one.
     #[error("damaged: there is no database {0}")]
     Database(u64),
     /// The bytes are not those that were written.
-    #[error(
-        "damaged: the checksum of the file is {stored:016x} and that of its bytes {actual:016x}"
-    )]
+    #[error("damaged: the checksum of the file is {stored:016x}, but its bytes give {actual:016x}")]
     Checksum {
         /// The checksum stored in the file.
         stored: u64,
@@ -68,7 +68,7 @@ pub(crate) enum Damage {
     },
     /// Something follows the end.
     #[error(
-        "{0} bytes follow the end of the RDB part; of an append-only file, name its base.rdb instead"
+        "{0} bytes follow the end of the RDB part; if this is an append-only file, import its base.rdb instead"
     )]
     Trailing(u64),
 }

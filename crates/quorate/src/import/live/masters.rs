@@ -59,7 +59,7 @@ impl Masters {
             let source = Source::open(url, patience);
             sources.push(source.map_err(|failure| match failure {
                 Failure::Usage(why) | Failure::Running(why) => {
-                    refuse(format!("and a master of it cannot be read: {why}"))
+                    refuse(format!("and one of its masters cannot be read: {why}"))
                 }
                 other => other,
             })?);
@@ -97,8 +97,8 @@ impl Masters {
         match now.is_some_and(|now| slots(&now) == slots(before)) {
             true => Ok(()),
             false => Err(Failure::running(
-                "slots went from one master of the source to another during the import, so keys may be missing: \
-                 begin again with --replace",
+                "slots moved between the source's masters during the import, so keys may be missing: \
+                 repeat the import with --replace",
             )),
         }
     }
