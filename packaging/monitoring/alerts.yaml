@@ -143,7 +143,7 @@ groups:
 
       - alert: QuorateVersionsDiffer
         expr: |
-          count by (cluster) (group by (cluster, version) (quorate_build_info
+          count by (cluster) (group by (cluster, version, commit) (quorate_build_info
             * on (job, instance) group_left (cluster, node) quorate_node_info)) > 1
         for: 4h
         labels: {severity: warning}

@@ -46,6 +46,7 @@ CASES = [
     ("ten days left", 61, 1, {EXPIRY: "864000*"}, ["CertificateExpires warning"]),
     ("one day left", 61, 1, {EXPIRY: "86400*"}, ["CertificateExpires warning", "CertificateExpires critical"]),
     ("half an upgrade", 245, 1, {'build_info version="1"': "_", 'build_info version="2"': "1*"}, ["VersionsDiffer warning"]),
+    ("another commit", 245, 1, {'build_info version="1"': "_", 'build_info version="1" commit="a"': "1*"}, ["VersionsDiffer warning"]),
     ("backup of 25 hours", 1500, 1, {BACKUP: "1*"}, []),
     ("backup of 27 hours, then a restart", 1620, 1, {BACKUP: "1 0*"}, ["BackupOld warning"]),
 ]

@@ -16,6 +16,10 @@ class Containers(Case):
     def wait_until_healthy(self, container):
         wait_for(lambda: attempt(*container.enter, *self.image.healthcheck), lambda result: result.returncode == 0)
 
+    def test_the_labels_name_the_release_and_the_commit(self):
+        labels = dict(label.removeprefix("org.opencontainers.image.").replace('"', "").split("=") for label in self.image.all("LABEL"))
+        self.assertEqual("quorate {version} (commit {revision})\n".format(**labels), run(QUORATE, "--version"))
+
     def test_any_user_id_runs_the_image_but_not_without_a_password(self):
         self.assertEqual(self.image.all("RUN") + self.image.all("ADD"), [], "the build needs no network")
         mounts = [(self.image.volume(self.directory / "data", "/data"), "/data", "rw")]

@@ -73,6 +73,10 @@ class Debian(Case):
                 tree / "DEBIAN/postinst", tree / "lib/systemd/system/quorate.service")
         run("dpkg-deb", "-Znone", "--build", tree, cls.packages / "old.deb")
 
+    def test_the_package_names_the_release_and_the_commit(self):
+        named = run("dpkg-deb", "--show", "--showformat=quorate ${Version} (commit ${Commit})\\n", self.packages / "new.deb")
+        self.assertEqual(named, run(QUORATE, "--version"))
+
     def test_install_upgrade_remove_and_purge(self):
         machine = Machine(self, "single")
         machine.sh("mount --mkdir -t tmpfs -o mode=755 disk /var/lib/quorate")

@@ -38,7 +38,7 @@ const PIPELINE_COMMANDS_MAX: usize = 512;
 /// Runs a tool, or the commands that are typed, piped or given.
 pub(crate) fn run(arguments: &CliArguments) -> Result<ExitCode, Failure> {
     if arguments.version {
-        writeln!(std::io::stdout(), "quorate {}", env!("CARGO_PKG_VERSION"))?;
+        writeln!(std::io::stdout(), "quorate {}", crate::VERSION)?;
         return Ok(ExitCode::SUCCESS);
     }
     arguments.check()?;

@@ -40,11 +40,19 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
 
+/// The text of `--version`. Scripts take the release from its first word.
+const VERSION: &str = concat!(
+    env!("CARGO_PKG_VERSION"),
+    " (commit ",
+    env!("BUILD_COMMIT"),
+    ")"
+);
+
 /// A Redis-compatible key-value store that never loses an acknowledged write.
 #[derive(Debug, Parser)]
 #[command(
     name = "quorate",
-    version,
+    version = VERSION,
     max_term_width = 100,
     subcommand_required = true
 )]
@@ -103,6 +111,7 @@ const _: () = assert!(
 
 fn main() -> ExitCode {
     end_at_first_panic();
+    server::set_commit(env!("BUILD_COMMIT"));
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(error) => return refuse(&error),

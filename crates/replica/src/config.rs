@@ -161,6 +161,8 @@ pub struct NodeInfo {
     pub run_id: String,
     /// Quorate's own version.
     pub version: String,
+    /// The commit that the program is built from.
+    pub commit: String,
     /// Operating system, release and machine.
     pub os: String,
     /// Path of the running program.

@@ -28,7 +28,7 @@ use crate::identity::{draw_token, read_charter, write_charter};
 use crate::metrics::{CertificateMetrics, DiskMetrics, Published};
 use crate::peer::PeerTls;
 use crate::peer::codec::Greeting;
-use crate::server::{VERSION, bind_admin, check_ports, start_admin};
+use crate::server::{bind_admin, check_ports, start_admin};
 use crate::signals::Signals;
 use crate::tls::Renewal;
 use crate::{listener, logging, supervisor, tls};
@@ -192,7 +192,7 @@ fn question(config: &Config) -> Result<Hello, ServeError> {
         directory: 0,
         client_addr: config.client_address().to_string(),
         peer_addr: config.reached_at().to_string(),
-        version: VERSION.into(),
+        version: crate::release::version_with_commit(),
         levels: config.feature_levels(),
         history: 0,
         remembered: None,

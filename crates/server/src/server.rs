@@ -287,7 +287,8 @@ impl Server {
             waker,
         );
         info!(
-            version = VERSION, node = identity.node, cluster = %identity.cluster_name,
+            version = VERSION, commit = crate::release::commit(),
+            node = identity.node, cluster = %identity.cluster_name,
             cluster_id = %format_args!("{:016x}", cluster.0), members = identity.members.len(),
             clients = ?client_addrs, admin = ?admin_addrs, incarnation = data_dir.incarnation(),
             data_dir = %config.data_dir.display(), process = std::process::id(),
@@ -588,6 +589,7 @@ fn node_info(config: &Config, identity: &Identity, drawn: &Drawn, tcp_port: u16)
             .map(|byte| format!("{byte:02x}"))
             .collect(),
         version: VERSION.into(),
+        commit: crate::release::commit().into(),
         os: host::os_name(),
         executable: path_text(std::env::current_exe()),
         config_file: config_file(config),
@@ -652,7 +654,7 @@ fn hello(
             true => identity.peer_addr(),
             false => String::new(),
         },
-        version: VERSION.into(),
+        version: crate::release::version_with_commit(),
         levels: config.feature_levels(),
         history: 0,
         remembered: None,

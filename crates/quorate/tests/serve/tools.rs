@@ -80,6 +80,31 @@ fn the_sample_configuration_has_groups() {
 }
 
 #[test]
+fn the_program_and_its_node_name_the_release_and_the_commit() {
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("BUILD_COMMIT"));
+    let directory = tempfile::tempdir().expect("a directory");
+    let (here, port, admin) = (directory.path(), free_port(), free_port());
+    let settings = format!("bind = '127.0.0.1:{port}'\nadmin-bind = '127.0.0.1:{admin}'\n");
+    fs::write(here.join("node.toml"), settings).expect("written");
+    for line in ["--version", "cli --version"] {
+        let expected = format!("quorate {version} (commit {commit})\n");
+        assert_eq!(run(here, line).stdout, expected);
+    }
+    let node = Running::start(&mut serve(here, port, &["--config", "node.toml"]));
+    result(here, "status --wait ready");
+    let info = run(here, "cli info server").stdout;
+    for field in [
+        format!("quorate_version:{version}"),
+        format!("quorate_commit:{commit}"),
+    ] {
+        assert!(info.lines().any(|line| line == field), "{info}");
+    }
+    let series = format!("quorate_build_info{{version=\"{version}\",commit=\"{commit}\"}} 1");
+    wait_until(&series, || metrics(admin).contains(&series));
+    stop(node);
+}
+
+#[test]
 fn a_reload_turns_scrubbing_on() {
     let directory = tempfile::tempdir().expect("a directory");
     let (here, port, admin) = (directory.path(), free_port(), free_port());

@@ -155,6 +155,7 @@ pub(super) fn server(node: &Node, fields: &mut Fields) {
     fields.add("redis_version", REDIS_VERSION);
     fields.add("server_name", "quorate");
     fields.add("quorate_version", &info.version);
+    fields.add("quorate_commit", &info.commit);
     fields.add("redis_git_sha1", "00000000");
     fields.add("redis_git_dirty", 0);
     fields.add("redis_build_id", 0);

@@ -185,6 +185,7 @@ pub(crate) fn config(count: u64) -> Config {
             tcp_port: 7_000,
             run_id: "0".repeat(40),
             version: "0.1.0".to_owned(),
+            commit: "0a1b2c3".to_owned(),
             os: "Linux test".to_owned(),
             executable: "/usr/bin/quorate".to_owned(),
             config_file: String::new(),

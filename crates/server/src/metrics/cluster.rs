@@ -14,7 +14,7 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -
         encoder,
         "build_info",
         "Version of the program",
-        [("version", VERSION)],
+        [("version", VERSION), ("commit", crate::release::commit())],
     )?;
     let status = Status::new(snapshot.rows.clone());
     if let Some(own) = &snapshot.own {

@@ -41,6 +41,8 @@ pub struct NodeInfo {
     pub(super) applied: u64,
     pub(super) uptime_seconds: u64,
     pub(super) version: String,
+    /// The commit that its program is built from; empty if it reports none.
+    pub(super) build_commit: String,
     /// Tells clusters of one name apart; empty if unknown.
     pub(super) history: String,
     /// The cluster's feature level; 0 if unknown.
@@ -141,6 +143,7 @@ impl NodeInfo {
             applied: number("raft_applied_index")?,
             uptime_seconds: number("uptime_in_seconds").unwrap_or(0),
             version: text("quorate_version").to_owned(),
+            build_commit: text("quorate_commit").to_owned(),
             history: text("cluster_history").trim_start_matches('0').to_owned(),
             level: number("feature_level").unwrap_or(0),
             level_known: number("feature_level_known").unwrap_or(0),

@@ -198,7 +198,11 @@ impl Status {
                 "systemctl restart quorate && quorate status --wait caught-up",
             ));
         }
-        let versions: BTreeSet<&str> = self.nodes().map(|node| node.version.as_str()).collect();
+        let version = |node: &NodeInfo| match node.build_commit.as_str() {
+            "" => node.version.clone(),
+            commit => format!("{}+{commit}", node.version),
+        };
+        let versions: BTreeSet<String> = self.nodes().map(version).collect();
         (versions.len() > 1).then(|| {
             Severity::Warning.problem(
                 format!(

@@ -157,6 +157,10 @@ fn each_fault_is_one_problem() {
             "quorate_version:2",
             "WARNING: the nodes run different versions: 1, 2",
         ),
+        (
+            "quorate_commit:0a1b2c3",
+            "WARNING: the nodes run different versions: 1, 1+0a1b2c3",
+        ),
     ] {
         let status = three(fields, "");
         assert_eq!(status.problems().len(), 1, "{fields}");
