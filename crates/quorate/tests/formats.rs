@@ -4,13 +4,13 @@
 //! every type, strings above 64 KiB, scripts, functions, users and waiting clients. The text files
 //! beside them hold that program's replies after a start on them.
 //!
-//! The program of commit 9a34a21 wrote `fixtures/data-4`, at feature level 4. Its snapshot holds the
+//! Release 0.2.0 (9a34a21) wrote `fixtures/data-4`, at feature level 4. Its snapshot holds the
 //! first part of an MSET, and its log ends within another. The log also has entries that later
 //! levels treat differently: a SORT that outgrows `maxmemory`, and scripts around their last step.
 //!
-//! `fixtures/data-1` holds an identity, a snapshot, and a log that continues after it. Never
-//! rewrite it. When a disk format changes, add a new directory. `QUORATE_WRITE_FIXTURES=1` creates
-//! a missing one.
+//! `fixtures/data-1` is in the format of release 0.1.0. It holds an identity, a snapshot, and a log
+//! that continues after it. Never rewrite it. When a disk format changes, add a new directory.
+//! `QUORATE_WRITE_FIXTURES=1` creates a missing one.
 
 use std::{
     collections::BTreeMap,
@@ -183,7 +183,7 @@ fn check_level(level: &str, data: &Path, replies: &str, dataset_bytes: &str) {
 }
 
 #[test]
-fn a_data_directory_of_the_second_release_gives_its_state() {
+fn a_data_directory_of_level_2_gives_its_state() {
     let _alone = alone();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let data = directory.path().join("data");
@@ -192,7 +192,7 @@ fn a_data_directory_of_the_second_release_gives_its_state() {
 }
 
 #[test]
-fn a_backup_of_the_second_release_gives_its_state() {
+fn a_backup_of_level_2_gives_its_state() {
     let _alone = alone();
     let backup = fixture().with_file_name("backup-2.snapshot");
     let scope = (0x57d8_9c49_4afb_f63e, 1);
@@ -202,7 +202,7 @@ fn a_backup_of_the_second_release_gives_its_state() {
         scope,
         &mut |_, _| true,
     );
-    // The second release sent this hash to its peer for the backup's last entry.
+    // The program that wrote it sent this hash to its peer for the backup's last entry.
     assert_eq!(
         loaded.expect("a state").0.rolling_hash(),
         0x1a87_faa9_0611_37ae
