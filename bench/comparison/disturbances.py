@@ -52,12 +52,10 @@ class Cluster(Quorate):
         return self.ports[self.place(self.leader)]
 
     def leader_memory(self):
-        return machine.resident_bytes(self.processes[self.place(self.leader)][0].pid)
+        return machine.resident_bytes(self.processes[self.place(self.leader)].pid)
 
     def end_node(self, place):
-        process, _ = self.processes[place]
-        process.kill()
-        process.wait()
+        self.processes[place].end()
 
     def save(self, port):
         """Has a node write a snapshot, and waits until it has."""

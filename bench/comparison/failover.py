@@ -18,7 +18,7 @@ MOMENT_SECONDS_MAX = 0.002
 
 async def end_leader(system, signal_number):
     """Sends a signal to the leader; returns when its process has ended."""
-    process, _ = system.processes[system.place(system.leader)]
+    process = system.processes[system.place(system.leader)]
     process.send_signal(signal_number)
     await asyncio.to_thread(process.wait)
 
@@ -103,7 +103,7 @@ async def observe(system, event):
     began = await happening
     await client.write_some()
     place = system.place(system.leader)
-    if system.processes[place][0].poll() is not None:
+    if system.processes[place].poll() is not None:
         system.start_again(place)
     await asyncio.to_thread(system.wait_until_settled)
     unanswered = client.close()

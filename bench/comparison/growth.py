@@ -26,7 +26,7 @@ def sampled(cluster, samples):
 
     def sample():
         commands = int(info(cluster.leader_port, "stats")["total_commands_processed"])
-        samples.append([commands, sum(machine.cpu_seconds(process.pid) for process, _ in cluster.processes)])
+        samples.append([commands, sum(machine.cpu_seconds(process.pid) for process in cluster.processes)])
 
     def work(stop):
         while not stop.wait(SAMPLE_SECONDS):

@@ -14,6 +14,8 @@ import sys
 import tempfile
 import time
 
+from nodes import Failure as Trouble
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 # Debian's package of each program that is needed.
 PACKAGES = {
@@ -27,10 +29,6 @@ PACKAGES = {
 MEMORY_FILE_SYSTEMS = {"tmpfs", "ramfs", "devtmpfs"}
 # Below the ports that kernels hand to outgoing connections, so that none of those takes a node's.
 PORTS = range(12_000, 32_000)
-
-
-class Trouble(Exception):
-    """One line for the user: what, where, what to do."""
 
 
 def say(text):

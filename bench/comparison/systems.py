@@ -1,16 +1,14 @@
 """Quorate, Redis, Valkey and etcd, each as three nodes on this machine that sync every write."""
 
 import base64
-import ctypes
+import contextlib
 import json
 import os
 import pathlib
 import re
-import signal
-import socket
-import subprocess
 import time
-import urllib.request
+
+from nodes import OPENER, Process, fields, request, serve_command, wait_until
 
 from . import machine
 from .machine import Trouble
@@ -19,35 +17,11 @@ NODES = 3
 START_SECONDS = 40
 # Nodes are quiet once they have written nothing for this many checks.
 QUIET_LOOKS, QUIET_LOOK_SECONDS, QUIET_SECONDS_MAX = 3, 0.06, 8
-PR_SET_PDEATHSIG = 1
-# Whatever proxy the environment names, it is not for this machine.
-OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-LIBC = ctypes.CDLL(None, use_errno=True)
-
-
-def die_with_parent():
-    """Runs in the child: whatever ends this program ends its servers."""
-    LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
-
-
-def request(port, *words):
-    """One command, and its reply as text (an error included); raises OSError if there is none."""
-    with socket.create_connection(("127.0.0.1", port), timeout=5) as connection:
-        parts = [f"*{len(words)}\r\n"] + [f"${len(word)}\r\n{word}\r\n" for word in words]
-        connection.sendall("".join(parts).encode())
-        stream = connection.makefile("rb")
-        line = stream.readline()
-        if not line.endswith(b"\r\n"):
-            raise OSError("the server closed the connection")
-        if line[:1] != b"$":
-            return line.decode().strip()
-        return stream.read(max(int(line[1:]), 0)).decode()
 
 
 def info(port, *section):
     """The fields of INFO."""
-    lines = request(port, "INFO", *section).split("\r\n")
-    return dict(line.split(":", 1) for line in lines if ":" in line)
+    return fields(request(port, "INFO", *section))
 
 
 class System:
@@ -80,18 +54,7 @@ class System:
         self.stop()
 
     def spawn(self, *command):
-        log = self.folder / f"log-{len(self.processes) + 1}"
-        with open(log, "ab") as out:
-            process = subprocess.Popen(
-                [str(word) for word in command],
-                stdin=subprocess.DEVNULL,
-                stdout=out,
-                stderr=subprocess.STDOUT,
-                cwd=self.folder,
-                env=os.environ | self.environment,
-                preexec_fn=die_with_parent,
-            )
-        self.processes.append((process, log))
+        self.processes.append(Process(command, self.folder / f"log-{len(self.processes) + 1}", self.environment))
 
     def place(self, address):
         """Which node clients reach at an address: its place in `ports` and `processes`."""
@@ -105,55 +68,48 @@ class System:
 
     def start_again(self, place):
         """Starts a node that has ended, on the data that it left. Not from a thread: the node would end with it."""
-        self.spawn(*self.processes[place][0].args)
-        self.processes[place] = self.processes.pop()
+        ended = self.processes[place]
+        self.processes[place] = Process(ended.args, ended.log, self.environment)
 
     def stop(self):
         """Ends the processes that this started, and no others. Their data is thrown away, so they need not end well."""
-        for process, _ in self.processes:
-            process.kill()
-        for process, _ in self.processes:
-            process.wait()
+        for process in self.processes:
+            process.end()
         self.processes = []
 
     def wait_until_settled(self):
-        until = time.monotonic() + START_SECONDS
-        while time.monotonic() < until:
+        def roles():
             self.check()
-            try:
-                roles = self.roles()
-            except (OSError, ValueError, KeyError):
-                roles = None
-            if roles:
-                leader, follower = roles
-                self.leader, self.follower = f"127.0.0.1:{leader}", f"127.0.0.1:{follower}"
-                return
-            time.sleep(0.05)
-        raise Trouble(f"{self.label} was not ready after {START_SECONDS} s: {self.last_words()}")
+            with contextlib.suppress(OSError, ValueError, KeyError):
+                return self.roles()
+
+        try:
+            ports = wait_until(f"{self.label} to be ready", roles, seconds=START_SECONDS, pause_seconds=0.05)
+        except Trouble as trouble:
+            raise Trouble(f"{trouble} (the logs end with: {self.last_words()})") from None
+        self.leader, self.follower = (f"127.0.0.1:{port}" for port in ports)
 
     def wait_until_quiet(self):
         """Waits until the nodes write nothing more: what they do in the background after a start is not the work's."""
         before, quiet, until = None, 0, time.monotonic() + QUIET_SECONDS_MAX
         while quiet < QUIET_LOOKS and time.monotonic() < until:
             self.check()
-            now = [machine.dirtied_bytes(process.pid) for process, _ in self.processes]
+            now = [machine.dirtied_bytes(process.pid) for process in self.processes]
             quiet = quiet + 1 if now == before else 0
             before = now
             time.sleep(QUIET_LOOK_SECONDS)
 
     def check(self):
         """Raises if a node has ended by itself."""
-        for process, log in self.processes:
-            if process.poll() is not None:
-                raise Trouble(f"a node of {self.label} ended with {process.returncode}: {self.last_words(log)}")
+        for process in self.processes:
+            process.check(f"a node of {self.label}")
 
-    def last_words(self, log=None):
-        texts = [path.read_text(errors="replace").strip() for path in ([log] if log else [log for _, log in self.processes])]
-        return " | ".join(text.splitlines()[-1] for text in texts if text) or "no output"
+    def last_words(self):
+        return " | ".join(process.last_words() for process in self.processes)
 
     def counters(self):
         """CPU seconds of all nodes, and bytes over the loopback interface and to the disk, so far."""
-        cpu_seconds = sum(machine.cpu_seconds(process.pid) for process, _ in self.processes)
+        cpu_seconds = sum(machine.cpu_seconds(process.pid) for process in self.processes)
         network_bytes = machine.loopback_bytes()
         # What lies in memory to be written later belongs to who wrote it.
         os.sync()
@@ -178,12 +134,8 @@ class Quorate(System):
     program = None
 
     def start(self):
-        members = ",".join(f"{node}=127.0.0.1:{port}" for node, port in enumerate(self.peer_ports, 1))
         for node, port in enumerate(self.ports, 1):
-            self.spawn(
-                self.program, "serve", "--node-id", node, "--bind", f"127.0.0.1:{port}",
-                "--data-dir", self.folder / f"node-{node}", "--cluster", members,
-            )  # fmt: skip
+            self.spawn(*serve_command(self.program, node, port, self.peer_ports, self.folder / f"node-{node}"))
 
     def roles(self):
         nodes = {port: info(port) for port in self.ports}

@@ -6,11 +6,12 @@ import os
 import shlex
 import subprocess
 import tempfile
-import time
 import unittest
 import urllib.error
 import urllib.request
 from pathlib import Path
+
+from nodes import OPENER, Process, serve_command, wait_until
 
 if os.environ.get("OUTER_NETWORK") in (None, os.readlink("/proc/self/ns/net")):
     raise SystemExit("these tests change mounts and networks: start them with packaging/tests/run")
@@ -36,12 +37,7 @@ def run(*command, code=0, **options):
 
 
 def wait_for(look, is_good=bool):
-    """Calls `look` until its result is good, and returns that result."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not is_good(seen := look()):
-        assert time.monotonic() < deadline, f"gave up waiting; last seen: {seen}"
-        time.sleep(0.2)
-    return seen
+    return wait_until("a good result", look, is_good, PATIENCE_SECONDS, pause_seconds=0.2)
 
 
 def wait_for_text(look, *parts):
@@ -50,9 +46,8 @@ def wait_for_text(look, *parts):
 
 def get(url, accept="*/*"):
     """Returns the status and the body. The status is None if nobody answers."""
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
-        with opener.open(urllib.request.Request(url, headers={"Accept": accept}), timeout=10) as response:
+        with OPENER.open(urllib.request.Request(url, headers={"Accept": accept}), timeout=10) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         with error:
@@ -71,10 +66,9 @@ class Case(unittest.TestCase):
         self.directory.chmod(0o755)
 
     def spawn(self, name, command):
-        with open(self.log(name), "w") as log:
-            process = subprocess.Popen([str(word) for word in command], stdout=log, stderr=log)
-        self.addCleanup(process.wait)
-        self.addCleanup(process.kill)
+        self.log(name).write_text("")
+        process = Process(command, self.log(name))
+        self.addCleanup(process.end)
         return process
 
     def log(self, name):
@@ -110,15 +104,12 @@ class LocalNode:
         self.start()
 
     def start(self):
-        self.process = self.case.spawn(self.number, [
-            QUORATE, "serve", "--node-id", self.number, "--cluster-name", "orders",
-            "--cluster", "1=127.0.0.1:8001,2=127.0.0.1:8002,3=127.0.0.1:8003",
-            "--bind", self.address, "--admin-bind", self.admin, "--data-dir", self.disk / "data",
-            "--wal-segment-size", "2MiB", "--max-entry-size", "1MiB", *self.flags])
+        self.process = self.case.spawn(self.number, serve_command(
+            QUORATE, self.number, 7000 + self.number, (8001, 8002, 8003), self.disk / "data", "--cluster-name", "orders",
+            "--admin-bind", self.admin, "--wal-segment-size", "2MiB", "--max-entry-size", "1MiB", *self.flags))
 
     def kill(self):
-        self.process.kill()
-        self.process.wait()
+        self.process.end()
 
     def tool(self, name, *arguments, **options):
         return run(QUORATE, name, "--cluster", self.address, *arguments, **options)

@@ -167,8 +167,7 @@ class Pods(Case):
 
         # All pods die, and start in parallel at new addresses.
         for pod in self.pods.values():
-            pod.process.kill()
-            pod.process.wait()
+            pod.process.end()
         for ordinal in range(3):
             self.start(ordinal)
         self.check([1, 2, 3], 3)

@@ -4,7 +4,8 @@ import dataclasses
 import pathlib
 from collections.abc import Callable
 
-from cluster import Failure, ask
+from cluster import ask
+from nodes import Failure
 
 HERE = pathlib.Path(__file__).resolve().parent
 

@@ -4,40 +4,24 @@ import fcntl
 import os
 import socket
 import struct
-import subprocess
-import time
+
+from nodes import PATIENCE_SECONDS, Failure, Process, fields, request, serve_command, wait_until
 
 # A node is named by its client port.
 NODES = (7001, 7002, 7003)
-PATIENCE_SECONDS = 120
-
-
-class Failure(Exception):
-    """A one-line message for the user."""
-
-
-def wait_until(what, condition):
-    """Returns the first true result of the condition."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not (result := condition()):
-        if time.monotonic() > deadline:
-            raise Failure(f"waited {PATIENCE_SECONDS} s for {what}")
-        time.sleep(0.03)
-    return result
+PEER_PORTS = (8001, 8002, 8003)
 
 
 def ask(node, command):
-    """Returns the raw reply to an inline command, or an empty text if the node is down."""
+    """Returns the reply, or an empty text if the node is down."""
     try:
-        with socket.create_connection(("127.0.0.1", node), timeout=PATIENCE_SECONDS) as connection:
-            connection.sendall(f"{command}\r\nQUIT\r\n".encode())
-            return connection.makefile().read()
+        return request(node, *command.split(), seconds=PATIENCE_SECONDS)
     except ConnectionError:
         return ""
 
 
 def info(node, section):
-    return dict(line.split(":", 1) for line in ask(node, f"INFO {section}").splitlines() if ":" in line)
+    return fields(ask(node, f"INFO {section}"))
 
 
 def node_id(node):
@@ -56,22 +40,16 @@ class Cluster:
 
     def start(self, *nodes):
         """Starts nodes and waits until they serve reads."""
-        members = ",".join(f"{node_id(node)}=127.0.0.1:{node + 1000}" for node in NODES)
         for node in nodes:
-            command = [os.environ["QUORATE"], "serve", "--node-id", str(node_id(node)), "--cluster", members]
-            command += ["--bind", f"127.0.0.1:{node}", "--data-dir", self.folder / f"data-{node}"]
+            command = serve_command(os.environ["QUORATE"], node_id(node), node, PEER_PORTS, self.folder / f"data-{node}")
             # An overloaded machine must not look like a lost quorum.
-            command += ["--request-timeout", "60s"]
-            with open(self.folder / f"node-{node}.log", "ab") as log:
-                self.processes[node] = subprocess.Popen(command, stdout=log, stderr=log)
+            self.processes[node] = Process([*command, "--request-timeout", "60s"], self.folder / f"node-{node}.log")
         for node in nodes:
             wait_until(f"node {node} to serve", lambda: ask(node, "DBSIZE").startswith(":"))
 
     def kill(self, node):
         self.check()
-        process = self.processes.pop(node)
-        process.kill()
-        process.wait()
+        self.processes.pop(node).end()
         self.kills += 1
 
     def wait_for_leader(self):
@@ -91,8 +69,7 @@ class Cluster:
     def check(self):
         """Fails if a node has exited, or has sent an error that a library may have hidden by a retry."""
         for node, process in self.processes.items():
-            if process.poll() is not None:
-                raise Failure(f"node {node} exited with code {process.returncode}")
+            process.check(f"node {node}")
             errors = info(node, "errorstats")
             for code in ("NOQUORUM", "UNCERTAIN", "BUSY", "WRONGTYPE"):
                 if f"errorstat_{code}" in errors:

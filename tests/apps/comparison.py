@@ -1,11 +1,11 @@
 """Counts the jobs that one worker loses from a backlog when its server is killed: first Redis, then a node."""
 
 import os
-import subprocess
 import time
 
-from cluster import NODES, Cluster, ask, wait_until
+from cluster import NODES, Cluster, ask
 from journal import Journal
+from nodes import Process, wait_until
 from scenario import Program
 
 JOB_COUNT = 1000
@@ -23,13 +23,12 @@ class Redis:
         self.start(REDIS_PORT)
 
     def start(self, port):
-        command = f"redis-server --bind 127.0.0.1 --port {port} --appendonly yes --appendfsync always --logfile redis.log"
-        self.process = subprocess.Popen(command.split(), cwd=self.folder)
+        command = f"redis-server --bind 127.0.0.1 --port {port} --appendonly yes --appendfsync always --dir"
+        self.process = Process([*command.split(), self.folder], self.folder / "redis.log")
         wait_until("Redis to serve", lambda: ask(port, "DBSIZE").startswith(":"))
 
     def kill(self, _port):
-        self.process.kill()
-        self.process.wait()
+        self.process.end()
 
 
 def compare(application, folder):

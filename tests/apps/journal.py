@@ -5,7 +5,7 @@ A line is `KIND JOB NODE`. Programs append whole lines, so the order of the line
 
 import collections
 
-from cluster import Failure
+from nodes import Failure
 
 Event = collections.namedtuple("Event", "kind job node")
 

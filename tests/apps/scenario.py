@@ -8,8 +8,9 @@ import signal
 import subprocess
 import time
 
-from cluster import NODES, Cluster, Failure, info, wait_until
+from cluster import NODES, Cluster, info
 from journal import Journal
+from nodes import Failure, wait_until
 
 # Jobs arrive at this pace, so that a kill finds some at every stage.
 JOB_INTERVAL_SECONDS = 0.004
