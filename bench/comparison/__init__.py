@@ -1,4 +1,4 @@
-"""What bench/run and bench/failover are made of: the machine, the systems, what is done to them, and how results are written down."""
+"""The parts that the benchmarks share: the machine, the systems, the workloads and the reports."""
 
 import pathlib
 import sys

@@ -1,15 +1,14 @@
-#!/usr/bin/env python3
 """How long writes pause when the leader goes: Quorate and etcd side by side, on this machine.
 
 Each is three nodes with its defaults. While a client writes through a node that does not lead, the leader is killed by
 kill -9, stopped by SIGTERM, or asked to hand over; the systems take turns. The table and the plot go into
 docs/reference/benchmarks.md (between its two marks for this; the rest is left alone) and docs/reference/bench/. etcd is installed if it is missing.
 
-  bench/failover               100 times each: 6 minutes
-  bench/failover --quick       10 times each: less than a minute
-  bench/failover --print       only prints, writes no docs
-  bench/failover --render      the docs again, from docs/reference/bench/failover.json
-  bench/failover --smoke       seconds: shows that all of this works, with what is installed; writes no docs
+  bench/run failover               100 times each: 6 minutes
+  bench/run failover --quick       10 times each: less than a minute
+  bench/run failover --print       only prints, writes no docs
+  bench/run failover --render      the docs again, from docs/reference/bench/failover.json
+  bench/run failover --smoke       seconds: shows that all of this works, with what is installed; writes no docs
 
 Every acknowledged write must have been counted, whatever the form. QUORATE names a program that is built already.
 """
@@ -18,25 +17,20 @@ import argparse
 import asyncio
 import contextlib
 import json
-import os
 import pathlib
 import shutil
 import statistics
-import sys
 import xml.dom.minidom
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.dirname(os.path.realpath(__file__)))
-
-from comparison import failover, machine, plots, report  # noqa: E402
-from comparison.failover import EVENTS  # noqa: E402
-from comparison.machine import ROOT, Trouble, say  # noqa: E402
-from comparison.report import DOCUMENT, LABELS, PLOTS_FOLDER, milliseconds, number, paragraph  # noqa: E402
-from comparison.systems import SYSTEMS  # noqa: E402
+from comparison import failover, machine, plots, report
+from comparison.failover import EVENTS
+from comparison.machine import ROOT, Trouble, say
+from comparison.report import DOCUMENT, LABELS, PLOTS_FOLDER, milliseconds, number, paragraph
+from comparison.systems import SYSTEMS
 
 RESULTS = PLOTS_FOLDER / "failover.json"
 PLOT = "failover.svg"
-MARKS = ("<!-- bench/failover: from here to the next mark, it writes this part anew -->", "<!-- /bench/failover -->")
+MARKS = ("<!-- bench/run failover: from here to the next mark, it writes this part anew -->", "<!-- /bench/run failover -->")
 TIMES = {"full": 100, "quick": 10, "smoke": 1}
 # What is aimed at, in milliseconds: the median pause, and the longest. No write may fail.
 TARGETS = {"kill": (100, 500), "stop": (50, 50), "transfer": (50, 50)}
@@ -59,7 +53,7 @@ def run(options, folder):
     times = TIMES[options.form]
     results = {
         "machine": machine.describe(folder, options.systems, SYSTEMS["quorate"].program),
-        "form": {"command": " ".join(["bench/failover", *(f"--{options.form}" for _ in [0] if options.form != "full")])},
+        "form": {"command": " ".join(["bench/run failover", *(f"--{options.form}" for _ in [0] if options.form != "full")])},
         "systems": options.systems,
         "rounds": {event: {name: [] for name in options.systems} for event in EVENTS},
     }
@@ -153,7 +147,7 @@ def main():
     options = arguments()
     if options.render:
         if not RESULTS.exists():
-            raise Trouble(f"{RESULTS} is not there; bench/failover writes it")
+            raise Trouble(f"{RESULTS} is not there; bench/run failover writes it")
         write_docs(json.loads(RESULTS.read_text()), DOCUMENT, PLOTS_FOLDER)
         return
     machine.install(program for name in options.systems for program in SYSTEMS[name].programs)
@@ -176,7 +170,3 @@ def main():
             say(f"written: {DOCUMENT.relative_to(ROOT)}, {PLOTS_FOLDER.relative_to(ROOT)}/{PLOT}")
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-
-
-if __name__ == "__main__":
-    machine.run_program("bench/failover", main)

@@ -1,10 +1,9 @@
-#!/usr/bin/env python3
 """Large collections, waiting clients and long scripts, beside Redis where it has a counterpart.
 
 The tables go into docs/reference/benchmarks.md.
 
-  bench/large            about six minutes once all is built; needs 6 GiB of memory
-  bench/large --smoke    seconds, with a hundredth of the sizes; writes no docs
+  bench/run large            about six minutes once all is built; needs 6 GiB of memory
+  bench/run large --smoke    seconds, with a hundredth of the sizes; writes no docs
 
 QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
 """
@@ -12,23 +11,18 @@ QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else 
 import argparse
 import concurrent.futures
 import contextlib
-import os
 import resource
 import shutil
 import socket
 import statistics
-import sys
 import time
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.dirname(os.path.realpath(__file__)))
+from comparison import machine, report, works
+from comparison.machine import Trouble, say
+from comparison.systems import Quorate, Redis, info
 
-from comparison import machine, report, works  # noqa: E402
-from comparison.machine import Trouble, say  # noqa: E402
-from comparison.systems import Quorate, Redis, info  # noqa: E402
-
-BEGIN = "<!-- bench/large: from here to the next mark, it writes this part anew -->"
-END = "<!-- /bench/large -->"
+BEGIN = "<!-- bench/run large: from here to the next mark, it writes this part anew -->"
+END = "<!-- /bench/run large -->"
 ELEMENTS_A_COMMAND = 1_000
 PATIENCE_SECONDS = 120
 # Each command runs against a small and a large collection. Members and list elements have 20 bytes.
@@ -282,7 +276,7 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     bench, folder = Bench(generator, options.smoke), machine.work_folder(options.dir)
     try:
-        origin = report.origin(machine.describe(folder, ["quorate", "redis"], Quorate.program), "bench/large")
+        origin = report.origin(machine.describe(folder, ["quorate", "redis"], Quorate.program), "bench/run large")
         tables = []
         for table in bench.tables(folder):
             print(*table, "", sep="\n", flush=True)
@@ -297,7 +291,3 @@ def main():
         )
         part = ["## Large collections and waiting clients", "", *origin, *method, *tables]
         report.write_part(report.DOCUMENT, "\n".join(part), BEGIN, END)
-
-
-if __name__ == "__main__":
-    machine.run_program("bench/large", main)

@@ -1,29 +1,23 @@
-#!/usr/bin/env python3
 """A node's memory before and after its keys were overwritten at random during snapshots.
 
 The table goes into docs/reference/benchmarks.md.
 
-  bench/memory             ten million keys: about five minutes once all is built; needs 6 GiB of memory
-  bench/memory --keys N    another number of keys; writes no docs
-  bench/memory --smoke     seconds; writes no docs
+  bench/run memory             ten million keys: about five minutes once all is built; needs 6 GiB of memory
+  bench/run memory --keys N    another number of keys; writes no docs
+  bench/run memory --smoke     seconds; writes no docs
 
 QUORATE and QUORATE_LOAD name programs that are built already.
 """
 
 import argparse
-import os
 import shutil
-import sys
 import time
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.dirname(os.path.realpath(__file__)))
+from comparison import growth, machine, report, works
+from comparison.systems import Quorate, info, request
 
-from comparison import growth, machine, report, works  # noqa: E402
-from comparison.systems import Quorate, info, request  # noqa: E402
-
-BEGIN = "<!-- bench/memory: from here to the next mark, it writes this part anew -->"
-END = "<!-- /bench/memory -->"
+BEGIN = "<!-- bench/run memory: from here to the next mark, it writes this part anew -->"
+END = "<!-- /bench/run memory -->"
 KEYS = 10_000_000
 # An idle node merges its copies slowly, and the memory becomes free only near the end.
 REST_SECONDS = 75
@@ -82,7 +76,7 @@ def main():
     Quorate.program, generator = machine.build(False)
     folder = machine.work_folder(options.dir)
     try:
-        origin = report.origin(machine.describe(folder, ["quorate"], Quorate.program), "bench/memory")
+        origin = report.origin(machine.describe(folder, ["quorate"], Quorate.program), "bench/run memory")
         with works.started(OneNode, folder) as node:
             table = measure(node, generator, keys, seconds)
     finally:
@@ -94,7 +88,3 @@ def main():
             f"writes one snapshot after another. The figures are its resident set. Before and after, it rests for {REST_SECONDS} s."
         )
         report.write_part(report.DOCUMENT, "\n".join(["## Memory after snapshots", "", *origin, *method, *table, ""]), BEGIN, END)
-
-
-if __name__ == "__main__":
-    machine.run_program("bench/memory", main)

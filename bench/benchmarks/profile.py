@@ -1,14 +1,12 @@
-#!/usr/bin/env python3
 """Where the time of a command goes: flame graphs of the leader and of a follower, system calls and context switches.
 
 Quorate, three nodes, under each load of bench/run. The table goes into docs/reference/benchmarks.md (between its two marks), the flame graphs
 into docs/reference/flame/. Needs root, for perf, which is installed from Debian if it is missing, and `cargo install inferno`.
 
-  bench/profile                all loads: about five minutes once all is built
-  bench/profile set-50         these only; printed, not written into the docs
+  bench/run profile                all loads: about five minutes once all is built
+  bench/run profile set-50         these only; printed, not written into the docs
 """
 
-import os
 import pathlib
 import re
 import shutil
@@ -17,15 +15,12 @@ import sys
 import tempfile
 import time
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.dirname(os.path.realpath(__file__)))
-
-from comparison import machine, report, works  # noqa: E402
-from comparison.machine import ROOT, Trouble, say  # noqa: E402
-from comparison.systems import Quorate, info  # noqa: E402
+from comparison import machine, report, works
+from comparison.machine import ROOT, Trouble, say
+from comparison.systems import Quorate, info
 
 GRAPHS = ROOT / "docs/reference/flame"
-MARKS = "<!-- bench/profile: from here to the next mark, it writes this part anew -->", "<!-- /bench/profile -->"
+MARKS = "<!-- bench/run profile: from here to the next mark, it writes this part anew -->", "<!-- /bench/run profile -->"
 NAMES = [work.name for work in works.WORKS]
 SECONDS = 3
 CALLS = ["sendto", "recvfrom", "epoll_wait", "write", "futex", "pwritev", "fdatasync"]
@@ -104,7 +99,7 @@ def profile(work, generator, folder, graphs):
 
 def markdown(described, figures):
     out = ["## Where the time goes", ""]
-    out += report.origin(described, "bench/profile")
+    out += report.origin(described, "bench/run profile")
     out += report.paragraph(
         f"The figures are per command, over {SECONDS} s of each load, with values of {works.VALUE_BYTES} bytes. They include all threads of the "
         "node. Counting slows the nodes down. Each link leads to a flame graph of two seconds."
@@ -145,7 +140,3 @@ def main():
     print("\n".join(table(figures)))
     if not names:
         report.write_part(report.DOCUMENT, markdown(described, figures), *MARKS)
-
-
-if __name__ == "__main__":
-    machine.run_program("bench/profile", main)

@@ -1,10 +1,9 @@
-#!/usr/bin/env python3
 """The gain and the cost of compression, on the records of tests/real and on random bytes.
 
 The tables go into docs/reference/benchmarks.md.
 
-  bench/compression            about one minute
-  bench/compression --smoke    seconds, with few records; writes no docs
+  bench/run compression            about one minute
+  bench/run compression --smoke    seconds, with few records; writes no docs
 
 QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
 """
@@ -16,18 +15,14 @@ import random
 import shutil
 import socket
 import statistics
-import sys
 import time
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.dirname(os.path.realpath(__file__)))
+from comparison import machine, report, works
+from comparison.machine import Trouble, say
+from comparison.systems import NODES, OPENER, Quorate, wait_until
 
-from comparison import machine, report, works  # noqa: E402
-from comparison.machine import Trouble, say  # noqa: E402
-from comparison.systems import NODES, OPENER, Quorate, wait_until  # noqa: E402
-
-BEGIN = "<!-- bench/compression: from here to the next mark, it writes this part anew -->"
-END = "<!-- /bench/compression -->"
+BEGIN = "<!-- bench/run compression: from here to the next mark, it writes this part anew -->"
+END = "<!-- /bench/run compression -->"
 CONNECTIONS, PIPELINE = 4, 32
 PATIENCE_SECONDS = 60
 OK = b"+OK\r\n"
@@ -144,7 +139,7 @@ def main():
     Quorate.program, generator = machine.build(False)
     folder = machine.work_folder(options.dir)
     try:
-        part = ["## Compression", "", *report.origin(machine.describe(folder, ["quorate"], Quorate.program), "bench/compression")]
+        part = ["## Compression", "", *report.origin(machine.describe(folder, ["quorate"], Quorate.program), "bench/run compression")]
         for line in lines(folder, generator, options.smoke):
             print(line, flush=True)
             part.append(line)
@@ -152,7 +147,3 @@ def main():
         shutil.rmtree(folder, ignore_errors=True)
     if not options.smoke:
         report.write_part(report.DOCUMENT, "\n".join([*part, ""]), BEGIN, END)
-
-
-if __name__ == "__main__":
-    machine.run_program("bench/compression", main)

@@ -1,15 +1,14 @@
-#!/usr/bin/env python3
 """What clients notice of everything that happens to a cluster: three nodes of Quorate that sync every write.
 
 The same steady load runs undisturbed and while something happens, in turn. Then the number of keys, and the log, grow.
 Tables and plots go into docs/reference/benchmarks.md (between its two marks for this; the rest is left alone) and docs/reference/bench/.
 
-  bench/operations                 two rounds, up to 10 million keys (10 GiB of memory): about 9 minutes
-  bench/operations --quick         shorter rounds, up to 1 million keys: 4 minutes
-  bench/operations idle transfers  these items only; printed, not written into the docs
-  bench/operations --list          the names of the items
-  bench/operations --render        the docs again, from docs/reference/bench/operations.json
-  bench/operations --smoke         seconds: shows that all of this works; writes no docs
+  bench/run operations                 two rounds, up to 10 million keys (10 GiB of memory): about 9 minutes
+  bench/run operations --quick         shorter rounds, up to 1 million keys: 4 minutes
+  bench/run operations idle transfers  these items only; printed, not written into the docs
+  bench/run operations --list          the names of the items
+  bench/run operations --render        the docs again, from docs/reference/bench/operations.json
+  bench/run operations --smoke         seconds: shows that all of this works; writes no docs
 
 QUORATE and QUORATE_LOAD name programs that are built already. Figures are worth something only on a machine that does
 nothing else meanwhile.
@@ -22,22 +21,18 @@ import os
 import pathlib
 import shutil
 import statistics
-import sys
 import tempfile
 import xml.dom.minidom
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.dirname(os.path.realpath(__file__)))
-
-from comparison import disturbances, growth, machine, plots, report, works  # noqa: E402
-from comparison.disturbances import DISTURBANCES, Cluster, Extent  # noqa: E402
-from comparison.machine import ROOT, Trouble, say  # noqa: E402
-from comparison.report import DOCUMENT, PLOTS_FOLDER, milliseconds, number, paragraph  # noqa: E402
+from comparison import disturbances, growth, machine, plots, report, works
+from comparison.disturbances import DISTURBANCES, Cluster, Extent
+from comparison.machine import ROOT, Trouble, say
+from comparison.report import DOCUMENT, PLOTS_FOLDER, milliseconds, number, paragraph
 
 RESULTS = PLOTS_FOLDER / "operations.json"
 LATENCY_PLOT, COST_PLOT = "operations-latency.svg", "operations-cost.svg"
-BEGIN = "<!-- bench/operations: from here to the next mark, it writes this part anew -->"
-END = "<!-- /bench/operations -->"
+BEGIN = "<!-- bench/run operations: from here to the next mark, it writes this part anew -->"
+END = "<!-- /bench/run operations -->"
 GROWTH = "keys"
 FORMS = {
     "full": Extent(2, 2.5, 0.5, 300_000, 10_000, (100_000, 1_000_000, 10_000_000)),
@@ -74,7 +69,7 @@ def arguments():
 
 def run(options, quorate, generator, folder):
     extent = FORMS[options.form]
-    command = " ".join(["bench/operations", *(f"--{options.form}" for _ in [0] if options.form != "full"), *options.items])
+    command = " ".join(["bench/run operations", *(f"--{options.form}" for _ in [0] if options.form != "full"), *options.items])
     results = {
         "machine": machine.describe(folder, [], quorate),
         "form": {"command": command, "rounds": extent.rounds, "seconds": extent.seconds, "keys": extent.keys},
@@ -236,7 +231,7 @@ def main():
         return
     if options.render:
         if not RESULTS.exists():
-            raise Trouble(f"{RESULTS} is not there; bench/operations writes it")
+            raise Trouble(f"{RESULTS} is not there; bench/run operations writes it")
         write_docs(json.loads(RESULTS.read_text()), DOCUMENT, PLOTS_FOLDER)
         return
     Cluster.program, generator = machine.build(with_etcd=False)
@@ -256,7 +251,3 @@ def main():
             say(f"written: {DOCUMENT.relative_to(ROOT)}, {PLOTS_FOLDER.relative_to(ROOT)}/")
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-
-
-if __name__ == "__main__":
-    machine.run_program("bench/operations", main)

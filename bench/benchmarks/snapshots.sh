@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Snapshots beside Redis: how long a start takes, and what a snapshot costs those who are served meanwhile.
 #
-#   bench/snapshots load [KEYS]     1,000,000 keys of 128 bytes: start of one Quorate node from its snapshot,
+#   bench/run snapshots load [KEYS]     1,000,000 keys of 128 bytes: start of one Quorate node from its snapshot,
 #                                   of redis-server from its RDB; and the memory per key
-#   bench/snapshots pause [KEYS]    SET by 50 connections over so many keys, without and with snapshots
+#   bench/run snapshots pause [KEYS]    SET by 50 connections over so many keys, without and with snapshots
 #                                   being written: latency percentiles of both programs
 #
 # QUORATE names the binary (default: target/release/quorate). `pause` takes ROUNDS turns (5) of REQUESTS SETs (200,000) for
@@ -11,7 +11,7 @@
 set -euo pipefail
 export LC_ALL=C
 
-root=$(cd "$(dirname "$0")/.." && pwd)
+root=$(cd "$(dirname "$0")/../.." && pwd)
 quorate=${QUORATE:-${CARGO_TARGET_DIR:-$root/target}/release/quorate}
 mode=${1-}
 keys=${2:-1000000}

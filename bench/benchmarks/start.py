@@ -1,10 +1,9 @@
-#!/usr/bin/env python3
 """The start of one node with much data, beside the time of only reading its files.
 
 The table goes into docs/reference/benchmarks.md.
 
-  bench/start            10 GB; a few minutes, and twice as much memory as data
-  bench/start --smoke    seconds, with 20 MB; writes no docs
+  bench/run start            10 GB; a few minutes, and twice as much memory as data
+  bench/run start --smoke    seconds, with 20 MB; writes no docs
 
 QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
 """
@@ -13,18 +12,14 @@ import argparse
 import os
 import pathlib
 import shutil
-import sys
 import time
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.dirname(os.path.realpath(__file__)))
+from comparison import machine, report, works
+from comparison.machine import Trouble, say
+from comparison.systems import Quorate, info, request, wait_until
 
-from comparison import machine, report, works  # noqa: E402
-from comparison.machine import Trouble, say  # noqa: E402
-from comparison.systems import Quorate, info, request, wait_until  # noqa: E402
-
-BEGIN = "<!-- bench/start: from here to the next mark, it writes this part anew -->"
-END = "<!-- /bench/start -->"
+BEGIN = "<!-- bench/run start: from here to the next mark, it writes this part anew -->"
+END = "<!-- /bench/run start -->"
 VALUE_BYTES = 2_000
 PATIENCE_SECONDS = 600
 # The log that remains after a snapshot: its tail, and partial or prepared segments.
@@ -142,7 +137,7 @@ def main():
     keys = round((0.02 if options.smoke else options.gigabytes) * 1e9 / VALUE_BYTES)
     folder = machine.work_folder(options.dir)
     try:
-        origin = report.origin(machine.describe(folder, ["quorate"], Quorate.program), "bench/start")
+        origin = report.origin(machine.describe(folder, ["quorate"], Quorate.program), "bench/run start")
         with works.started(Node, folder) as node:
             lines = measure(node, generator, keys, keys * options.log_percent // 100)
             print(*lines, sep="\n", flush=True)
@@ -150,7 +145,3 @@ def main():
         shutil.rmtree(folder, ignore_errors=True)
     if not options.smoke:
         report.write_part(report.DOCUMENT, "\n".join(["## Start time", "", *origin, *lines, ""]), BEGIN, END)
-
-
-if __name__ == "__main__":
-    machine.run_program("bench/start", main)

@@ -1,32 +1,26 @@
-#!/usr/bin/env python3
 """The delay that an MSET, DEL or EXEC of 100,000 keys causes for another client, beside Redis.
 
 The table goes into docs/reference/benchmarks.md.
 
-  bench/bulk            about two minutes
-  bench/bulk --smoke    seconds, with 5,000 keys; writes no docs
+  bench/run bulk            about two minutes
+  bench/run bulk --smoke    seconds, with 5,000 keys; writes no docs
 
 QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
 """
 
 import argparse
 import concurrent.futures
-import os
 import shutil
 import socket
 import statistics
-import sys
 import time
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.dirname(os.path.realpath(__file__)))
+from comparison import machine, report, works
+from comparison.machine import Trouble
+from comparison.systems import Quorate, Redis
 
-from comparison import machine, report, works  # noqa: E402
-from comparison.machine import Trouble  # noqa: E402
-from comparison.systems import Quorate, Redis  # noqa: E402
-
-BEGIN = "<!-- bench/bulk: from here to the next mark, it writes this part anew -->"
-END = "<!-- /bench/bulk -->"
+BEGIN = "<!-- bench/run bulk: from here to the next mark, it writes this part anew -->"
+END = "<!-- /bench/run bulk -->"
 PATIENCE_SECONDS = 60
 IDLE_SECONDS = 0.3
 # The other client goes on for this long after the reply, because followers may finish later.
@@ -117,7 +111,7 @@ def main():
     folder = machine.work_folder(options.dir)
     count, rounds = (5_000, 1) if options.smoke else (100_000, 21)
     try:
-        part = ["## Writes of many keys", "", *report.origin(machine.describe(folder, ["quorate", "redis"], Quorate.program), "bench/bulk")]
+        part = ["## Writes of many keys", "", *report.origin(machine.describe(folder, ["quorate", "redis"], Quorate.program), "bench/run bulk")]
         for line in lines(folder, count, rounds):
             print(line, flush=True)
             part.append(line)
@@ -125,7 +119,3 @@ def main():
         shutil.rmtree(folder, ignore_errors=True)
     if not options.smoke:
         report.write_part(report.DOCUMENT, "\n".join([*part, ""]), BEGIN, END)
-
-
-if __name__ == "__main__":
-    machine.run_program("bench/bulk", main)
