@@ -23,7 +23,7 @@ impl Raft {
         let mut raft = self.clone();
         raft.election_elapsed = 0;
         raft.election_timeout = 0;
-        raft.random = Random::new(0, raft.config.id);
+        raft.random = Random::for_node(0, raft.config.id);
         raft.config.seed = 0;
         raft.writes.rename();
         raft.read_back.rename();

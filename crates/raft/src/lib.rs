@@ -139,6 +139,7 @@ mod transfer;
 mod types;
 mod writes;
 
+pub use random::Random;
 pub use crate::conf_change::{ConfChange, MembershipChange};
 pub use crate::config::{Config, ConfigError, Recovered};
 pub use crate::error::{MembershipError, ProposeError, ReadError, StepError, TransferError};

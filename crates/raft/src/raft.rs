@@ -148,8 +148,8 @@ impl Raft {
                 vote: None,
             };
         }
-        let mut random = Random::new(config.seed, config.id);
-        let next_read_request = random.next() / 2;
+        let mut random = Random::for_node(config.seed, config.id);
+        let next_read_request = random.next_u64() / 2;
         let soft_state = SoftState {
             role: Role::Follower,
             leader: None,

@@ -5,8 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use raft::LogIndex;
 
-use crate::replica::Replica;
-
 /// Twice the index of the last entry that was begun, minus one until that entry is finished.
 #[derive(Clone, Debug, Default)]
 pub struct ApplyPosition(Arc<AtomicU64>);
@@ -32,12 +30,5 @@ impl ApplyPosition {
     /// Returns the last finished entry, or 0 if this process has not begun any.
     pub fn applied(&self) -> LogIndex {
         LogIndex(self.0.load(Ordering::Relaxed) / 2)
-    }
-}
-
-impl Replica {
-    /// Returns a handle that follows this replica.
-    pub fn apply_position(&self) -> ApplyPosition {
-        self.apply_position.clone()
     }
 }

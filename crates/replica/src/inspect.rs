@@ -4,15 +4,15 @@
 mod decoder;
 mod words;
 
+use group::entry::batch::{
+    BatchHeader, BatchReader, HEADER_LENGTH, Record, Watch, push_transaction,
+};
+use group::entry::command::{Command, MalformedCommand, push_command};
 use kv::CommandId;
 use raft::{EntryKind, NodeId};
 
-use crate::batch::{BatchHeader, BatchReader, HEADER_LENGTH, Record, push_transaction};
-use crate::encoding::{Command, MalformedCommand, push_command};
-use crate::session::Watch;
-
 pub use self::decoder::{DecodedBatch, DecodedWrite, DecoderLoader, LogDecoder, Remark};
-pub use crate::parts::{PART, Part};
+pub use group::entry::parts::{PART, Part};
 
 /// The writes of one gateway that entered the log together.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,13 +1,9 @@
 //! The output of a turn. [`crate::Replica::drain`] fills it, and the shell carries it out.
 
-use raft::{NodeId, ReadEntries, SendSnapshot, WriteId};
-
-use crate::admission::Refused;
-use crate::backup::BackupRequest;
-use crate::config::{ClientId, Membership};
-use crate::message::PeerMessage;
-use crate::snapshot::Snapshot;
-use crate::witness::{Applied, Witness};
+use gateway::{BackupRequest, ClientId, Gateway, Shutdown, Witness};
+use group::admission::Refused;
+use group::{Applied, Group, Membership, PeerMessage, Snapshot, Write};
+use raft::{NodeId, ReadEntries, SendSnapshot};
 
 /// Everything one turn produced. The caller keeps it and passes it in again, so that its vectors
 /// are allocated once.
@@ -48,25 +44,23 @@ pub struct Output {
     pub applied: Vec<Applied>,
 }
 
-/// One write for the log on disk: durable as a whole, after all writes before it.
-#[derive(Debug)]
-pub struct Write {
-    /// Names it in [`crate::Replica::persisted`].
-    pub id: WriteId,
-    /// The records, in order.
-    pub records: Vec<wal::Record>,
-    /// True if anything waits for it to be durable.
-    pub sync: bool,
-}
-
-/// A SHUTDOWN command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shutdown {
-    /// Stop at once, without handing leadership over and finishing what is in flight.
-    pub now: bool,
-}
-
 impl Output {
+    /// Takes the messages and orders that a turn has queued.
+    pub(crate) fn collect(&mut self, gateway: &mut Gateway, group: &mut Group) {
+        self.messages.append(group.messages());
+        self.messages.append(gateway.messages());
+        self.fatal = group.fatal().map(str::to_owned);
+        self.outdated = group.take_outdated();
+        let turn = gateway.end_turn();
+        self.flush.append(&mut turn.orders.flush);
+        self.close.append(&mut turn.orders.close);
+        self.resumed.append(&mut turn.orders.resumed);
+        self.witnesses.append(&mut turn.orders.witnesses);
+        self.backups.append(turn.backups);
+        self.applied.append(turn.applied);
+        self.shutdown = turn.shutdown;
+    }
+
     pub(crate) fn clear(&mut self) {
         self.messages.clear();
         self.writes.clear();

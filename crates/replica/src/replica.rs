@@ -1,37 +1,24 @@
-//! One replica of one group: Raft, the state machine, and this node's clients, driven by a shell.
+//! The replica, and the inputs and questions of its shell.
 
+mod clients;
 mod early_reads;
-mod requests;
-mod script_kill;
 mod snapshots;
+mod stage;
 mod stop;
 mod turn;
-mod unfinished;
-mod users;
 
 use std::collections::VecDeque;
 
 use buggify::Point;
+use gateway::{COMMANDS, ClusterSetting, Gateway, HostStats, Metrics, Node, Traffic, UserNews};
+use group::{
+    Config, Disconnect, Group, LoadedSnapshot, MemorySample, Now, PeerInfo, PeerMessage, StartError,
+};
 use raft::{Entry, NodeId, Raft, ReadRequestId, Recovered, WriteId};
 
 use crate::apply_position::ApplyPosition;
-use crate::commands;
-use crate::config::{ClientId, ClientInfo, Config, Disconnect, HostStats, Now, PeerInfo};
-use crate::deferred::Deferred;
-use crate::execute;
-use crate::gateway::Gateway;
-use crate::group::{Group, MemorySample, StartError};
-use crate::message::PeerMessage;
-use crate::metrics::Metrics;
-use crate::node::Node;
-use crate::output_limits::one_reply_bytes_max;
-use crate::plan::Plan;
-use crate::session::{Session, SessionWait};
-use crate::snapshot::LoadedSnapshot;
-use crate::tracking::Mode;
 
-use self::requests::Waiting;
-use self::unfinished::Unfinished;
+use self::stage::Stage;
 
 /// One replica with its clients; see the [crate](crate) documentation. The shell must follow four
 /// rules:
@@ -46,30 +33,17 @@ use self::unfinished::Unfinished;
 ///    elements go back when it disconnects.
 #[derive(Debug)]
 pub struct Replica {
-    pub(crate) gateway: Gateway,
-    pub(crate) group: Group,
-    pub(crate) apply_position: ApplyPosition,
-    /// Clients that wait for a membership change, oldest first.
-    member_changes: Vec<Waiting>,
-    /// Clients in SAVE, with the name of their snapshot.
-    savers: Vec<(u64, Deferred)>,
+    gateway: Gateway,
+    group: Group,
     /// Committed entries that wait to be applied.
     unapplied: VecDeque<Entry>,
-    /// Kills of scripts that wait for the log.
-    script_kills: script_kill::ScriptKills,
-    /// The paused work. Nothing else is applied until it is done.
-    unfinished: Option<Unfinished>,
-    /// Decides which reads may run during the pause.
+    /// The state of applying them.
+    stage: Stage,
+    /// Decides which reads may run while a command is paused.
     lookahead: Option<early_reads::Lookahead>,
-    /// True in the turn that finishes a paused entry. No other entry begins in it, so that a
-    /// series of them cannot starve reads and snapshots.
-    is_resting: bool,
-    /// Reads that found a possibly expired key, and must go through the log.
-    deferred: Plan,
+    apply_position: ApplyPosition,
     /// The time of the last search for idle clients.
     clients_checked_us: u64,
-    /// True while the node stops: it takes no more client input.
-    draining: bool,
 }
 
 impl Replica {
@@ -82,74 +56,47 @@ impl Replica {
         snapshot: Option<LoadedSnapshot>,
         now: Now,
     ) -> Result<Self, StartError> {
-        let mut replica = Replica {
-            group: Group::new(config.clone(), recovered, snapshot, now)?,
-            gateway: Gateway::new(config, now),
-            apply_position: ApplyPosition::default(),
-            member_changes: Vec::new(),
-            savers: Vec::new(),
+        let mut group = Group::new(config, &COMMANDS, recovered, snapshot, now)?;
+        let gateway = Gateway::new(&group, now);
+        group.check_own_numbers(gateway.next_sequence());
+        Ok(Replica {
+            gateway,
+            group,
             unapplied: VecDeque::new(),
-            script_kills: script_kill::ScriptKills::default(),
-            unfinished: None,
+            stage: Stage::Ready,
             lookahead: None,
-            is_resting: false,
-            deferred: Plan::default(),
+            apply_position: ApplyPosition::default(),
             clients_checked_us: now.mono_us,
-            draining: false,
-        };
-        replica.gateway.stats.entries_by_snapshot = replica.group.consensus.applied.0;
-        replica.check_own_numbers();
-        Ok(replica)
+        })
     }
 
     /// Advances timers. Call it every [`Config::tick_ms`].
     pub fn tick(&mut self, now: Now) {
         self.set_now(now);
-        self.group.raft.tick();
-        self.group.tick_clocks();
-        let mut failed = Vec::new();
-        self.tick_requests(&mut failed);
-        for (plan, failure) in failed {
-            execute::fail(&mut self.gateway, &self.group, &plan, failure);
+        self.group.tick();
+        self.check_deadlines();
+        if self.gateway.is_stopping() {
+            self.group.continue_stop(self.has_waiting_clients());
         }
-        self.gateway.stats.sample(now, &self.gateway.host);
-        if self.draining {
-            self.continue_stop();
-        }
-        self.group.machine.store.tidy();
         self.group
-            .propose_time(self.gateway.pause_in_force().is_some());
-        self.group.refresh_members();
-        self.group.tick_disks();
-        self.group.advance_intents();
-        self.group
-            .raise_level(self.gateway.settings.feature_level_max);
-        self.tick_changes();
-        self.tick_waits();
-        self.tick_users();
-        self.write_configured_settings();
-        self.write_memory_room();
-        self.answer_subscriber_counts();
-        if !self.draining {
-            self.gateway.check_freshness();
+            .maintain(self.gateway.is_paused(), self.gateway.feature_level_max());
+        if self.node().tick_users() {
+            // A node writes its commit index only with further entries. After this one, a node that restarts without a
+            // quorum applies the change too. Only a leader's proposal is taken, and a new leader appends an entry anyway.
+            self.group.propose_noop();
         }
-        commands::wake_sleepers(&mut self.gateway);
-        self.node().end_due_reads();
-        commands::resume_paused(&mut self.node());
+        let (is_busy, room) = (self.is_busy(), self.group.changed_room());
+        self.node().tick(is_busy, room);
         // Checks of all clients run once a second, however short the tick is.
         if now.mono_us.saturating_sub(self.clients_checked_us) >= 1_000_000 {
             self.clients_checked_us = now.mono_us;
             if buggify::point(Point::ResignUnasked) {
-                self.resign();
+                self.group.resign();
             }
             if buggify::point(Point::CampaignUnasked) {
-                self.group.raft.campaign();
+                self.group.campaign();
             }
-            commands::close_idle(&mut self.node());
-            self.gateway.close_unauthenticated();
-        }
-        for client in std::mem::take(&mut self.gateway.waiting) {
-            self.gateway.wake(client);
+            self.node().check_clients();
         }
     }
 
@@ -157,8 +104,7 @@ impl Replica {
     pub fn peer_connected(&mut self, now: Now, peer: NodeId, info: PeerInfo) {
         self.set_now(now);
         self.group.peer_connected(peer, info);
-        self.gateway.outbox.connection_restored(peer);
-        self.gateway.links.entry(peer).or_default().created_ms = now.wall_ms;
+        self.gateway.peer_connected(peer);
     }
 
     /// Reports the end of a connection to a peer.
@@ -171,25 +117,23 @@ impl Replica {
     pub fn peer_message(&mut self, now: Now, from: NodeId, message: PeerMessage) {
         self.set_now(now);
         match message {
-            PeerMessage::Raft(message) => {
-                self.group.step(from, message);
-            }
+            PeerMessage::Raft(message) => self.group.step(from, message),
             PeerMessage::Forward(forward) => self.group.forwarded(from, forward),
             PeerMessage::StateHash(told) => self.group.on_state_hash(from, told),
             PeerMessage::DiskState(state) => self.group.on_disk_state(from, state),
             PeerMessage::MemoryRoom(bytes) => self.group.on_memory_report(from, bytes),
-            PeerMessage::AskSubscribers(ask) => self.on_ask_subscribers(from, &ask),
-            PeerMessage::Subscribers(answer) => self.on_subscribers(from, &answer),
-            PeerMessage::Stopping(stopping) => self.peer_stops(from, stopping),
-            PeerMessage::KillScript(script) => self.propose_verdict(script, kv::Verdict::Kill),
-            PeerMessage::AskCopies(asked) => self.on_ask_copies(from, asked),
-            PeerMessage::Copies(copies) => self.on_copies(from, copies),
+            PeerMessage::AskSubscribers(ask) => self.node().on_ask_subscribers(from, &ask),
+            PeerMessage::Subscribers(answer) => self.node().on_subscribers(from, &answer),
+            PeerMessage::Stopping(stopping) => self.group.peer_stops(from, stopping),
+            PeerMessage::KillScript(script) => {
+                self.group.propose_verdict(script, kv::Verdict::Kill)
+            }
+            PeerMessage::AskCopies(asked) => self.node().on_ask_copies(from, asked),
+            PeerMessage::Copies(copies) => self.node().on_copies(from, copies),
             PeerMessage::ClockRequest(request) => self.group.on_clock_request(from, request),
             PeerMessage::ClockResponse(response) => self.group.on_clock_response(from, response),
             PeerMessage::ForwardRefused(refusal) => {
-                self.gateway
-                    .outbox
-                    .refused(from, &refusal, self.gateway.now.mono_us);
+                self.gateway.batch_refused(from, &refusal);
                 self.answer_refused();
             }
         }
@@ -201,10 +145,10 @@ impl Replica {
         self.group.persisted(write);
     }
 
-    /// Entries read back from the log on disk.
+    /// Takes entries that were read back from the log on disk.
     pub fn entries_read(&mut self, now: Now, request: ReadRequestId, entries: Vec<Entry>) {
         self.set_now(now);
-        self.group.raft.entries_read(request, entries);
+        self.group.entries_read(request, entries);
     }
 
     /// Reports that the log's disk is short of space, or has space again. While it is short, only entries that fit
@@ -216,7 +160,7 @@ impl Replica {
 
     /// Reports the bytes of entries that the log still takes on a disk that is short of space.
     pub fn disk_room(&mut self, bytes: u64) {
-        self.group.disks.room_bytes = bytes;
+        self.group.set_disk_room(bytes);
     }
 
     /// Calls `measure` if the last sample of the node's memory is outdated. Call it before each
@@ -228,134 +172,97 @@ impl Replica {
         }
     }
 
-    /// Reports how many clients the limit of open files allows.
-    pub fn set_clients_possible(&mut self, count: usize) {
-        self.gateway.settings.clients_possible = count;
-    }
-
     /// Returns true if a snapshot is asked for or being written.
     pub fn is_taking_snapshot(&self) -> bool {
-        self.group.compaction.is_running()
-    }
-
-    /// Adds a client. Returns `None` if there are too many, and the shell must disconnect it.
-    pub fn client_connected(&mut self, now: Now, info: ClientInfo) -> Option<ClientId> {
-        self.set_now(now);
-        if self.gateway.sessions.count() >= self.gateway.settings.clients_max {
-            self.gateway.stats.rejected_connections += 1;
-            return None;
-        }
-        let client = self.gateway.sessions.insert(info, now.mono_us, false);
-        self.node().reset_login(client);
-        Some(client)
-    }
-
-    /// Removes a client. Its writes in the log still take effect.
-    pub fn client_disconnected(&mut self, client: ClientId) {
-        self.gateway.stop_watching(client);
-        if let Some(mut session) = self.gateway.sessions.remove(client) {
-            self.gateway.pubsub.remove_client(client, &mut session);
-            self.gateway.waiting.remove(&client);
-            self.gateway.forget_wait(client);
-            match session.waits {
-                Some(SessionWait::Logged(wait)) => self.gateway.waits.leave(wait),
-                Some(SessionWait::Read) => self.gateway.read_waits.remove(client),
-                None => {}
-            }
-            self.gateway.waits.pops.remove_client(client);
-            self.gateway.backups.forget(client);
-            self.gateway.sleepers.remove(&client);
-        }
-    }
-
-    /// Returns true if the shell may read the client's socket. Otherwise it waits for
-    /// [`Output::resumed`](crate::Output::resumed).
-    pub fn client_wants_input(&mut self, client: ClientId) -> bool {
-        let Some(session) = self.gateway.sessions.find_mut(client) else {
-            return false;
-        };
-        if session.closing || self.draining {
-            return false;
-        }
-        session.input.wants_more()
-    }
-
-    /// Returns the most that the shell should read from a client in one turn. A request or
-    /// transaction of many small pieces takes far longer to parse than its size suggests.
-    pub fn client_input_bytes_max(&self, client: ClientId) -> usize {
-        let session = self.gateway.sessions.find(client);
-        session.map_or(usize::MAX, |session| {
-            let queued_count = session.multi.as_ref().map_or(0, |multi| multi.count);
-            session.input.read_bytes_max(queued_count as usize)
-        })
-    }
-
-    /// Returns true if all of a client's requests are answered and the replies are written. The
-    /// shell may then close a half-closed connection.
-    pub fn client_is_idle(&self, client: ClientId) -> bool {
-        self.gateway
-            .sessions
-            .find(client)
-            .is_none_or(Session::is_idle)
-    }
-
-    /// Returns true if the client receives messages that it has not requested.
-    pub fn client_is_subscriber(&self, client: ClientId) -> bool {
-        self.gateway.sessions.find(client).is_some_and(|session| {
-            session.is_listener()
-                || session
-                    .tracker
-                    .as_ref()
-                    .is_some_and(|it| it.mode == Mode::Broadcast)
-        })
+        self.group.compaction().is_running()
     }
 
     /// Notes the bytes that wait to be sent to a peer, for CLUSTER LINKS.
+    #[inline]
     pub fn set_peer_queue(&mut self, peer: NodeId, bytes: u64) {
-        self.gateway.links.entry(peer).or_default().queued_bytes = bytes;
+        self.gateway.set_peer_queue(peer, bytes)
     }
 
     /// Takes figures about the host, for INFO and for the limit on a reply.
     pub fn set_host_stats(&mut self, host: HostStats) {
-        let data_bytes = self.group.machine.store.data_bytes();
-        self.gateway.reply_bytes_max = one_reply_bytes_max(&host, data_bytes);
-        self.gateway.host = host;
+        self.node().set_host_stats(host);
     }
 
     /// Returns true if this node knows a leader, has applied all entries that it knows are
     /// committed, and is not stopping.
     pub fn is_ready(&self) -> bool {
-        !self.draining
-            && !self.group.is_behind_on_full_disk()
-            && self.group.machine.is_bootstrapped()
-            && self.group.raft.leader().is_some()
-            && self.group.consensus.applied >= self.group.raft.commit()
+        !self.gateway.is_stopping() && self.group.is_current()
     }
 
-    /// The log's time now, by which keys expire, if this node knows it.
+    /// Returns the log's time, by which keys expire, if this node knows it.
     pub fn log_time_ms(&self) -> Option<u64> {
-        self.group.log_clock.time_ms()
+        self.group.log_clock().time_ms()
     }
 
     /// Returns how far a member's wall clock is ahead of the voters' median, if both are known.
     pub fn clock_off_ms(&self, member: NodeId) -> Option<i64> {
-        let voters = &self.group.raft.conf().voters;
-        self.group.log_clock.off_ms(member, voters)
+        self.group.clock_off_ms(member)
     }
 
     /// Returns the Raft state, for inspection.
     pub fn raft(&self) -> &Raft {
-        &self.group.raft
+        self.group.raft()
     }
 
-    /// Figures for monitoring.
+    /// Returns figures for monitoring.
     pub fn metrics(&self) -> Metrics {
-        Metrics::of(self)
+        Metrics::of(&self.gateway, &self.group)
+    }
+
+    /// Returns a handle that follows this replica.
+    pub fn apply_position(&self) -> ApplyPosition {
+        self.apply_position.clone()
+    }
+
+    /// Sets the cluster's settings from this node's configuration. While the node leads, it writes each value to
+    /// the log that differs from the last configured one.
+    pub fn configure_cluster(&mut self, settings: Vec<ClusterSetting>) {
+        self.gateway.configure_cluster(settings);
+    }
+
+    /// Takes the contents of a file about users. The first `acl-file` must come before the first client.
+    pub fn user_news(&mut self, news: UserNews) {
+        self.gateway.user_news(news);
+    }
+
+    /// Returns a number that rises with each ACL LOAD. The shell answers a new one with [`UserNews::File`].
+    pub fn acl_file_request(&self) -> u64 {
+        self.gateway.acl_file_request()
+    }
+
+    /// Sets the fields of `INFO status` that only the shell knows, such as the free disk space.
+    pub fn set_status_fields(&mut self, fields: Vec<(String, String)>) {
+        self.gateway.set_status_fields(fields);
+    }
+
+    /// Returns the fields of `INFO server raft status`.
+    pub fn status_report(&mut self) -> String {
+        self.node().status_report()
+    }
+
+    /// Returns the counts and latencies of this node's commands.
+    pub fn traffic(&self) -> Traffic {
+        self.gateway.traffic()
+    }
+
+    /// Returns the nodes that have waits in the replicated state, dropped ones included. A node may appear twice.
+    pub fn waiting_gateways(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.group.waiting_gateways()
+    }
+
+    /// Returns true if a node has a wait that was not dropped.
+    pub fn has_active_waits(&self, node: NodeId) -> bool {
+        self.group.store().waits_of(node.0).next().is_some()
     }
 
     /// Returns the configuration.
     pub fn config(&self) -> &Config {
-        &self.gateway.config
+        self.group.config()
     }
 
     /// Returns the number of messages that wait for the disk.
@@ -363,18 +270,19 @@ impl Replica {
         self.group.held_messages()
     }
 
-    /// A hash of the replicated state: equal on replicas that have applied the same index.
+    /// Returns a hash of the replicated state. It is equal on replicas that have applied the same index.
     pub fn state_hash(&self) -> u64 {
-        self.group.machine.state_hash()
+        self.group.machine().state_hash()
     }
 
-    pub(crate) fn set_now(&mut self, now: Now) {
-        self.gateway.now = now;
+    #[inline]
+    fn set_now(&mut self, now: Now) {
+        self.gateway.set_now(now);
         self.group.set_now(now);
     }
 
     /// Returns the node as commands see it.
-    pub(crate) fn node(&mut self) -> Node<'_> {
+    fn node(&mut self) -> Node<'_> {
         Node::new(&mut self.gateway, &self.group)
     }
 }

@@ -1,4 +1,5 @@
-//! Scans the source for I/O, clocks, threads and unordered maps, which this crate must not use.
+//! Scans the source for I/O, clocks, threads and unordered maps, which `replica`, `gateway` and `group`
+//! must not use.
 
 use std::path::{Path, PathBuf};
 
@@ -17,7 +18,9 @@ const FORBIDDEN: [&str; 10] = [
 
 #[test]
 fn source_names_nothing_outside_the_replica() {
-    let files = sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let folders = ["replica/src", "gateway/src", "group/src"];
+    let files = folders.map(|folder| sources(&crates.join(folder))).concat();
     assert!(files.len() > 30, "{files:?}");
     for path in files {
         let source = std::fs::read_to_string(&path).expect("readable source");

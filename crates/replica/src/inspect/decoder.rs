@@ -5,6 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use gateway::COMMANDS;
+use group::SnapshotError;
+use group::entry::batch::{BatchHeader, BatchReader};
 use kv::users::{CHANGE, Caller, DEFAULT_NAME, Proof};
 use kv::{Effects, PARTS_KEPT_MS, Store};
 use raft::{Entry, EntryKind, NodeId};
@@ -12,10 +15,6 @@ use resp::{Encoder, Protocol};
 use snapshot::{Load, Meta, Unloadable};
 
 use super::{BatchRecord, Part};
-use crate::COMMANDS;
-use crate::batch::{BatchHeader, BatchReader};
-use crate::head::Head;
-use crate::snapshot::SnapshotError;
 
 /// Decodes the entries of a log in order. The log may begin anywhere, and may have gaps.
 #[derive(Debug)]
@@ -259,9 +258,7 @@ impl Load for DecoderLoader {
     type State = LogDecoder;
 
     fn begin(meta: &Meta) -> Result<Self, Unloadable> {
-        let head = Head::decode(&meta.head).map_err(SnapshotError::from)?;
-        let loader = kv::SnapshotLoader::new(head.bootstrap.secret, meta.index, meta.time_ms);
-        Ok(DecoderLoader(loader))
+        Ok(DecoderLoader(group::key_loader(meta)?))
     }
 
     fn block(&mut self, block: Vec<u8>) -> Result<(), Unloadable> {

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use gateway::COMMANDS;
 use kv::users::CHANGE;
 use kv::{WAIT_NOTE, WaitNote};
 
 use super::{BatchRecord, LoggedCommand, Remark};
-use crate::COMMANDS;
 
 /// The most arguments of a command, and the most commands of a transaction, that a line shows.
 const ITEMS_SHOWN: usize = 16;

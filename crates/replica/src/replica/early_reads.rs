@@ -11,18 +11,13 @@
 //! - No read is early while clients wait for keys or eviction is on.
 //! - A read is put back if it finds a key that expires by the time of entry *n*.
 
+use gateway::{COMMANDS, Node};
+use group::entry::batch::{BatchReader, Record};
 use kv::Footprint;
 use raft::{Entry, EntryKind, LogIndex};
 
-use crate::COMMANDS;
-use crate::batch::{BatchReader, Record};
-use crate::encoding::Reader;
-use crate::execute;
-use crate::plan::Step;
-use crate::session::Sessions;
-
 use super::Replica;
-use super::unfinished::Unfinished;
+use super::stage::Stage;
 
 /// The possible effects of the committed entries that are not fully applied.
 #[derive(Debug)]
@@ -41,47 +36,38 @@ pub(super) struct Lookahead {
 impl Replica {
     /// Answers the confirmed reads that do not depend on the paused command or the entries after it.
     pub(super) fn run_early_reads(&mut self) {
-        let current = match &self.unfinished {
-            None => {
-                self.lookahead = None;
-                return;
-            }
-            Some(Unfinished::Batch(entry, ..)) => Some(entry),
-            Some(Unfinished::Reads(..)) => None,
-        };
+        if !self.is_busy() {
+            self.lookahead = None;
+        }
         if !self.wants_early_reads() {
             return;
         }
-        let start = LogIndex(self.group.machine.store.applied());
+        let current = match &self.stage {
+            Stage::Entry { entry, .. } => Some(entry),
+            _ => None,
+        };
+        let start = LogIndex(self.group.store().applied());
         self.lookahead.take_if(|lookahead| lookahead.start != start);
         let lookahead = self.lookahead.get_or_insert_with(|| Lookahead {
             start,
-            end: self.group.consensus.applied,
+            end: self.group.consensus().applied,
             time_ms: 0,
             footprint: Footprint::default(),
             is_stopped: false,
         });
         lookahead.scan(current.into_iter().chain(&self.unapplied));
-        let (index, time_ms) = (lookahead.end, lookahead.time_ms);
-        if index < start {
-            return;
-        }
-        let gateway = &mut self.gateway;
-        while let Some(plan) = gateway.reads.take_early(index, |steps, bytes| {
-            lookahead.allows(&gateway.sessions, steps, bytes)
-        }) {
-            execute::run_early_reads(gateway, &self.group, &plan, time_ms);
+        if lookahead.end >= start {
+            Node::new(&mut self.gateway, &self.group).run_early_reads(
+                lookahead.end,
+                lookahead.time_ms,
+                &mut lookahead.footprint,
+            );
         }
     }
 
     /// Returns true if reads wait during a pause, and some might be answered early.
-    pub(super) fn wants_early_reads(&self) -> bool {
-        self.is_busy()
-            && self.gateway.reads.waiting_count() > 0
-            && self.group.fatal.is_none()
-            && self.group.machine.store.changes_only_named_keys()
-            // A monitor would see the read in the middle of a transaction.
-            && self.gateway.watchers.monitors.is_empty()
+    pub(super) fn wants_early_reads(&mut self) -> bool {
+        self.is_busy() && self.group.fatal().is_none() && self.node().wants_early_reads()
     }
 }
 
@@ -121,26 +107,5 @@ impl Lookahead {
             }
         }
         Some(())
-    }
-
-    /// Returns true if a run consists of independent reads.
-    fn allows(&mut self, sessions: &Sessions, steps: &[Step], bytes: &[u8]) -> bool {
-        let [Step::Client(client), reads @ .., Step::EndRun] = steps else {
-            return false;
-        };
-        // A reply must not overtake the messages and invalidations that earlier entries cause.
-        let is_plain = sessions
-            .find(*client)
-            .is_some_and(|session| !session.is_listener() && session.tracker.is_none());
-        let mut reader = Reader::new(bytes);
-        let is_independent = |step: &Step| {
-            matches!(step, Step::Read { .. })
-                && reader.command().is_ok_and(|command| {
-                    let spec = COMMANDS.by_id(command.id);
-                    spec.is_some_and(|spec| self.footprint.is_independent(spec, &command.args))
-                })
-        };
-        // An empty run exists only to wait until its read index is applied.
-        is_plain && !reads.is_empty() && reads.iter().all(is_independent)
     }
 }

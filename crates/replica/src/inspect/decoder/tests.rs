@@ -1,13 +1,12 @@
 use bytes::Bytes;
+use group::entry::batch::{HEADER_LENGTH, Watch, push_transaction};
+use group::entry::command::push_command;
 use kv::{CommandId, WAIT_NOTE, WaitId, WaitNote};
-use raft::EntryId;
+use raft::{EntryId, Random};
+
+use crate::inspect::PART;
 
 use super::*;
-use crate::batch::{HEADER_LENGTH, push_transaction};
-use crate::encoding::push_command;
-use crate::inspect::PART;
-use crate::random::Random;
-use crate::session::Watch;
 
 fn command(line: &str) -> Vec<u8> {
     let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

@@ -1,0 +1,178 @@
+//! The clients that wait: for keys, streams, copies of their writes, or the end of a deferred command.
+//!
+//! A session holds the reason as a [`Blocked`]. [`BlockedClients`] finds the sessions by their events, and
+//! keeps all deadlines in one queue.
+
+mod copies;
+mod keys;
+mod pops;
+mod receipt;
+mod streams;
+
+use std::collections::BTreeSet;
+
+use group::{Config, Group, Now, PeerMessage};
+use raft::LogIndex;
+
+use crate::client::{AFTER_ENTRY, ClientId, NOBODY, Witness};
+use crate::outbox::Outbox;
+use crate::session::Sessions;
+use crate::session::blocked::{Awaited, Blocked, Deadline};
+use crate::stats::Stats;
+
+use self::copies::CopyCounts;
+use self::keys::KeyWaits;
+use self::streams::StreamWaits;
+
+pub use self::receipt::RECEIPT_BYTES_MAX;
+
+/// The indexes of the blocked sessions.
+#[derive(Debug)]
+pub(crate) struct BlockedClients {
+    pub(crate) keys: KeyWaits,
+    pub(crate) streams: StreamWaits,
+    pub(crate) copies: CopyCounts,
+    /// The deferred commands whose event is checked in each turn.
+    polled: BTreeSet<ClientId>,
+    deadlines: BTreeSet<(Deadline, ClientId)>,
+}
+
+impl BlockedClients {
+    pub(crate) fn new(config: &Config) -> Self {
+        BlockedClients {
+            keys: KeyWaits::new(config),
+            streams: StreamWaits::default(),
+            copies: CopyCounts::default(),
+            polled: BTreeSet::new(),
+            deadlines: BTreeSet::new(),
+        }
+    }
+
+    /// Blocks a client, if it is still connected.
+    pub(crate) fn block(
+        &mut self,
+        sessions: &mut Sessions,
+        client: ClientId,
+        blocked: Blocked,
+        deadline: Option<Deadline>,
+    ) {
+        // A WAIT that was refused when it ran again has left its wait behind.
+        self.release(sessions, client);
+        let Some(session) = sessions.find_mut(client) else {
+            return;
+        };
+        match &blocked {
+            Blocked::Streams { wait, .. } => self.streams.insert(client, wait),
+            Blocked::Keys(_)
+            | Blocked::Copies(_)
+            | Blocked::Deferred(_, Awaited::Deadline | Awaited::Backup) => {}
+            Blocked::Deferred(..) => {
+                self.polled.insert(client);
+            }
+        }
+        self.deadlines
+            .extend(deadline.map(|deadline| (deadline, client)));
+        (session.blocked, session.deadline) = (Some(blocked), deadline);
+    }
+
+    /// Ends a client's wait without a reply, and returns it.
+    pub(crate) fn release(&mut self, sessions: &mut Sessions, client: ClientId) -> Option<Blocked> {
+        let session = sessions.find_mut(client)?;
+        let blocked = session.blocked.take()?;
+        if let Some(deadline) = session.deadline.take() {
+            self.deadlines.remove(&(deadline, client));
+        }
+        match &blocked {
+            Blocked::Keys(_) => {}
+            Blocked::Streams { wait, .. } => self.streams.remove(client, wait),
+            Blocked::Copies(_) => self.copies.remove(client),
+            Blocked::Deferred(..) => {
+                self.polled.remove(&client);
+            }
+        }
+        Some(blocked)
+    }
+
+    /// Ends the wait of a client that leaves, also in the log.
+    pub(crate) fn abandon(&mut self, sessions: &mut Sessions, client: ClientId) {
+        if let Some(Blocked::Keys(wait)) = self.release(sessions, client) {
+            self.keys.leave(wait);
+        }
+    }
+
+    /// Takes a client whose deadline has passed. It stays blocked until the caller answers it.
+    pub(crate) fn take_overdue(&mut self, local_us: u64, log_ms: u64) -> Option<ClientId> {
+        let first = |deadline| {
+            (
+                deadline,
+                ClientId {
+                    slot: 0,
+                    generation: 0,
+                },
+            )
+        };
+        let local = self.deadlines.range(..=(Deadline::Local(local_us), NOBODY));
+        let log = self
+            .deadlines
+            .range(first(Deadline::Log(0))..=(Deadline::Log(log_ms), NOBODY));
+        let overdue = *local.chain(log).next()?;
+        self.deadlines.remove(&overdue);
+        Some(overdue.1)
+    }
+
+    /// Returns the clients whose deferred command must be checked.
+    #[inline]
+    pub(crate) fn polled(&self) -> &BTreeSet<ClientId> {
+        &self.polled
+    }
+}
+
+/// The parts of a node that ending a wait needs.
+pub(crate) struct Blocking<'a> {
+    pub(crate) blocked: &'a mut BlockedClients,
+    pub(crate) sessions: &'a mut Sessions,
+    pub(crate) outbox: &'a mut Outbox,
+    pub(crate) stats: &'a mut Stats,
+    pub(crate) messages: &'a mut Vec<(raft::NodeId, PeerMessage)>,
+    pub(crate) config: &'a Config,
+    pub(crate) now: Now,
+    pub(crate) group: &'a Group,
+}
+
+impl Blocking<'_> {
+    /// Answers a client that waits for keys or streams, which ends its run.
+    fn answer(&mut self, client: ClientId, reply: &[u8], is_silent: bool) {
+        self.blocked.release(self.sessions, client);
+        let Some(session) = self.sessions.find_mut(client) else {
+            return;
+        };
+
+        let offset = session.output.written_bytes + session.output.pending().len() as u64;
+        let index = LogIndex(self.group.store().applied());
+        if reply.starts_with(b"-")
+            && let Some(spec) = session.last_command
+        {
+            self.stats.count_late_error(spec.id, reply);
+        }
+        if !is_silent {
+            session.output.push(reply);
+        }
+        session.last_logged = index;
+        session.runs_in_flight -= 1;
+        session.solo &= session.runs_in_flight > 0;
+        let has_input = !session.input.pending().is_empty();
+        if buggify::ENABLED && !is_silent {
+            let order = AFTER_ENTRY;
+            self.sessions.add_witness(Witness {
+                client,
+                offset,
+                index,
+                order,
+            });
+        }
+        self.sessions.flush(client);
+        if has_input {
+            self.sessions.wake(client);
+        }
+    }
+}

@@ -1,0 +1,350 @@
+//! Connects this node's clients in BLPOP and the like with their waits in the replicated state (see `kv`).
+//!
+//! A client waits once its command was applied and found nothing. The elements that a wait takes stay in
+//! the state until this node says in an entry that the client is there. Otherwise they go back.
+//!
+//! The node reports on its clients in *notes*, which are commands without a client in its batches.
+//! Each note is applied once: a batch that fails for its clients keeps its notes.
+//!
+//! The leader drops the waits of a silent node. They stay in the state until that node renews or discards
+//! them. So a node that installs a snapshot can tell a dropped wait from a successful claim.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use group::Config;
+use kv::{Pop, PopId, Store, UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient};
+use raft::NodeId;
+use resp::{Encoder, Protocol};
+
+use crate::client::ClientId;
+use crate::errors::Failure;
+use crate::session::Sessions;
+use crate::session::blocked::{Blocked, Deadline};
+
+use super::pops::Pops;
+use super::{BlockedClients, Blocking};
+
+/// The interval at which the leader repeats its notes about dead nodes.
+const GONE_AGAIN_US: u64 = 1_000_000;
+
+/// The waits of this node's clients.
+#[derive(Debug, Default)]
+pub(crate) struct KeyWaits {
+    /// This node.
+    gateway: u64,
+    /// True once a batch of this incarnation was applied. Older waits belong to earlier incarnations, whose clients are gone.
+    is_current: bool,
+    clients: BTreeMap<WaitId, KeyWait>,
+    /// The waits whose [`WaitNote::Take`] is under way. Their clients may have left since.
+    claims: BTreeSet<WaitId>,
+    /// The wait that the last command began, and its deadline.
+    began: Option<(WaitId, u64)>,
+    /// The pop that the last command made without waiting, and its record.
+    popped: Option<(PopId, Vec<u8>)>,
+    pub(crate) pops: Pops,
+    /// Replies that are due.
+    answers: Vec<(KeyWait, Vec<u8>)>,
+    /// Notes for the next batch.
+    notes: Vec<WaitNote>,
+    /// The time of the last note about a dead node.
+    gone_us: Option<u64>,
+}
+
+/// A client that waits.
+#[derive(Debug)]
+struct KeyWait {
+    client: ClientId,
+    protocol: Protocol,
+    /// CLIENT REPLY silences the reply.
+    is_silent: bool,
+}
+
+impl KeyWaits {
+    pub(crate) fn new(config: &Config) -> Self {
+        KeyWaits {
+            gateway: config.node.0,
+            pops: Pops::new(config.incarnation),
+            ..KeyWaits::default()
+        }
+    }
+
+    /// The client of a wait.
+    pub(crate) fn client(&self, gateway: u64, wait: WaitId) -> WaitingClient {
+        match self.clients.get(&wait) {
+            _ if gateway != self.gateway || !self.is_current => WaitingClient::Elsewhere,
+            Some(local) => WaitingClient::Here(local.protocol),
+            None => WaitingClient::Gone,
+        }
+    }
+
+    /// Queues the reply or the note that an event calls for.
+    pub(crate) fn event(&mut self, gateway: u64, wait: WaitId, event: WaitEvent) {
+        if gateway != self.gateway {
+            return;
+        }
+        if !self.is_current {
+            if matches!(event, WaitEvent::Began(_)) {
+                self.pops.check_receipt();
+            }
+            return;
+        }
+        match event {
+            WaitEvent::Began(until_ms) => self.began = Some((wait, until_ms)),
+            WaitEvent::SetAside if !self.clients.contains_key(&wait) => {
+                self.notes.push(WaitNote::Forget(wait));
+            }
+            WaitEvent::SetAside => {
+                if self.claims.insert(wait) {
+                    self.notes.push(WaitNote::Take(wait));
+                }
+            }
+            WaitEvent::Answered(reply) => {
+                self.claims.remove(&wait);
+                if let Some(local) = self.clients.remove(&wait) {
+                    self.answers.push((local, reply));
+                }
+            }
+            WaitEvent::Unclaimed(pop, record) => {
+                self.claims.remove(&wait);
+                match pop {
+                    Some(pop) => self.pops.give_back(pop, record),
+                    None => self.notes.push(WaitNote::Return(None, record)),
+                }
+            }
+            WaitEvent::Dropped(record) => {
+                self.claims.remove(&wait);
+                self.notes.push(match self.clients.contains_key(&wait) {
+                    true => WaitNote::Renew(wait, record),
+                    false => WaitNote::Discard(wait),
+                });
+            }
+        }
+    }
+
+    /// Takes charge of popped elements if they are for this node.
+    pub(crate) fn popped(&mut self, pop: &Pop<'_>) {
+        match pop.wait {
+            _ if pop.gateway != self.gateway => {}
+            _ if !self.is_current => self.pops.replay(pop),
+            None => self.popped = Some((pop.id, pop.record())),
+            Some(wait) => {
+                // Without a client, the event `Unclaimed` follows.
+                if let Some(local) = self.clients.get(&wait) {
+                    self.pops
+                        .hold(local.client, local.is_silent, pop.id, pop.record());
+                }
+            }
+        }
+    }
+
+    /// Records whether a batch of this incarnation was applied.
+    pub(crate) fn set_current(&mut self, is_current: bool) {
+        self.is_current = is_current;
+    }
+
+    /// Cancels the wait of a client that has left.
+    pub(crate) fn leave(&mut self, wait: WaitId) {
+        if self.clients.remove(&wait).is_some() {
+            self.notes.push(WaitNote::Forget(wait));
+        }
+    }
+
+    /// Unblocks a client, unless the log serves it first.
+    pub(crate) fn unblock(&mut self, wait: WaitId, reply: UnblockReply) {
+        self.notes.push(WaitNote::Unblock(wait, reply));
+    }
+
+    /// Returns true if notes are pending.
+    pub(crate) fn has_notes(&self) -> bool {
+        !self.notes.is_empty() || self.pops.has_notes()
+    }
+
+    /// Returns true if clients wait or notes are pending.
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.has_notes() || !self.clients.is_empty()
+    }
+
+    /// Returns true if a wait has been served and its claim is under way.
+    pub(crate) fn is_claimed(&self, wait: WaitId) -> bool {
+        self.claims.contains(&wait)
+    }
+
+    /// Answers a client with an error, and treats it as gone from then on.
+    fn fail(&mut self, wait: WaitId, failure: Failure) {
+        if let Some(local) = self.clients.remove(&wait) {
+            let mut reply = Vec::new();
+            Encoder::new(&mut reply, local.protocol).error(failure.of_write());
+            self.answers.push((local, reply));
+            self.notes.push(WaitNote::Forget(wait));
+        }
+    }
+}
+
+impl BlockedClients {
+    /// Registers the wait or the pop of the last command, if any. Undoes it if the client has left.
+    #[inline]
+    pub(crate) fn note_began(
+        &mut self,
+        sessions: &mut Sessions,
+        client: Option<ClientId>,
+        is_silent: bool,
+    ) {
+        if let Some((pop, record)) = self.keys.popped.take() {
+            match client {
+                Some(client) => self.keys.pops.hold(client, is_silent, pop, record),
+                None => self.keys.pops.give_back(pop, record),
+            }
+        }
+        let Some((wait, until_ms)) = self.keys.began.take() else {
+            return;
+        };
+        let session = client.and_then(|client| sessions.find(client));
+        let (Some(client), Some(session)) = (client, session) else {
+            return self.keys.notes.push(WaitNote::Forget(wait));
+        };
+        let protocol = session.protocol;
+        self.keys.clients.insert(
+            wait,
+            KeyWait {
+                client,
+                protocol,
+                is_silent,
+            },
+        );
+        let deadline = (until_ms > 0).then_some(Deadline::Log(until_ms));
+        self.block(sessions, client, Blocked::Keys(wait), deadline);
+    }
+}
+
+impl Blocking<'_> {
+    /// Sends the replies of finished waits. Called between entries.
+    pub(crate) fn answer_waits(&mut self) {
+        for (local, reply) in std::mem::take(&mut self.blocked.keys.answers) {
+            self.answer(local.client, &reply, local.is_silent);
+        }
+    }
+
+    /// Fails a wait whose timeout or claim no majority has confirmed by `request-timeout` after its deadline.
+    pub(crate) fn end_uncertain_wait(&mut self, wait: WaitId) {
+        let waited_ms = self.config.request_timeout_ms;
+        self.blocked
+            .keys
+            .fail(wait, Failure::Uncertain { waited_ms });
+        self.answer_waits();
+    }
+
+    /// Derives the events that an installed snapshot has skipped. `old` is the state that it replaced.
+    pub(crate) fn recover_waits(&mut self, old: &Store) {
+        let (waits, store) = (&mut self.blocked.keys, self.group.store());
+        let notes = self.outbox.notes().chain(&waits.notes);
+        waits.pops.skip_to(store.applied(), notes);
+        if !waits.is_current {
+            return;
+        }
+        let gateway = waits.gateway;
+        // A wait is renewed only once for each drop, or its command could take effect twice.
+        let notes = self.outbox.notes().chain(&waits.notes);
+        let renewed = notes.filter_map(|note| match note {
+            WaitNote::Renew(wait, _) => Some(*wait),
+            _ => None,
+        });
+        let mut open: BTreeSet<WaitId> = renewed.collect();
+        for (wait, record) in store.dropped_waits_of(gateway) {
+            if open.insert(wait) {
+                waits.event(gateway, wait, WaitEvent::Dropped(record));
+            }
+        }
+        for (wait, is_set_aside) in store.waits_of(gateway) {
+            open.insert(wait);
+            if is_set_aside {
+                waits.event(gateway, wait, WaitEvent::SetAside);
+            } else if !waits.clients.contains_key(&wait) {
+                waits.notes.push(WaitNote::Forget(wait));
+            }
+        }
+        // Only a drop can defeat a claim. These claims therefore took the elements that the old state holds.
+        for wait in &waits.claims - &open {
+            waits.claims.remove(&wait);
+            if old.keeps_dropped_waits()
+                && let Some(event) = old.claim_event(wait, waits.client(gateway, wait))
+            {
+                waits.event(gateway, wait, event);
+            }
+        }
+        let ended = waits.clients.keys().filter(|wait| !open.contains(wait));
+        for wait in ended.copied().collect::<Vec<_>>() {
+            waits.fail(wait, Failure::ContainedInSnapshot);
+        }
+        self.answer_waits();
+    }
+
+    /// Resends oversized notes, and ends the waits of earlier incarnations and of dead nodes.
+    pub(crate) fn tick_waits(&mut self, may_write: bool) {
+        self.blocked.keys.notes.extend(self.outbox.take_oversized());
+        if self.group.raft().leader().is_none() || !may_write {
+            return;
+        }
+        if !self.blocked.keys.is_current {
+            self.end_waits_of_earlier_incarnations();
+        }
+        if self.group.raft().is_leader() {
+            self.end_waits_of_dead_nodes();
+        }
+    }
+
+    /// Writes a note without effect, because the first batch of an incarnation ends the waits of earlier incarnations
+    /// and releases their unsent pops.
+    fn end_waits_of_earlier_incarnations(&mut self) {
+        let own = self.config.node;
+        if self.outbox.unapplied_count() == 0
+            && (self.blocked.keys.pops.has_inherited()
+                || self.group.waiting_gateways().any(|node| node == own))
+        {
+            self.blocked.keys.notes.push(WaitNote::Forget(WaitId(0)));
+        }
+    }
+
+    fn end_waits_of_dead_nodes(&mut self) {
+        let (waits, group) = (&mut self.blocked.keys, self.group);
+        let now_us = self.now.mono_us;
+        if waits
+            .gone_us
+            .is_some_and(|gone_us| now_us < gone_us + GONE_AGAIN_US)
+        {
+            return;
+        }
+        let quiet_ms_max = self.config.election_timeout_ms * 2;
+        for gateway in group.store().waiting_gateways() {
+            let member = group.members().get(&NodeId(gateway));
+            if gateway != waits.gateway && member.is_none_or(|it| it.quiet_ms >= quiet_ms_max) {
+                let last = group.machine().last_batch(NodeId(gateway));
+                let incarnation = last.map_or(0, |last| last.incarnation);
+                waits.notes.push(WaitNote::Gone(gateway, incarnation));
+                waits.gone_us = Some(now_us);
+            }
+        }
+        for node in group.store().dropped_gateways().map(NodeId) {
+            if !group.members().contains_key(&node)
+                && !group.raft().conf_committed().1.contains(node)
+            {
+                waits.notes.push(WaitNote::Removed(node.0));
+                waits.gone_us = Some(now_us);
+            }
+        }
+    }
+
+    /// Moves the pending notes into batches.
+    pub(crate) fn write_wait_notes(&mut self) {
+        let store = self.group.store();
+
+        let returns = self.blocked.keys.pops.take_notes();
+        for note in self.blocked.keys.notes.drain(..).chain(returns) {
+            if matches!(note, WaitNote::Take(_)) {
+                self.blocked.keys.pops.expect_pop();
+            }
+            if store.keeps_dropped_waits() || !matches!(note, WaitNote::Discard(_)) {
+                self.outbox.push_note(note, self.config, self.now.mono_us);
+            }
+        }
+    }
+}

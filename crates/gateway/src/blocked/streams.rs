@@ -1,0 +1,119 @@
+//! Clients that wait for entries of streams: XREAD with BLOCK.
+//!
+//! Such a read takes nothing away, so the log does not know of it. It runs again when one of its keys has changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kv::ReadWait;
+use resp::Encoder;
+
+use crate::client::ClientId;
+use crate::errors::UNBLOCKED;
+use crate::session::Sessions;
+use crate::session::blocked::{Blocked, Deadline, WaitEnd};
+
+use super::{BlockedClients, Blocking};
+
+/// The index of the clients that wait for streams.
+#[derive(Debug, Default)]
+pub(crate) struct StreamWaits {
+    /// The clients that wait for each key, by database.
+    keys: BTreeMap<(u8, Vec<u8>), BTreeSet<ClientId>>,
+    /// Clients whose keys have changed.
+    changed: BTreeSet<ClientId>,
+}
+
+impl StreamWaits {
+    /// Notes a change of a key.
+    pub(crate) fn note_change(&mut self, database: u8, key: &[u8]) {
+        if !self.keys.is_empty()
+            && let Some(clients) = self.keys.get(&(database, key.to_vec()))
+        {
+            self.changed.extend(clients);
+        }
+    }
+
+    /// Notes that every key may have changed.
+    pub(crate) fn note_changes(&mut self) {
+        self.changed.extend(self.keys.values().flatten());
+    }
+
+    pub(super) fn insert(&mut self, client: ClientId, wait: &ReadWait) {
+        for key in wait.keys() {
+            self.keys
+                .entry((wait.database, key.clone()))
+                .or_default()
+                .insert(client);
+        }
+    }
+
+    pub(super) fn remove(&mut self, client: ClientId, wait: &ReadWait) {
+        self.changed.remove(&client);
+        for key in wait.keys() {
+            let key = (wait.database, key.clone());
+            if let Some(clients) = self.keys.get_mut(&key) {
+                clients.remove(&client);
+                if clients.is_empty() {
+                    self.keys.remove(&key);
+                }
+            }
+        }
+    }
+}
+
+impl BlockedClients {
+    /// Blocks a client whose read has found nothing.
+    pub(crate) fn begin_read_wait(
+        &mut self,
+        sessions: &mut Sessions,
+        now_us: u64,
+        client: ClientId,
+        wait: ReadWait,
+        is_silent: bool,
+    ) {
+        let until_us = now_us.saturating_add(wait.timeout_ms.saturating_mul(1_000));
+        let deadline = (wait.timeout_ms > 0).then_some(Deadline::Local(until_us));
+        self.block(
+            sessions,
+            client,
+            Blocked::Streams { wait, is_silent },
+            deadline,
+        );
+    }
+}
+
+impl Blocking<'_> {
+    /// Repeats the reads whose keys have changed. Called between entries.
+    pub(crate) fn answer_reads(&mut self) {
+        let store = self.group.store();
+        while let Some(client) = self.blocked.streams.changed.pop_first() {
+            self.try_reply(client, |wait, out| store.read_again(wait, out));
+        }
+    }
+
+    /// Ends the wait of a client before its streams have an entry.
+    pub(crate) fn end_read_wait(&mut self, client: ClientId, end: WaitEnd) {
+        self.try_reply(client, |_, out| {
+            match end {
+                WaitEnd::Timeout => out.null_array(),
+                WaitEnd::Error => out.error(UNBLOCKED),
+            }
+            true
+        });
+    }
+
+    /// Answers a client if `write` returns true.
+    fn try_reply(
+        &mut self,
+        client: ClientId,
+        write: impl FnOnce(&ReadWait, &mut Encoder<'_>) -> bool,
+    ) {
+        let mut reply = Vec::new();
+        if let Some(session) = self.sessions.find(client)
+            && let Some(Blocked::Streams { wait, is_silent }) = &session.blocked
+            && write(wait, &mut Encoder::new(&mut reply, session.protocol))
+        {
+            self.answer(client, &reply, *is_silent);
+        }
+    }
+}

@@ -1,0 +1,423 @@
+//! The CLIENT command. LIST and KILL have their own modules.
+
+use bytes::Bytes;
+use kv::row::flag::{ADMIN, LOADING, NOSCRIPT, STALE};
+use kv::row::{GeneratedHelp, category, command, subcommand};
+use kv::{CommandSpec, Group, UnblockReply, WaitId};
+use resp::Encoder;
+
+use crate::client::ClientId;
+use crate::node::{Node, Pause};
+use crate::session::ReplyMode;
+use crate::session::blocked::{Blocked, WaitEnd};
+
+use super::reply::{NOT_AN_INTEGER, SYNTAX, error_about, integer, is, switch, wrong_arguments};
+use super::{alone, client_kill, client_list, in_place, tracking};
+
+pub(super) static ROWS: &[CommandSpec] = &[
+    command(307, "client", -2)
+        .in_group(Group::Connection, "2.4.0")
+        .docs(
+            "Inspects and manages connections.",
+            "Depends on the subcommand",
+            "",
+        )
+        .subcommands(&[
+            subcommand(323, "client", "caching", 3)
+                .in_group(Group::Connection, "6.0.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Sets whether to track the keys of the next command.", "O(1)", "<YES | NO>")
+                .session(&in_place(tracking::caching)),
+            subcommand(308, "client", "capa", -3)
+                .in_group(Group::Connection, "8.0.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Tells the server what the client can do beyond the protocol (Valkey \
+                     8.0).",
+                    "O(1)",
+                    "capability [capability ...]",
+                )
+                .session(&in_place(capa)),
+            subcommand(309, "client", "getname", 2)
+                .in_group(Group::Connection, "2.6.9")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Returns the name of this connection.", "O(1)", "")
+                .session(&in_place(getname)),
+            subcommand(324, "client", "getredir", 2)
+                .in_group(Group::Connection, "6.0.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Returns where invalidation messages go.", "O(1)", "")
+                .session(&in_place(tracking::getredir)),
+            subcommand(310, "client", "help", 2)
+                .in_group(Group::Connection, "5.0.0")
+                .flags(&[LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Describes the subcommands.", "O(1)", "")
+                .session(&GeneratedHelp),
+            subcommand(311, "client", "id", 2)
+                .in_group(Group::Connection, "5.0.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Returns the number of this connection.", "O(1)", "")
+                .session(&in_place(id)),
+            subcommand(312, "client", "info", 2)
+                .in_group(Group::Connection, "6.2.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .tips(&["nondeterministic_output"])
+                .docs("Describes this connection.", "O(1)", "")
+                .session(&in_place(client_list::info)),
+            subcommand(313, "client", "kill", -3)
+                .in_group(Group::Connection, "2.4.0")
+                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Closes connections.",
+                    "O(N), N being the number of connections",
+                    "ip:port | [ID client-id] [TYPE type] [USER username] [ADDR ip:port] \
+                     [LADDR ip:port] [SKIPME yes | no]",
+                )
+                .session(&alone(client_kill::kill)),
+            subcommand(314, "client", "list", -2)
+                .in_group(Group::Connection, "2.4.0")
+                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .tips(&["nondeterministic_output"])
+                .docs(
+                    "Describes the connections of this node.",
+                    "O(N), N being the number of connections",
+                    "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id \
+                     ...]]",
+                )
+                .session(&in_place(client_list::list)),
+            subcommand(315, "client", "no-evict", 3)
+                .in_group(Group::Connection, "7.0.0")
+                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Exempts this connection from being closed when memory is short.",
+                    "O(1)",
+                    "<ON | OFF>",
+                )
+                .session(&in_place(no_evict)),
+            subcommand(316, "client", "no-touch", 3)
+                .in_group(Group::Connection, "7.2.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Keeps this connection's reads from counting as use of the keys.",
+                    "O(1)",
+                    "<ON | OFF>",
+                )
+                .session(&in_place(no_touch)),
+            subcommand(317, "client", "pause", -3)
+                .in_group(Group::Connection, "2.9.50")
+                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Holds back the commands of all connections of this node for a while.",
+                    "O(1)",
+                    "timeout [WRITE | ALL]",
+                )
+                .session(&alone(pause)),
+            subcommand(318, "client", "reply", 3)
+                .in_group(Group::Connection, "3.2.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Turns replies off and on.", "O(1)", "<ON | OFF | SKIP>")
+                .session(&alone(reply)),
+            subcommand(319, "client", "setinfo", 4)
+                .in_group(Group::Connection, "7.2.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+                .docs(
+                    "Tells the server the name or version of the client library.",
+                    "O(1)",
+                    "<LIB-NAME libname | LIB-VER libver>",
+                )
+                .session(&in_place(setinfo)),
+            subcommand(320, "client", "setname", 3)
+                .in_group(Group::Connection, "2.6.9")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Names this connection.", "O(1)", "connection-name")
+                .session(&in_place(setname)),
+            subcommand(325, "client", "tracking", -3)
+                .in_group(Group::Connection, "6.0.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Turns invalidation messages on or off.", "O(1)", "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]")
+                .session(&in_place(tracking::tracking)),
+            subcommand(326, "client", "trackinginfo", 2)
+                .in_group(Group::Connection, "6.2.0")
+                .flags(&[NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs("Describes the tracking options of this connection.", "O(1)", "")
+                .session(&in_place(tracking::info)),
+            subcommand(321, "client", "unblock", -3)
+                .in_group(Group::Connection, "5.0.0")
+                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Ends the wait of a blocked connection.",
+                    "O(1)",
+                    "client-id [TIMEOUT | ERROR]",
+                )
+                .session(&in_place(unblock)),
+            subcommand(322, "client", "unpause", 2)
+                .in_group(Group::Connection, "6.2.0")
+                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+                .categories(&[category::CONNECTION])
+                .docs(
+                    "Ends CLIENT PAUSE.",
+                    "O(N), N being the number of held connections",
+                    "",
+                )
+                .session(&in_place(unpause)),
+        ]),
+];
+
+/// The error for a name that would break the lines of CLIENT LIST.
+pub(super) const BAD_NAME: &str =
+    "ERR Client names cannot contain spaces, newlines or special characters.";
+
+/// Returns true if `text` has only visible ASCII characters.
+pub(super) fn is_printable(text: &[u8]) -> bool {
+    text.iter().all(u8::is_ascii_graphic)
+}
+
+/// `CLIENT ID`
+fn id(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    out.integer(node.session(client).id as i64);
+}
+
+/// `CLIENT SETNAME connection-name`; an empty name is none.
+fn setname(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if !is_printable(args[2]) {
+        return out.error(BAD_NAME);
+    }
+    node.session(client).name = Bytes::copy_from_slice(args[2]);
+    out.ok();
+}
+
+/// `CLIENT GETNAME`
+fn getname(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    match &node.session(client).name[..] {
+        b"" => out.null(),
+        name => out.bulk(name),
+    }
+}
+
+/// `CLIENT SETINFO <LIB-NAME libname | LIB-VER libver>`
+fn setinfo(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let session = node.session(client);
+    let field = match args[2] {
+        attribute if is(attribute, "lib-name") => &mut session.client_library_name,
+        attribute if is(attribute, "lib-ver") => &mut session.client_library_version,
+        unknown => return error_about(out, "ERR Unrecognized option '", unknown, "'"),
+    };
+    if !is_printable(args[3]) {
+        let after = " cannot contain spaces, newlines or special characters.";
+        return error_about(out, "ERR ", args[2], after);
+    }
+    *field = Bytes::copy_from_slice(args[3]);
+    out.ok();
+}
+
+/// `CLIENT NO-EVICT <ON | OFF>`. Kept and shown; no client is ever disconnected for its memory
+/// alone.
+fn no_evict(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let Some(on) = switch(args[2], "on", "off") else {
+        return out.error(SYNTAX);
+    };
+    node.session(client).no_evict = on;
+    out.ok();
+}
+
+/// `CLIENT NO-TOUCH <ON | OFF>`. Kept and shown; reads never change a key's age here, since it would
+/// be a change that did not go through the log.
+fn no_touch(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let Some(on) = switch(args[2], "on", "off") else {
+        return out.error(SYNTAX);
+    };
+    node.session(client).no_touch = on;
+    out.ok();
+}
+
+/// `CLIENT REPLY <ON | OFF | SKIP>`. Only ON is answered; SKIP while replies are off changes nothing.
+fn reply(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let session = node.session(client);
+    match args[2] {
+        mode if is(mode, "on") => {
+            session.reply_mode = ReplyMode::On;
+            out.ok();
+        }
+        mode if is(mode, "off") => session.reply_mode = ReplyMode::Off,
+        mode if is(mode, "skip") => {
+            if session.reply_mode != ReplyMode::Off {
+                session.reply_mode = ReplyMode::SkipNext;
+            }
+        }
+        _ => out.error(SYNTAX),
+    }
+}
+
+/// `CLIENT PAUSE timeout [WRITE | ALL]`. A new pause never shortens or weakens the current one.
+///
+/// It holds only this node's clients. A paused leader also stops active expiry. A read or write can
+/// still expire a key, because all nodes must give the same answer.
+fn pause(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if args.len() > 4 {
+        return wrong_arguments(out, args);
+    }
+    let writes_only = match args.get(3) {
+        None => false,
+        Some(mode) if is(mode, "write") => true,
+        Some(mode) if is(mode, "all") => false,
+        Some(_) => return out.error("ERR CLIENT PAUSE mode must be WRITE or ALL"),
+    };
+    let Some(timeout_ms) = integer(args[2]) else {
+        return out.error("ERR timeout is not an integer or out of range");
+    };
+    let Ok(timeout_ms) = u64::try_from(timeout_ms) else {
+        return out.error("ERR timeout is negative");
+    };
+    let until_us = node
+        .gateway
+        .now
+        .mono_us
+        .saturating_add(timeout_ms.saturating_mul(1_000));
+    let wanted = Pause {
+        until_us,
+        writes_only,
+    };
+    node.gateway.pause = Some(match node.gateway.pause_in_force() {
+        Some(pause) => Pause {
+            until_us: pause.until_us.max(until_us),
+            writes_only: pause.writes_only && writes_only,
+        },
+        None => wanted,
+    });
+    out.ok();
+}
+
+/// `CLIENT UNPAUSE`
+fn unpause(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    if node.gateway.pause.take().is_some() {
+        wake_all(node);
+    }
+    out.ok();
+}
+
+/// Ends CLIENT PAUSE when its time is over: the held connections go on. Called every tick.
+pub(crate) fn resume_paused(node: &mut Node) {
+    if node
+        .gateway
+        .pause
+        .is_some_and(|pause| pause.until_us <= node.gateway.now.mono_us)
+    {
+        node.gateway.pause = None;
+        wake_all(node);
+    }
+}
+
+fn wake_all(node: &mut Node) {
+    for client in node.gateway.sessions.select(|_| true) {
+        node.gateway.sessions.wake(client);
+    }
+}
+
+/// Disconnects clients that have sent nothing for longer than CONFIG's `timeout`. Subscribers are
+/// spared, as in Redis: they have nothing to send.
+pub(crate) fn close_idle(node: &mut Node) {
+    let idle_us_max = node
+        .gateway
+        .settings
+        .idle_seconds_max
+        .saturating_mul(1_000_000);
+    if idle_us_max == 0 {
+        return;
+    }
+    let now_us = node.gateway.now.mono_us;
+    node.gateway.sessions.close_where(|session| {
+        let is_subscriber = session.is_listener();
+        let is_waiting = session.runs_in_flight > 0 || session.is_blocked();
+        !is_subscriber && !is_waiting && now_us.saturating_sub(session.active_us) > idle_us_max
+    });
+}
+
+/// `CLIENT UNBLOCK client-id [TIMEOUT | ERROR]`: ends a client's wait, but not a CLIENT PAUSE.
+/// Outside transactions, dispatch sends requests about logged waits, such as BLPOP, to the log
+/// instead.
+fn unblock(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if args.len() > 4 {
+        return wrong_arguments(out, args);
+    }
+    let Some(end) = unblock_end(args) else {
+        return out.error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+    };
+    let Some(id) = integer(args[2]) else {
+        return out.error(NOT_AN_INTEGER);
+    };
+    let is_freed = match find_by_id(node, id) {
+        None => false,
+        Some((client, None | Some(Blocked::Copies(_) | Blocked::Deferred(..)))) => {
+            node.blocking().end_copy_wait(client, end)
+        }
+        Some((_, Some(&Blocked::Keys(wait)))) => {
+            node.gateway.blocked.keys.unblock(wait, unblock_reply(end));
+            true
+        }
+        Some((client, Some(Blocked::Streams { .. }))) => {
+            node.blocking().end_read_wait(client, end);
+            true
+        }
+    };
+    out.integer(i64::from(is_freed));
+}
+
+/// The wait in the log that a request of CLIENT UNBLOCK ends, and the reply to its client.
+pub(crate) fn unblocked_wait(node: &Node, args: &[&[u8]]) -> Option<(WaitId, UnblockReply)> {
+    let end = unblock_end(args).filter(|_| args.len() <= 4)?;
+    match find_by_id(node, integer(args[2])?)? {
+        (_, Some(&Blocked::Keys(wait))) => Some((wait, unblock_reply(end))),
+        _ => None,
+    }
+}
+
+/// Parses the TIMEOUT or ERROR option.
+fn unblock_end(args: &[&[u8]]) -> Option<WaitEnd> {
+    let Some(reason) = args.get(3) else {
+        return Some(WaitEnd::Timeout);
+    };
+    let is_timeout = switch(reason, "timeout", "error")?;
+    Some(match is_timeout {
+        true => WaitEnd::Timeout,
+        false => WaitEnd::Error,
+    })
+}
+
+fn unblock_reply(end: WaitEnd) -> UnblockReply {
+    match end {
+        WaitEnd::Timeout => UnblockReply::Timeout,
+        WaitEnd::Error => UnblockReply::Error,
+    }
+}
+
+/// Finds a client by its CLIENT ID, and returns its wait too.
+fn find_by_id<'a>(node: &'a Node, id: i64) -> Option<(ClientId, Option<&'a Blocked>)> {
+    let mut sessions = node.gateway.sessions.iter();
+    let found = sessions.find(|(_, session)| i64::try_from(session.id) == Ok(id))?;
+    Some((found.0, found.1.blocked.as_ref()))
+}
+
+/// `CLIENT CAPA capability [capability ...]` (Valkey). No reply depends on any: a client is never
+/// redirected.
+fn capa(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    out.ok();
+}

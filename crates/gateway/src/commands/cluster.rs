@@ -1,0 +1,591 @@
+//! The CLUSTER command, which presents the cluster as one Redis Cluster shard.
+//!
+//! The leader owns all 16384 slots, and the other nodes are its replicas. Without a leader, the
+//! state is `fail` but the slots stay with the last one, because clients reject incomplete maps.
+//! Every node serves every key, so there are no redirections.
+
+use group::Member;
+use kv::row::flag::{ADMIN, FAST, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE};
+use kv::row::{GeneratedHelp, category, command, data_row, subcommand};
+use kv::{CommandSpec, Group};
+use raft::NodeId;
+use resp::Encoder;
+
+use crate::client::ClientId;
+use crate::node::Node;
+
+use super::in_place;
+use super::password::hex_digest;
+use super::reply::{error_about, host_and_port, key, text};
+
+pub(super) static ROWS: &[CommandSpec] = &[
+    data_row("", "cluster").subcommands(&[
+        subcommand(701, "cluster", "addslots", -3)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .docs(
+                "Assigns hash slots to a node.",
+                "O(N), N being the number of slots",
+                "slot [slot ...]",
+            )
+            .refused(
+                "all slots belong to the one shard of this cluster; there is nothing to \
+                     assign",
+            ),
+        subcommand(702, "cluster", "addslotsrange", -4)
+            .in_group(Group::Cluster, "7.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .docs(
+                "Assigns ranges of hash slots to a node.",
+                "O(N), N being the number of slots",
+                "start-slot end-slot [start-slot end-slot ...]",
+            )
+            .refused(
+                "all slots belong to the one shard of this cluster; there is nothing to \
+                     assign",
+            ),
+        subcommand(703, "cluster", "bumpepoch", 2)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .tips(&["nondeterministic_output"])
+            .docs("Raises the configuration epoch of a node.", "O(1)", "")
+            .refused("terms of the consensus take the place of epochs; see CLUSTER INFO"),
+        subcommand(704, "cluster", "count-failure-reports", 3)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE])
+            .tips(&["nondeterministic_output"])
+            .docs("Counts the reports that a node failed.", "O(1)", "node-id")
+            .refused("failures are found by the consensus itself; see \"quorate status\""),
+        data_row("cluster", "countkeysinslot"),
+        subcommand(706, "cluster", "delslots", -3)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .docs(
+                "Takes hash slots from a node.",
+                "O(N), N being the number of slots",
+                "slot [slot ...]",
+            )
+            .refused(
+                "all slots belong to the one shard of this cluster; there is nothing to \
+                     assign",
+            ),
+        subcommand(707, "cluster", "delslotsrange", -4)
+            .in_group(Group::Cluster, "7.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .docs(
+                "Takes ranges of hash slots from a node.",
+                "O(N), N being the number of slots",
+                "start-slot end-slot [start-slot end-slot ...]",
+            )
+            .refused(
+                "all slots belong to the one shard of this cluster; there is nothing to \
+                     assign",
+            ),
+        subcommand(708, "cluster", "failover", -2)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .docs(
+                "Makes a replica the primary of its shard.",
+                "O(1)",
+                "[FORCE | TAKEOVER]",
+            )
+            .refused(
+                "leadership moves by itself when the leader stops, which hands over first if \
+                     told to stop by SIGTERM",
+            ),
+        subcommand(709, "cluster", "flushslots", 2)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .docs("Takes all hash slots from a node.", "O(1)", "")
+            .refused(
+                "all slots belong to the one shard of this cluster; there is nothing to \
+                     assign",
+            ),
+        subcommand(710, "cluster", "forget", 3)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .docs(
+                "Takes a node out of the cluster's table.",
+                "O(1)",
+                "node-id",
+            )
+            .refused("use \"quorate remove-node\""),
+        data_row("cluster", "getkeysinslot"),
+        subcommand(712, "cluster", "help", 2)
+            .in_group(Group::Cluster, "5.0.0")
+            .flags(&[LOADING, STALE])
+            .docs("Describes the subcommands.", "O(1)", "")
+            .session(&GeneratedHelp),
+        subcommand(713, "cluster", "info", 2)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[STALE])
+            .tips(&["nondeterministic_output"])
+            .docs("Reports the state of the cluster.", "O(1)", "")
+            .session(&in_place(info)),
+        subcommand(714, "cluster", "keyslot", 3)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[STALE])
+            .docs(
+                "Returns the hash slot of a key.",
+                "O(N), N being the length of the key",
+                "key",
+            )
+            .session(&in_place(keyslot)),
+        subcommand(715, "cluster", "links", 2)
+            .in_group(Group::Cluster, "7.0.0")
+            .flags(&[STALE])
+            .tips(&["nondeterministic_output"])
+            .docs(
+                "Describes the connections between the nodes.",
+                "O(N), N being the number of nodes",
+                "",
+            )
+            .session(&in_place(links)),
+        subcommand(716, "cluster", "meet", -4)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .docs(
+                "Introduces a node to the cluster.",
+                "O(1)",
+                "ip port [cluster_bus_port]",
+            )
+            .refused("start the new node with \"quorate serve --join\""),
+        subcommand(717, "cluster", "myid", 2)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[STALE])
+            .docs("Returns the id of this node.", "O(1)", "")
+            .session(&in_place(myid)),
+        subcommand(718, "cluster", "myshardid", 2)
+            .in_group(Group::Cluster, "7.2.0")
+            .flags(&[STALE])
+            .tips(&["nondeterministic_output"])
+            .docs("Returns the id of this node's shard.", "O(1)", "")
+            .session(&in_place(myshardid)),
+        subcommand(719, "cluster", "nodes", 2)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[STALE])
+            .tips(&["nondeterministic_output"])
+            .docs(
+                "Describes the nodes, one a line.",
+                "O(N), N being the number of nodes",
+                "",
+            )
+            .session(&in_place(nodes)),
+        subcommand(720, "cluster", "replicas", 3)
+            .in_group(Group::Cluster, "5.0.0")
+            .flags(&[ADMIN, STALE])
+            .tips(&["nondeterministic_output"])
+            .docs(
+                "Describes the followers of a node.",
+                "O(N), N being the number of nodes",
+                "node-id",
+            )
+            .session(&in_place(replicas)),
+        subcommand(721, "cluster", "replicate", 3)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .docs("Makes a node the replica of another.", "O(1)", "node-id")
+            .refused(
+                "every node replicates the whole log of its cluster; there is nothing \
+                     to assign",
+            ),
+        subcommand(722, "cluster", "reset", -2)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, NOSCRIPT, STALE])
+            .docs("Makes a node forget its cluster.", "O(1)", "[HARD | SOFT]")
+            .refused(
+                "a node belongs to its cluster for good; start another with an empty \
+                     data directory",
+            ),
+        subcommand(723, "cluster", "saveconfig", 2)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .docs("Writes the cluster's table to disk.", "O(1)", "")
+            .refused("the configuration is in the log and in the data directory already"),
+        subcommand(724, "cluster", "set-config-epoch", 3)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .docs(
+                "Sets the configuration epoch of a node.",
+                "O(1)",
+                "config-epoch",
+            )
+            .refused("terms of the consensus take the place of epochs; see CLUSTER INFO"),
+        subcommand(725, "cluster", "setslot", -4)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+            .docs(
+                "Moves a hash slot between nodes.",
+                "O(1)",
+                "slot <IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE>",
+            )
+            .refused(
+                "all slots belong to the one shard of this cluster; there is nothing to \
+                     assign",
+            ),
+        subcommand(726, "cluster", "shards", 2)
+            .in_group(Group::Cluster, "7.0.0")
+            .flags(&[STALE])
+            .tips(&["nondeterministic_output"])
+            .docs(
+                "Describes the shards, their slots and their nodes.",
+                "O(N), N being the number of nodes",
+                "",
+            )
+            .session(&in_place(shards)),
+        subcommand(727, "cluster", "slaves", 3)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, STALE])
+            .tips(&["nondeterministic_output"])
+            .deprecated("5.0.0", "CLUSTER REPLICAS")
+            .docs(
+                "Describes the followers of a node.",
+                "O(N), N being the number of nodes",
+                "node-id",
+            )
+            .session(&in_place(replicas)),
+        subcommand(728, "cluster", "slots", 2)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[STALE])
+            .tips(&["nondeterministic_output"])
+            .deprecated("7.0.0", "CLUSTER SHARDS")
+            .docs(
+                "Lists which nodes serve which hash slots.",
+                "O(N), N being the number of nodes",
+                "",
+            )
+            .session(&in_place(slots)),
+    ]),
+    command(729, "readonly", 1)
+        .in_group(Group::Cluster, "3.0.0")
+        .flags(&[LOADING, STALE, FAST])
+        .categories(&[category::CONNECTION])
+        .docs(
+            "Allows reads on this connection from a follower, which every node \
+             serves anyway.",
+            "O(1)",
+            "",
+        )
+        .session(&in_place(readonly)),
+    command(730, "readwrite", 1)
+        .in_group(Group::Cluster, "3.0.0")
+        .flags(&[LOADING, STALE, FAST])
+        .categories(&[category::CONNECTION])
+        .docs("Ends READONLY.", "O(1)", "")
+        .session(&in_place(readwrite)),
+    command(731, "asking", 1)
+        .in_group(Group::Cluster, "3.0.0")
+        .flags(&[FAST])
+        .categories(&[category::CONNECTION])
+        .docs(
+            "Lets the next command use a hash slot that is being imported.",
+            "O(1)",
+            "",
+        )
+        .session(&in_place(acknowledge)),
+];
+
+/// The length of a node's name.
+const NAME_DIGITS: usize = 40;
+
+/// The name of a node: the same on all nodes, and for as long as the cluster lives.
+pub(super) fn node_name(node: &Node, id: NodeId) -> String {
+    name(b"node", node.gateway.config.cluster.0, id.0)
+}
+
+/// The name of the one shard.
+pub(super) fn shard_name(node: &Node) -> String {
+    name(
+        b"shard",
+        node.gateway.config.cluster.0,
+        node.gateway.config.group.0,
+    )
+}
+
+fn name(kind: &[u8], cluster: u64, id: u64) -> String {
+    let mut digits = hex_digest(&[kind, &cluster.to_le_bytes(), &id.to_le_bytes()]);
+    digits.truncate(NAME_DIGITS);
+    digits
+}
+
+/// Returns the node shown as the owner of all slots: the current or last leader, or this node if
+/// their address is unknown.
+pub(super) fn slot_owner(node: &Node) -> NodeId {
+    let has_address = |id: &NodeId| !client_addr(node, *id).is_empty();
+    node.group
+        .consensus()
+        .leader
+        .filter(has_address)
+        .or(node.group.last_leader().filter(has_address))
+        .unwrap_or(node.gateway.config.node)
+}
+
+fn client_addr<'a>(node: &'a Node, id: NodeId) -> &'a str {
+    if id == node.gateway.config.node {
+        return &node.gateway.config.client_addr;
+    }
+    node.group
+        .members()
+        .get(&id)
+        .map_or("", |member| member.client_addr.as_str())
+}
+
+/// Returns true for this node and for connected members.
+fn is_reachable(node: &Node, id: NodeId, member: &Member) -> bool {
+    id == node.gateway.config.node || member.connected
+}
+
+/// Members by id, the owner of the slots first.
+fn owner_first<'a>(node: &'a Node) -> Vec<(NodeId, &'a Member)> {
+    let owner = slot_owner(node);
+    let mut members: Vec<_> = node
+        .group
+        .members()
+        .iter()
+        .map(|(id, member)| (*id, member))
+        .collect();
+    members.sort_by_key(|(id, _)| (*id != owner, *id));
+    members
+}
+
+/// Returns true if `redis-mode` makes every node report that it is a standalone primary.
+pub(super) fn is_standalone(node: &Node) -> bool {
+    node.group.store().setting(&kv::REDIS_MODE) != kv::REDIS_MODE.default
+}
+
+/// `READONLY`: affects only PUBSUB. The node's role counts as of now, because a cluster client is
+/// never redirected, and so keeps its map when the leader changes.
+pub(super) fn readonly(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    node.session(client).is_replica_connection = slot_owner(node) != node.gateway.config.node;
+    out.ok();
+}
+
+/// `READWRITE`
+pub(super) fn readwrite(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    node.session(client).is_replica_connection = false;
+    out.ok();
+}
+
+/// `ASKING`: every node serves every key, reads and writes, in any case.
+pub(super) fn acknowledge(
+    _node: &mut Node,
+    _client: ClientId,
+    _args: &[&[u8]],
+    out: &mut Encoder<'_>,
+) {
+    out.ok();
+}
+
+/// `CLUSTER INFO`
+fn info(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let (state, slots_ok) = match node.group.consensus().leader {
+        Some(_) => ("ok", u32::from(kv::SLOT_COUNT)),
+        None => ("fail", 0),
+    };
+    let slots = u32::from(kv::SLOT_COUNT);
+    let term = node.group.consensus().term.0;
+    let lines = format!(
+        "cluster_state:{state}\r\ncluster_slots_assigned:{slots}\r\ncluster_slots_ok:{slots_ok}\r\n\
+         cluster_slots_pfail:0\r\ncluster_slots_fail:{}\r\ncluster_known_nodes:{}\r\n\
+         cluster_size:1\r\ncluster_current_epoch:{term}\r\ncluster_my_epoch:{term}\r\n\
+         total_cluster_links_buffer_limit_exceeded:0\r\n",
+        slots - slots_ok,
+        node.group.members().len(),
+    );
+    text(out, lines.as_bytes());
+}
+
+/// Returns the host and port at which `client` reaches a member. A node that does not know its own host names
+/// the address that the client dialled, as Redis does.
+fn endpoint<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> (&'a str, u16) {
+    let config = &node.gateway.config;
+    let (host, port) = host_and_port(client_addr(node, id));
+    let is_guess = config.info.lacks_client_host && host == host_and_port(&config.client_addr).0;
+    let session = node.gateway.sessions.find(client).filter(|_| is_guess);
+    let dialled = session.map(|session| host_and_port(&session.info.local_addr));
+    // A unix socket has no port.
+    (
+        dialled
+            .filter(|(_, port)| *port != 0)
+            .map_or(host, |(host, _)| host),
+        port,
+    )
+}
+
+/// `CLUSTER NODES`
+fn nodes(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let mut lines = String::new();
+    for (id, member) in node.group.members() {
+        lines.push_str(&node_line(node, client, *id, member));
+        lines.push('\n');
+    }
+    text(out, lines.as_bytes());
+}
+
+/// `<id> <ip:port@peer-port> <flags> <master> <ping-sent> <pong-received> <epoch> <link> <slots>`
+fn node_line(node: &Node, client: ClientId, id: NodeId, member: &Member) -> String {
+    let owner = slot_owner(node);
+    let (host, port) = endpoint(node, client, id);
+    let (_, peer_port) = host_and_port(&member.peer_addr);
+    let mut flags = Vec::new();
+    if id == node.gateway.config.node {
+        flags.push("myself");
+    }
+    flags.push(if id == owner { "master" } else { "slave" });
+    if !is_reachable(node, id, member) {
+        flags.push("fail?");
+    }
+    if host.is_empty() {
+        flags.push("noaddr");
+    }
+    let master = match id == owner {
+        true => "-".to_owned(),
+        false => node_name(node, owner),
+    };
+    format!(
+        "{} {host}:{port}@{peer_port} {} {master} 0 0 {} {}{}",
+        node_name(node, id),
+        flags.join(","),
+        node.group.consensus().term.0,
+        if is_reachable(node, id, member) {
+            "connected"
+        } else {
+            "disconnected"
+        },
+        if id == owner { " 0-16383" } else { "" },
+    )
+}
+
+/// `CLUSTER SLOTS`: one range, the owner and the replicas that can be reached.
+fn slots(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let owner = slot_owner(node);
+    let shown: Vec<NodeId> = owner_first(node)
+        .into_iter()
+        .filter(|(id, member)| {
+            *id == owner || (is_reachable(node, *id, member) && !client_addr(node, *id).is_empty())
+        })
+        .map(|(id, _)| id)
+        .collect();
+    out.array(1);
+    out.array(2 + shown.len());
+    out.integer(0);
+    out.integer(i64::from(kv::SLOT_COUNT) - 1);
+    for id in shown {
+        let (host, port) = endpoint(node, client, id);
+        out.array(4);
+        out.bulk(host.as_bytes());
+        out.integer(i64::from(port));
+        out.bulk(node_name(node, id).as_bytes());
+        out.map(0);
+    }
+}
+
+/// `CLUSTER SHARDS`
+fn shards(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let members = owner_first(node);
+    let owner = slot_owner(node);
+    out.array(1);
+    out.map(2);
+    key(out, "slots");
+    out.array(2);
+    out.integer(0);
+    out.integer(i64::from(kv::SLOT_COUNT) - 1);
+    key(out, "nodes");
+    out.array(members.len());
+    for (id, member) in members {
+        let (host, port) = endpoint(node, client, id);
+        let offset = match id == node.gateway.config.node {
+            true => node.group.consensus().applied.0,
+            false => member.matched,
+        };
+        out.map(7);
+        key(out, "id");
+        out.bulk(node_name(node, id).as_bytes());
+        key(out, "port");
+        out.integer(i64::from(port));
+        key(out, "ip");
+        out.bulk(host.as_bytes());
+        key(out, "endpoint");
+        out.bulk(host.as_bytes());
+        key(out, "role");
+        out.bulk(if id == owner { b"master" } else { b"replica" });
+        key(out, "replication-offset");
+        out.integer(offset as i64);
+        key(out, "health");
+        out.bulk(if is_reachable(node, id, member) {
+            b"online"
+        } else {
+            b"fail"
+        });
+    }
+}
+
+/// `CLUSTER MYID`
+fn myid(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    out.bulk(node_name(node, node.gateway.config.node).as_bytes());
+}
+
+/// `CLUSTER MYSHARDID`
+fn myshardid(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    out.bulk(shard_name(node).as_bytes());
+}
+
+/// `CLUSTER REPLICAS node-id`: their lines of CLUSTER NODES.
+fn replicas(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let owner = slot_owner(node);
+    let asked = node
+        .group
+        .members()
+        .keys()
+        .find(|id| node_name(node, **id).as_bytes() == args[2]);
+    match asked {
+        None => error_about(out, "ERR Unknown node ", args[2], ""),
+        Some(id) if *id != owner => out.error("ERR The specified node is not a master"),
+        Some(_) => {
+            let replicas: Vec<_> = node
+                .group
+                .members()
+                .iter()
+                .filter(|(id, _)| **id != owner)
+                .collect();
+            out.array(replicas.len());
+            for (id, member) in replicas {
+                out.bulk(node_line(node, client, *id, member).as_bytes());
+            }
+        }
+    }
+}
+
+/// `CLUSTER LINKS`: both directions for each connected peer, since Redis's tools expect pairs. The
+/// queued bytes stand for both the used and the allocated send buffer.
+fn links(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let linked: Vec<NodeId> = super::server::peers(node)
+        .filter(|(_, member)| member.connected)
+        .map(|(id, _)| id)
+        .collect();
+    out.array(2 * linked.len());
+    for id in linked {
+        let name = node_name(node, id);
+        let link = node.gateway.links.get(&id).copied().unwrap_or_default();
+        for (direction, queued_bytes) in [("to", link.queued_bytes), ("from", 0)] {
+            out.map(6);
+            key(out, "direction");
+            out.bulk(direction.as_bytes());
+            key(out, "node");
+            out.bulk(name.as_bytes());
+            key(out, "create-time");
+            out.integer(link.created_ms as i64);
+            key(out, "events");
+            out.bulk(b"rw");
+            for field in ["send-buffer-allocated", "send-buffer-used"] {
+                key(out, field);
+                out.integer(queued_bytes as i64);
+            }
+        }
+    }
+}
+
+/// `CLUSTER KEYSLOT key`
+fn keyslot(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    out.integer(i64::from(kv::key_slot(args[2])));
+}

@@ -1,0 +1,217 @@
+//! The COMMAND command, which describes the command table.
+//!
+//! Cluster clients, prompts and proxies use it for routing, hints and finding keys. Replies have
+//! the structure of Redis 7.0, with our own descriptions.
+
+mod docs;
+mod help;
+mod info;
+mod syntax;
+#[cfg(test)]
+mod tests;
+
+use kv::row::flag::{LOADING, STALE};
+use kv::row::{GeneratedHelp, category, command, subcommand};
+use kv::{AclCategories, CommandSpec, Group, command_keys_and_flags, error_text, glob};
+use resp::Encoder;
+
+use crate::client::ClientId;
+use crate::commands::COMMANDS;
+use crate::node::Node;
+
+use self::help::help_reply;
+use super::in_place;
+use super::reply::SYNTAX;
+
+pub(super) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
+    .in_group(Group::Server, "2.8.13")
+    .flags(&[LOADING, STALE])
+    .categories(&[category::CONNECTION])
+    .tips(&["nondeterministic_output_order"])
+    .docs(
+        "Describes the commands.",
+        "O(N), N being the number of commands",
+        "",
+    )
+    .session(&in_place(describe))
+    .subcommands(&[
+        subcommand(401, "command", "count", 2)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[LOADING, STALE])
+            .categories(&[category::CONNECTION])
+            .docs("Counts the commands.", "O(1)", "")
+            .session(&in_place(describe)),
+        subcommand(402, "command", "docs", -2)
+            .in_group(Group::Server, "7.0.0")
+            .flags(&[LOADING, STALE])
+            .categories(&[category::CONNECTION])
+            .tips(&["nondeterministic_output_order"])
+            .docs(
+                "Documents commands.",
+                "O(N), N being the number of commands asked for",
+                "[command-name [command-name ...]]",
+            )
+            .session(&in_place(describe)),
+        subcommand(403, "command", "getkeys", -4)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[LOADING, STALE])
+            .categories(&[category::CONNECTION])
+            .docs(
+                "Lists the keys in a command line.",
+                "O(N), N being the number of arguments",
+                "command [arg ...]",
+            )
+            .session(&in_place(describe)),
+        subcommand(404, "command", "getkeysandflags", -4)
+            .in_group(Group::Server, "7.0.0")
+            .flags(&[LOADING, STALE])
+            .categories(&[category::CONNECTION])
+            .docs(
+                "Lists the keys in a command line and how each is used.",
+                "O(N), N being the number of arguments",
+                "command [arg ...]",
+            )
+            .session(&in_place(describe)),
+        subcommand(405, "command", "help", 2)
+            .in_group(Group::Server, "5.0.0")
+            .flags(&[LOADING, STALE])
+            .categories(&[category::CONNECTION])
+            .docs("Describes the subcommands.", "O(1)", "")
+            .session(&GeneratedHelp),
+        subcommand(406, "command", "info", -2)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[LOADING, STALE])
+            .categories(&[category::CONNECTION])
+            .tips(&["nondeterministic_output_order"])
+            .docs(
+                "Describes commands to clients.",
+                "O(N), N being the number of commands asked for",
+                "[command-name [command-name ...]]",
+            )
+            .session(&in_place(describe)),
+        subcommand(407, "command", "list", -2)
+            .in_group(Group::Server, "7.0.0")
+            .flags(&[LOADING, STALE])
+            .categories(&[category::CONNECTION])
+            .tips(&["nondeterministic_output_order"])
+            .docs(
+                "Lists the names of the commands.",
+                "O(N), N being the number of commands",
+                "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
+            )
+            .session(&in_place(describe)),
+    ])];
+
+/// `COMMAND [COUNT | DOCS | GETKEYS | GETKEYSANDFLAGS | HELP | INFO | LIST] …`
+fn describe(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    command_reply(args, out);
+}
+
+/// `<container> HELP`
+pub(super) fn help(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    match COMMANDS.lookup(args[0]) {
+        Some(container) => help_reply(container.name, out),
+        None => out.array(0),
+    }
+}
+
+/// Replies to `COMMAND` and all its subcommands. `args` begin with `COMMAND`; a wrong subcommand or
+/// a wrong number of arguments is answered as Redis does.
+fn command_reply(args: &[&[u8]], out: &mut Encoder<'_>) {
+    let Some(spec) = COMMANDS.lookup_request(args) else {
+        return out.error(error_text::unknown_subcommand(args));
+    };
+    if !spec.accepts_argument_count(args.len()) {
+        return out.error(error_text::wrong_number_of_arguments(spec));
+    }
+    let rest = args.get(2..).unwrap_or_default();
+    match (spec.container, spec.name) {
+        ("", _) => info::reply_all(out),
+        (_, "count") => out.integer(COMMANDS.all().len() as i64),
+        (_, "info") => info::reply(rest, out),
+        (_, "docs") => docs::reply(rest, out),
+        (_, "list") => reply_list(rest, out),
+        (_, "getkeys") => reply_keys(rest, false, out),
+        (_, "getkeysandflags") => reply_keys(rest, true, out),
+        _ => help_reply("command", out),
+    }
+}
+
+/// Commands and subcommands, each container before its subcommands.
+fn everything() -> impl Iterator<Item = &'static CommandSpec> {
+    COMMANDS
+        .all()
+        .flat_map(|spec| std::iter::once(spec).chain(spec.subcommands))
+}
+
+/// `COMMAND LIST [FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]`
+fn reply_list(args: &[&[u8]], out: &mut Encoder<'_>) {
+    let reply = |out: &mut Encoder<'_>, is_listed: &dyn Fn(&CommandSpec) -> bool| {
+        let names: Vec<_> = everything()
+            .filter(|spec| is_listed(spec))
+            .map(CommandSpec::full_name)
+            .collect();
+        out.array(names.len());
+        for name in names {
+            out.bulk(name.as_bytes());
+        }
+    };
+    match args {
+        [] => reply(out, &|_| true),
+        [filter_by, kind, argument] if filter_by.eq_ignore_ascii_case(b"FILTERBY") => {
+            if kind.eq_ignore_ascii_case(b"MODULE") {
+                reply(out, &|_| false);
+            } else if kind.eq_ignore_ascii_case(b"ACLCAT") {
+                let category = AclCategories::by_redis_name(argument);
+                reply(out, &|spec| {
+                    category.is_some_and(|category| spec.acl.contains(category))
+                });
+            } else if kind.eq_ignore_ascii_case(b"PATTERN") {
+                reply(out, &|spec| {
+                    glob::matches_ignoring_case(argument, spec.full_name().as_bytes())
+                });
+            } else {
+                out.error(SYNTAX);
+            }
+        }
+        _ => out.error(SYNTAX),
+    }
+}
+
+/// `COMMAND GETKEYS` and `COMMAND GETKEYSANDFLAGS`: the keys of the command line that follows.
+fn reply_keys(args: &[&[u8]], with_flags: bool, out: &mut Encoder<'_>) {
+    let Some(spec) = COMMANDS.lookup_request(args) else {
+        return out.error("ERR Invalid command specified");
+    };
+    match command_keys_and_flags(spec, args) {
+        Ok(keys) => {
+            out.array(keys.len());
+            for (place, flags) in keys {
+                if with_flags {
+                    out.array(2);
+                    out.bulk(args[place]);
+                    reply_names(flags.redis_names(), out);
+                } else {
+                    out.bulk(args[place]);
+                }
+            }
+        }
+        Err(error) => {
+            out.error(format!("ERR {error}"));
+        }
+    }
+}
+
+/// Writes flag names as a set of simple strings.
+fn reply_names(names: impl Iterator<Item = impl AsRef<str>>, out: &mut Encoder<'_>) {
+    let names: Vec<_> = names.collect();
+    out.set(names.len());
+    for name in &names {
+        out.simple(name.as_ref());
+    }
+}
+
+/// The commands and subcommands of these full names, `None` for those that do not exist.
+fn find<'a>(names: &'a [&'a [u8]]) -> impl Iterator<Item = Option<&'static CommandSpec>> + 'a {
+    names.iter().map(|name| COMMANDS.lookup_full_name(name))
+}

@@ -1,0 +1,156 @@
+//! Session commands that are answered later: SAVE, DEBUG SLEEP, SCRIPT KILL, PUBSUB, backups and changes of members.
+//!
+//! Such a command gets a [`Deferred`]. It answers at once, or it waits for an [`Awaited`] event.
+
+use kv::CommandSpec;
+use resp::Encoder;
+
+use crate::client::ClientId;
+use crate::node::{Gateway, Node};
+use crate::session::blocked::{Awaited, Blocked, Deadline, Deferred};
+
+use super::{member_changes, persistence, scripting, subscriber_counts};
+
+impl Gateway {
+    /// Makes an idle connection wait for the answer to a command.
+    pub(crate) fn defer(
+        &mut self,
+        client: ClientId,
+        spec: &'static CommandSpec,
+        args: &[&[u8]],
+    ) -> Deferred {
+        let session = self.session(client);
+        session.reply_mode.begin();
+        session.runs_in_flight += 1;
+        session.writes_in_flight = false;
+        session.solo = true;
+        Deferred {
+            client,
+            spec,
+            args: args.iter().map(|arg| arg.to_vec()).collect(),
+            since_us: self.now.mono_us,
+        }
+    }
+
+    /// Lets a deferred command wait for an event, for at most `timeout_us` after its arrival.
+    pub(crate) fn wait_for(
+        &mut self,
+        deferred: Deferred,
+        awaited: Awaited,
+        timeout_us: Option<u64>,
+    ) {
+        let deadline = timeout_us.map(|timeout_us| Deadline::Local(deferred.since_us + timeout_us));
+        let (client, blocked) = (
+            deferred.client,
+            Blocked::Deferred(Box::new(deferred), awaited),
+        );
+        self.blocked
+            .block(&mut self.sessions, client, blocked, deadline);
+    }
+
+    /// Returns the event that a client's deferred command waits for.
+    pub(crate) fn awaited(&mut self, client: ClientId) -> Option<&mut Awaited> {
+        match &mut self.sessions.find_mut(client)?.blocked {
+            Some(Blocked::Deferred(_, awaited)) => Some(awaited),
+            _ => None,
+        }
+    }
+
+    /// Returns true if a deferred command waits for an event that `selects` accepts.
+    pub(crate) fn awaits_any(&self, selects: impl Fn(&Awaited) -> bool) -> bool {
+        let mut sessions = self
+            .blocked
+            .polled()
+            .iter()
+            .filter_map(|client| self.sessions.find(*client));
+        sessions.any(
+            |session| matches!(&session.blocked, Some(Blocked::Deferred(_, it)) if selects(it)),
+        )
+    }
+
+    /// Answers a deferred command that has waited.
+    pub(crate) fn answer_blocked(
+        &mut self,
+        client: ClientId,
+        write: impl FnOnce(&mut Encoder<'_>),
+    ) {
+        if let Some(Blocked::Deferred(deferred, _)) =
+            self.blocked.release(&mut self.sessions, client)
+        {
+            self.answer(*deferred, write);
+        }
+    }
+
+    /// Answers a deferred command, if its client is still connected.
+    pub(crate) fn answer(&mut self, deferred: Deferred, write: impl FnOnce(&mut Encoder<'_>)) {
+        self.answer_with_args(deferred, |_, out| write(out));
+    }
+
+    /// Like [`Gateway::answer`], for a reply that depends on the command's arguments.
+    pub(crate) fn answer_with_args(
+        &mut self,
+        deferred: Deferred,
+        write: impl FnOnce(&[&[u8]], &mut Encoder<'_>),
+    ) {
+        let client = deferred.client;
+        let Some(session) = self.sessions.find_mut(client) else {
+            return;
+        };
+        session.runs_in_flight -= 1;
+        session.solo = false;
+        let mut reply = Vec::new();
+        let mut out = Encoder::new(&mut reply, session.protocol);
+        let args = deferred.args();
+        write(&args, &mut out);
+        let duration_us = self.now.mono_us - deferred.since_us;
+        self.note_call(client, deferred.spec.id, &args, &reply, duration_us);
+        if let Some(session) = self.sessions.find_mut(client) {
+            if !session.reply_mode.is_silent() {
+                session.output.push(&reply);
+            }
+            session.reply_mode.end();
+            self.sessions.flush(client);
+        }
+        self.sessions.wake(client);
+    }
+}
+
+impl Node<'_> {
+    /// Answers the deferred commands whose event has happened.
+    #[inline]
+    pub fn poll_deferred(&mut self) {
+        if !self.gateway.blocked.polled().is_empty() {
+            for client in self.gateway.blocked.polled().clone() {
+                self.poll(client, false);
+            }
+        }
+    }
+
+    /// Answers a client's deferred command if its event has happened, or if it is overdue.
+    pub(crate) fn poll(&mut self, client: ClientId, is_overdue: bool) {
+        let Some(session) = self.gateway.sessions.find(client) else {
+            return;
+        };
+        let Some(Blocked::Deferred(deferred, awaited)) = &session.blocked else {
+            return;
+        };
+        let overdue_ms = is_overdue.then(|| deferred.waited_ms(self.gateway.now.mono_us));
+        let mut reply = Vec::new();
+        let out = &mut Encoder::new(&mut reply, session.protocol);
+        match *awaited {
+            Awaited::Deadline => out.ok(),
+            Awaited::Backup => {}
+            Awaited::Snapshot(name) => persistence::poll_save(self, name, out),
+            Awaited::Change(goal, answer) => {
+                member_changes::poll(self, goal, answer, overdue_ms, out)
+            }
+            Awaited::Kill(script) => scripting::poll_kill(self, script, overdue_ms, out),
+            Awaited::Subscribers(ref tally) => {
+                subscriber_counts::poll(self, deferred, tally, is_overdue, out)
+            }
+        }
+        if !reply.is_empty() {
+            self.gateway.answer_blocked(client, |out| out.raw(&reply));
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! LATENCY: commands that took longer than CONFIG's `latency-monitor-threshold`, and how long
+//! commands take in general. Time is from arrival to reply.
+
+use std::fmt::Write as _;
+
+use kv::row::flag::{ADMIN, LOADING, NOSCRIPT, STALE};
+use kv::row::{GeneratedHelp, command, subcommand};
+use kv::{CommandSpec, Group};
+use resp::Encoder;
+
+use crate::client::ClientId;
+use crate::commands::COMMANDS;
+use crate::node::Node;
+use crate::stats::{CommandStats, LatencyEvent};
+
+use super::in_place;
+use super::reply::{error_about, key, text};
+
+pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
+    .in_group(Group::Server, "2.8.13")
+    .docs("Inspects latency events.", "Depends on the subcommand", "")
+    .subcommands(&[
+        subcommand(434, "latency", "doctor", 2)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&[
+                "nondeterministic_output",
+                "request_policy:all_nodes",
+                "response_policy:special",
+            ])
+            .docs("Analyzes latency events.", "O(1)", "")
+            .session(&in_place(doctor)),
+        subcommand(435, "latency", "graph", 3)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&[
+                "nondeterministic_output",
+                "request_policy:all_nodes",
+                "response_policy:special",
+            ])
+            .docs("Draws the latency of an event over time.", "O(1)", "event")
+            .session(&in_place(graph)),
+        subcommand(436, "latency", "help", 2)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[LOADING, STALE])
+            .docs("Describes the subcommands.", "O(1)", "")
+            .session(&GeneratedHelp),
+        subcommand(437, "latency", "histogram", -2)
+            .in_group(Group::Server, "7.0.0")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&[
+                "nondeterministic_output",
+                "request_policy:all_nodes",
+                "response_policy:special",
+            ])
+            .docs(
+                "Returns how long commands took, as histograms.",
+                "O(N), N being the number of commands asked for",
+                "[command [command ...]]",
+            )
+            .session(&in_place(histogram)),
+        subcommand(438, "latency", "history", 3)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&[
+                "nondeterministic_output",
+                "request_policy:all_nodes",
+                "response_policy:special",
+            ])
+            .docs("Returns the latency samples of an event.", "O(1)", "event")
+            .session(&in_place(history)),
+        subcommand(439, "latency", "latest", 2)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&[
+                "nondeterministic_output",
+                "request_policy:all_nodes",
+                "response_policy:special",
+            ])
+            .docs(
+                "Returns the latest latency sample of each event.",
+                "O(1)",
+                "",
+            )
+            .session(&in_place(latest)),
+        subcommand(440, "latency", "reset", -2)
+            .in_group(Group::Server, "2.8.13")
+            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+            .docs("Removes latency samples.", "O(1)", "[event [event ...]]")
+            .session(&in_place(reset)),
+    ])];
+
+/// The width of the longest bar in LATENCY GRAPH.
+const BAR_WIDTH: u64 = 60;
+
+/// `LATENCY LATEST`
+fn latest(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let events = node.gateway.stats.latency.events();
+    out.array(events.len());
+    for (name, event) in events {
+        let (seconds, duration_ms) = event.samples.back().copied().unwrap_or_default();
+        out.array(4);
+        out.bulk(name.as_bytes());
+        out.integer(seconds as i64);
+        out.integer(duration_ms as i64);
+        out.integer(event.longest_ms as i64);
+    }
+}
+
+/// `LATENCY HISTORY event`
+fn history(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let Some((_, event)) = node.gateway.stats.latency.event(args[2]) else {
+        return out.array(0);
+    };
+    out.array(event.samples.len());
+    for &(seconds, duration_ms) in &event.samples {
+        out.array(2);
+        out.integer(seconds as i64);
+        out.integer(duration_ms as i64);
+    }
+}
+
+/// `LATENCY RESET [event …]`
+fn reset(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let latency = &mut node.gateway.stats.latency;
+    let count = match &args[2..] {
+        [] => latency.clear(),
+        names => names.iter().filter(|name| latency.forget(name)).count(),
+    };
+    out.integer(count as i64);
+}
+
+/// `LATENCY GRAPH event`: a bar per sample, the oldest first.
+fn graph(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let Some((name, event)) = node.gateway.stats.latency.event(args[2]) else {
+        return error_about(out, "ERR No samples available for event '", args[2], "'");
+    };
+    let longest_ms = event
+        .samples
+        .iter()
+        .map(|sample| sample.1)
+        .max()
+        .unwrap_or(0);
+    let mut lines = format!(
+        "{name} - high {longest_ms} ms, low {} ms (all time high {} ms)\n",
+        event
+            .samples
+            .iter()
+            .map(|sample| sample.1)
+            .min()
+            .unwrap_or(0),
+        event.longest_ms,
+    );
+    let now_seconds = node.gateway.now.wall_ms / 1_000;
+    for &(seconds, duration_ms) in &event.samples {
+        let width = (duration_ms * BAR_WIDTH).div_ceil(longest_ms.max(1)) as usize;
+        let ago = now_seconds.saturating_sub(seconds);
+        let _ = writeln!(lines, "{ago:>7}s {} {duration_ms} ms", "#".repeat(width));
+    }
+    text(out, lines.as_bytes());
+}
+
+/// `LATENCY DOCTOR`
+fn doctor(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let threshold_ms = node.gateway.settings.latency_threshold_ms;
+    if threshold_ms == 0 {
+        return text(
+            out,
+            b"Latency monitoring is off. Switch it on by \"CONFIG SET latency-monitor-threshold \
+              <milliseconds>\", and ask again when something was slow.\n",
+        );
+    }
+    let events = node.gateway.stats.latency.events();
+    if events.len() == 0 {
+        let report = format!("No command has taken {threshold_ms} ms or more.\n");
+        return text(out, report.as_bytes());
+    }
+    let mut report = format!("Commands have taken {threshold_ms} ms or more:\n\n");
+    for (name, event) in events {
+        let count = event.samples.len() as u64;
+        let _ = writeln!(
+            report,
+            "{name}: {count} seconds with such a command, {} ms on average, {} ms at most.",
+            average_ms(event),
+            event.longest_ms,
+        );
+    }
+    report.push_str(
+        "\nSLOWLOG GET tells which commands. A command waits for a majority's disks: look at the \
+         disks' sync times and at the network between the nodes first, then at commands that \
+         touch many or large values.\n",
+    );
+    text(out, report.as_bytes());
+}
+
+fn average_ms(event: &LatencyEvent) -> u64 {
+    let sum: u64 = event.samples.iter().map(|sample| sample.1).sum();
+    sum / (event.samples.len() as u64).max(1)
+}
+
+/// `LATENCY HISTOGRAM [command …]`: per command, how many calls took at most 1, 2, 4, … microseconds. A
+/// container stands for all its subcommands.
+fn histogram(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let wanted = &args[2..];
+    let is_wanted = |name: &str, container: &str| {
+        wanted.is_empty()
+            || wanted.iter().any(|arg| {
+                arg.eq_ignore_ascii_case(name.as_bytes())
+                    || (!container.is_empty() && arg.eq_ignore_ascii_case(container.as_bytes()))
+            })
+    };
+    let shown: Vec<(String, &CommandStats)> = node
+        .gateway
+        .stats
+        .commands()
+        .filter(|(_, stats)| stats.calls > 0)
+        .filter_map(|(id, stats)| COMMANDS.by_id(id).map(|spec| (spec, stats)))
+        .map(|(spec, stats)| (spec.full_name().into_owned(), spec.container, stats))
+        .filter(|(name, container, _)| is_wanted(name, container))
+        .map(|(name, _, stats)| (name, stats))
+        .collect();
+    out.map(shown.len());
+    for (name, stats) in shown {
+        out.bulk(name.as_bytes());
+        out.map(2);
+        key(out, "calls");
+        out.integer(stats.calls as i64);
+        key(out, "histogram_usec");
+        out.map(stats.durations.cumulative().count());
+        for (bound_us, calls) in stats.durations.cumulative() {
+            out.integer(bound_us as i64);
+            out.integer(calls as i64);
+        }
+    }
+}

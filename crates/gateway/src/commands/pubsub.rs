@@ -1,0 +1,249 @@
+//! The subscription commands and PUBSUB. PUBLISH and SPUBLISH are writes, and are in `kv`.
+
+use std::collections::BTreeMap;
+
+use kv::row::flag::{LOADING, NOSCRIPT, PUBSUB, STALE};
+use kv::row::{GeneratedHelp, access, command, keys, subcommand};
+use kv::{CommandSpec, Group};
+use resp::Encoder;
+
+use crate::client::ClientId;
+use crate::commands::subscriber_counts::Query;
+use crate::node::Node;
+use crate::session::blocked::Deferred;
+use crate::watch::pubsub::{Topic, count_of, names_of};
+
+use super::reply::wrong_arguments;
+use super::{alone, in_place, push, read_alone};
+
+pub(super) static ROWS: &[CommandSpec] = &[
+    command(500, "subscribe", -2)
+        .in_group(Group::PubSub, "2.0.0")
+        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+        .docs(
+            "Subscribes to channels.",
+            "O(N), N being the number of channels",
+            "channel [channel ...]",
+        )
+        .session(&push(read_alone(subscribe))),
+    command(501, "unsubscribe", -1)
+        .in_group(Group::PubSub, "2.0.0")
+        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+        .docs(
+            "Unsubscribes from channels.",
+            "O(N), N being the number of channels",
+            "[channel [channel ...]]",
+        )
+        .session(&push(alone(unsubscribe))),
+    command(502, "psubscribe", -2)
+        .in_group(Group::PubSub, "2.0.0")
+        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+        .docs(
+            "Subscribes to the channels that match patterns.",
+            "O(N), N being the number of patterns",
+            "pattern [pattern ...]",
+        )
+        .session(&push(read_alone(psubscribe))),
+    command(503, "punsubscribe", -1)
+        .in_group(Group::PubSub, "2.0.0")
+        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+        .docs(
+            "Unsubscribes from the channels that match patterns.",
+            "O(N), N being the number of patterns",
+            "[pattern [pattern ...]]",
+        )
+        .session(&push(alone(punsubscribe))),
+    command(504, "ssubscribe", -2)
+        .in_group(Group::PubSub, "7.0.0")
+        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+        .keys(&[keys(1, -1, 1, access::CHANNEL)])
+        .docs(
+            "Subscribes to shard channels.",
+            "O(N), N being the number of channels",
+            "shardchannel [shardchannel ...]",
+        )
+        .session(&push(read_alone(ssubscribe))),
+    command(505, "sunsubscribe", -1)
+        .in_group(Group::PubSub, "7.0.0")
+        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+        .keys(&[keys(1, -1, 1, access::CHANNEL)])
+        .docs(
+            "Unsubscribes from shard channels.",
+            "O(N), N being the number of channels",
+            "[shardchannel [shardchannel ...]]",
+        )
+        .session(&push(alone(sunsubscribe))),
+    command(508, "pubsub", -2)
+        .in_group(Group::PubSub, "2.8.0")
+        .docs("Inspects subscriptions.", "Depends on the subcommand", "")
+        .subcommands(&[
+            subcommand(509, "pubsub", "channels", -2)
+                .in_group(Group::PubSub, "2.8.0")
+                .flags(&[PUBSUB, LOADING, STALE])
+                .docs(
+                    "Lists the channels that have subscribers.",
+                    "O(N), N being the number of channels",
+                    "[pattern]",
+                )
+                .session(&in_place(count_here).deferring(count_everywhere)),
+            subcommand(510, "pubsub", "help", 2)
+                .in_group(Group::PubSub, "6.2.0")
+                .flags(&[LOADING, STALE])
+                .docs("Describes the subcommands.", "O(1)", "")
+                .session(&GeneratedHelp),
+            subcommand(511, "pubsub", "numpat", 2)
+                .in_group(Group::PubSub, "2.8.0")
+                .flags(&[PUBSUB, LOADING, STALE])
+                .docs("Counts the subscribed patterns.", "O(1)", "")
+                .session(&in_place(count_here).deferring(count_everywhere)),
+            subcommand(512, "pubsub", "numsub", -2)
+                .in_group(Group::PubSub, "2.8.0")
+                .flags(&[PUBSUB, LOADING, STALE])
+                .docs(
+                    "Counts the subscribers of channels.",
+                    "O(N), N being the number of channels asked for",
+                    "[channel [channel ...]]",
+                )
+                .session(&in_place(count_here).deferring(count_everywhere)),
+            subcommand(513, "pubsub", "shardchannels", -2)
+                .in_group(Group::PubSub, "7.0.0")
+                .flags(&[PUBSUB, LOADING, STALE])
+                .docs(
+                    "Lists the shard channels that have subscribers.",
+                    "O(N), N being the number of channels",
+                    "[pattern]",
+                )
+                .session(&in_place(count_here).deferring(count_everywhere)),
+            subcommand(514, "pubsub", "shardnumsub", -2)
+                .in_group(Group::PubSub, "7.0.0")
+                .flags(&[PUBSUB, LOADING, STALE])
+                .docs(
+                    "Counts the subscribers of shard channels.",
+                    "O(N), N being the number of channels asked for",
+                    "[shardchannel [shardchannel ...]]",
+                )
+                .session(&in_place(count_here).deferring(count_everywhere)),
+        ]),
+];
+
+/// `SUBSCRIBE channel [channel ...]`
+pub(super) fn subscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    add(node, client, Topic::Channel, args, out);
+}
+
+/// `PSUBSCRIBE pattern [pattern ...]`
+pub(super) fn psubscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    add(node, client, Topic::Pattern, args, out);
+}
+
+/// `SSUBSCRIBE shardchannel [shardchannel ...]`
+pub(super) fn ssubscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    add(node, client, Topic::ShardChannel, args, out);
+}
+
+/// `UNSUBSCRIBE [channel [channel ...]]`
+pub(super) fn unsubscribe(
+    node: &mut Node,
+    client: ClientId,
+    args: &[&[u8]],
+    out: &mut Encoder<'_>,
+) {
+    remove(node, client, Topic::Channel, args, out);
+}
+
+/// `PUNSUBSCRIBE [pattern [pattern ...]]`
+pub(super) fn punsubscribe(
+    node: &mut Node,
+    client: ClientId,
+    args: &[&[u8]],
+    out: &mut Encoder<'_>,
+) {
+    remove(node, client, Topic::Pattern, args, out);
+}
+
+/// `SUNSUBSCRIBE [shardchannel [shardchannel ...]]`
+pub(super) fn sunsubscribe(
+    node: &mut Node,
+    client: ClientId,
+    args: &[&[u8]],
+    out: &mut Encoder<'_>,
+) {
+    remove(node, client, Topic::ShardChannel, args, out);
+}
+
+/// The words of the confirmations.
+fn confirmations(topic: Topic) -> (&'static [u8], &'static [u8]) {
+    match topic {
+        Topic::Channel => (b"subscribe", b"unsubscribe"),
+        Topic::Pattern => (b"psubscribe", b"punsubscribe"),
+        Topic::ShardChannel => (b"ssubscribe", b"sunsubscribe"),
+    }
+}
+
+fn add(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let pubsub = &mut node.gateway.watchers.pubsub;
+    let Some(session) = node.gateway.sessions.find_mut(client) else {
+        return;
+    };
+    for name in &args[1..] {
+        let count = pubsub.subscribe(topic, client, session, name);
+        confirm(out, confirmations(topic).0, Some(name), count);
+    }
+}
+
+/// Without names all subscriptions of the kind end, each with a confirmation; if there are none, one
+/// confirmation names none.
+fn remove(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let pubsub = &mut node.gateway.watchers.pubsub;
+    let Some(session) = node.gateway.sessions.find_mut(client) else {
+        return;
+    };
+    let word = confirmations(topic).1;
+    if args.len() > 1 {
+        for name in &args[1..] {
+            let count = pubsub.unsubscribe(topic, client, session, name);
+            confirm(out, word, Some(name), count);
+        }
+        return;
+    }
+    let names = names_of(session, topic).clone();
+    if names.is_empty() {
+        return confirm(out, word, None, count_of(session, topic));
+    }
+    for name in names {
+        let count = pubsub.unsubscribe(topic, client, session, &name);
+        confirm(out, word, Some(&name), count);
+    }
+}
+
+fn confirm(out: &mut Encoder<'_>, word: &[u8], name: Option<&[u8]>, count: usize) {
+    out.push(3);
+    out.bulk(word);
+    match name {
+        Some(name) => out.bulk(name),
+        None => out.null(),
+    }
+    out.integer(count as i64);
+}
+
+/// `PUBSUB NUMSUB`, `NUMPAT`, `CHANNELS` and their shard forms. A cluster client that asks replicas
+/// also asks the primary, which answers for all nodes. So its replica connections see nobody.
+fn count_everywhere(node: &mut Node, request: Deferred) {
+    let is_valid = Query::parse(&request.args()).is_some();
+    if is_valid && !node.session(request.client).is_replica_connection {
+        return node.count_subscribers(request);
+    }
+    node.gateway
+        .answer_with_args(request, |args, out| match Query::parse(args) {
+            Some(query) => query.reply(&BTreeMap::new(), out),
+            None => wrong_arguments(out, args),
+        });
+}
+
+/// The same commands in a transaction, which cannot wait for other nodes.
+fn count_here(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    match Query::parse(args) {
+        Some(query) => query.reply(&query.count(&node.gateway.watchers.pubsub), out),
+        None => wrong_arguments(out, args),
+    }
+}

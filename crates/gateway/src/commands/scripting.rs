@@ -1,0 +1,177 @@
+//! The parts of SCRIPT and FUNCTION that concern the running script.
+
+use kv::row::flag::{ALLOW_BUSY, LOADING, NOSCRIPT, STALE};
+use kv::row::{GeneratedHelp, category, data_row, subcommand};
+use kv::{CommandSpec, Group, Kill};
+use resp::Encoder;
+
+use crate::client::ClientId;
+use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
+use crate::node::Node;
+use crate::session::blocked::{Awaited, Deferred};
+
+use super::in_place;
+use super::reply::key;
+
+pub(super) static ROWS: &[CommandSpec] = &[
+    data_row("", "function").subcommands(&[
+        data_row("function", "flush"),
+        subcommand(802, "function", "help", 2)
+            .in_group(Group::Scripting, "7.0.0")
+            .flags(&[LOADING, STALE])
+            .categories(&[category::SCRIPTING])
+            .docs("Describes the subcommands.", "O(1)", "")
+            .session(&GeneratedHelp),
+        data_row("function", "list"),
+        subcommand(804, "function", "stats", 2)
+            .in_group(Group::Scripting, "7.0.0")
+            .flags(&[NOSCRIPT, ALLOW_BUSY])
+            .categories(&[category::SCRIPTING])
+            .tips(&[
+                "nondeterministic_output",
+                "request_policy:all_shards",
+                "response_policy:special",
+            ])
+            .docs(
+                "Describes the function that runs, and the engines.",
+                "O(1)",
+                "",
+            )
+            .session(&in_place(function_stats)),
+        data_row("function", "load"),
+        data_row("function", "delete"),
+        data_row("function", "dump"),
+        data_row("function", "restore"),
+        subcommand(819, "function", "kill", 2)
+            .in_group(Group::Scripting, "7.0.0")
+            .flags(&[NOSCRIPT, ALLOW_BUSY])
+            .categories(&[category::SCRIPTING])
+            .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
+            .docs("Stops the function that runs.", "O(1)", "")
+            .session(&in_place(kill).deferring(begin_kill)),
+    ]),
+    data_row("", "script").subcommands(&[
+        data_row("script", "exists"),
+        data_row("script", "flush"),
+        subcommand(808, "script", "help", 2)
+            .in_group(Group::Scripting, "5.0.0")
+            .flags(&[LOADING, STALE])
+            .categories(&[category::SCRIPTING])
+            .docs("Describes the subcommands.", "O(1)", "")
+            .session(&GeneratedHelp),
+        data_row("script", "load"),
+        subcommand(814, "script", "kill", 2)
+            .in_group(Group::Scripting, "2.6.0")
+            .flags(&[NOSCRIPT, ALLOW_BUSY])
+            .categories(&[category::SCRIPTING])
+            .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
+            .docs("Stops the script that runs.", "O(1)", "")
+            .session(&in_place(kill).deferring(begin_kill)),
+    ]),
+];
+
+/// `FUNCTION STATS`
+fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let (libraries, functions) = node.group.store().function_counts();
+    let running = node.group.store().running_function();
+    if running.is_none() && node.gateway.busy.is_some() {
+        return out.error(BUSY_SCRIPT);
+    }
+    out.map(2);
+    key(out, "running_script");
+    match running {
+        None => out.null(),
+        Some((name, request)) => {
+            let since_us = node
+                .gateway
+                .busy
+                .map_or(node.gateway.now.mono_us, |(_, since_us)| since_us);
+            out.map(3);
+            key(out, "name");
+            out.bulk(&name);
+            key(out, "command");
+            out.array(request.len());
+            for argument in &request {
+                out.bulk(argument);
+            }
+            key(out, "duration_ms");
+            out.integer((node.gateway.now.mono_us.saturating_sub(since_us) / 1_000) as i64);
+        }
+    }
+    key(out, "engines");
+    out.map(1);
+    key(out, "LUA");
+    out.map(2);
+    key(out, "libraries_count");
+    out.integer(libraries as i64);
+    key(out, "functions_count");
+    out.integer(functions as i64);
+}
+
+/// `SCRIPT KILL` and `FUNCTION KILL`
+fn begin_kill(node: &mut Node, client: Deferred) {
+    let is_function = client.args()[0].eq_ignore_ascii_case(b"function");
+    let store = node.group.store();
+    match (store.kill_script(is_function), store.paused_command()) {
+        (Kill::Replicated, Some(script)) => {
+            let timeout_us = node.gateway.timeout_us();
+            node.gateway
+                .wait_for(client, Awaited::Kill(script), Some(timeout_us));
+        }
+        (kill, _) => node
+            .gateway
+            .answer(client, |out| reply_kill(kill, is_function, out)),
+    }
+}
+
+/// Writes the reply to a kill if the log has decided it, or if it is overdue.
+pub(super) fn poll_kill(
+    node: &Node,
+    script: kv::PausedCommand,
+    overdue_ms: Option<u64>,
+    out: &mut Encoder<'_>,
+) {
+    let kill = match node.group.store().paused_command() == Some(script) {
+        true => node.group.store().kill_script(script.is_function),
+        false => Kill::NotBusy,
+    };
+    if kill != Kill::Replicated {
+        reply_kill(kill, script.is_function, out);
+    } else if let Some(waited_ms) = overdue_ms {
+        out.error(format!("UNCERTAIN no majority confirmed the kill within {waited_ms} ms, it may or may not take effect"));
+    }
+}
+
+impl Node<'_> {
+    /// Returns true if a client waits for the kill of the paused script.
+    pub fn wants_kill(&self) -> bool {
+        let paused = self.group.store().paused_command();
+        self.gateway.awaits_any(
+            |awaited| matches!(awaited, Awaited::Kill(script) if Some(*script) == paused),
+        )
+    }
+}
+
+/// The same commands in a transaction, which cannot wait for the log.
+fn kill(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let is_function = args[0].eq_ignore_ascii_case(b"function");
+    reply_kill(
+        node.group.store().kill_script(is_function),
+        is_function,
+        out,
+    );
+}
+
+fn reply_kill(kill: Kill, is_function: bool, out: &mut Encoder<'_>) {
+    match kill {
+        Kill::Killed => out.ok(),
+        Kill::HasWritten => out.error(
+            "UNKILLABLE Sorry the script already executed write commands against the dataset. You can either wait \
+             the script termination or kill the server in a hard way using the SHUTDOWN NOSAVE command.",
+        ),
+Kill::Replicated => out.error("UNKILLABLE The script was not killed: send the command outside of MULTI."),
+Kill::OtherKind if is_function => out.error(BUSY_SCRIPT),
+Kill::OtherKind => out.error(BUSY_FUNCTION),
+Kill::NotBusy => out.error("NOTBUSY No scripts in execution right now."),
+    }
+}

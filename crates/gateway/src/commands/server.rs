@@ -1,0 +1,300 @@
+//! TIME, ROLE, SHUTDOWN, LOLWUT, MODULE, and facts that several commands
+//! report.
+
+use std::fmt::Write as _;
+
+use group::Member;
+use kv::row::flag::{
+    ADMIN, ALLOW_BUSY, FAST, LOADING, NO_ASYNC_LOADING, NO_MULTI, NOSCRIPT, READONLY, STALE,
+};
+use kv::row::{GeneratedHelp, category, command, subcommand};
+use kv::{CommandSpec, Group};
+use raft::{NodeId, Role};
+use resp::Encoder;
+
+use crate::client::{ClientId, Shutdown};
+use crate::node::Node;
+
+use super::reply::{NOT_AN_INTEGER, SYNTAX, host_and_port, integer, is, text};
+use super::{alone, in_place};
+
+pub(super) static ROWS: &[CommandSpec] = &[
+    command(418, "time", 1)
+        .in_group(Group::Server, "2.6.0")
+        .flags(&[LOADING, STALE, FAST])
+        .tips(&["nondeterministic_output"])
+        .docs("Returns the time of the node's clock.", "O(1)", "")
+        .session(&in_place(time)),
+    command(419, "role", 1)
+        .in_group(Group::Server, "2.8.12")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST])
+        .categories(&[category::ADMIN, category::DANGEROUS])
+        .docs("Returns the role of the node in its cluster.", "O(1)", "")
+        .session(&in_place(role)),
+    command(441, "module", -2)
+        .in_group(Group::Server, "4.0.0")
+        .docs(
+            "Inspects loaded modules, of which there are none.",
+            "Depends on the subcommand",
+            "",
+        )
+        .subcommands(&[
+            subcommand(442, "module", "help", 2)
+                .in_group(Group::Server, "5.0.0")
+                .flags(&[LOADING, STALE])
+                .docs("Describes the subcommands.", "O(1)", "")
+                .session(&GeneratedHelp),
+            subcommand(443, "module", "list", 2)
+                .in_group(Group::Server, "4.0.0")
+                .flags(&[ADMIN, NOSCRIPT])
+                .tips(&["nondeterministic_output_order"])
+                .docs("Lists the loaded modules.", "O(1)", "")
+                .session(&in_place(module_list)),
+            subcommand(444, "module", "load", -3)
+                .in_group(Group::Server, "4.0.0")
+                .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
+                .docs("Loads a module.", "O(1)", "path [arg [arg ...]]")
+                .refused("modules are not supported"),
+            subcommand(445, "module", "loadex", -3)
+                .in_group(Group::Server, "7.0.0")
+                .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
+                .docs(
+                    "Loads a module with settings.",
+                    "O(1)",
+                    "path [CONFIG name value [CONFIG name value ...]] [ARGS arg [args ...]]",
+                )
+                .refused("modules are not supported"),
+            subcommand(446, "module", "unload", 3)
+                .in_group(Group::Server, "4.0.0")
+                .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
+                .docs("Unloads a module.", "O(1)", "name")
+                .refused("modules are not supported; none is loaded"),
+        ]),
+    command(462, "shutdown", -1)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[ADMIN, NOSCRIPT, LOADING, STALE, NO_MULTI, ALLOW_BUSY])
+        .docs(
+            "Stops the node, after handing over leadership and finishing what is in \
+             flight.",
+            "O(1)",
+            "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
+        )
+        .session(&alone(shutdown)),
+    command(466, "replicaof", 3)
+        .in_group(Group::Server, "5.0.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE, NO_ASYNC_LOADING])
+        .docs(
+            "Makes a server a copy of another.",
+            "O(1)",
+            "<host port | NO ONE>",
+        )
+        .refused(
+            "nodes replicate through the log of their cluster; start one with \
+             \"quorate serve --cluster\"",
+        ),
+    command(467, "slaveof", 3)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE, NO_ASYNC_LOADING])
+        .deprecated("5.0.0", "REPLICAOF")
+        .docs(
+            "Makes a server a copy of another.",
+            "O(1)",
+            "<host port | NO ONE>",
+        )
+        .refused(
+            "nodes replicate through the log of their cluster; start one with \
+             \"quorate serve --cluster\"",
+        ),
+    command(468, "sync", 1)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
+        .docs("Copies the data set to a replica, the old way.", "O(1)", "")
+        .refused(
+            "nodes replicate through the log of their cluster; read the data with \
+             SCAN and GET",
+        ),
+    command(469, "psync", -3)
+        .in_group(Group::Server, "2.8.0")
+        .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
+        .docs(
+            "Copies the data set to a replica.",
+            "O(1)",
+            "replicationid offset",
+        )
+        .refused(
+            "nodes replicate through the log of their cluster; read the data with \
+             SCAN and GET",
+        ),
+    command(470, "failover", -1)
+        .in_group(Group::Server, "6.2.0")
+        .flags(&[ADMIN, NOSCRIPT, STALE])
+        .docs(
+            "Promotes a replica to primary.",
+            "O(1)",
+            "[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]",
+        )
+        .refused(
+            "leadership moves by itself when the leader stops, which hands over first if \
+             told to stop by SIGTERM",
+        ),
+    command(499, "monitor", 1)
+        .in_group(Group::Server, "1.0.0")
+        .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        .docs("Streams the commands of this node's clients.", "O(1)", "")
+        .session(&alone(monitor)),
+    command(478, "lolwut", -1)
+        .in_group(Group::Server, "5.0.0")
+        .flags(&[READONLY, FAST])
+        .docs(
+            "Draws the cluster.",
+            "O(N), N being the number of nodes",
+            "[VERSION version]",
+        )
+        .session(&in_place(lolwut)),
+];
+
+/// The Redis version whose behaviour clients may expect. They switch features by it: Sidekiq needs
+/// 7.0, CLIENT SETINFO came with 7.2. Valkey reports the same.
+pub(super) const REDIS_VERSION: &str = "7.2.4";
+
+/// Returns true on the leader. It owns all hash slots, so Redis clients see it as the master.
+pub(super) fn is_leader(node: &Node) -> bool {
+    node.group.consensus().role == Role::Leader
+}
+
+/// The members that are not this node, in order.
+pub(super) fn peers<'a>(node: &'a Node) -> impl Iterator<Item = (NodeId, &'a Member)> {
+    let own = node.gateway.config.node;
+    node.group
+        .members()
+        .iter()
+        .map(|(id, member)| (*id, member))
+        .filter(move |(id, _)| *id != own)
+}
+
+/// Returns a follower's replication offset, capped at the commit index like the leader's.
+pub(super) fn replica_offset(node: &Node, member: &Member) -> u64 {
+    member.matched.min(node.group.consensus().commit.0)
+}
+
+/// `MODULE LIST`
+fn module_list(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    out.array(0);
+}
+
+/// `TIME`: seconds and microseconds of this node's clock, which is read in milliseconds.
+pub(super) fn time(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let wall_ms = node.gateway.now.wall_ms;
+    out.array(2);
+    out.bulk_i64((wall_ms / 1_000) as i64);
+    out.bulk_i64((wall_ms % 1_000 * 1_000) as i64);
+}
+
+/// `ROLE`, in Redis's words: the leader is a master, the others are its slaves, and offsets are
+/// indexes of the log.
+pub(super) fn role(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    if is_leader(node) {
+        let replicas: Vec<&Member> = peers(node)
+            .map(|(_, member)| member)
+            .filter(|member| member.connected && !member.client_addr.is_empty())
+            .collect();
+        out.array(3);
+        out.bulk(b"master");
+        out.integer(node.group.consensus().commit.0 as i64);
+        out.array(replicas.len());
+        for member in replicas {
+            let (host, port) = host_and_port(&member.client_addr);
+            out.array(3);
+            out.bulk(host.as_bytes());
+            out.bulk_i64(i64::from(port));
+            out.bulk_i64(replica_offset(node, member) as i64);
+        }
+        return;
+    }
+    let is_connected = node.group.consensus().leader.is_some();
+    let (host, port) = host_and_port(node.group.last_leader_addr());
+    out.array(5);
+    out.bulk(b"slave");
+    out.bulk(host.as_bytes());
+    out.integer(i64::from(port));
+    out.bulk(if is_connected {
+        b"connected"
+    } else {
+        b"connect"
+    });
+    out.integer(match is_connected {
+        true => node.group.consensus().applied.0 as i64,
+        false => -1,
+    });
+}
+
+/// `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]`. There is nothing to save, so NOSAVE, NOW and
+/// FORCE all mean: without handing leadership over first. No reply: the connection ends.
+pub(super) fn shutdown(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let (mut save, mut nosave, mut at_once, mut abort) = (false, false, false, false);
+    for option in &args[1..] {
+        match option {
+            option if is(option, "save") => save = true,
+            option if is(option, "nosave") => nosave = true,
+            option if is(option, "now") || is(option, "force") => at_once = true,
+            option if is(option, "abort") => abort = true,
+            _ => return out.error(SYNTAX),
+        }
+    }
+    if (save && nosave) || (abort && args.len() > 2) {
+        return out.error(SYNTAX);
+    }
+    if abort {
+        return out.error("ERR No shutdown in progress.");
+    }
+    node.gateway.shutdown = Some(Shutdown {
+        now: nosave || at_once,
+    });
+}
+
+/// `LOLWUT [VERSION version]`: the cluster as it is, drawn.
+pub(super) fn lolwut(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if let [_, version, number, ..] = *args
+        && is(version, "version")
+        && integer(number).is_none()
+    {
+        return out.error(NOT_AN_INTEGER);
+    }
+    text(out, drawing(node).as_bytes());
+}
+
+/// A box per member, the leader's crowned; the lost ones are faint.
+fn drawing(node: &Node) -> String {
+    let mut lines = [const { String::new() }; 4];
+    for (place, (id, member)) in node.group.members().iter().enumerate() {
+        let joint = if place == 0 { " " } else { "-" };
+        let is_there = member.connected || *id == node.gateway.config.node;
+        let side = if is_there { '|' } else { ':' };
+        let crown = if node.group.consensus().leader == Some(*id) {
+            "\\|/"
+        } else {
+            "   "
+        };
+        let _ = write!(lines[0], "   {crown}  ");
+        let _ = write!(lines[1], "  .---. ");
+        let _ = write!(lines[2], "{joint}{joint}{side}{:^3}{side}-", id.0);
+        let _ = write!(lines[3], "  '---' ");
+    }
+    let middle = lines[2].trim_end_matches('-').to_owned();
+    let all = node.group.ids(true).count();
+    format!(
+        "{}\n{}\n{middle}\n{}\n\n{} of {all} agree, and what is said stays said.\n\nQuorate ver. {}\n",
+        lines[0].trim_end(),
+        lines[1].trim_end(),
+        lines[3].trim_end(),
+        all / 2 + 1,
+        node.gateway.config.info.version,
+    )
+}
+
+/// `MONITOR`
+fn monitor(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    node.gateway.watchers.monitors.insert(client);
+    node.session(client).is_monitor = true;
+    out.ok();
+}

@@ -1,0 +1,151 @@
+//! MULTI, EXEC, DISCARD and WATCH. A transaction is stored within one log entry, and its watched
+//! versions are compared when that entry is applied.
+
+use bytes::Bytes;
+use group::entry::batch::{Watch, push_transaction};
+use group::entry::command::{Command, Reader};
+use kv::CommandSpec;
+use kv::row::flag::{ALLOW_BUSY, FAST, LOADING, NOSCRIPT, SKIP_SLOWLOG, STALE};
+use kv::row::{access, category, command, keys};
+use resp::Encoder;
+
+use crate::client::ClientId;
+use crate::commands::COMMANDS;
+use crate::commands::kinds::{Kind, kind};
+use crate::node::Node;
+use crate::outbox::plan::{Plan, Step};
+use crate::session::Multi;
+
+pub(crate) static ROWS: &[CommandSpec] = &[
+    command(600, "multi", 1)
+        .in_group(kv::Group::Transactions, "1.2.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
+        .categories(&[category::TRANSACTION])
+        .docs("Begins to gather commands into a transaction.", "O(1)", "")
+        .session(&Kind::Multi),
+    command(601, "exec", 1)
+        .in_group(kv::Group::Transactions, "1.2.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, SKIP_SLOWLOG])
+        .categories(&[category::TRANSACTION])
+        .docs(
+            "Executes the gathered commands as one entry of the log.",
+            "Depends on the commands",
+            "",
+        )
+        .session(&Kind::Exec),
+    command(602, "discard", 1)
+        .in_group(kv::Group::Transactions, "2.0.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
+        .categories(&[category::TRANSACTION])
+        .docs(
+            "Throws the gathered commands away.",
+            "O(N), N being the number of gathered commands",
+            "",
+        )
+        .session(&Kind::Discard),
+    command(603, "watch", -2)
+        .in_group(kv::Group::Transactions, "2.2.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
+        .categories(&[category::TRANSACTION])
+        .keys(&[keys(1, -1, 1, access::INSPECT)])
+        .docs(
+            "Makes the next EXEC depend on keys staying as they are.",
+            "O(N), N being the number of keys",
+            "key [key ...]",
+        )
+        .session(&Kind::Watch),
+    command(604, "unwatch", 1)
+        .in_group(kv::Group::Transactions, "2.2.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
+        .categories(&[category::TRANSACTION])
+        .docs("Forgets the watched keys.", "O(1)", "")
+        .session(&Kind::Unwatch),
+];
+
+/// EXEC after a command was refused while queueing.
+pub(crate) const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
+pub(crate) const EXEC_WITHOUT_MULTI: &str = "ERR EXEC without MULTI";
+pub(crate) const DISCARD_WITHOUT_MULTI: &str = "ERR DISCARD without MULTI";
+pub(crate) const NESTED_MULTI: &str = "ERR MULTI calls can not be nested";
+pub(crate) const WATCH_INSIDE_MULTI: &str = "ERR WATCH inside MULTI is not allowed";
+
+/// The reply to an EXEC that is itself refused: the transaction is gone, and the reply says so.
+pub(crate) fn refused_exec(refusal: &[u8]) -> Vec<u8> {
+    let reason = refusal.strip_prefix(b"ERR ").unwrap_or(refusal);
+    [b"EXECABORT Transaction discarded because of: ", reason].concat()
+}
+
+/// Returns true if a pause of writes holds back any of the queued commands.
+pub(crate) fn is_paused_as_write(multi: &Multi, store: &kv::Store) -> bool {
+    let mut reader = Reader::new(&multi.commands);
+    std::iter::from_fn(|| reader.command().ok()).any(|command| {
+        COMMANDS
+            .by_id(command.id)
+            .is_some_and(|spec| store.is_paused_as_write(spec, &command.args))
+    })
+}
+
+/// Remembers the versions that the keys have at this point of the log.
+pub(crate) fn watch(
+    node: &mut Node,
+    client: ClientId,
+    command: &Command<'_>,
+    out: &mut Encoder<'_>,
+) {
+    let store = node.group.store();
+    let watches = &mut node.gateway.session(client).watches;
+    watches.extend(command.args[1..].iter().map(|key| Watch {
+        db: command.db,
+        key: Bytes::copy_from_slice(key),
+        version: store.version(command.db, key),
+    }));
+    // The sort is stable, so a key that is watched twice keeps its first version.
+    watches.sort_by(|left, right| (left.db, &left.key).cmp(&(right.db, &right.key)));
+    watches.dedup_by(|left, right| left.db == right.db && left.key == right.key);
+    out.ok();
+}
+
+/// Bytes that a transaction takes in a batch beside its commands.
+pub(crate) fn overhead(watches: &[Watch]) -> usize {
+    10 + watches
+        .iter()
+        .map(|watch| 13 + watch.key.len())
+        .sum::<usize>()
+}
+
+/// Adds a transaction's commands after its `Exec` step.
+pub(crate) fn push_steps(plan: &mut Plan, client: ClientId, multi: &Multi) {
+    if multi.write_count == multi.count {
+        return (0..multi.count).for_each(|_| plan.write(client));
+    }
+    for_each(multi, |kind, bytes| {
+        let length = bytes.len() as u32;
+        match kind {
+            Kind::Write => plan.write(client),
+            Kind::Read => plan.encoded(client, Step::Read { length }, bytes),
+            _ => plan.encoded(client, Step::Session { length }, bytes),
+        }
+    });
+}
+
+/// Adds a queued transaction to a batch: what it watches, then its writes.
+pub(crate) fn push_writes(batch: &mut Vec<u8>, multi: &Multi, watches: &[Watch]) {
+    push_transaction(batch, watches, multi.write_count);
+    if multi.write_count == multi.count {
+        return batch.extend_from_slice(&multi.commands);
+    }
+    for_each(multi, |kind, bytes| {
+        if matches!(kind, Kind::Write) {
+            batch.extend_from_slice(bytes);
+        }
+    });
+}
+
+fn for_each(multi: &Multi, mut visit: impl FnMut(Kind, &[u8])) {
+    let mut reader = Reader::new(&multi.commands);
+    while !reader.is_at_end() {
+        let start = reader.position();
+        let command = reader.command().expect("this gateway encoded the queue");
+        visit(kind(command.id), &multi.commands[start..reader.position()]);
+    }
+}

@@ -1,0 +1,546 @@
+//! Parses and checks a client's requests, and groups them into runs.
+//!
+//! A connection's replies and effects keep their order by three rules:
+//!
+//! - A write may follow writes in flight, because batches are applied in order.
+//! - Any other command may join a run that has a write, and executes when that run is applied.
+//!   Otherwise it waits until the connection has nothing in flight.
+//! - A command that changes the session, such as HELLO, SELECT or SUBSCRIBE, runs alone. Nothing
+//!   follows a blocking command until it is answered.
+//!
+//! A waiting request stays in the input buffer, which serves as the queue. The socket is not read
+//! while that buffer is full.
+
+mod access;
+mod levels;
+mod limits;
+mod local;
+mod memory;
+mod multi;
+mod settings;
+mod unblock;
+
+use std::ops::ControlFlow;
+
+use buggify::Point;
+use group::entry::batch::HEADER_LENGTH;
+use group::entry::command::{encoded_length, push_command};
+use kv::{CommandFlags, CommandSpec, error_text};
+use levels::Level;
+use limits::Partial;
+use multi::leaves_queue;
+use resp::{Limits, RequestParser};
+use smallvec::SmallVec;
+
+use crate::client::ClientId;
+use crate::commands::kinds::{Kind, kind};
+use crate::commands::{self, COMMANDS, Schedule, SessionCommand};
+use crate::errors::{self, Failure};
+use crate::node::Node;
+use crate::outbox::plan::{Mark, Plan};
+use crate::settings::QUORATE_SET;
+
+type Request<'a> = SmallVec<[&'a [u8]; 8]>;
+
+/// The run that is being built.
+#[derive(Debug, Default)]
+struct Run {
+    target: Target,
+    /// The start of the run in the plan of reads.
+    mark: Mark,
+    /// The node has just applied a read index for this input.
+    has_caught_up: bool,
+}
+
+/// The destination of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Target {
+    /// The run is empty.
+    #[default]
+    Undecided,
+    /// The run has only reads so far.
+    Reads,
+    /// The run has a write.
+    Log,
+}
+
+/// The result of trying to start a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Taken {
+    Yes,
+    /// The request stays in the input. The end of the client's runs, or a tick, wakes the client.
+    No,
+}
+
+/// The result of parsing a client's input.
+struct Started {
+    /// The number of bytes consumed.
+    bytes: usize,
+    /// True if the rest must wait. False if it is only incomplete.
+    stalled: bool,
+}
+
+impl Node<'_> {
+    /// Starts the requests in a client's bytes. They are parsed in place; only incomplete or stalled ones are copied.
+    #[inline]
+    pub fn receive(&mut self, client: ClientId, bytes: &[u8]) {
+        if !self.gateway.is_stopping {
+            self.advance(client, bytes);
+        }
+    }
+
+    /// Continues with the clients that were woken, and sends the reads that found an expired key to the log.
+    pub fn run_runnable(&mut self) {
+        // Clients that are woken meanwhile wait for the next round.
+        for _ in 0..self.gateway.sessions.runnable().len() {
+            if let Some(client) = self.gateway.sessions.take_runnable() {
+                self.advance(client, &[]);
+            }
+        }
+        if !self.gateway.reads.for_log.is_empty() {
+            let reads = std::mem::take(&mut self.gateway.reads.for_log);
+            self.gateway.outbox.gathering().plan.append(reads);
+        }
+    }
+
+    /// Starts as many requests as possible, first from the stored input and then from `fresh`.
+    /// Stores the rest.
+    fn advance(&mut self, client: ClientId, fresh: &[u8]) {
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
+            return;
+        };
+        session.is_paused = false;
+        let (mut parser, mut stored, start) = session.input.take(fresh.len());
+        if start == stored.len() {
+            stored.clear();
+            let started = self.start_requests(client, &mut parser, fresh);
+            stored.extend_from_slice(&fresh[started.bytes..]);
+            self.store_input(client, parser, stored, 0, started.stalled);
+        } else if stored.try_reserve(fresh.len()).is_err() {
+            match session.runs_in_flight {
+                0 => self.refuse_connection(client, limits::NO_MEMORY),
+                // An error would be taken for the reply to a command in flight.
+                _ => self.gateway.sessions.close(client),
+            }
+        } else {
+            stored.extend_from_slice(fresh);
+            let started = self.start_requests(client, &mut parser, &stored[start..]);
+            let start = start + started.bytes;
+            self.store_input(client, parser, stored, start, started.stalled);
+        }
+    }
+
+    /// Stores the unconsumed input, and resumes reading the socket if there is room.
+    fn store_input(
+        &mut self,
+        client: ClientId,
+        parser: RequestParser,
+        input: Vec<u8>,
+        start: usize,
+        stalled: bool,
+    ) {
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
+            return;
+        };
+        session.input.put_back(parser, input, start, stalled);
+        if session.input.resume() {
+            self.gateway.sessions.resume(client);
+        }
+    }
+
+    fn start_requests(
+        &mut self,
+        client: ClientId,
+        parser: &mut RequestParser,
+        input: &[u8],
+    ) -> Started {
+        let mut run = Run {
+            has_caught_up: self.take_caught_up(client),
+            ..Run::default()
+        };
+        let mut at = 0;
+        let stalled = loop {
+            if !self.may_start(client) {
+                break true;
+            }
+            let limits = match self.session(client).authenticated {
+                true => Limits::AUTHENTICATED,
+                false => Limits::UNAUTHENTICATED,
+            };
+            let parsed = match parser.is_discarding() {
+                true => Ok(None),
+                false => parser.parse(&input[at..], &limits),
+            };
+            let length = match parsed {
+                Ok(Some(length)) => length,
+                Ok(None) => match self.judge_partial(client, &mut run, parser, &input[at..]) {
+                    Partial::Skip(bytes) => {
+                        at += bytes;
+                        continue;
+                    }
+                    Partial::Incomplete => break false,
+                    Partial::Stalled => break true,
+                },
+                Err(error) => {
+                    if self.protocol_error(client, &mut run, &error) {
+                        at = input.len();
+                    } else {
+                        parser.rewind();
+                    }
+                    break true;
+                }
+            };
+            if self.start_parsed(client, &mut run, parser, &input[at..]) == Taken::No {
+                parser.rewind();
+                break true;
+            }
+            at += length;
+        };
+        self.end_run(client, &run);
+        Started { bytes: at, stalled }
+    }
+
+    /// Starts the request that `parser` has found at the start of `input`.
+    fn start_parsed(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        parser: &RequestParser,
+        input: &[u8],
+    ) -> Taken {
+        let source = parser.source(input);
+        let ranges = parser.args().iter();
+        let request: Request<'_> = ranges.map(|range| &source[range.clone()]).collect();
+        if request.is_empty() {
+            self.skip_nothing(client, run);
+            return Taken::Yes;
+        }
+        self.start(client, run, &request)
+    }
+
+    /// Counts an empty request as the one that CLIENT REPLY SKIP skips, as Redis does.
+    fn skip_nothing(&mut self, client: ClientId, run: &Run) {
+        let session = self.session(client);
+        if run.target == Target::Undecided && session.runs_in_flight == 0 {
+            session.reply_mode.begin();
+            session.reply_mode.end();
+        }
+    }
+
+    /// Returns true if this client may start a request now.
+    fn may_start(&mut self, client: ClientId) -> bool {
+        let now_us = self.gateway.now.mono_us;
+        let limits = self.gateway.output_limits;
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
+            return false;
+        };
+        if session.closing || session.solo {
+            return false;
+        }
+        if limits.stops_requests(session.output.pending().len(), session.authenticated) {
+            return false;
+        }
+        if session.asleep_until_us > now_us {
+            self.gateway.sessions.stall(client);
+            return false;
+        }
+        true
+    }
+
+    /// Checks one request, and adds it to the run or answers it.
+    fn start(&mut self, client: ClientId, run: &mut Run, args: &[&[u8]]) -> Taken {
+        let now_us = self.gateway.now.mono_us;
+        let session = self.session(client);
+        session.active_us = now_us;
+        let spec = match find_command(args) {
+            Ok(spec) => spec,
+            Err(reply) => {
+                let reply = self.fail_transaction(client, args[0], reply);
+                let taken = self.reply_error(client, run, &reply);
+                if taken == Taken::Yes {
+                    self.gateway.stats.count_error(&reply);
+                }
+                return taken;
+            }
+        };
+        let change = match self.admit(client, run, spec, args) {
+            ControlFlow::Continue(change) => change,
+            ControlFlow::Break(taken) => return taken,
+        };
+        let write = self.settings_write(client, spec, args);
+        if (write.is_some() || spec.id == QUORATE_SET) && !self.keep_local_config(client, run, args)
+        {
+            return Taken::No;
+        }
+        let write = change.as_ref().map(access::as_write).or(write);
+        let (spec, args) = match &write {
+            Some((spec, args)) => (*spec, &args[..]),
+            None => (spec, args),
+        };
+        let refusal = match self.refusal(client, spec, args) {
+            Some(refusal) => Some(refusal),
+            None => match self.check_level(client, run, spec, args) {
+                Level::Suffices if !self.lacks_memory(spec) => None,
+                Level::Suffices if self.confirm_full(client, run) => {
+                    Some(self.group.store().memory_error().to_owned())
+                }
+                Level::Suffices | Level::Unknown => return Taken::No,
+                Level::TooLow(refusal) => Some(refusal),
+            },
+        };
+        if let Some(refusal) = refusal {
+            let refusal = self.fail_transaction(client, args[0], refusal.into_bytes());
+            let taken = self.reply_error(client, run, &refusal);
+            if taken == Taken::Yes {
+                self.gateway.stats.count_rejection(spec.id, &refusal);
+            }
+            return taken;
+        }
+        if self.is_paused(client, spec, args) {
+            return Taken::No;
+        }
+        let session = self.session(client);
+        session.last_command = Some(spec);
+        let kind = kind(spec.id);
+        if session.multi.is_some() && !leaves_queue(spec, kind) {
+            return self.queue(client, run, spec, kind, args);
+        }
+        if matches!(kind, Kind::Read | Kind::Write | Kind::Exec) && self.gateway.holds_requests() {
+            self.gateway.sessions.stall(client);
+            return Taken::No;
+        }
+        match kind {
+            Kind::Write | Kind::Read => {
+                let taken = match kind {
+                    Kind::Write => self.start_write(client, run, spec, args),
+                    _ => self.start_read(client, run, spec, args),
+                };
+                // A blocking command also holds back the requests after it.
+                let may_wait = spec.flags.contains(CommandFlags::BLOCKING);
+                let is_started = taken == Taken::Yes && run.target != Target::Undecided;
+                self.session(client).solo |= may_wait && is_started;
+                if may_wait && matches!(kind, Kind::Write) {
+                    self.gateway.blocked.keys.pops.expect_pop();
+                }
+                taken
+            }
+            Kind::Session(SessionCommand {
+                begin: Some(begin), ..
+            }) => self.start_deferred(client, run, spec, begin, args),
+            Kind::Session(command) => match self.start_unblock(client, run, spec, args) {
+                Some(taken) => taken,
+                None => self.start_session(client, run, spec, command.schedule, args),
+            },
+            Kind::Unwatch => self.start_session(client, run, spec, Schedule::Alone, args),
+            // EXEC carries the watched versions, so it cannot start before WATCH has run.
+            Kind::Watch => self.start_session(client, run, spec, Schedule::ReadAlone, args),
+            Kind::Multi => self.start_multi(client, run),
+            Kind::Exec => self.start_exec(client, run),
+            Kind::Discard => self.start_discard(client, run),
+            Kind::Unsupported => {
+                let text = error_text::refused(spec)
+                    .unwrap_or_else(|| format!("ERR '{}' is not supported", spec.name));
+                self.reply_error(client, run, text.as_bytes())
+            }
+        }
+    }
+
+    /// Returns true if CLIENT PAUSE holds this command back until the pause ends. As in Redis,
+    /// invalid commands fail at once, and a paused write is not queued in a transaction.
+    fn is_paused(&mut self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> bool {
+        let Some(pause) = self.gateway.pause_in_force() else {
+            return false;
+        };
+        let store = self.group.store();
+        let session = self.gateway.session(client);
+        let writes = match &session.multi {
+            Some(multi) if spec.name == "exec" => {
+                commands::transaction::is_paused_as_write(multi, store)
+            }
+            _ => store.is_paused_as_write(spec, args),
+        };
+        session.is_paused = writes || !pause.writes_only;
+        session.is_paused
+    }
+
+    /// Returns the error reply if the client may not run this command now.
+    fn refusal(&mut self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> Option<String> {
+        let session = self.session(client);
+        if !session.authenticated && !commands::allowed_without_authentication(spec) {
+            return Some(commands::NOAUTH.to_owned());
+        }
+        if session.in_subscriber_mode() && !commands::allowed_in_subscriber_mode(spec) {
+            return Some(commands::subscriber_mode_error(spec));
+        }
+        if self.group.is_behind_on_full_disk()
+            && matches!(kind(spec.id), Kind::Read | Kind::Write)
+            && self.session(client).multi.is_none()
+        {
+            return Some(limits::BEHIND_ON_FULL_DISK.to_owned());
+        }
+        if self.gateway.busy.is_some() && !commands::allowed_while_busy(spec, args) {
+            return self.gateway.busy_error().map(str::to_owned);
+        }
+        None
+    }
+
+    /// Returns the plan that holds the current run.
+    fn plan(&mut self, run: &Run) -> &mut Plan {
+        match run.target {
+            Target::Log => &mut self.gateway.outbox.gathering().plan,
+            Target::Reads | Target::Undecided => self.gateway.reads.gathering(),
+        }
+    }
+
+    /// Sends the run through the log, with the steps that it already has.
+    fn target_log(&mut self, run: &mut Run) {
+        if run.target == Target::Reads {
+            let plan = &mut self.gateway.outbox.gathering().plan;
+            self.gateway.reads.gathering().move_tail(run.mark, plan);
+        }
+        run.target = Target::Log;
+    }
+
+    /// Marks an empty run as a run of reads.
+    fn target_reads(&mut self, run: &mut Run) {
+        if run.target == Target::Undecided {
+            run.target = Target::Reads;
+            run.mark = self.gateway.reads.gathering().mark();
+        }
+    }
+
+    /// Returns true if a request other than a write may join the run.
+    fn may_join(&mut self, client: ClientId, run: &Run) -> bool {
+        run.target != Target::Undecided || self.session(client).runs_in_flight == 0
+    }
+
+    /// Returns true if a write may join the run. It may follow writes in flight, but not reads.
+    fn may_write(&mut self, client: ClientId, run: &Run) -> bool {
+        let session = self.session(client);
+        session.runs_in_flight == 0 || session.writes_in_flight || run.target == Target::Log
+    }
+
+    fn start_read(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Taken {
+        if !self.may_join(client, run) {
+            return Taken::No;
+        }
+        let db = self.session(client).db;
+        self.target_reads(run);
+        self.plan(run).read(client, spec.id, db, args);
+        Taken::Yes
+    }
+
+    fn start_write(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Taken {
+        let bytes = encoded_length(args.iter().copied());
+        if let Some(taken) = self.refuse_write(client, run, Some(spec), bytes) {
+            return taken;
+        }
+        let db = self.session(client).db;
+        self.target_log(run);
+        self.gateway.name_caller(client);
+        let gathering = self.gateway.outbox.gathering();
+        gathering.plan.write(client);
+        // Reserve first, so that an option after a large value does not double the buffer.
+        gathering.records().reserve(bytes);
+        push_command(gathering.records(), spec.id, db, args.iter().copied());
+        Taken::Yes
+    }
+
+    /// Refuses a write that cannot be put into the log now; closes the batch if it is full.
+    fn refuse_write(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        command: Option<&CommandSpec>,
+        bytes: usize,
+    ) -> Option<Taken> {
+        if !self.may_write(client, run) {
+            return Some(Taken::No);
+        }
+        if let Some(text) = self.size_error(bytes + HEADER_LENGTH) {
+            return Some(self.reply_error(client, run, text.as_bytes()));
+        }
+        if self.lacks_space_for(command, bytes) {
+            return Some(self.reply_error(client, run, errors::disk_full().as_bytes()));
+        }
+        let now_us = self.gateway.now.mono_us;
+        let timeout_us = self.gateway.timeout_us();
+        let outbox = &self.gateway.outbox;
+        let full = outbox.unapplied_bytes() + bytes > self.gateway.config.unapplied_bytes_max
+            && outbox.unapplied_count() > 0;
+        if full || self.outruns_samples() {
+            return Some(self.wait_for_room(client, run));
+        }
+        let gathered = self.gateway.outbox.gathering().bytes();
+        let is_full = gathered + bytes > self.gateway.config.batch_bytes_max
+            || buggify::point(Point::BatchClosedEarly);
+        if gathered > 0 && is_full {
+            self.gateway.outbox.close_batch(now_us, timeout_us);
+        }
+        self.session(client).input.waiting_since_us = None;
+        None
+    }
+
+    /// Makes a write wait for room in the outbox, until its deadline.
+    fn wait_for_room(&mut self, client: ClientId, run: &mut Run) -> Taken {
+        let now_us = self.gateway.now.mono_us;
+        let session = self.session(client);
+        let waited_us = now_us - *session.input.waiting_since_us.get_or_insert(now_us);
+        if waited_us < self.gateway.timeout_us() {
+            self.gateway.sessions.stall(client);
+            return Taken::No;
+        }
+        let failure = Failure::NeverHanded {
+            waited_ms: waited_us / 1000,
+        };
+        let taken = self.reply_error(client, run, failure.of_write().as_bytes());
+        if taken == Taken::Yes {
+            self.gateway.stats.count_failure(failure);
+        }
+        taken
+    }
+
+    /// Ends the current run, which is then in flight.
+    fn end_run(&mut self, client: ClientId, run: &Run) {
+        if run.target == Target::Undecided {
+            return;
+        }
+        let now_us = self.gateway.now.mono_us;
+        let plan = self.plan(run);
+        plan.end_run(client);
+        plan.arrived_us.get_or_insert(now_us);
+        let session = self.session(client);
+        session.runs_in_flight += 1;
+        session.writes_in_flight = run.target == Target::Log;
+    }
+}
+
+/// Looks up a request's command and checks its arity. The error is the reply's text.
+fn find_command(args: &[&[u8]]) -> Result<&'static CommandSpec, Vec<u8>> {
+    let Some(spec) = COMMANDS.lookup(args[0]) else {
+        return Err(error_text::unknown_command(args));
+    };
+    let spec = match (spec.subcommands.is_empty(), args.get(1)) {
+        (false, Some(name)) => match spec.subcommand(name) {
+            Some(subcommand) => subcommand,
+            None => return Err(error_text::unknown_subcommand(args)),
+        },
+        _ => spec,
+    };
+    if !spec.accepts_argument_count(args.len()) {
+        return Err(error_text::wrong_number_of_arguments(spec).into_bytes());
+    }
+    Ok(spec)
+}

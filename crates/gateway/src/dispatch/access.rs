@@ -1,0 +1,339 @@
+//! Checks a request against the users, and turns a change of users into a write.
+//!
+//! Reads and writes are checked again when they run, so they never wait here. Two kinds of requests
+//! wait for a read index, for a limited time:
+//!
+//! - those that would be refused, or that list users: another node may just have acknowledged a change;
+//! - administrative commands of a provisional login, since nothing checks them again.
+//!
+//! A backup hands out every key. Like a read, it is refused if it gets no read index.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use group::entry::command::Command;
+use kv::users::{CHANGE, Context, DEFAULT_NAME, NodeChange, Sha256, hide_passwords};
+use kv::{CommandFlags, CommandSpec, Handler};
+use resp::{Encoder, Protocol};
+
+use crate::client::ClientId;
+use crate::commands::{self, run_session_command};
+use crate::node::Node;
+use crate::session::login::Delay;
+
+use super::{Request, Run, Taken, Target};
+
+/// The longest wait for current users. After it, the applied users decide.
+const PATIENCE_US: u64 = 500_000;
+
+const CATCHING_UP: &str =
+    "LOADING this node is catching up and does not know the users yet, nothing was done; try again";
+const AWAITS_FILE: &str = "LOADING the users of acl-file are not in the log yet, nothing was done; that needs a leader and feature level 2";
+const BACKUP_UNCONFIRMED: &str = "NOQUORUM no majority confirmed this node's users, nothing was read; without a majority, use `quorate recover` on the data directory";
+
+/// The arguments of [`CHANGE`].
+type Change = Vec<Vec<u8>>;
+
+/// The write that carries a change of users.
+pub(super) fn as_write(change: &Change) -> (&'static CommandSpec, Request<'_>) {
+    (&CHANGE, change.iter().map(Vec::as_slice).collect())
+}
+
+impl Node<'_> {
+    /// Checks a request, and returns the change of users that it makes, if any. Breaks if the
+    /// request is refused or must wait.
+    #[inline]
+    pub(super) fn admit(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &'static CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken, Option<Change>> {
+        let is_plain = !matches!(spec.handler, Handler::Session)
+            && !spec.flags.contains(CommandFlags::BLOCKING);
+        if is_plain && self.group.store().users().is_empty() && !self.awaits_acl_file() {
+            return Continue(None);
+        }
+        let outcome = self.examine(client, run, spec, args);
+        if !matches!(outcome, Break(Taken::No)) {
+            self.session(client).login.delay = None;
+        }
+        outcome
+    }
+
+    fn examine(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &'static CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken, Option<Change>> {
+        let users = self.group.store().users();
+        let session = self.session(client);
+        let logs_in = spec.flags.contains(CommandFlags::NO_AUTH);
+        if !session.authenticated && !logs_in {
+            // The caller answers NOAUTH.
+            return Continue(None);
+        }
+        let denial = users
+            .by_id(session.login.user)
+            .and_then(|user| user.check(spec, args).err());
+        let (round, connected_us) = (session.login.round, session.connected_us);
+        let is_local = matches!(spec.handler, Handler::Session);
+        // A wait here would add to the deadline of the reads and writes behind it. PING reveals
+        // nothing, and a transaction is checked again when it runs.
+        let is_harmless = spec.name == "ping"
+            || spec.acl.contains(kv::AclCategories::TRANSACTION)
+            || session.multi.is_some();
+        let is_exposed =
+            is_local && !is_harmless && !self.gateway.access.rounds.is_confirmed(round);
+        let is_admin = spec.flags.contains(CommandFlags::ADMIN) && spec.name != "members";
+        let needs_current = denial.is_some()
+            || (is_admin && (is_exposed || spec.container == "acl" || begins_backup(spec, args)))
+            || (logs_in && commands::is_wrong_login(self, args))
+            || self.awaits_acl_file();
+        if needs_current {
+            self.await_users(client, run, spec, args)?;
+        } else if is_exposed
+            && self.is_catching_up()
+            && self.gateway.now.mono_us < connected_us + PATIENCE_US
+        {
+            // INFO and the like wait only briefly: they show how far the node is.
+            self.gateway.sessions.stall(client);
+            return Break(Taken::No);
+        }
+        if let Some(denial) = denial {
+            let context = match self.session(client).multi {
+                Some(_) => Context::Transaction,
+                None => Context::Request,
+            };
+            self.session(client).last_command = Some(spec);
+            commands::log_denial(self.gateway, client, &denial, context);
+            return Break(self.reject(
+                client,
+                run,
+                spec,
+                args,
+                denial.error(Context::Request).into(),
+            ));
+        }
+        self.note_lasting(client, spec, args);
+        if !is_admin {
+            return Continue(None);
+        }
+        match self.change_of(client, run, spec, args)? {
+            Ok(change) => Continue(change),
+            Err(reply) => Break(self.reject(client, run, spec, args, reply)),
+        }
+    }
+
+    /// Holds a request until its client has no other in flight, and the users are current or no quorum answers.
+    fn await_users(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken> {
+        self.await_own_runs(client, run)?;
+        let now_us = self.gateway.now.mono_us;
+        let delay = self.session(client).login.delay.unwrap_or_else(|| {
+            let access = &mut self.gateway.access;
+            let loads = (spec.container, spec.name) == ("acl", "load");
+            Delay {
+                since_us: now_us,
+                round: access.rounds.next(),
+                file_request: if loads {
+                    access.sources.request_file()
+                } else {
+                    0
+                },
+            }
+        });
+        self.session(client).login.delay = Some(delay);
+        if self.gateway.access.rounds.is_confirmed(delay.round) {
+            return Continue(());
+        }
+        let refusal = match self.awaits_acl_file() {
+            true => Some(AWAITS_FILE),
+            false if begins_backup(spec, args) => Some(BACKUP_UNCONFIRMED),
+            false => self.is_catching_up().then_some(CATCHING_UP),
+        };
+        let patience_us = match refusal {
+            Some(_) => self.gateway.timeout_us(),
+            None if self.group.consensus().leader.is_none() || self.gateway.holds_requests() => 0,
+            None => PATIENCE_US,
+        };
+        if now_us < delay.since_us + patience_us {
+            self.gateway.sessions.stall(client);
+            return Break(Taken::No);
+        }
+        refusal.map_or(Continue(()), |text| {
+            Break(self.reject(client, run, spec, args, text.into()))
+        })
+    }
+
+    fn await_own_runs(&mut self, client: ClientId, run: &Run) -> ControlFlow<Taken> {
+        match run.target == Target::Undecided && self.session(client).runs_in_flight == 0 {
+            true => Continue(()),
+            false => Break(Taken::No),
+        }
+    }
+
+    /// Returns true if this process has never been up to date, and there is more to apply or no leader had time to say so.
+    fn is_catching_up(&self) -> bool {
+        let consensus = self.group.consensus();
+        let has_just_started =
+            self.gateway.now.mono_us < self.gateway.started.mono_us + PATIENCE_US;
+        let has_just_joined =
+            self.gateway.config.is_joined && !self.group.machine().is_bootstrapped();
+        !self.gateway.access.rounds.has_caught_up()
+            && (consensus.leader.is_some()
+                || consensus.applied < consensus.commit
+                || has_just_started
+                || has_just_joined)
+    }
+
+    /// Remembers a request that goes on giving the client data, for the next change of its rights.
+    fn note_lasting(&mut self, client: ClientId, spec: &'static CommandSpec, args: &[&[u8]]) {
+        let login = &mut self.session(client).login;
+        match spec.name {
+            _ if spec.flags.contains(CommandFlags::BLOCKING) => {
+                login.blocking_request = args.iter().map(|arg| arg.to_vec()).collect()
+            }
+            "monitor" => login.feed = Some(spec),
+            "tracking" => login.feed = login.feed.or(Some(spec)),
+            _ => {}
+        }
+    }
+
+    /// Finds the change of users that a request stands for. The error is its reply.
+    fn change_of(
+        &mut self,
+        client: ClientId,
+        run: &Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken, Result<Option<Change>, Vec<u8>>> {
+        let has_users = self.group.machine().feature_level() >= CHANGE.feature_level;
+        let words = args.iter().map(|arg| arg.to_vec());
+        let change = match (spec.container, spec.name) {
+            ("acl", "setuser") => {
+                if has_users && args[2] == DEFAULT_NAME {
+                    self.send_requirepass();
+                }
+                hide_passwords(&commands::COMMANDS, args)
+            }
+            ("acl", "deluser") if has_users => Ok(words.collect()),
+            ("acl", "load") if self.gateway.access.sources.has_file() => {
+                let request = self
+                    .session(client)
+                    .login
+                    .delay
+                    .map_or(0, |delay| delay.file_request);
+                match self.gateway.access.sources.file_for(request) {
+                    Some(Ok(file)) => Ok(words.chain(file.to_args()).collect()),
+                    Some(Err(error)) => Err(format!("ERR {error}; no user was changed").into()),
+                    None => {
+                        self.gateway.sessions.stall(client);
+                        return Break(Taken::No);
+                    }
+                }
+            }
+            ("config", "set")
+                if has_users
+                    && args.len().is_multiple_of(2)
+                    && args.chunks(2).any(is_requirepass) =>
+            {
+                self.await_own_runs(client, run)?;
+                self.set_requirepass(client, spec, args)
+            }
+            _ => return Continue(Ok(None)),
+        };
+        Continue(change.map(Some))
+    }
+
+    /// The first change of the default user begins with the log's `requirepass`. Makes that this node's own.
+    fn send_requirepass(&mut self) {
+        let users = self.group.store().users();
+        if let Some(own) = self.gateway.requirepass()
+            && users.named(DEFAULT_NAME).is_none()
+            && users.requirepass() != Some(own)
+        {
+            self.gateway
+                .send_user_change(&NodeChange::Requirepass(own).to_args());
+        }
+    }
+
+    /// Sets the other parameters of a CONFIG SET at this node, and returns the change for `requirepass`.
+    fn set_requirepass(
+        &mut self,
+        client: ClientId,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Result<Change, Vec<u8>> {
+        let failed = |reason| {
+            Vec::from(format!(
+                "ERR CONFIG SET failed (possibly related to argument 'requirepass') - {reason}"
+            ))
+        };
+        let (own, others): (Vec<_>, Vec<_>) = args.chunks(2).partition(|pair| is_requirepass(pair));
+        let [&[name, password]] = own[..] else {
+            return Err(failed("duplicate parameter"));
+        };
+        if others.len() > 1 {
+            if self.session(client).multi.is_some() {
+                return Err(failed("in a transaction it needs a CONFIG SET of its own"));
+            }
+            let command = Command {
+                id: spec.id,
+                db: 0,
+                args: others.concat().into(),
+            };
+            let mut reply = Vec::new();
+            run_session_command(
+                self,
+                client,
+                &command,
+                &mut Encoder::new(&mut reply, Protocol::Resp2),
+            );
+            if let Some(error) = reply.strip_prefix(b"-") {
+                return Err(error.trim_ascii_end().into());
+            }
+        }
+        let password = crate::settings::password(password);
+        let digest = password.as_deref().map(|text| Sha256::of(text).to_string());
+        self.gateway.access.clear_password = password;
+        Ok(vec![
+            args[0].into(),
+            args[1].into(),
+            name.into(),
+            digest.unwrap_or_default().into(),
+        ])
+    }
+
+    fn reject(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+        reply: Vec<u8>,
+    ) -> Taken {
+        let reply = self.fail_transaction(client, args[0], reply);
+        self.gateway.stats.count_rejection(spec.id, &reply);
+        self.reply_error(client, run, &reply)
+    }
+}
+
+/// Only BEGIN needs current users: READ returns the file that the same connection was allowed to select.
+fn begins_backup(spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    (spec.container, spec.name) == ("quorate", "backup")
+        && args
+            .get(2)
+            .is_some_and(|step| step.eq_ignore_ascii_case(b"begin"))
+}
+
+fn is_requirepass(pair: &[&[u8]]) -> bool {
+    pair[0].eq_ignore_ascii_case(b"requirepass")
+}

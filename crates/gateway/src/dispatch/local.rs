@@ -1,0 +1,166 @@
+//! Starts the requests that the gateway answers alone: session commands, errors and fixed replies.
+
+use group::entry::command::Command;
+use kv::CommandSpec;
+use resp::Encoder;
+
+use crate::client::ClientId;
+use crate::commands::kinds::is_push;
+use crate::commands::{self, Begin, Schedule, run_session_command};
+use crate::node::Node;
+
+use super::{Run, Taken, Target};
+
+impl Node<'_> {
+    pub(super) fn start_session(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        schedule: Schedule,
+        args: &[&[u8]],
+    ) -> Taken {
+        if !self.may_join(client, run) {
+            return Taken::No;
+        }
+        let db = self.session(client).db;
+        match (schedule, run.target) {
+            (Schedule::AfterCopies, Target::Undecided)
+                if commands::waits_for_copies(self, client, args) =>
+            {
+                Taken::No
+            }
+            (Schedule::InPlace, Target::Reads | Target::Log) | (Schedule::ReadAlone, _) => {
+                self.target_reads(run);
+                self.plan(run).session(client, spec.id, db, args);
+                self.session(client).solo |= schedule == Schedule::ReadAlone;
+                Taken::Yes
+            }
+            (_, Target::Undecided) => {
+                self.reply_now(client, Some((spec, args)), |node, out| {
+                    let command = Command {
+                        id: spec.id,
+                        db,
+                        args: args.iter().copied().collect(),
+                    };
+                    run_session_command(node, client, &command, out);
+                });
+                Taken::Yes
+            }
+            // It runs alone.
+            (_, Target::Reads | Target::Log) => Taken::No,
+        }
+    }
+
+    /// Begins a command that is answered later, once nothing before it is in flight.
+    pub(super) fn start_deferred(
+        &mut self,
+        client: ClientId,
+        run: &Run,
+        spec: &'static CommandSpec,
+        begin: Begin,
+        args: &[&[u8]],
+    ) -> Taken {
+        if run.target != Target::Undecided || self.session(client).runs_in_flight > 0 {
+            return Taken::No;
+        }
+        let deferred = self.gateway.defer(client, spec, args);
+        begin(self, deferred);
+        Taken::Yes
+    }
+
+    /// Queues a ready-made reply in order.
+    pub(super) fn reply_literal(&mut self, client: ClientId, run: &mut Run, reply: &[u8]) -> Taken {
+        if !self.may_join(client, run) {
+            return Taken::No;
+        }
+        if run.target == Target::Undecided {
+            self.reply_now(client, None, |_, out| out.raw(reply));
+        } else {
+            self.plan(run).literal(client, reply);
+        }
+        Taken::Yes
+    }
+
+    pub(super) fn reply_error(&mut self, client: ClientId, run: &mut Run, text: &[u8]) -> Taken {
+        let mut reply = Vec::with_capacity(text.len() + 3);
+        Encoder::new(&mut reply, resp::Protocol::Resp2).error(text);
+        self.reply_literal(client, run, &reply)
+    }
+
+    /// Calls `run` for a client with no request in flight, and sends its reply. Counts `command` in
+    /// the statistics.
+    pub(super) fn reply_now(
+        &mut self,
+        client: ClientId,
+        command: Option<(&CommandSpec, &[&[u8]])>,
+        run: impl FnOnce(&mut Node, &mut Encoder<'_>),
+    ) {
+        let session = self.session(client);
+        session.reply_mode.begin();
+        let mut output = std::mem::take(&mut session.output.buffer);
+        let length = output.len();
+        let protocol = session.protocol;
+        run(self, &mut Encoder::new(&mut output, protocol));
+        if let Some((spec, args)) = command {
+            self.gateway
+                .note_call(client, spec.id, args, &output[length..], 0);
+        }
+        self.gateway
+            .watchers
+            .watch_reply(&mut self.gateway.sessions, client, &output[length..]);
+        let is_push = command.is_some_and(|(spec, _)| is_push(spec.id));
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
+            return;
+        };
+        if session.reply_mode.is_silent() && !is_push {
+            output.truncate(length);
+        }
+        session.reply_mode.end();
+        output.append(&mut session.output.buffer);
+        session.output.buffer = output;
+        self.gateway.sessions.flush(client);
+    }
+
+    pub(super) fn refuse_connection(&mut self, client: ClientId, text: &str) {
+        if let Some(session) = self.gateway.sessions.find_mut(client) {
+            Encoder::new(&mut session.output.buffer, session.protocol).error(text);
+            session.input.discard();
+        }
+        self.gateway.sessions.flush(client);
+        self.gateway.sessions.close(client);
+    }
+
+    /// Answers a malformed request and disconnects. Returns false if earlier requests must finish
+    /// first.
+    pub(super) fn protocol_error(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        error: &resp::ProtocolError,
+    ) -> bool {
+        let session = self.session(client);
+        if run.target == Target::Undecided && session.runs_in_flight > 0 {
+            return false;
+        }
+        let mut reply = Vec::new();
+        if !error.is_silent() {
+            Encoder::new(&mut reply, session.protocol).protocol_error(error);
+        }
+        match run.target {
+            Target::Undecided => {
+                session.output.push(&reply);
+                self.gateway.sessions.flush(client);
+                self.gateway.sessions.close(client);
+            }
+            Target::Reads | Target::Log => {
+                let plan = self.plan(run);
+                plan.literal(client, &reply);
+                plan.close(client);
+                // The rest of the input is meaningless.
+                self.session(client).solo = true;
+            }
+        }
+        true
+    }
+}

@@ -1,0 +1,61 @@
+//! CONFIG SET of the cluster's settings, which goes into the log as QUORATE SET.
+//!
+//! The request may also name parameters of this node. They wait in the session, and take effect
+//! when the write is applied.
+
+use kv::{CommandSpec, Setting};
+
+use crate::client::ClientId;
+use crate::commands::{COMMANDS, check_config};
+use crate::node::Node;
+use crate::settings::QUORATE_SET;
+
+use super::{Request, Run, Target};
+
+impl Node<'_> {
+    /// Returns the write that a CONFIG SET stands for, or `None` if this node answers the request.
+    pub(super) fn settings_write<'a>(
+        &mut self,
+        client: ClientId,
+        spec: &CommandSpec,
+        args: &[&'a [u8]],
+    ) -> Option<(&'static CommandSpec, Request<'a>)> {
+        if spec.container != "config" || spec.name != "set" {
+            return None;
+        }
+        let pairs = &args[2..];
+        let shared = pairs
+            .chunks(2)
+            .filter(|pair| Setting::named(pair[0]).is_some());
+        let mut write = Request::from_slice(&[b"QUORATE", b"SET"]);
+        write.extend(shared.flatten().copied());
+        if write.len() == 2 || (write.len() < args.len() && self.session(client).multi.is_some()) {
+            return None;
+        }
+        let change = check_config(self, pairs).ok()?;
+        // Feature level 1 has no such write, but accepts the values that are in force.
+        if self.group.machine().feature_level() == 1 && change.of_cluster.is_none() {
+            return None;
+        }
+        Some((COMMANDS.by_id(QUORATE_SET)?, write))
+    }
+
+    /// Keeps the node's own parameters of a request that becomes QUORATE SET. Returns false if the
+    /// request must wait, because an earlier one may still need the place.
+    pub(super) fn keep_local_config(
+        &mut self,
+        client: ClientId,
+        run: &Run,
+        args: &[&[u8]],
+    ) -> bool {
+        let session = self.session(client);
+        if run.target != Target::Undecided || session.runs_in_flight > 0 {
+            return false;
+        }
+        let local = args[2..]
+            .chunks(2)
+            .filter(|pair| Setting::named(pair[0]).is_none());
+        session.local_config = local.flatten().map(|word| word.to_vec()).collect();
+        true
+    }
+}

@@ -1,0 +1,112 @@
+//! Errors for commands in flight. Each says either that the command had no effect, or that its
+//! effect is unknown.
+
+/// The reason why a command in flight failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// It was never handed to a leader.
+    NeverHanded { waited_ms: u64 },
+    /// The command was sent to a leader, and its outcome is unknown.
+    Uncertain { waited_ms: u64 },
+    /// The leader refused the batch because its disk is full.
+    DiskFull,
+    /// The batch exceeds the leader's entry size limit.
+    TooLarge,
+    /// A script runs for longer than busy-reply-threshold.
+    Busy(&'static str),
+    /// This node installed a snapshot that includes the command, so it never saw the result.
+    ContainedInSnapshot,
+    /// The batch ends before the command, by a fault of this program.
+    Malformed,
+}
+
+impl Failure {
+    /// The reply to a write.
+    pub(crate) fn of_write(self) -> String {
+        match self {
+            Failure::NeverHanded { waited_ms } => {
+                format!("NOQUORUM no leader was reached within {waited_ms} ms, nothing was written")
+            }
+            Failure::Uncertain { waited_ms } => format!(
+                "UNCERTAIN the leader did not confirm within {waited_ms} ms, the command may or \
+                 may not take effect"
+            ),
+            Failure::DiskFull => disk_full().to_owned(),
+            Failure::Busy(text) => text.to_owned(),
+            Failure::Malformed => "ERR this batch is malformed, the command had no effect".to_owned(),
+            Failure::TooLarge => {
+                "ERR the leader's max-entry-size is less than this node's, and too small for the \
+                 command's batch, nothing was written"
+                    .to_owned()
+            }
+            Failure::ContainedInSnapshot => "UNCERTAIN this node caught up by a snapshot that includes the command, its reply is \
+             lost"
+                .to_owned(),
+        }
+    }
+
+    /// The reply to a read: it never takes effect.
+    pub(crate) fn of_read(self) -> String {
+        match self {
+            Failure::NeverHanded { waited_ms } | Failure::Uncertain { waited_ms } => format!(
+                "NOQUORUM no majority confirmed the read within {waited_ms} ms, nothing was read"
+            ),
+            Failure::Busy(text) => text.to_owned(),
+            Failure::Malformed => {
+                "ERR this batch is malformed, the command had no effect".to_owned()
+            }
+            Failure::TooLarge => {
+                "ERR the read was batched with writes that exceed the leader's max-entry-size, \
+             nothing was read"
+                    .to_owned()
+            }
+            Failure::ContainedInSnapshot => {
+                "NOQUORUM the read was batched with writes that this node received in a snapshot, \
+             nothing was read"
+                    .to_owned()
+            }
+            Failure::DiskFull => {
+                "DISKFULL the read was batched with writes that the leader has no room for, \
+                 nothing was read"
+                    .to_owned()
+            }
+        }
+    }
+}
+
+/// The reply that replaces one for which this node lacks memory.
+pub(crate) fn reply_too_large(has_written: bool) -> &'static str {
+    match has_written {
+        false => {
+            "OOM the reply is too large for this node's memory, nothing was written; ask for less at a time"
+        }
+        true => {
+            "ERR the command took effect, but its reply is too large for this node's memory; ask for less at a time"
+        }
+    }
+}
+
+/// The reply while a script runs for longer than busy-reply-threshold.
+pub(crate) const BUSY_SCRIPT: &str =
+    "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
+
+/// The same reply for a function.
+pub(crate) const BUSY_FUNCTION: &str =
+    "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.";
+
+/// The reply to a write that is refused for lack of space.
+pub(crate) fn disk_full() -> &'static str {
+    "DISKFULL the disk of the leader, of this node or of a majority is full, nothing was written; free \
+     space in the data directory, writes resume by themselves"
+}
+
+/// The reply to a command that does not fit into an entry of the log.
+pub(crate) fn too_large(bytes: usize, limit: usize) -> String {
+    format!(
+        "ERR the command takes {bytes} bytes in the log, more than max-entry-size ({limit}), \
+         nothing was written"
+    )
+}
+
+/// The reply to a wait that CLIENT UNBLOCK … ERROR has ended.
+pub(crate) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";

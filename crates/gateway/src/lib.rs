@@ -1,0 +1,71 @@
+//! The clients' side of a node, sans-IO: sessions, and their requests until they are answered.
+//!
+//! A [`Gateway`] packs the writes of its clients into batches for the log. When its own node applies
+//! such a batch, the gateway is the [`group::Sink`] and makes the replies. Reads wait for a read index,
+//! and run on the node's own data. Nothing here is replicated. A [`Node`] is the gateway with a shared
+//! reference to its group, so no code in this crate can change that group.
+//!
+//! # What goes where
+//!
+//! A module uses only those below it in this table.
+//!
+//! | module | job |
+//! |---|---|
+//! | `turn/`, `metrics` | the steps that the replica calls, and the figures that it reads |
+//! | `dispatch/` | parses and checks requests, and groups them into runs |
+//! | `reply/` | runs plans: executes reads, and makes the replies to applied writes |
+//! | `commands/` | session commands, which concern the connection, the node or the cluster |
+//! | `logins/` | logs clients in, and out again when the users change |
+//! | `node` | the gateway's state |
+//! | `blocked/` | clients that wait for keys, streams, copies or a deferred command |
+//! | `watch/` | subscribers, monitors and client-side caches |
+//! | `users/` | confirmations of logins, and the users of this node's files |
+//! | `stats/` | counters, latencies and the slow log |
+//! | `session/` | a connection: its state, its input and its output |
+//! | `outbox/` | writes and reads on their way to the group, with the plans of their replies |
+//! | `client`, `errors`, `settings` | plain values |
+//!
+//! **To add a session command**, put its row and its handler into a file of `commands/`. A command that
+//! is answered later also names its event in `session/blocked.rs`. Data commands belong to [`kv`].
+//!
+//! # What a client is told
+//!
+//! An error says whether the command took effect. `NOQUORUM`: it did not; it was never handed to a
+//! leader. `UNCERTAIN`: it may have; it was handed over, and the deadline passed. `DISKFULL`: it did
+//! not; the leader refused the only copy.
+
+mod blocked;
+mod client;
+mod commands;
+mod dispatch;
+mod errors;
+mod logins;
+mod metrics;
+mod node;
+mod outbox;
+mod reply;
+mod session;
+mod settings;
+mod stats;
+mod turn;
+mod users;
+mod watch;
+
+pub use blocked::RECEIPT_BYTES_MAX;
+pub use client::{
+    AFTER_ENTRY, BACKUP_PIECE_BYTES_MAX, BackupAnswer, BackupRequest, BackupStep, ClientId,
+    ClientInfo, HostStats, Shutdown, Witness,
+};
+pub use commands::COMMANDS;
+pub use errors::Failure;
+pub use metrics::Metrics;
+pub use node::{Gateway, GroupRequest, Node};
+pub use outbox::plan::Plan;
+pub use reply::{PausedPlan, Runner};
+pub use session::Orders;
+pub use session::blocked::Deferred;
+pub use session::output_limits::{Backlog, OutputLimits};
+pub use settings::ClusterSetting;
+pub use stats::{ACL_REASONS, Latencies, Traffic};
+pub use turn::TurnOutput;
+pub use users::sources::UserNews;

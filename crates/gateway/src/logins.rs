@@ -1,0 +1,182 @@
+//! Logs clients in, and out again when the users change. [`crate::users`] has the idea.
+
+mod files;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use group::entry::batch::push_caller;
+use kv::users::{CHANGE, DEFAULT_NAME, Sha256, User, UserId};
+use raft::LogIndex;
+
+use crate::client::ClientId;
+use crate::commands::COMMANDS;
+use crate::node::{Gateway, Node};
+use crate::session::Session;
+
+/// The effect of a change of users on one connection.
+enum Verdict {
+    Stays,
+    /// The connection starts over, logged in only if the default user needs no password.
+    StartsOver,
+    Closes,
+}
+
+impl Node<'_> {
+    /// Makes a connection the default user, logged in if that user needs no password.
+    pub(crate) fn reset_login(&mut self, client: ClientId) {
+        self.log_in(client, &self.default_user(), None);
+    }
+
+    /// Begins a provisional login.
+    pub(crate) fn log_in(&mut self, client: ClientId, user: &User, password: Option<Sha256>) {
+        let is_accepted = user.accepts(password);
+        let round = is_accepted.then(|| self.gateway.access.rounds.next());
+        let session = self.session(client);
+        session.authenticated = is_accepted;
+        session.login.user = user.id();
+        session.login.name =
+            (user.id() != UserId::DEFAULT).then(|| Bytes::copy_from_slice(user.name()));
+        session.login.password = password;
+        session.login.round = round.unwrap_or_default();
+    }
+
+    /// Confirms the logins whose read index is at most `applied`, and wakes the requests that wait for that.
+    pub fn confirm_logins(&mut self, applied: LogIndex) {
+        if !self.awaits_acl_file() && self.gateway.access.rounds.confirm(applied) {
+            self.gateway.sessions.wake_stalled();
+        }
+    }
+
+    /// Brings all connections in line with the users, before the next command is applied.
+    pub(crate) fn users_changed(&mut self) {
+        let default = self.default_user();
+        let sessions = self.gateway.sessions.iter();
+        let verdicts = Vec::from_iter(
+            sessions.map(|(client, session)| (client, self.judge(session, &default))),
+        );
+        for (client, verdict) in verdicts {
+            match verdict {
+                Verdict::Stays => {}
+                Verdict::StartsOver => self.log_in(client, &default, None),
+                Verdict::Closes => self.gateway.force_disconnect(client),
+            }
+        }
+        let (users, requirepass) = (self.group.store().users(), self.gateway.requirepass());
+        let access = &mut self.gateway.access;
+        if access.rounds.has_caught_up() {
+            // The next change, of another node, may hide that this node's own was applied.
+            access.sources.pending(users, requirepass);
+        }
+    }
+
+    fn judge(&self, session: &Session, default: &Arc<User>) -> Verdict {
+        let login = &session.login;
+        let user = match self.group.store().users().by_id(login.user) {
+            _ if session.closing => return Verdict::Stays,
+            _ if !session.authenticated => return Verdict::StartsOver,
+            None if login.user != UserId::DEFAULT => return Verdict::Closes,
+            user => user.unwrap_or(default),
+        };
+        let mut channels = session.channels.iter().chain(&session.shard_channels);
+        if !self.gateway.access.rounds.is_confirmed(login.round) && !user.accepts(login.password) {
+            let is_subscribed = channels.next().is_some() || !session.patterns.is_empty();
+            return match is_subscribed || session.waits_for_data() || login.feed.is_some() {
+                true => Verdict::Closes,
+                false => Verdict::StartsOver,
+            };
+        }
+        let request = Vec::from_iter(login.blocking_request.iter().map(Vec::as_slice));
+        let waiting = COMMANDS
+            .lookup_request(&request)
+            .filter(|_| session.waits_for_data());
+        let is_allowed = channels.all(|channel| user.allows_channel(channel, false))
+            && session
+                .patterns
+                .iter()
+                .all(|pattern| user.allows_channel(pattern, true))
+            && waiting.is_none_or(|spec| user.check(spec, &request).is_ok())
+            && login.feed.is_none_or(|spec| user.check(spec, &[]).is_ok());
+        match is_allowed {
+            true => Verdict::Stays,
+            false => Verdict::Closes,
+        }
+    }
+
+    /// Finds a user by its name.
+    pub(crate) fn user(&self, name: &[u8]) -> Option<Arc<User>> {
+        match name {
+            DEFAULT_NAME => Some(self.default_user()),
+            _ => self.group.store().users().named(name).cloned(),
+        }
+    }
+
+    /// The default user of the log. Without one, this node's `requirepass` wins over the one in the log.
+    pub(crate) fn default_user(&self) -> Arc<User> {
+        let users = self.group.store().users();
+        let initial = || {
+            Arc::new(User::initial(
+                self.gateway.requirepass().or(users.requirepass()),
+            ))
+        };
+        users
+            .by_id(UserId::DEFAULT)
+            .map_or_else(initial, Arc::clone)
+    }
+
+    /// The default user's password, if this node was given it in the clear: CONFIG GET requirepass.
+    pub(crate) fn clear_requirepass(&self) -> Vec<u8> {
+        let default = self.default_user();
+        let known = [
+            &self.gateway.access.clear_password,
+            &self.gateway.settings.requirepass,
+        ];
+        let is_valid = |text: &&Bytes| {
+            !default.takes_any_password() && default.accepts(Some(Sha256::of(text)))
+        };
+        known
+            .into_iter()
+            .flatten()
+            .find(is_valid)
+            .map(|text| text.to_vec())
+            .unwrap_or_default()
+    }
+
+    /// Returns true if this node has an `acl-file`, and the log that it has applied has never had one.
+    pub(crate) fn awaits_acl_file(&self) -> bool {
+        self.gateway.access.sources.has_file() && self.group.store().users().files().is_empty()
+    }
+}
+
+impl Gateway {
+    /// Names a client as the caller of the next record of the batch that is being gathered.
+    pub(crate) fn name_caller(&mut self, client: ClientId) {
+        if let Some(session) = self.sessions.find(client) {
+            push_caller(
+                self.outbox.gathering().records(),
+                &self.access.caller(&session.login),
+            );
+        }
+    }
+
+    /// Puts a change of users into the log that no client waits for.
+    pub(crate) fn send_user_change(&mut self, args: &[Vec<u8>]) {
+        self.outbox
+            .push_own(CHANGE.id, args.iter().map(Vec::as_slice));
+    }
+
+    /// The digest of this node's `requirepass`.
+    pub(crate) fn requirepass(&self) -> Option<Sha256> {
+        self.settings.requirepass.as_deref().map(Sha256::of)
+    }
+
+    /// Closes a connection, and ends its wait at once so that it is handed nothing more.
+    fn force_disconnect(&mut self, client: ClientId) {
+        let session = self.session(client);
+        session.authenticated = false;
+        if session.waits_for_data() {
+            self.blocked.abandon(&mut self.sessions, client);
+        }
+        self.sessions.close(client);
+    }
+}

@@ -1,0 +1,71 @@
+//! Sends the users of this node's files to the log, and reports changes of users.
+
+use kv::users::{CHANGE, NodeChange};
+
+use crate::commands::COMMANDS;
+use crate::node::{Gateway, Node};
+use crate::users::sources::UserNews;
+
+impl Gateway {
+    /// Takes the contents of a file about users.
+    pub fn user_news(&mut self, news: UserNews) {
+        let access = &mut self.access;
+        access.next_offer_us = 0;
+        match news {
+            UserNews::File { file, request } => access.sources.note_file(file, request),
+            UserNews::Reset { token, password } => access.sources.note_reset(&token, &password),
+            UserNews::Requirepass(password) => self.settings.requirepass = Some(password.into()),
+        }
+    }
+
+    /// Returns the number of the last ACL LOAD.
+    pub fn acl_file_request(&self) -> u64 {
+        self.access.sources.requested()
+    }
+}
+
+impl Node<'_> {
+    /// Offers this node's files to the log. Returns true if the users have changed since the last call.
+    pub fn tick_users(&mut self) -> bool {
+        self.offer_files();
+        let has_changed = std::mem::take(&mut self.gateway.access.has_changed);
+        if has_changed {
+            self.report_users();
+        }
+        has_changed
+    }
+
+    /// Sends the changes of this node's files that the log lacks.
+    fn offer_files(&mut self) {
+        let now_us = self.gateway.now.mono_us;
+        let may_send = now_us >= self.gateway.access.next_offer_us
+            && self.is_ready()
+            && !self.group.consensus().disk_full
+            && self.group.machine().feature_level() >= CHANGE.feature_level
+            && (self.gateway.access.rounds.has_caught_up() || self.awaits_acl_file());
+        if !may_send {
+            return;
+        }
+        let (users, requirepass) = (self.group.store().users(), self.gateway.requirepass());
+        let changes = self.gateway.access.sources.pending(users, requirepass);
+        for args in Vec::from_iter(changes.iter().map(NodeChange::to_args)) {
+            self.gateway.send_user_change(&args);
+            self.gateway.access.next_offer_us = now_us + self.gateway.timeout_us();
+        }
+    }
+
+    fn report_users(&mut self) {
+        let default = self.default_user();
+        let users = self.group.store().users();
+        let setuser = COMMANDS.lookup_full_name(b"acl|setuser");
+        let mut present = users
+            .iter()
+            .chain([&default])
+            .filter(|user| user.can_log_in());
+        if !present.any(|user| setuser.is_some_and(|spec| user.check(spec, &[]).is_ok())) {
+            tracing::warn!(
+                "no user may run ACL SETUSER; to get back in, write a password into RESET-PASSWORD in a data directory"
+            );
+        }
+    }
+}

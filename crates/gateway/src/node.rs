@@ -1,0 +1,280 @@
+//! The state of a gateway, and the view of a node that dispatch, replies and commands get.
+//!
+//! A gateway never changes its group. It produces values for it: batches, read tokens, messages and
+//! [`GroupRequest`]s. The replica passes them on.
+
+use std::collections::BTreeMap;
+
+use group::{Applied, Config, Group, MemberChange, Now, PeerMessage};
+use kv::{CommandId, CommandTable, PausedCommand};
+use raft::{NodeId, Random};
+use resp::Encoder;
+
+use crate::blocked::{BlockedClients, Blocking};
+use crate::client::{BackupRequest, ClientId, HostStats, Shutdown};
+use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
+use crate::outbox::Outbox;
+use crate::outbox::reads::Reads;
+use crate::session::blocked::Deferred;
+use crate::session::output_limits::{OutputLimits, one_reply_bytes_max};
+use crate::session::{Session, Sessions};
+use crate::settings::{ClusterSetting, Settings};
+use crate::stats::Stats;
+use crate::stats::slowlog::Slowlog;
+use crate::users::Access;
+use crate::watch::Watchers;
+
+/// Gateways hold new requests once a script has run this long. Earlier requests enter the log behind
+/// it.
+const HELD_AFTER_US: u64 = 50_000;
+
+/// The time in which a client must authenticate, if a password is required.
+const AUTHENTICATION_DEADLINE_US: u64 = 10_000_000;
+
+/// This node's clients and their requests. None of it is replicated.
+#[derive(Debug)]
+pub struct Gateway {
+    pub(crate) config: Config,
+    pub(crate) commands: &'static CommandTable,
+    /// The parameters that CONFIG SET changes on this node.
+    pub(crate) settings: Settings,
+    pub(crate) output_limits: OutputLimits,
+    /// The size above which one reply is given up. It follows the host's free memory.
+    pub(crate) reply_bytes_max: usize,
+    /// The time of the input that is being handled.
+    pub(crate) now: Now,
+    pub(crate) started: Now,
+    pub(crate) access: Access,
+    pub(crate) sessions: Sessions,
+    pub(crate) watchers: Watchers,
+    /// The values that this node's configuration gives for settings of the cluster.
+    pub(crate) cluster_settings: Vec<ClusterSetting>,
+    /// The connections to peers, for CLUSTER LINKS.
+    pub(crate) links: BTreeMap<NodeId, Link>,
+
+    /// Writes on their way into the log.
+    pub(crate) outbox: Outbox,
+    /// Reads that wait for a read index.
+    pub(crate) reads: Reads,
+    /// Other requests for the group.
+    pub(crate) requests: Vec<GroupRequest>,
+
+    /// Messages to peers.
+    pub(crate) messages: Vec<(NodeId, PeerMessage)>,
+    pub(crate) blocked: BlockedClients,
+    /// Requests for the shell to read a snapshot file.
+    pub(crate) backups: Vec<BackupRequest>,
+    /// The number of the last batch that carries the members' free memory.
+    pub(crate) room_sequence: u64,
+    /// True while the node stops: it takes no more input from clients.
+    pub(crate) is_stopping: bool,
+    /// The paused script, with the time at which it first paused.
+    pub(crate) busy: Option<(PausedCommand, u64)>,
+    pub(crate) pause: Option<Pause>,
+
+    /// Set by SHUTDOWN.
+    pub(crate) shutdown: Option<Shutdown>,
+    /// The steps that this turn has applied, for the simulator.
+    pub(crate) applied: Vec<Applied>,
+
+    /// Counters for INFO and metrics.
+    pub(crate) stats: Stats,
+    pub(crate) slowlog: Slowlog,
+    pub(crate) host: HostStats,
+    /// Random numbers that may differ between replicas.
+    pub(crate) random: Random,
+}
+
+/// A request to the group that is neither a write nor a read.
+#[derive(Debug)]
+pub enum GroupRequest {
+    /// Takes a snapshot. SAVE waits for it, BGSAVE does not.
+    Snapshot(Option<Deferred>),
+    /// Changes the members or the leader.
+    Members(MemberChange, Deferred),
+}
+
+/// CLIENT PAUSE.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Pause {
+    /// The end of the pause, in [`Now::mono_us`].
+    pub(crate) until_us: u64,
+    /// True if only writes wait (CLIENT PAUSE … WRITE).
+    pub(crate) writes_only: bool,
+}
+
+impl Gateway {
+    /// Creates the gateway of a group.
+    pub fn new(group: &Group, now: Now) -> Self {
+        let (config, commands) = (group.config().clone(), group.store().commands());
+        let settings = Settings::new(&config);
+        let patience_us = (config.election_timeout_ms * 4).max(1000) * 1000;
+        Gateway {
+            commands,
+            output_limits: OutputLimits::new(config.output_bytes_max),
+            now,
+            started: now,
+            access: Access::default(),
+            sessions: Sessions::default(),
+            watchers: Watchers::new(commands, settings.tracked_keys_max),
+            cluster_settings: Vec::new(),
+            links: BTreeMap::new(),
+            outbox: Outbox::new(config.node, config.incarnation, patience_us),
+            reply_bytes_max: one_reply_bytes_max(&HostStats::default(), 0),
+            reads: Reads::default(),
+            requests: Vec::new(),
+            messages: Vec::new(),
+            blocked: BlockedClients::new(&config),
+            backups: Vec::new(),
+            room_sequence: 0,
+            is_stopping: false,
+            busy: None,
+            pause: None,
+            shutdown: None,
+            applied: Vec::new(),
+            stats: Stats::new(group.consensus().applied.0),
+            slowlog: Slowlog::default(),
+            host: HostStats::default(),
+            random: Random::new(config.seed),
+            settings,
+            config,
+        }
+    }
+
+    /// Returns the session of a connected client. Panics if the client is gone, which the caller
+    /// must rule out.
+    pub(crate) fn session(&mut self, client: ClientId) -> &mut Session {
+        self.sessions
+            .find_mut(client)
+            .expect("a session command runs only for a connected client")
+    }
+
+    /// Counts a client's command, and shows it to monitors and caches.
+    pub(crate) fn note_call(
+        &mut self,
+        client: ClientId,
+        id: CommandId,
+        args: &[&[u8]],
+        reply: &[u8],
+        duration_us: u64,
+    ) {
+        if self.watchers.is_in_use() {
+            self.watchers
+                .watch_call(&mut self.sessions, self.now, client, id, args);
+        }
+        let (settings, wall_ms) = (&self.settings, self.now.wall_ms);
+        self.stats
+            .count_call(id, reply, reply.first() == Some(&b'-'));
+        self.stats
+            .count_time(self.commands, settings, id, wall_ms, duration_us);
+        let slower_than_us = settings.slowlog_slower_than_us;
+        if slower_than_us >= 0
+            && duration_us >= slower_than_us as u64
+            && let Some(session) = self.sessions.find(client)
+        {
+            self.slowlog
+                .record(self.commands, settings, session, wall_ms, duration_us, args);
+        }
+    }
+
+    /// Returns true if reads and writes have to wait for a long command at their gateway. There
+    /// they can still get BUSY. In the log, queued scripts could not be stopped.
+    pub(crate) fn holds_requests(&self) -> bool {
+        let since_us = self.busy.map(|(_, since_us)| since_us);
+        since_us.is_some_and(|since_us| self.now.mono_us - since_us >= HELD_AFTER_US)
+    }
+
+    /// Returns the reply to requests while a script takes longer than busy-reply-threshold.
+    pub(crate) fn busy_error(&self) -> Option<&'static str> {
+        let (command, since_us) = self.busy?;
+        let threshold_us = self.settings.busy_reply_threshold_ms.saturating_mul(1_000);
+        let is_late = threshold_us > 0 && self.now.mono_us - since_us >= threshold_us;
+        is_late.then_some(match command.is_function {
+            false => BUSY_SCRIPT,
+            true => BUSY_FUNCTION,
+        })
+    }
+
+    /// Returns `request-timeout` in microseconds.
+    pub(crate) fn timeout_us(&self) -> u64 {
+        self.config.request_timeout_ms * 1000
+    }
+
+    /// Writes the cache invalidations of all clients. No command may be paused.
+    pub fn send_invalidations(&mut self) {
+        let is_claimed = |wait| self.blocked.keys.is_claimed(wait);
+        self.watchers
+            .send_invalidations(&mut self.sessions, self.now, is_claimed);
+    }
+
+    /// Returns the active CLIENT PAUSE, if any.
+    pub(crate) fn pause_in_force(&self) -> Option<Pause> {
+        self.pause.filter(|pause| pause.until_us > self.now.mono_us)
+    }
+
+    pub(crate) fn close_unauthenticated(&mut self) {
+        let now_us = self.now.mono_us;
+        let late = self.sessions.select(|session| {
+            !session.authenticated
+                && !session.closing
+                && now_us.saturating_sub(session.connected_us) > AUTHENTICATION_DEADLINE_US
+        });
+        for client in late {
+            if let Some(session) = self.sessions.find_mut(client) {
+                Encoder::new(&mut session.output.buffer, session.protocol)
+                    .error("NOAUTH Authentication took too long.");
+            }
+            self.sessions.flush(client);
+            self.sessions.close(client);
+        }
+    }
+}
+
+/// The figures of the connection to a peer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Link {
+    /// The wall time at which it was established.
+    pub(crate) created_ms: u64,
+    /// The bytes that wait to be sent, as of the last second.
+    pub(crate) queued_bytes: u64,
+}
+
+/// The gateway, with a read-only view of its group. Code that serves one client cannot change
+/// replicated state by mistake: only applying an entry does that.
+#[derive(Debug)]
+pub struct Node<'a> {
+    pub(crate) gateway: &'a mut Gateway,
+    pub(crate) group: &'a Group,
+}
+
+impl<'a> Node<'a> {
+    #[inline]
+    pub fn new(gateway: &'a mut Gateway, group: &'a Group) -> Self {
+        Node { gateway, group }
+    }
+
+    /// Returns the session of a connected client: see [`Gateway::session`].
+    pub(crate) fn session(&mut self, client: ClientId) -> &mut Session {
+        self.gateway.session(client)
+    }
+
+    /// Borrows the parts that ending a wait needs.
+    pub(crate) fn blocking(&mut self) -> Blocking<'_> {
+        let gateway = &mut *self.gateway;
+        Blocking {
+            blocked: &mut gateway.blocked,
+            sessions: &mut gateway.sessions,
+            outbox: &mut gateway.outbox,
+            stats: &mut gateway.stats,
+            messages: &mut gateway.messages,
+            config: &gateway.config,
+            now: gateway.now,
+            group: self.group,
+        }
+    }
+
+    /// Returns true if the group is current and the node is not stopping.
+    pub(crate) fn is_ready(&self) -> bool {
+        !self.gateway.is_stopping && self.group.is_current()
+    }
+}

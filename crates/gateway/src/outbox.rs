@@ -1,0 +1,592 @@
+//! Gathers writes into batches and sends them to the leader until they are applied.
+//!
+//! A batch gets its sequence number when it is first sent, and is kept until this node applies it.
+//! It is resent whenever it may be lost: after a leader change, a reconnect, a refusal or a gap.
+//! The state machine applies each number once, so duplicates are harmless.
+//!
+//! A new leader may have inherited a copy. A batch is therefore resent only after this node has
+//! applied an entry of that leader's term. Otherwise each leader that fails to commit would add
+//! another copy, leaving its successor even more to replicate.
+//!
+//! Clients are answered in batch order. Even a refused batch waits until earlier ones are answered.
+
+pub(crate) mod plan;
+pub(crate) mod reads;
+
+use std::collections::VecDeque;
+
+use buggify::Point;
+use bytes::Bytes;
+use group::entry::batch::{BatchHeader, HEADER_LENGTH};
+use group::entry::command::{encoded_length, push_command};
+use group::{Config, Forward, ForwardRefused, PeerMessage, Refusal};
+use kv::{CommandId, WAIT_NOTE, WaitNote};
+use raft::{NodeId, Term};
+
+use crate::client::NOBODY;
+use crate::errors::Failure;
+
+use self::plan::Plan;
+
+/// Writes being gathered and batches not yet applied.
+#[derive(Debug)]
+pub(crate) struct Outbox {
+    node: NodeId,
+    incarnation: u64,
+    /// The number for the next batch that is sent for the first time.
+    next_sequence: u64,
+    gathering: Gathering,
+    /// Batches that are closed and not applied, oldest first.
+    /// Invariant: the numbered ones come first, without a gap.
+    unapplied: VecDeque<Unapplied>,
+    /// The total size of the unapplied batches.
+    unapplied_bytes: usize,
+    /// Bytes of all batches that were ever closed.
+    closed_bytes: u64,
+    /// The number of the last batch that was applied here, or that a snapshot contained.
+    last_applied: u64,
+    /// The number of unapplied batches that `target` has been sent.
+    handed: usize,
+    /// The leader that receives batches, and its term.
+    target: Option<(NodeId, Term)>,
+    /// The time at which a batch was last applied or sent again.
+    progress_us: u64,
+    /// The resend timeout. It doubles after each timeout, up to [`PATIENCE_GROWTH_MAX`] times its
+    /// minimum.
+    patience_us: u64,
+    patience_least_us: u64,
+    /// The next tick resends from this sequence, which was refused or skipped.
+    rewind: Option<u64>,
+    /// Blocks resending until this node has applied the log that `target` inherited.
+    awaits_inherited: bool,
+    /// True if `target` has said that it is not the leader. Nothing more is sent to it.
+    target_resigned: bool,
+    /// `target` said that its disk is full, and none of our batches has been applied since.
+    target_disk_full: bool,
+    /// The number of refused batches whose clients are not answered yet.
+    refused_count: usize,
+    /// Notes that exceed the entry size limit of `target`. They wait for the next leader.
+    oversized: Vec<WaitNote>,
+    /// The term in which the last of them was refused.
+    oversized_term: Term,
+}
+
+/// See [`Outbox::patience_us`].
+const PATIENCE_GROWTH_MAX: u64 = 8;
+
+/// The limit on bytes sent but not applied. It bounds the burst after a leader change, and keeps a
+/// backlog from delaying heartbeats on the same connection.
+const HANDED_BYTES_MAX: u64 = 4 << 20;
+
+/// The limit on the notes of one batch. Every leader accepts this much, because it is the lowest
+/// `max-entry-size`. A larger note gets a batch of its own.
+const NOTE_BYTES_MAX: usize = 16 << 10;
+
+/// The batch that commands are being added to.
+#[derive(Debug, Default)]
+pub(crate) struct Gathering {
+    /// Room for the header, then the records.
+    pub(crate) payload: Vec<u8>,
+    /// The steps that answer the clients at apply.
+    pub(crate) plan: Plan,
+    /// The notes about waiting clients among the records.
+    notes: Vec<WaitNote>,
+    /// The encoded size of the notes.
+    note_bytes: usize,
+}
+
+#[derive(Debug)]
+struct Unapplied {
+    /// Zero until the batch is first sent.
+    sequence: u64,
+    /// Bytes of all batches that were closed before it.
+    offset: u64,
+    payload: Payload,
+    /// `None` once its clients were answered.
+    plan: Option<Plan>,
+    /// Its notes about waiting clients. They stay when its commands fail, because a note may carry elements.
+    notes: Vec<WaitNote>,
+    bytes: usize,
+    deadline_us: u64,
+    created_us: u64,
+    /// The number of times it was sent. A refusal is certain only if that is 1.
+    hands: u32,
+    /// The reply to a batch that was refused for good. The clients' commands have been removed from the payload.
+    refused: Option<Failure>,
+}
+
+#[derive(Debug)]
+enum Payload {
+    /// Not numbered: the header is not written.
+    Open(Vec<u8>),
+    /// Numbered and ready for the log.
+    Sealed(Bytes),
+}
+
+impl Gathering {
+    fn begin(&mut self) {
+        if self.payload.is_empty() {
+            self.payload.resize(HEADER_LENGTH, 0);
+        }
+    }
+
+    /// Returns the buffer to append a record to.
+    pub(crate) fn records(&mut self) -> &mut Vec<u8> {
+        self.begin();
+        &mut self.payload
+    }
+
+    /// Returns the size of the batch.
+    pub(crate) fn bytes(&self) -> usize {
+        self.payload.len()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.payload.is_empty() && self.plan.is_empty()
+    }
+}
+
+impl Outbox {
+    pub(crate) fn new(node: NodeId, incarnation: u64, patience_us: u64) -> Self {
+        Outbox {
+            node,
+            incarnation,
+            next_sequence: 1,
+            gathering: Gathering::default(),
+            unapplied: VecDeque::new(),
+            unapplied_bytes: 0,
+            closed_bytes: 0,
+            last_applied: 0,
+            handed: 0,
+            target: None,
+            progress_us: 0,
+            patience_us,
+            patience_least_us: patience_us,
+            rewind: None,
+            awaits_inherited: false,
+            target_resigned: false,
+            target_disk_full: false,
+            refused_count: 0,
+            oversized: Vec::new(),
+            oversized_term: Term(0),
+        }
+    }
+
+    pub(crate) fn gathering(&mut self) -> &mut Gathering {
+        &mut self.gathering
+    }
+
+    /// Bytes of batches that are not applied.
+    pub(crate) fn unapplied_bytes(&self) -> usize {
+        self.unapplied_bytes + self.gathering.bytes()
+    }
+
+    /// Returns the number of unapplied batches.
+    pub(crate) fn unapplied_count(&self) -> usize {
+        self.unapplied.len()
+    }
+
+    /// Returns true if the leader has refused a batch for lack of space. That batch is being
+    /// resent, and applying it clears the flag.
+    pub(crate) fn target_disk_full(&self) -> bool {
+        self.target_disk_full
+    }
+
+    /// Returns true if some client still waits for a batch.
+    pub(crate) fn has_waiting_clients(&self) -> bool {
+        !self.gathering.is_empty() || self.unapplied.iter().any(|batch| batch.plan.is_some())
+    }
+
+    /// Returns the notes about waiting clients that are not applied.
+    pub(crate) fn notes(&self) -> impl Iterator<Item = &WaitNote> {
+        let closed = self.unapplied.iter().flat_map(|batch| &batch.notes);
+        closed.chain(&self.gathering.notes).chain(&self.oversized)
+    }
+
+    /// Adds a note about a waiting client. Elements that exceed one entry are spread over several.
+    pub(crate) fn push_note(&mut self, note: WaitNote, config: &Config, now_us: u64) {
+        let args = note.to_args();
+        let args = args.iter().map(Vec::as_slice);
+        let bytes = encoded_length(args.clone());
+        if bytes > config.entry_bytes_max
+            && let Some(halves) = note.split()
+        {
+            for half in halves {
+                self.push_note(half, config, now_us);
+            }
+            return;
+        }
+        let timeout_us = config.request_timeout_ms * 1000;
+        if self.gathering.bytes() + bytes > config.batch_bytes_max
+            || self.gathering.note_bytes + bytes > NOTE_BYTES_MAX
+        {
+            self.close_batch(now_us, timeout_us);
+        }
+        self.push_own(WAIT_NOTE, args);
+        self.gathering.notes.push(note);
+        self.gathering.note_bytes += bytes;
+        if bytes > NOTE_BYTES_MAX {
+            self.close_batch(now_us, timeout_us);
+        }
+    }
+
+    /// Adds a write of the node itself, for which no client waits.
+    pub(crate) fn push_own<'a>(
+        &mut self,
+        id: CommandId,
+        args: impl ExactSizeIterator<Item = &'a [u8]>,
+    ) {
+        self.gathering.plan.write(NOBODY);
+        push_command(self.gathering.records(), id, 0, args);
+    }
+
+    /// Takes the notes that an earlier leader refused as too large.
+    pub(crate) fn take_oversized(&mut self) -> Vec<WaitNote> {
+        match self.target {
+            Some((_, term)) if term > self.oversized_term => std::mem::take(&mut self.oversized),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Closes the batch being gathered, if there is anything in it.
+    pub(crate) fn close_batch(&mut self, now_us: u64, timeout_us: u64) {
+        if self.gathering.is_empty() {
+            return;
+        }
+        self.gathering.begin();
+        let gathered = std::mem::take(&mut self.gathering);
+        let bytes = gathered.payload.len() + gathered.plan.memory();
+        self.unapplied_bytes += bytes;
+        if self.unapplied.is_empty() {
+            self.progress_us = now_us;
+            self.patience_us = self.patience_least_us;
+        }
+        self.unapplied.push_back(Unapplied {
+            sequence: 0,
+            offset: self.closed_bytes,
+            payload: Payload::Open(gathered.payload),
+            plan: Some(gathered.plan),
+            notes: gathered.notes,
+            bytes,
+            deadline_us: now_us + timeout_us,
+            created_us: now_us,
+            hands: 0,
+            refused: None,
+        });
+        self.closed_bytes += bytes as u64;
+    }
+
+    /// Records the leader. After a change, all unapplied batches are resent.
+    pub(crate) fn set_leader(&mut self, leader: Option<NodeId>, term: Term) {
+        let target = leader.map(|leader| (leader, term));
+        if target != self.target {
+            self.target = target;
+            self.awaits_inherited = true;
+            self.target_resigned = false;
+            self.target_disk_full = false;
+            self.handed = 0;
+        }
+    }
+
+    /// Notes that all entries of earlier leaders are applied here. Returns true if batches waited for that.
+    pub(crate) fn inherited_applied(&mut self) -> bool {
+        std::mem::take(&mut self.awaits_inherited) && self.handed < self.unapplied.len()
+    }
+
+    /// Notes that batches sent to this peer may be lost.
+    pub(crate) fn connection_restored(&mut self, peer: NodeId) {
+        if self.target.is_some_and(|(leader, _)| leader == peer) {
+            self.handed = 0;
+        }
+    }
+
+    /// Proposes unsent batches if this node leads, or forwards them otherwise. A leader proposes
+    /// nothing until it knows the log time, `time_ms`. Returns the number of batches resent.
+    pub(crate) fn hand_over(
+        &mut self,
+        mut propose: impl FnMut(Bytes, u64) -> bool,
+        now_us: u64,
+        time_ms: Option<u64>,
+        messages: &mut Vec<(NodeId, PeerMessage)>,
+    ) -> u64 {
+        let Some((leader, term)) = self.target.filter(|_| !self.target_resigned) else {
+            return 0;
+        };
+        let time_ms = match time_ms {
+            None if leader == self.node => return 0,
+            time_ms => time_ms.unwrap_or(0),
+        };
+        if self.handed == 0 {
+            self.progress_us = now_us;
+        }
+        let mut again = 0;
+        let first_offset = self.unapplied.front().map_or(0, |batch| batch.offset);
+        while let Some(batch) = self.unapplied.get_mut(self.handed) {
+            let is_late = self.handed > 0 && buggify::point(Point::OneBatchPerTurn);
+            let may_be_inherited = batch.hands > 0 && self.awaits_inherited;
+            if is_late || may_be_inherited || batch.offset - first_offset >= HANDED_BYTES_MAX {
+                break;
+            }
+            if batch.sequence == 0 {
+                batch.sequence = self.next_sequence;
+            }
+            let header = BatchHeader {
+                gateway: self.node,
+                incarnation: self.incarnation,
+                sequence: batch.sequence,
+            };
+            let payload = batch.payload.seal(&header);
+            if leader == self.node {
+                if !propose(payload, time_ms) {
+                    batch.unnumber_if_never_handed();
+                    break;
+                }
+            } else {
+                let forward = Forward {
+                    term,
+                    batch: payload,
+                };
+                messages.push((leader, PeerMessage::Forward(forward)));
+            }
+            again += u64::from(batch.hands > 0);
+            batch.hands += 1;
+            self.next_sequence = self.next_sequence.max(batch.sequence + 1);
+            self.handed += 1;
+        }
+        again
+    }
+
+    /// Records that a batch of this gateway and incarnation is being applied. It is normally the
+    /// oldest unapplied one. Returns its plan if its clients still wait.
+    pub(crate) fn applied(&mut self, sequence: u64, now_us: u64) -> Option<Plan> {
+        self.last_applied = self.last_applied.max(sequence);
+        if self.unapplied.front()?.sequence != sequence {
+            return None;
+        }
+        let batch = self.unapplied.pop_front()?;
+        self.unapplied_bytes -= batch.bytes;
+        self.handed = self.handed.saturating_sub(1);
+        self.progress_us = now_us;
+        self.patience_us = self.patience_least_us;
+        self.target_disk_full = false;
+        batch.plan
+    }
+
+    /// Handles an installed snapshot that contains this gateway's batches up to `sequence`. Their
+    /// replies are unknown here, so their clients get an error that says so. Later batches are
+    /// resent, because the snapshot may have replaced the log that held them.
+    pub(crate) fn contained(
+        &mut self,
+        sequence: u64,
+        now_us: u64,
+        failed: &mut Vec<(Plan, Failure)>,
+    ) {
+        let is_contained = |batch: &Unapplied| (1..=sequence).contains(&batch.sequence);
+        while self.unapplied.front().is_some_and(is_contained) {
+            let Some(batch) = self.unapplied.pop_front() else {
+                break;
+            };
+            self.unapplied_bytes -= batch.bytes;
+            self.patience_us = self.patience_least_us;
+            self.target_disk_full = false;
+            let Some(plan) = batch.plan else { continue };
+            self.refused_count -= usize::from(batch.refused.is_some());
+            failed.push((plan, batch.refused.unwrap_or(Failure::ContainedInSnapshot)));
+        }
+        self.last_applied = self.last_applied.max(sequence);
+        self.progress_us = now_us;
+        self.handed = 0;
+    }
+
+    /// The number of the last batch that was applied here, or that a snapshot contained.
+    pub(crate) fn last_applied(&self) -> u64 {
+        self.last_applied
+    }
+
+    pub(crate) fn next_sequence(&self) -> u64 {
+        self.next_sequence
+    }
+
+    /// Returns true if a batch of this number waits to be applied.
+    pub(crate) fn is_unapplied(&self, sequence: u64) -> bool {
+        self.unapplied
+            .iter()
+            .any(|batch| batch.sequence == sequence)
+    }
+
+    /// Schedules a resend after a batch was skipped because its predecessor is not in the log.
+    pub(crate) fn gap(&mut self) {
+        self.rewind = Some(0);
+    }
+
+    /// Handles the leader's refusal of a batch.
+    pub(crate) fn refused(&mut self, from: NodeId, refusal: &ForwardRefused, now_us: u64) {
+        let in_force = self.target == Some((from, refusal.term));
+        if refusal.incarnation != self.incarnation || !in_force {
+            return;
+        }
+        let sequence = refusal.sequence;
+        let Some(batch) = self
+            .unapplied
+            .iter_mut()
+            .find(|batch| batch.sequence == sequence && batch.hands > 0)
+        else {
+            return;
+        };
+        let failure = match refusal.reason {
+            Refusal::NotLeader => {
+                // A node never regains leadership within the same term.
+                self.target_resigned = true;
+                return;
+            }
+            Refusal::Busy => None,
+            Refusal::DiskFull => {
+                self.target_disk_full = true;
+                Some(Failure::DiskFull)
+            }
+            Refusal::Malformed => Some(Failure::TooLarge),
+        };
+        self.rewind = Some(self.rewind.map_or(sequence, |first| first.min(sequence)));
+        let waited_ms = (now_us - batch.created_us) / 1000;
+        batch.refused = match failure {
+            _ if batch.refused.is_some() => return,
+            Some(failure) if batch.hands == 1 => Some(failure),
+            // Another copy may be in a log. But this leader takes none, and later batches must go on.
+            Some(Failure::TooLarge) => Some(Failure::Uncertain { waited_ms }),
+            _ => return,
+        };
+        if batch.refused == Some(Failure::TooLarge)
+            && let [note] = &batch.notes[..]
+            && encoded_length(note.to_args().iter().map(Vec::as_slice)) > NOTE_BYTES_MAX
+        {
+            // The note would block every later batch.
+            tracing::warn!(
+                leader = from.0,
+                "a blocking command's data exceeds the leader's max-entry-size and waits for the next leader: raise that setting"
+            );
+            self.oversized.append(&mut batch.notes);
+            self.oversized_term = refusal.term;
+        }
+        // Keep the batch without its commands, so that the sequence has no gap.
+        self.unapplied_bytes -= batch.drop_commands();
+        self.refused_count += usize::from(batch.plan.is_some());
+    }
+
+    /// Takes the plan of a definitely refused batch, once all earlier batches are answered.
+    pub(crate) fn take_refused(&mut self) -> Option<(Plan, Failure)> {
+        if self.refused_count == 0 {
+            return None;
+        }
+        let batch = self
+            .unapplied
+            .iter_mut()
+            .find(|batch| batch.plan.is_some())?;
+        let failure = batch.refused?;
+        self.refused_count -= 1;
+        batch.plan.take().map(|plan| (plan, failure))
+    }
+
+    /// Checks deadlines and resends lost batches. Appends failed plans to `failed`.
+    pub(crate) fn tick(&mut self, now_us: u64, failed: &mut Vec<(Plan, Failure)>) {
+        self.expire(now_us, failed);
+        self.resend_lost(now_us);
+    }
+
+    /// Arranges for batches that may be lost to be handed over again.
+    pub(crate) fn resend_lost(&mut self, now_us: u64) {
+        if self.target.is_none_or(|(leader, _)| leader == self.node) {
+            // A leader cannot lose entries from its own log.
+            self.rewind = None;
+            return;
+        }
+        let is_stuck =
+            self.handed > 0 && now_us.saturating_sub(self.progress_us) > self.patience_us;
+        if is_stuck || (self.handed > 0 && buggify::point(Point::ResendEarly)) {
+            let most_us = self.patience_least_us.saturating_mul(PATIENCE_GROWTH_MAX);
+            self.patience_us = self.patience_us.saturating_mul(2).min(most_us);
+            self.rewind = Some(0);
+            self.progress_us = now_us;
+        }
+        if let Some(sequence) = self.rewind.take() {
+            let oldest = self.unapplied.front().map_or(0, |batch| batch.sequence);
+            let first = sequence.saturating_sub(oldest) as usize;
+            self.handed = self.handed.min(first);
+        }
+    }
+
+    /// Fails batches whose deadline has passed. Sent batches stay, to avoid a gap in the sequence.
+    /// Unsent batches are dropped, except for their notes.
+    fn expire(&mut self, now_us: u64, failed: &mut Vec<(Plan, Failure)>) {
+        let mut dropped = 0;
+        for batch in &mut self.unapplied {
+            if batch.deadline_us > now_us {
+                break;
+            }
+            let waited_ms = (now_us - batch.created_us) / 1000;
+            let failure = match (batch.refused, batch.hands) {
+                (Some(failure), _) => failure,
+                (None, 0) => Failure::NeverHanded { waited_ms },
+                (None, _) => Failure::Uncertain { waited_ms },
+            };
+            if let Some(plan) = batch.plan.take() {
+                self.refused_count -= usize::from(batch.refused.is_some());
+                failed.push((plan, failure));
+                if batch.hands == 0 {
+                    self.unapplied_bytes -= batch.drop_commands();
+                }
+            }
+            dropped += usize::from(batch.hands == 0 && batch.notes.is_empty());
+        }
+        if dropped == 0 {
+            return;
+        }
+        let unapplied_bytes = &mut self.unapplied_bytes;
+        self.unapplied.retain(|batch| {
+            let stays = batch.hands > 0 || !batch.notes.is_empty() || batch.deadline_us > now_us;
+            if !stays {
+                *unapplied_bytes -= batch.bytes;
+            }
+            stays
+        });
+    }
+}
+
+impl Unapplied {
+    /// Leaves only the notes in the payload. Returns the bytes that this frees.
+    fn drop_commands(&mut self) -> usize {
+        let mut payload = vec![0; HEADER_LENGTH];
+        for note in &self.notes {
+            let args = note.to_args();
+            push_command(&mut payload, WAIT_NOTE, 0, args.iter().map(Vec::as_slice));
+        }
+        let freed = self.bytes - payload.len();
+        self.bytes = payload.len();
+        self.payload = Payload::Open(payload);
+        freed
+    }
+
+    /// Releases the number of a batch that was refused before it was ever sent.
+    fn unnumber_if_never_handed(&mut self) {
+        if self.hands == 0 {
+            self.sequence = 0;
+        }
+    }
+}
+
+impl Payload {
+    /// Writes the header and returns the bytes, which are shared from then on.
+    fn seal(&mut self, header: &BatchHeader) -> Bytes {
+        match self {
+            Payload::Sealed(bytes) => bytes.clone(),
+            Payload::Open(open) => {
+                header.write(open);
+                let bytes = Bytes::from(std::mem::take(open));
+                *self = Payload::Sealed(bytes.clone());
+                bytes
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,55 @@
+//! Checks reads and session commands by the users at their position in the log.
+
+use group::Group;
+use group::entry::command::Command;
+use kv::CommandFlags;
+use kv::users::{CHANGE, Context, Denial};
+
+use crate::commands::{COMMANDS, log_denial};
+
+use super::Runner;
+
+/// The command under which a call is counted: for a change of users, the one that the client sent.
+pub(super) fn counted_id(command: &Command<'_>) -> kv::CommandId {
+    let sent = (command.id == CHANGE.id).then(|| COMMANDS.lookup_request(&command.args));
+    sent.flatten().map_or(command.id, |spec| spec.id)
+}
+
+impl Runner<'_> {
+    /// Returns true if the client may run this read or session command. Otherwise writes the
+    /// refusal.
+    #[inline]
+    pub(super) fn may_run(&mut self, group: &Group, command: &Command<'_>) -> bool {
+        let store = group.store();
+        let session = self
+            .client
+            .and_then(|client| self.gateway.sessions.find(client));
+        let (Some(session), Some(spec)) = (session, COMMANDS.by_id(command.id)) else {
+            return true;
+        };
+        if store.is_paused() || spec.flags.contains(CommandFlags::NO_AUTH) {
+            return true;
+        }
+        let user = session.authenticated.then_some(session.login.user);
+        let verdict = store.authorize(user, spec, &command.args);
+        verdict
+            .map_err(|denial| self.refuse(command, &denial))
+            .is_ok()
+    }
+
+    #[cold]
+    pub(super) fn refuse(&mut self, command: &Command<'_>, denial: &Denial) {
+        let context = match self.transaction {
+            Some(_) => Context::Transaction,
+            None => Context::Request,
+        };
+        let error = denial.error(context);
+        self.encoder().error(&error);
+        if let Some(client) = self.client {
+            self.gateway
+                .stats
+                .count_rejection(counted_id(command), error.as_bytes());
+            log_denial(self.gateway, client, denial, context);
+        }
+    }
+}

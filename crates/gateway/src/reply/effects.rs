@@ -1,0 +1,146 @@
+//! The effects of commands on the clients of this node: messages, key events, and waits that begin
+//! or end.
+
+use group::entry::batch::BatchHeader;
+use group::entry::command::Command;
+use group::{Applied, Group, Observer, Sink};
+use kv::{
+    Effects, KeyEvent, Notifications, Pop, PopId, WaitEvent, WaitId, WaitingClient, WriteOutcome,
+};
+use raft::LogIndex;
+use resp::{Encoder, Protocol};
+
+use crate::blocked::BlockedClients;
+use crate::node::{Gateway, Node};
+use crate::session::Sessions;
+use crate::watch::Watchers;
+
+/// The parts of a node that receive the effects of commands.
+struct Delivery<'a> {
+    /// The number of changes of keys, for INFO.
+    changes: &'a mut u64,
+    notifications: Notifications,
+    watchers: &'a mut Watchers,
+    sessions: &'a mut Sessions,
+
+    blocked: &'a mut BlockedClients,
+    applied: &'a mut Vec<Applied>,
+}
+
+impl Observer for Gateway {
+    #[inline]
+    fn effects<'a>(
+        &'a mut self,
+        notifications: Notifications,
+        changes: &'a mut u64,
+    ) -> impl Effects {
+        Delivery {
+            changes,
+            notifications,
+            watchers: &mut self.watchers,
+            sessions: &mut self.sessions,
+            blocked: &mut self.blocked,
+            applied: &mut self.applied,
+        }
+    }
+
+    fn batch_begun(&mut self, header: &BatchHeader) {
+        if header.gateway == self.config.node {
+            let waits = &mut self.blocked.keys;
+            waits.set_current(header.incarnation == self.config.incarnation);
+            waits.pops.begin_batch(header);
+        }
+    }
+
+    fn pop_returned(&mut self, pop: PopId) {
+        self.blocked.keys.pops.returned(pop);
+    }
+
+    fn users_changed(&mut self, group: &Group) {
+        let mut node = Node::new(self, group);
+        // A login from before this entry is not judged by its passwords. The first acl-file judges all.
+        if node.gateway.access.rounds.has_caught_up() {
+            node.confirm_logins(LogIndex(group.store().applied() - 1));
+        }
+        node.users_changed();
+        self.access.has_changed = true;
+    }
+
+    #[inline]
+    fn report(&mut self, step: impl FnOnce() -> Applied) {
+        if buggify::ENABLED {
+            self.applied.push(step());
+        }
+    }
+}
+
+/// The gateway itself is the silent sink, for a batch for which no client of this node waits.
+impl Sink for Gateway {
+    type Observer = Gateway;
+
+    #[inline]
+    fn observer(&mut self) -> &mut Gateway {
+        self
+    }
+
+    #[inline]
+    fn begin_write(&mut self, _: &Group) -> (&mut Gateway, Encoder<'_>) {
+        (self, Encoder::discard(Protocol::Resp2))
+    }
+
+    #[inline]
+    fn end_write(&mut self, _: &Group, _: &Command<'_>, outcome: WriteOutcome, _: bool) {
+        if outcome != WriteOutcome::Paused {
+            self.blocked.note_began(&mut self.sessions, None, false);
+        }
+    }
+}
+
+impl Effects for Delivery<'_> {
+    fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) -> i64 {
+        self.watchers
+            .pubsub
+            .publish(self.sessions, sharded, channel, message)
+    }
+
+    fn receivers(&self, sharded: bool, channel: &[u8]) -> i64 {
+        self.watchers.pubsub.receivers(sharded, channel)
+    }
+
+    fn key_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
+        // Keys of the system database are invisible to clients.
+        if database >= kv::DATABASE_COUNT {
+            return;
+        }
+        if buggify::ENABLED {
+            self.applied
+                .push(Applied::Event(event, database, key.into()));
+        }
+        self.blocked.streams.note_change(database, key);
+        *self.changes += u64::from(!matches!(event, KeyEvent::New | KeyEvent::Expired));
+        if self.watchers.tracking.is_in_use() {
+            self.watchers.tracking.note_event(event, key);
+        }
+        if self.notifications.selects(event) {
+            for (channel, message) in self.notifications.messages(event, database, key) {
+                self.publish(false, &channel, &message);
+            }
+        }
+    }
+
+    fn command_done(&mut self) {
+        self.watchers.tracking.quiet_writer = None;
+    }
+
+    fn waiting_client(&self, gateway: u64, wait: WaitId) -> WaitingClient {
+        self.blocked.keys.client(gateway, wait)
+    }
+
+    fn wait_event(&mut self, gateway: u64, wait: WaitId, event: WaitEvent) {
+        self.blocked.keys.event(gateway, wait, event);
+    }
+
+    fn popped(&mut self, pop: &Pop<'_>) {
+        self.blocked.keys.popped(pop);
+    }
+}

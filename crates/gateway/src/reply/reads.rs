@@ -1,0 +1,290 @@
+//! Runs the steps of a plan that are not in the log: reads and session commands.
+
+use group::Group;
+use group::entry::command::{Command, Reader};
+use kv::{Footprint, ReadEnv, ReadOutcome};
+use raft::LogIndex;
+use resp::Encoder;
+
+use crate::commands::kinds::{Kind, is_push, kind};
+use crate::commands::{COMMANDS, Schedule, run_session_command};
+use crate::node::{Gateway, Node};
+use crate::outbox::plan::{Plan, Step};
+use crate::session::Sessions;
+
+use super::{PartialReply, PausedPlan, Point, Runner};
+
+impl Node<'_> {
+    /// Executes reads at a confirmed read index. Returns the position at which to resume if a command
+    /// outlasts this turn.
+    ///
+    /// A run must go through the log if it finds a key that has expired by this node's clock but not yet in the log.
+    pub fn run_reads(&mut self, plan: &Plan, paused: Option<PausedPlan>) -> Option<PausedPlan> {
+        self.gateway
+            .watchers
+            .note_confirmed(plan.arrived_us.unwrap_or(0));
+        let mut for_log = Plan::default();
+        let mut runner = Runner::new(self.gateway, plan, Point::Confirmed, paused);
+        runner.postponed = Some(&mut for_log);
+        let paused = runner.run(self.group);
+        if !for_log.is_empty() {
+            self.gateway.reads.for_log.append(for_log);
+        }
+        paused
+    }
+
+    /// Returns true if reads wait, and some might be answered while a command is paused.
+    pub fn wants_early_reads(&self) -> bool {
+        self.gateway.reads.waiting_count() > 0
+        && self.group.store().changes_only_named_keys()
+        // A monitor would see the read in the middle of a transaction.
+        && self.gateway.watchers.monitors.is_empty()
+    }
+
+    /// Answers the runs whose read index is at most `index`, and whose keys lie outside the `footprint` of
+    /// the entries up to it. `time_ms` is the log's time there.
+    pub fn run_early_reads(&mut self, index: LogIndex, time_ms: u64, footprint: &mut Footprint) {
+        let gateway = &mut *self.gateway;
+        while let Some(plan) = gateway.reads.take_early(index, |steps, bytes| {
+            is_independent(footprint, &gateway.sessions, steps, bytes)
+        }) {
+            run_early(gateway, self.group, &plan, time_ms);
+        }
+    }
+}
+
+/// Returns true if a run consists of independent reads.
+fn is_independent(
+    footprint: &mut Footprint,
+    sessions: &Sessions,
+    steps: &[Step],
+    bytes: &[u8],
+) -> bool {
+    let [Step::Client(client), reads @ .., Step::EndRun] = steps else {
+        return false;
+    };
+    // A reply must not overtake the messages and invalidations that earlier entries cause.
+    let is_plain = sessions
+        .find(*client)
+        .is_some_and(|session| !session.is_listener() && session.tracker.is_none());
+    let mut reader = Reader::new(bytes);
+    let is_independent = |step: &Step| {
+        matches!(step, Step::Read { .. })
+            && reader.command().is_ok_and(|command| {
+                let spec = COMMANDS.by_id(command.id);
+                spec.is_some_and(|spec| footprint.is_independent(spec, &command.args))
+            })
+    };
+    // An empty run exists only to wait until its read index is applied.
+    is_plain && !reads.is_empty() && reads.iter().all(is_independent)
+}
+
+/// Executes reads that do not depend on the paused command or any entry up to [`Plan::early_index`].
+/// A read that is long or finds an expiring key waits for that entry, with the rest of its run.
+fn run_early(gateway: &mut Gateway, group: &Group, plan: &Plan, time_ms: u64) {
+    let suspended = group.store().suspend_paused();
+    let mut rest = Plan::default();
+    (rest.arrived_us, rest.early_index) = (plan.arrived_us, plan.early_index);
+    let mut runner = Runner::new(gateway, plan, Point::Early { time_ms }, None);
+    runner.postponed = Some(&mut rest);
+    runner.run(group);
+    group.store().restore_paused(suspended);
+    if !rest.is_empty() {
+        gateway.reads.go_on(rest);
+    }
+}
+
+impl<'a> Runner<'a> {
+    pub(super) fn read(&mut self, group: &Group, step: Step) -> ReadOutcome {
+        let command = self.command(step);
+        if let Point::Failed(failure) = self.point {
+            if self.client.is_some() {
+                self.gateway.stats.count_failure(failure);
+                self.encoder().error(failure.of_read());
+            }
+            return ReadOutcome::Done;
+        }
+        if self.client.is_none() {
+            // The read may have paused before its client disconnected.
+            group.store().give_up_read();
+            return ReadOutcome::Done;
+        }
+        let Some(spec) = COMMANDS
+            .by_id(command.id)
+            .filter(|_| self.may_run(group, &command))
+        else {
+            return ReadOutcome::Done;
+        };
+        let length = self.out.len();
+        let wall_ms = match self.point {
+            Point::Confirmed => group.due_ms(),
+            Point::Early { time_ms } => group.due_ms().max(time_ms),
+            _ => group.store().time_ms(),
+        };
+        let env = ReadEnv {
+            wall_ms,
+            seed: self.gateway.random.next_u64(),
+        };
+        let bytes_max = self.out_bytes_max();
+        let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);
+        let store = group.store();
+        self.gateway
+            .watchers
+            .before_command(&self.gateway.sessions, self.client, store);
+        let steps = match &mut self.transaction {
+            Some(transaction) => &mut transaction.read_steps,
+            None => &mut 0,
+        };
+        let mut outcome = store.read_after(steps, spec, command.db, &command.args, &env, &mut out);
+        self.partial.is_cut |= out.is_cut();
+        if outcome == ReadOutcome::Stopped {
+            let error = store.take_stop_error();
+            // A reply that was cut before has its own error.
+            if !self.partial.is_cut {
+                self.drop_command_reply(length);
+                self.encoder().error(error);
+            }
+            outcome = ReadOutcome::Done;
+        }
+        if outcome == ReadOutcome::Paused && self.is_early() {
+            // Only one command can be paused. This one starts again later.
+            group.store().give_up_read();
+            outcome = ReadOutcome::DueByClock;
+        }
+        if outcome == ReadOutcome::Done {
+            if self.transaction.is_none() {
+                self.note_executed();
+            }
+            self.count(group, &command, length);
+        }
+        let answered = self.client.filter(|_| outcome == ReadOutcome::Done);
+        self.gateway.watchers.after_command(
+            &mut self.gateway.sessions,
+            self.gateway.now,
+            answered,
+            &command.args,
+            group.store(),
+        );
+        outcome
+    }
+
+    /// Runs a session command. Returns true if it has made pushes.
+    pub(super) fn session(&mut self, group: &Group, step: Step) -> bool {
+        let command = self.command(step);
+        let Some(client) = self.client else {
+            return false;
+        };
+        let needs_log = match kind(command.id) {
+            Kind::Session(session_command) => session_command.schedule == Schedule::ReadAlone,
+            Kind::Watch => true,
+            _ => false,
+        };
+        if let Point::Failed(failure) = self.point
+            && needs_log
+        {
+            self.encoder().error(failure.of_read());
+            return false;
+        }
+        if !self.may_run(group, &command) {
+            return false;
+        }
+        let (length, bytes_max) = (self.out.len(), self.out_bytes_max());
+        let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);
+        run_session_command(
+            &mut Node::new(self.gateway, group),
+            client,
+            &command,
+            &mut out,
+        );
+        self.partial.is_cut |= out.is_cut();
+        self.count(group, &command, length);
+        if let Some(session) = self.gateway.sessions.find(client) {
+            self.protocol = session.protocol;
+            self.is_silent = session.reply_mode.is_silent();
+        }
+        is_push(command.id)
+    }
+
+    /// Blocks a read that found nothing and asked to wait. Reads in a transaction never block.
+    pub(super) fn begin_read_wait(&mut self, group: &Group) {
+        if self.is_early() {
+            // A request to wait could only come from the paused transaction.
+            return;
+        }
+        let wait = group.store().take_read_wait();
+        let is_read = matches!(self.plan.steps[self.begun.step], Step::Read { .. });
+        if is_read && let (Some(client), Some(wait)) = (self.client, wait) {
+            self.out.truncate(self.begun.length);
+            let now_us = self.gateway.now.mono_us;
+            self.gateway.blocked.begin_read_wait(
+                &mut self.gateway.sessions,
+                now_us,
+                client,
+                wait,
+                self.is_silent,
+            );
+        }
+    }
+
+    /// Returns true if the client must read its pending replies before more are produced. Reads in
+    /// the log cannot wait.
+    pub(super) fn must_wait_for_client(&self) -> bool {
+        let made_bytes = self.out.len() - self.out_start;
+        let is_enough = self.gateway.output_limits.stops_reads(made_bytes)
+            || (made_bytes > 0 && buggify::point(buggify::Point::ReadsPutAside));
+        is_enough && (self.point == Point::Confirmed || self.is_early()) && self.client.is_some()
+    }
+
+    /// Leaves the rest of the client's run to its session.
+    pub(super) fn put_aside(&mut self) {
+        let mut rest = Plan::default();
+        rest.arrived_us = Some(self.arrived_us);
+        rest.early_index = self.plan.early_index;
+        self.postpone(&mut rest);
+        let client = self.client;
+        if let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) {
+            session.put_aside = Some(rest);
+        }
+    }
+
+    /// Takes the current reply back, and postpones its step with the rest of the run.
+    pub(super) fn postpone_reply(&mut self) {
+        let postponed = self
+            .postponed
+            .take()
+            .expect("no key is due by the log's own time");
+        self.out.truncate(self.begun.length);
+        (self.step, self.byte) = (self.begun.step, self.begun.byte);
+        (self.is_in_reply, self.transaction) = (false, None);
+        self.partial = PartialReply::default();
+        self.postpone(postponed);
+        self.postponed = Some(postponed);
+    }
+
+    /// Moves the rest of the client's run, from the next step on, into `postponed`.
+    fn postpone(&mut self, postponed: &mut Plan) {
+        let (first, byte) = (self.step, self.byte);
+        let steps = &self.plan.steps[first..];
+        let count = steps
+            .iter()
+            .position(|step| *step == Step::EndRun)
+            .map_or(steps.len(), |end| end + 1);
+        let steps = &steps[..count];
+        let bytes: usize = steps.iter().map(|step| step.length()).sum();
+        if let Some(client) = self.client {
+            postponed.copy_steps(client, steps, &self.plan.buffer[byte..byte + bytes]);
+        }
+        self.step = first + count;
+        self.byte = byte + bytes;
+    }
+
+    fn is_early(&self) -> bool {
+        matches!(self.point, Point::Early { .. })
+    }
+
+    fn command(&self, step: Step) -> Command<'a> {
+        Reader::new(self.step_bytes(step))
+            .command()
+            .expect("a plan holds what this gateway encoded")
+    }
+}

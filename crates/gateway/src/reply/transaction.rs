@@ -1,0 +1,115 @@
+//! Makes the reply to EXEC from the replies of its commands.
+
+use group::entry::batch::{BatchReader, Record};
+use group::{Group, Start, watches_hold};
+
+use crate::commands::transaction::refused_exec;
+use crate::outbox::plan::Step;
+
+use super::{PartialReply, Point, Runner};
+
+/// A transaction whose commands are being run.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Transaction {
+    pub(super) steps_left: u32,
+    /// True if the transaction is a record of the batch.
+    pub(super) is_logged: bool,
+    /// The steps of its reads so far. Only this node runs them, so they have a budget of their own.
+    pub(super) read_steps: u64,
+    /// The client's database at its start.
+    database: u8,
+}
+
+impl Runner<'_> {
+    /// Begins a transaction that no entry decides: it has no writes, or its batch has failed.
+    pub(super) fn begin_local_exec(&mut self, group: &Group, step: Step) {
+        let start = match BatchReader::at_record(self.step_bytes(step)).next() {
+            Ok(Some(Record::Transaction { watches, .. }))
+                if watches_hold(group.store(), &watches) =>
+            {
+                Start::Runs
+            }
+            _ => Start::Overtaken,
+        };
+        self.begin_exec(start);
+    }
+
+    /// Writes the header of the transaction at the current step. If the transaction does not run,
+    /// writes the reason and skips its commands.
+    pub(super) fn begin_exec(&mut self, start: Start) {
+        let (steps_left, is_logged) = match self.plan.steps[self.step] {
+            Step::LoggedExec { steps } => (steps, true),
+            Step::ReadExec { steps, .. } => (steps, false),
+            step => unreachable!("{step:?} begins no transaction"),
+        };
+        self.skip(1);
+        if let Some(client) = self.client {
+            self.gateway.watchers.watch_transaction(
+                &mut self.gateway.sessions,
+                self.gateway.now,
+                client,
+            );
+        }
+        let length = self.out.len();
+        match (self.point, start) {
+            (Point::Failed(failure), _) => {
+                self.gateway.stats.count_failure(failure);
+                self.encoder().error(match is_logged {
+                    true => failure.of_write(),
+                    false => failure.of_read(),
+                });
+            }
+            (_, Start::Overtaken) => self.encoder().null_array(),
+            (_, Start::OutOfMemory(reason)) => {
+                let error = refused_exec(reason.as_bytes());
+                self.encoder().error(error);
+            }
+            (_, Start::Runs) => self.encoder().array(steps_left as usize),
+        }
+        self.silence(length);
+        let runs = start == Start::Runs && !matches!(self.point, Point::Failed(_));
+        if !runs {
+            self.skip(steps_left);
+        }
+        let session = self
+            .client
+            .and_then(|client| self.gateway.sessions.find(client));
+        self.transaction = Some(Transaction {
+            steps_left: if runs { steps_left } else { 0 },
+            is_logged: is_logged && runs,
+            read_steps: 0,
+            database: session.map_or(0, |session| session.db),
+        });
+    }
+
+    /// Replaces the reply of a transaction that a limit has stopped, and skips its remaining steps.
+    pub(super) fn stop_exec(&mut self, transaction: Transaction, error: &str, group: &Group) {
+        let start = self.begun.length;
+        self.out.truncate(start);
+        self.partial = PartialReply::default();
+        self.encoder().error(refused_exec(error.as_bytes()));
+        self.silence(start);
+        self.skip(transaction.steps_left);
+        if let Some(session) = self
+            .client
+            .and_then(|client| self.gateway.sessions.find_mut(client))
+        {
+            session.db = transaction.database;
+        }
+        self.end_exec(group);
+    }
+
+    /// Ends a transaction whose steps have all run or were skipped.
+    pub(super) fn end_exec(&mut self, group: &Group) {
+        self.transaction = None;
+        if let Some(client) = self.client {
+            self.gateway.watchers.watch_transaction_end(
+                &mut self.gateway.sessions,
+                self.gateway.now,
+                client,
+            );
+        }
+        self.note_executed();
+        self.end_reply(group);
+    }
+}

@@ -1,0 +1,124 @@
+//! Makes the replies to the writes of this node's own batch.
+
+use group::entry::command::Command;
+use group::{Group, Sink, Start};
+use kv::WriteOutcome;
+use kv::users::Denial;
+use resp::Encoder;
+
+use crate::commands::apply_local_config;
+use crate::errors::Failure;
+use crate::node::{Gateway, Node};
+use crate::outbox::plan::Plan;
+use crate::settings::QUORATE_SET;
+
+use super::{PausedPlan, Point, Runner};
+
+impl<'a> Runner<'a> {
+    /// Returns the sink for the batch of a plan. End it with [`Runner::pause`] or [`Runner::finish`].
+    pub fn for_batch(gateway: &'a mut Gateway, plan: &'a Plan, paused: Option<PausedPlan>) -> Self {
+        Runner::new(gateway, plan, Point::Log, paused)
+    }
+
+    /// Ends the plan after its batch. Steps remain only if the batch was malformed.
+    pub fn finish(mut self, group: &Group) {
+        self.point = Point::Failed(Failure::Malformed);
+        self.run(group);
+    }
+
+    /// Moves past a write that has its reply.
+    #[inline]
+    fn end_logged_command(&mut self, group: &Group) {
+        if self.transaction.is_none() {
+            self.note_executed();
+        }
+        self.end_command(group);
+    }
+}
+
+impl Sink for Runner<'_> {
+    type Observer = Gateway;
+
+    #[inline]
+    fn observer(&mut self) -> &mut Gateway {
+        self.gateway
+    }
+
+    #[inline]
+    fn advance(&mut self, group: &Group) -> bool {
+        self.run_local_steps(group)
+    }
+
+    fn begin_transaction(&mut self, start: Start) {
+        self.begin_exec(start);
+    }
+
+    fn end_transaction(&mut self, group: &Group) {
+        self.end_exec(group);
+    }
+
+    fn deny(&mut self, group: &Group, command: &Command<'_>, denial: &Denial) {
+        let start = self.out.len();
+        self.refuse(command, denial);
+        self.silence(start);
+        self.end_logged_command(group);
+    }
+
+    #[inline]
+    fn begin_write(&mut self, group: &Group) -> (&mut Gateway, Encoder<'_>) {
+        self.gateway
+            .watchers
+            .before_command(&self.gateway.sessions, self.client, group.store());
+        self.write_start = self.out.len();
+        let bytes_max = self.out_bytes_max();
+        let out = match self.client {
+            Some(_) => Encoder::limited(&mut self.out, self.protocol, bytes_max),
+            None => Encoder::discard(self.protocol),
+        };
+        (self.gateway, out)
+    }
+
+    #[inline]
+    fn end_write(
+        &mut self,
+        group: &Group,
+        command: &Command<'_>,
+        outcome: WriteOutcome,
+        is_cut: bool,
+    ) {
+        let start = self.write_start;
+        self.partial.is_cut |= is_cut;
+        let error = (outcome == WriteOutcome::Stopped).then(|| group.store().take_stop_error());
+        if let Some(error) = &error {
+            self.drop_command_reply(start);
+            self.encoder().error(error);
+        }
+        if outcome != WriteOutcome::Paused {
+            self.gateway.blocked.note_began(
+                &mut self.gateway.sessions,
+                self.client,
+                self.is_silent,
+            );
+            self.count(group, command, start);
+        }
+        self.gateway.watchers.after_command(
+            &mut self.gateway.sessions,
+            self.gateway.now,
+            self.client,
+            &command.args,
+            group.store(),
+        );
+        if command.id == QUORATE_SET
+            && let Some(client) = self.client
+            && self.out[start..].starts_with(b"+")
+        {
+            apply_local_config(&mut Node::new(self.gateway, group), client);
+        }
+        self.silence(start);
+        match (outcome, error.zip(self.transaction)) {
+            (WriteOutcome::Paused, _) => self.partial.command_bytes += self.out.len() - start,
+            (_, Some((error, transaction))) => self.stop_exec(transaction, &error, group),
+            (_, None) => self.end_logged_command(group),
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! The state of a client's connection, and the table of all connections.
+
+pub(crate) mod blocked;
+mod buffers;
+pub(crate) mod login;
+pub(crate) mod output_limits;
+mod table;
+pub(crate) mod tracker;
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use group::entry::batch::Watch;
+use kv::CommandSpec;
+use raft::LogIndex;
+use resp::Protocol;
+
+use crate::client::ClientInfo;
+use crate::outbox::plan::Plan;
+
+use self::blocked::{Blocked, CopyWait, Deadline};
+use self::buffers::{InputBuffer, OutputBuffer};
+use self::login::Login;
+use self::tracker::Tracker;
+
+pub use self::table::Orders;
+pub(crate) use self::table::Sessions;
+
+/// The state of one client's connection on its gateway. None of it is replicated.
+#[derive(Debug, Default)]
+pub(crate) struct Session {
+    /// The id shown by CLIENT ID. It is never reused within a process.
+    pub(crate) id: u64,
+    pub(crate) info: ClientInfo,
+    /// The time at which the client connected.
+    pub(crate) connected_us: u64,
+    /// The time of the client's last command.
+    pub(crate) active_us: u64,
+    /// The last command, for CLIENT LIST.
+    pub(crate) last_command: Option<&'static CommandSpec>,
+    /// RESP version, by HELLO.
+    pub(crate) protocol: Protocol,
+    /// The selected database.
+    pub(crate) db: u8,
+    /// Set by CLIENT SETNAME or HELLO SETNAME.
+    pub(crate) name: Bytes,
+    /// Set by CLIENT SETINFO.
+    pub(crate) client_library_name: Bytes,
+    /// Set by CLIENT SETINFO.
+    pub(crate) client_library_version: Bytes,
+    /// True if the client has authenticated, or needs no password.
+    pub(crate) authenticated: bool,
+    pub(crate) login: Login,
+    /// CLIENT NO-EVICT.
+    pub(crate) no_evict: bool,
+    /// CLIENT NO-TOUCH.
+    pub(crate) no_touch: bool,
+    /// CLIENT REPLY.
+    pub(crate) reply_mode: ReplyMode,
+    /// Open between MULTI and EXEC or DISCARD.
+    pub(crate) multi: Option<Multi>,
+    /// The watched keys. EXEC, DISCARD and UNWATCH clear them.
+    pub(crate) watches: Vec<Watch>,
+    /// Channels of SUBSCRIBE.
+    pub(crate) channels: BTreeSet<Bytes>,
+    /// Patterns of PSUBSCRIBE.
+    pub(crate) patterns: BTreeSet<Bytes>,
+    /// Channels of SSUBSCRIBE.
+    pub(crate) shard_channels: BTreeSet<Bytes>,
+    /// The options of CLIENT TRACKING, while it is on.
+    pub(crate) tracker: Option<Box<Tracker>>,
+    /// The client has sent MONITOR.
+    pub(crate) is_monitor: bool,
+    /// The client has sent READONLY while this node was a follower.
+    pub(crate) is_replica_connection: bool,
+    /// The next request waits for a read index before it is refused for lack of memory.
+    pub(crate) is_catching_up: bool,
+    /// The node's own names and values of a CONFIG SET that is on its way through the log.
+    pub(crate) local_config: Vec<Vec<u8>>,
+    /// True if the client is disconnected once its output is written. Its input is ignored.
+    pub(crate) closing: bool,
+    /// The end of a DEBUG SLEEP that ran in a transaction. No request starts before it.
+    pub(crate) asleep_until_us: u64,
+    /// CLIENT PAUSE holds back the command that comes first in the input.
+    pub(crate) is_paused: bool,
+    /// The event that the client's command waits for. Only `BlockedClients` sets and clears it.
+    pub(crate) blocked: Option<Blocked>,
+    /// The end of that wait, if it has one.
+    pub(crate) deadline: Option<Deadline>,
+    /// The entry of the last write of this client that was applied.
+    pub(crate) last_logged: LogIndex,
+    /// The next request needs a higher feature level, and a read index was requested in case this
+    /// node is lagging.
+    pub(crate) level_asked: bool,
+
+    pub(crate) input: InputBuffer,
+    pub(crate) output: OutputBuffer,
+    /// The rest of a run of reads, which goes on when the output is written. Invariant: the run is in
+    /// flight, and there is output.
+    pub(crate) put_aside: Option<Plan>,
+    /// Runs started and not yet answered.
+    pub(crate) runs_in_flight: u32,
+    /// True if the runs in flight are in the log, so writes may follow them.
+    pub(crate) writes_in_flight: bool,
+    /// The run in flight must be answered before another may start. Invariant: a run is in flight
+    /// or being cut.
+    pub(crate) solo: bool,
+    /// True if the session is in the list of runnable sessions.
+    is_runnable: bool,
+    /// True if the session is in the list of sessions with output.
+    is_flushing: bool,
+}
+
+/// CLIENT REPLY ON | OFF | SKIP.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ReplyMode {
+    /// Every command is answered.
+    #[default]
+    On,
+    /// No command is answered.
+    Off,
+    /// CLIENT REPLY SKIP has run, so the next command is not answered.
+    SkipNext,
+    /// The current command is not answered.
+    Skipping,
+}
+
+impl ReplyMode {
+    /// A command begins: a transaction counts as one.
+    pub(crate) fn begin(&mut self) {
+        if *self == ReplyMode::SkipNext {
+            *self = ReplyMode::Skipping;
+        }
+    }
+
+    /// Returns true if replies are dropped now. CLIENT REPLY takes effect at once, for its own
+    /// reply and the rest of its transaction.
+    pub(crate) fn is_silent(self) -> bool {
+        matches!(self, ReplyMode::Off | ReplyMode::Skipping)
+    }
+
+    /// The command has run.
+    pub(crate) fn end(&mut self) {
+        if *self == ReplyMode::Skipping {
+            *self = ReplyMode::On;
+        }
+    }
+}
+
+/// Commands queued since MULTI.
+#[derive(Debug, Default)]
+pub(crate) struct Multi {
+    /// The queued commands, encoded one after the other (see [`group::entry::command`]).
+    pub(crate) commands: Vec<u8>,
+    pub(crate) count: u32,
+    /// A command was refused while queueing: EXEC answers EXECABORT.
+    pub(crate) aborted: bool,
+    pub(crate) write_count: u32,
+    /// A queued command reads the keyspace.
+    pub(crate) has_read: bool,
+    /// A queued command concerns the connection, the node or the cluster.
+    pub(crate) has_session: bool,
+    /// A queued command changes the session, so later requests must wait for EXEC.
+    pub(crate) solo: bool,
+    /// The database of the last queued SELECT, if any.
+    pub(crate) db: Option<u8>,
+}
+
+impl Session {
+    fn new(id: u64, info: ClientInfo, now_us: u64, authenticated: bool) -> Self {
+        Session {
+            id,
+            info,
+            connected_us: now_us,
+            active_us: now_us,
+            authenticated,
+            ..Session::default()
+        }
+    }
+
+    /// Counts the subscribed channels and patterns, without shard channels, as SUBSCRIBE reports
+    /// them.
+    pub(crate) fn subscription_count(&self) -> usize {
+        self.channels.len() + self.patterns.len()
+    }
+
+    /// Returns true if the client is a monitor or a subscriber.
+    pub(crate) fn is_listener(&self) -> bool {
+        self.is_monitor || self.is_subscribed()
+    }
+
+    /// Returns true if only subscription commands are allowed, because RESP2 cannot tell a message
+    /// from a reply.
+    pub(crate) fn in_subscriber_mode(&self) -> bool {
+        self.protocol == Protocol::Resp2 && self.is_subscribed()
+    }
+
+    /// Returns true if Redis would count this client as blocked.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.is_paused || !matches!(self.blocked, None | Some(Blocked::Deferred(..)))
+    }
+
+    /// Returns true if the client waits for keys or streams. Its run is then in flight.
+    #[inline]
+    pub(crate) fn waits_for_data(&self) -> bool {
+        matches!(
+            self.blocked,
+            Some(Blocked::Keys(_) | Blocked::Streams { .. })
+        )
+    }
+
+    /// Returns the client's WAIT or WAITAOF.
+    pub(crate) fn copy_wait(&mut self) -> Option<&mut CopyWait> {
+        match &mut self.blocked {
+            Some(Blocked::Copies(wait)) => Some(wait),
+            _ => None,
+        }
+    }
+
+    /// Returns true if the client has a subscription of any kind.
+    pub(crate) fn is_subscribed(&self) -> bool {
+        self.subscription_count() + self.shard_channels.len() > 0
+    }
+
+    /// Returns true if nothing is in flight, stalled or unsent. A client that waits for a key counts
+    /// as idle: if it half-closes its connection, it has left.
+    pub(crate) fn is_idle(&self) -> bool {
+        let has_ended =
+            self.runs_in_flight == 0 && !self.input.has_stalled_request() && !self.is_runnable;
+        (has_ended || self.waits_for_data()) && self.output.pending().is_empty()
+    }
+}

@@ -1,0 +1,101 @@
+//! The one form of a waiting client: the event that its command waits for, and its deadline.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use group::{Answer, Goal};
+use kv::{CommandSpec, PausedCommand, ReadWait, WaitId};
+use raft::NodeId;
+
+use crate::client::ClientId;
+
+/// The reason why a client has no reply yet. No later request of the client starts meanwhile.
+#[derive(Debug)]
+pub(crate) enum Blocked {
+    /// BLPOP and the like. The wait is part of the replicated state.
+    Keys(WaitId),
+    /// XREAD BLOCK. The wait removes nothing, so it is local to this node.
+    Streams { wait: ReadWait, is_silent: bool },
+    /// WAIT and WAITAOF. The request stays in the input, and runs when the wait is over.
+    Copies(CopyWait),
+    /// A session command that is answered later.
+    Deferred(Box<Deferred>, Awaited),
+}
+
+/// The event that a deferred command waits for.
+#[derive(Debug)]
+pub(crate) enum Awaited {
+    /// DEBUG SLEEP waits only for its deadline.
+    Deadline,
+    /// QUORATE BACKUP waits for the shell.
+    Backup,
+    /// SAVE waits for the snapshot with this name.
+    Snapshot(u64),
+    /// A change of members waits for its goal.
+    Change(Goal, Answer),
+    /// SCRIPT KILL waits for the verdict on this script.
+    Kill(PausedCommand),
+    /// PUBSUB waits for the other nodes.
+    Subscribers(Tally),
+}
+
+/// The time at which a wait ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Deadline {
+    /// A time of this node's monotonic clock, in microseconds.
+    Local(u64),
+    /// A time of the log, in milliseconds.
+    Log(u64),
+}
+
+/// The subscribers that a PUBSUB request has counted so far.
+#[derive(Debug)]
+pub(crate) struct Tally {
+    /// The id that the answers repeat.
+    pub(crate) id: u64,
+    /// The sum so far; `None` if a message was too large.
+    pub(crate) counts: Option<BTreeMap<Vec<u8>, u64>>,
+    pub(crate) unanswered: BTreeSet<NodeId>,
+}
+
+/// A WAIT or WAITAOF that comes first in its client's input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CopyWait {
+    /// Copies wanted on this node's disk: 0 or 1.
+    pub(crate) local: i64,
+    /// Copies wanted on disks of other nodes.
+    pub(crate) replicas: i64,
+    pub(crate) since_us: u64,
+    /// True if the leader has reported the durable indexes since the wait began.
+    pub(crate) is_told: bool,
+    /// The event that ends the wait early.
+    pub(crate) end: Option<WaitEnd>,
+}
+
+/// An event that ends a wait early.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WaitEnd {
+    /// The client is answered as if it had timed out.
+    Timeout,
+    /// The client gets an error.
+    Error,
+}
+
+/// A command that waits for its answer.
+#[derive(Debug)]
+pub struct Deferred {
+    pub(crate) client: ClientId,
+    pub(crate) spec: &'static CommandSpec,
+    pub(crate) args: Vec<Vec<u8>>,
+    pub(crate) since_us: u64,
+}
+
+impl Deferred {
+    pub(crate) fn args(&self) -> Vec<&[u8]> {
+        self.args.iter().map(Vec::as_slice).collect()
+    }
+
+    /// Returns the time since the command arrived.
+    pub(crate) fn waited_ms(&self, now_us: u64) -> u64 {
+        now_us.saturating_sub(self.since_us) / 1000
+    }
+}

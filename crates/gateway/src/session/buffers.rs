@@ -1,0 +1,155 @@
+//! A connection's bytes: requests that have not started, and replies that are not written.
+
+use resp::RequestParser;
+
+/// Bytes of stalled requests at which the shell stops reading the socket.
+const STALLED_BYTES_MAX: usize = 256 << 10;
+/// The largest empty buffer that a session keeps.
+const BUFFER_RETAINED_MAX: usize = 64 << 10;
+/// Once this much of a request has arrived, the rest of its argument is allocated at once. Each
+/// doubling would leave a copy behind.
+const LARGE_REQUEST_BYTES: usize = 4 << 20;
+/// The most that is allocated ahead: the upper limit of `max-entry-size`.
+const AHEAD_BYTES_MAX: usize = 512 << 20;
+/// The number of arguments or queued commands from which a client is read in small portions.
+const MANY_PIECES: usize = 1_024;
+const PORTION_BYTES: usize = 16 << 10;
+
+/// Received bytes whose requests have not started.
+#[derive(Debug, Default)]
+pub(crate) struct InputBuffer {
+    /// The bytes are pending from `start` on.
+    pub(crate) buffer: Vec<u8>,
+    start: usize,
+    /// Remembers how far the first request was scanned.
+    parser: RequestParser,
+    /// The number of bytes that dispatch has taken out, for CLIENT LIST.
+    pub(crate) taken_bytes: usize,
+    /// The time since which the first request waits for room. Those behind it share its deadline.
+    pub(crate) waiting_since_us: Option<u64>,
+    /// True if the first request may not start yet. Invariant: the end of its wait wakes the session.
+    is_stalled: bool,
+    /// True if the shell was told not to read the socket.
+    is_stopped: bool,
+}
+
+impl InputBuffer {
+    /// Takes out the parser, the buffer and the offset of its pending bytes, so that dispatch can borrow from them.
+    pub(crate) fn take(&mut self, fresh_bytes: usize) -> (RequestParser, Vec<u8>, usize) {
+        self.taken_bytes = self.pending().len() + fresh_bytes;
+        (
+            std::mem::take(&mut self.parser),
+            std::mem::take(&mut self.buffer),
+            std::mem::take(&mut self.start),
+        )
+    }
+
+    /// Puts them back. The requests before `start` have started.
+    pub(crate) fn put_back(
+        &mut self,
+        parser: RequestParser,
+        mut buffer: Vec<u8>,
+        mut start: usize,
+        is_stalled: bool,
+    ) {
+        if start == buffer.len() {
+            buffer.clear();
+            start = 0;
+            if buffer.capacity() > BUFFER_RETAINED_MAX {
+                buffer = Vec::new();
+            }
+            self.waiting_since_us = None;
+        } else if start > buffer.len() / 2 {
+            buffer.drain(..start);
+            start = 0;
+        } else if buffer.len() >= LARGE_REQUEST_BYTES
+            && !parser.is_discarding()
+            && parser.bytes_needed() <= AHEAD_BYTES_MAX
+            && parser.bytes_needed() > buffer.capacity() - buffer.len()
+        {
+            // A lack of memory is reported when the bytes arrive.
+            let _ = buffer.try_reserve(parser.bytes_needed() + LARGE_REQUEST_BYTES);
+        }
+        (self.parser, self.buffer, self.start) = (parser, buffer, start);
+        self.taken_bytes = 0;
+        self.is_stalled = is_stalled;
+    }
+
+    /// Drops all pending bytes.
+    pub(crate) fn discard(&mut self) {
+        (self.buffer, self.start) = (Vec::new(), 0);
+    }
+
+    /// Returns true if the shell may read the socket. Otherwise it waits for [`Self::resume`].
+    pub(crate) fn wants_more(&mut self) -> bool {
+        self.is_stopped = self.is_full();
+        !self.is_stopped
+    }
+
+    /// Returns true, once, when a stopped socket may be read again.
+    pub(crate) fn resume(&mut self) -> bool {
+        !self.is_full() && std::mem::take(&mut self.is_stopped)
+    }
+
+    /// Returns the size of the next read, given the number of commands queued since MULTI.
+    pub(crate) fn read_bytes_max(&self, queued_count: usize) -> usize {
+        match self.parser.args().len() + queued_count >= MANY_PIECES {
+            true => PORTION_BYTES.saturating_add(self.parser.bytes_needed()),
+            false => usize::MAX,
+        }
+    }
+
+    pub(crate) fn pending(&self) -> &[u8] {
+        &self.buffer[self.start..]
+    }
+
+    /// Returns true if a request waits for something other than its own missing bytes.
+    pub(crate) fn has_stalled_request(&self) -> bool {
+        self.is_stalled && !self.pending().is_empty()
+    }
+
+    /// An incomplete request never fills the buffer: it needs its rest, however large it is.
+    fn is_full(&self) -> bool {
+        self.is_stalled && self.pending().len() >= STALLED_BYTES_MAX
+    }
+}
+
+/// Replies and messages that the shell has not written.
+#[derive(Debug, Default)]
+pub(crate) struct OutputBuffer {
+    /// The bytes are pending from `start` on. A running command of this session takes the buffer out.
+    pub(crate) buffer: Vec<u8>,
+    pub(crate) start: usize,
+    /// The number of bytes ever written. Counted only for the simulator.
+    pub(crate) written_bytes: u64,
+}
+
+impl OutputBuffer {
+    pub(crate) fn push(&mut self, bytes: &[u8]) {
+        self.buffer.extend_from_slice(bytes);
+    }
+
+    /// Drops the first `count` pending bytes, which the shell has written.
+    pub(crate) fn mark_written(&mut self, count: usize) {
+        let written = (self.start + count).min(self.buffer.len());
+        if buggify::ENABLED {
+            self.written_bytes += (written - self.start) as u64;
+        }
+        self.start = written;
+        if self.start == self.buffer.len() {
+            self.start = 0;
+            self.buffer.clear();
+            if self.buffer.capacity() > BUFFER_RETAINED_MAX {
+                self.buffer = Vec::new();
+            }
+        } else if self.start > BUFFER_RETAINED_MAX && self.start > self.buffer.len() / 2 {
+            self.buffer.drain(..self.start);
+            self.start = 0;
+        }
+    }
+
+    /// Returns the unwritten bytes, or none while a running command holds the buffer.
+    pub(crate) fn pending(&self) -> &[u8] {
+        self.buffer.get(self.start..).unwrap_or_default()
+    }
+}

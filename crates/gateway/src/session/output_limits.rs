@@ -1,0 +1,114 @@
+//! The limits on a client's unread output. The replica and the shell both ask here.
+
+use std::ops::Range;
+
+use crate::client::HostStats;
+
+/// Unread bytes that a client may have before it authenticates.
+const UNAUTHENTICATED_BYTES_MAX: usize = 1 << 10;
+
+/// Bytes of replies that a run of reads produces at a time. The run continues when they are written,
+/// so a slow reader holds no more memory than this and one reply.
+const READ_BYTES_AT_ONCE: usize = 1 << 20;
+
+/// Replies may exceed the configured limit by this factor, because clients often write a whole
+/// pipeline before they read.
+const REPLY_FACTOR: usize = 8;
+
+/// The size that one reply may always reach, and may reach without regard to the size of the data.
+const ONE_REPLY_BYTES: Range<u64> = 16 << 20..1 << 30;
+
+/// Returns the size above which one reply is given up.
+///
+/// Only a request that repeats itself gets many times the data. A buffer that doubles needs up to
+/// three times its bytes, so a reply may fill a quarter of the free memory.
+pub(crate) fn one_reply_bytes_max(host: &HostStats, data_bytes: u64) -> usize {
+    let free_bytes = match host.usable_memory_bytes {
+        0 => u64::MAX,
+        usable => usable.saturating_sub(host.rss_bytes),
+    };
+    let useful_bytes = ONE_REPLY_BYTES.end + 8 * data_bytes;
+    (free_bytes / 4).clamp(ONE_REPLY_BYTES.start, useful_bytes) as usize
+}
+
+/// Decides when unread output stops a client's requests or ends its connection.
+#[derive(Clone, Copy, Debug)]
+pub struct OutputLimits {
+    bytes_max: usize,
+    soft_bytes_max: usize,
+    soft_us: u64,
+}
+
+/// The state of a client's unread output after a write to its socket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Backlog {
+    /// Within the soft limit.
+    Small,
+    /// Above the soft limit, but the client is reading its replies. Its time starts again.
+    Shrinking,
+    /// Above the soft limit. The client's time runs: see [`OutputLimits::is_too_slow`].
+    Large,
+    /// Above the hard limit. The client must be disconnected.
+    TooLarge,
+}
+
+impl OutputLimits {
+    /// Returns the limits that follow from `client-output-limit`, without a soft limit.
+    pub fn new(bytes_max: usize) -> Self {
+        OutputLimits {
+            bytes_max,
+            soft_bytes_max: usize::MAX,
+            soft_us: u64::MAX,
+        }
+    }
+
+    /// Adds a limit that a client may exceed for `soft_us` microseconds.
+    pub fn with_soft_limit(self, soft_bytes_max: usize, soft_us: u64) -> Self {
+        OutputLimits {
+            soft_bytes_max,
+            soft_us,
+            ..self
+        }
+    }
+
+    /// Judges the bytes that the socket did not take. Messages arrive even if a subscriber does not read, so
+    /// they have a hard limit. A reply may have any size, as long as the client keeps reading.
+    pub fn judge(self, unread_bytes: usize, has_read: bool, is_subscriber: bool) -> Backlog {
+        if is_subscriber && unread_bytes > self.bytes_max {
+            Backlog::TooLarge
+        } else if unread_bytes <= self.soft_bytes_max {
+            Backlog::Small
+        } else if has_read && !is_subscriber {
+            Backlog::Shrinking
+        } else {
+            Backlog::Large
+        }
+    }
+
+    /// Returns true if a client has been above the soft limit for too long.
+    pub fn is_too_slow(self, above_us: u64) -> bool {
+        above_us >= self.soft_us
+    }
+
+    /// Returns true if the client must read before another of its requests starts.
+    pub(crate) fn stops_requests(self, unread_bytes: usize, is_authenticated: bool) -> bool {
+        match is_authenticated {
+            true => unread_bytes > self.reply_bytes_max(),
+            false => unread_bytes > UNAUTHENTICATED_BYTES_MAX,
+        }
+    }
+
+    /// Returns true if a run of reads must wait until the client has read these bytes.
+    pub(crate) fn stops_reads(self, produced_bytes: usize) -> bool {
+        produced_bytes >= READ_BYTES_AT_ONCE.min(self.reply_bytes_max())
+    }
+
+    /// Returns true if a run in the log has produced too much. It cannot wait, so its client is disconnected.
+    pub(crate) fn ends_pipeline(self, produced_bytes: usize) -> bool {
+        produced_bytes > self.reply_bytes_max()
+    }
+
+    fn reply_bytes_max(self) -> usize {
+        self.bytes_max.saturating_mul(REPLY_FACTOR)
+    }
+}

@@ -1,0 +1,91 @@
+//! The parameters that CONFIG SET changes while the node runs, and the configured settings of the cluster.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use group::Config;
+use kv::{CommandId, Setting};
+
+/// This node's current settings. CONFIG SET edits a copy, and installs it only if all arguments are
+/// valid.
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    /// `requirepass`: the default user's password, if one is required.
+    pub(crate) requirepass: Option<Bytes>,
+    /// `maxclients`: the most client connections.
+    pub(crate) clients_max: usize,
+    /// The most clients that the limit of open files allows.
+    pub(crate) clients_possible: usize,
+    /// `busy-reply-threshold`: a command may run for this many milliseconds before others are refused; 0: for as long as
+    /// it takes.
+    pub(crate) busy_reply_threshold_ms: u64,
+    /// `timeout`: a client that sends nothing for this many seconds is disconnected; 0: none is.
+    pub(crate) idle_seconds_max: u64,
+    /// `slowlog-log-slower-than`: commands that took at least this many microseconds are put into the
+    /// slow log; negative: none is.
+    pub(crate) slowlog_slower_than_us: i64,
+    /// `slowlog-max-len`: the most entries of the slow log.
+    pub(crate) slowlog_entries_max: usize,
+    /// `latency-monitor-threshold`: commands that took at least this many milliseconds are samples for
+    /// LATENCY; 0: none is.
+    pub(crate) latency_threshold_ms: u64,
+    /// `acllog-max-len`: the most entries of ACL LOG.
+    pub(crate) acl_log_entries_max: usize,
+    /// `tracking-table-max-keys`: the most keys remembered for client-side caching; 0 means no limit.
+    pub(crate) tracked_keys_max: usize,
+    /// Hints that were set, by name. They have no effect.
+    pub(crate) hints: BTreeMap<&'static str, String>,
+    /// `feature-level-max`: the highest feature level to which this node raises the cluster while it
+    /// leads; 0: any.
+    pub(crate) feature_level_max: u32,
+}
+
+impl Settings {
+    pub(crate) fn new(config: &Config) -> Self {
+        Settings {
+            requirepass: password(config.requirepass.as_deref().unwrap_or_default().as_bytes()),
+            clients_max: config.clients_max,
+            clients_possible: usize::MAX,
+            busy_reply_threshold_ms: 5_000,
+            idle_seconds_max: 0,
+            slowlog_slower_than_us: 10_000,
+            slowlog_entries_max: 128,
+            latency_threshold_ms: 0,
+            acl_log_entries_max: 128,
+            tracked_keys_max: 1_000_000,
+            hints: BTreeMap::new(),
+            feature_level_max: config.feature_level_max,
+        }
+    }
+}
+
+/// Returns the password, or `None` for an empty text.
+pub(crate) fn password(text: &[u8]) -> Option<Bytes> {
+    (!text.is_empty()).then(|| Bytes::copy_from_slice(text))
+}
+
+/// The command that changes settings of the cluster.
+pub(crate) const QUORATE_SET: CommandId = CommandId(760);
+
+/// A valid value for a setting of the whole cluster.
+#[derive(Clone, Debug)]
+pub struct ClusterSetting {
+    pub(crate) setting: &'static Setting,
+    pub(crate) value: u64,
+    pub(crate) text: String,
+}
+
+impl ClusterSetting {
+    /// Parses a name and a value as CONFIG SET does.
+    ///
+    /// # Errors
+    /// Returns the reason if the name or the value is not valid.
+    pub fn parse(name: &str, text: &str) -> Result<Self, String> {
+        let setting = Setting::named(name.as_bytes()).ok_or("not a setting of the cluster")?;
+        Ok(ClusterSetting {
+            setting,
+            value: setting.parse(text.as_bytes())?,
+            text: text.to_owned(),
+        })
+    }
+}

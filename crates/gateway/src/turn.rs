@@ -1,0 +1,345 @@
+//! The gateway's steps in a turn of its replica: deadlines, handing work to the group, and taking its results.
+
+mod settings;
+mod shell;
+
+use bytes::Bytes;
+use group::{Applied, AskCopies, Copies, ForwardRefused, Now, PeerMessage};
+use kv::{MemoryRoom, Store};
+use raft::{LogIndex, NodeId, ReadToken};
+
+use crate::client::{BackupRequest, Shutdown};
+use crate::commands;
+use crate::errors::Failure;
+use crate::node::{Gateway, GroupRequest, Node};
+use crate::outbox::plan::Plan;
+use crate::session::blocked::{Blocked, WaitEnd};
+use crate::session::{Orders, Session};
+
+/// The output of a turn, apart from replies. The caller must empty the lists.
+#[derive(Debug)]
+pub struct TurnOutput<'a> {
+    pub orders: &'a mut Orders,
+    /// Requests for snapshot files.
+    pub backups: &'a mut Vec<BackupRequest>,
+    /// The steps that this turn has applied, for the simulator.
+    pub applied: &'a mut Vec<Applied>,
+    pub shutdown: Option<Shutdown>,
+}
+
+impl Gateway {
+    /// Sets the time of the input that comes next.
+    #[inline]
+    pub fn set_now(&mut self, now: Now) {
+        self.now = now;
+    }
+
+    /// Takes the requests that commands have made in this turn.
+    pub fn take_requests(&mut self) -> Vec<GroupRequest> {
+        std::mem::take(&mut self.requests)
+    }
+
+    /// Closes the open batch, and proposes or forwards the unsent ones. `time_ms` is the log's time, if it is known.
+    pub fn send_batches(&mut self, time_ms: Option<u64>, propose: impl FnMut(Bytes, u64) -> bool) {
+        let now_us = self.now.mono_us;
+        self.outbox.close_batch(now_us, self.timeout_us());
+        self.stats.batches_resent +=
+            self.outbox
+                .hand_over(propose, now_us, time_ms, &mut self.messages);
+    }
+
+    /// Requests the read indexes that logins and reads need.
+    pub fn ask_read_indexes(&mut self, mut read_index: impl FnMut(ReadToken) -> bool) {
+        self.access.rounds.ask(&mut read_index);
+        self.reads
+            .ask(read_index, self.now.mono_us, self.timeout_us());
+    }
+
+    /// Returns the messages to peers. The caller must empty the list.
+    #[inline]
+    pub fn messages(&mut self) -> &mut Vec<(NodeId, PeerMessage)> {
+        &mut self.messages
+    }
+
+    /// Takes the answer to a request for a read index, or `None` for a failure.
+    pub fn read_index_answered(&mut self, token: ReadToken, index: Option<LogIndex>) {
+        match index {
+            _ if self.access.rounds.answer(token, index) => {}
+            Some(index) => {
+                self.stats.read_rounds += 1;
+                self.reads.confirmed(token, index);
+            }
+            None => self.reads.refused(token),
+        }
+    }
+
+    /// Takes reads whose read index is at most `applied`.
+    #[inline]
+    pub fn take_ready_reads(&mut self, applied: LogIndex) -> Option<Plan> {
+        self.reads.take_ready(applied)
+    }
+
+    /// Counts an entry that begins.
+    #[inline]
+    pub fn count_entry(&mut self) {
+        self.stats.entries_applied += 1;
+    }
+
+    /// Counts a snapshot of this node that became durable.
+    pub fn count_snapshot(&mut self) {
+        self.stats.snapshots_taken += 1;
+    }
+
+    /// Removes an own batch from the outbox, because it is being applied. Returns its plan if its clients still wait.
+    pub fn take_plan(&mut self, sequence: u64) -> Option<Plan> {
+        self.stats.batches_applied += 1;
+        self.outbox.applied(sequence, self.now.mono_us)
+    }
+
+    /// Returns true if an own batch of this number waits to be applied.
+    pub fn is_unapplied(&self, sequence: u64) -> bool {
+        self.outbox.is_unapplied(sequence)
+    }
+
+    /// Returns the number of the next batch.
+    pub fn next_sequence(&self) -> u64 {
+        self.outbox.next_sequence()
+    }
+
+    /// Notes that an own batch was skipped, because its predecessor is not in the log.
+    pub fn batch_skipped(&mut self) {
+        self.outbox.gap();
+    }
+
+    /// Handles the leader's refusal of a batch.
+    pub fn batch_refused(&mut self, from: NodeId, refusal: &ForwardRefused) {
+        self.outbox.refused(from, refusal, self.now.mono_us);
+    }
+
+    /// Schedules the batches that may be lost for sending again.
+    pub fn resend_lost(&mut self) {
+        self.outbox.resend_lost(self.now.mono_us);
+    }
+
+    /// Takes the writes and reads whose deadline has passed, and retries the others.
+    pub fn take_overdue(
+        &mut self,
+        read_index: impl FnOnce(ReadToken) -> bool,
+    ) -> Vec<(Plan, Failure)> {
+        let mut failed = Vec::new();
+        self.outbox.tick(self.now.mono_us, &mut failed);
+        self.reads.tick(read_index, self.now.mono_us, &mut failed);
+        failed
+    }
+
+    /// Takes the waiting reads if a script has exceeded `busy-reply-threshold`.
+    pub fn take_busy_reads(&mut self) -> Vec<(Plan, Failure)> {
+        let mut failed = Vec::new();
+        if let Some(text) = self.busy_error() {
+            self.reads.give_up(Failure::Busy(text), &mut failed);
+        }
+        failed
+    }
+
+    /// Returns true if requests can start or go on without new input.
+    #[inline]
+    pub fn has_work(&self) -> bool {
+        !self.sessions.runnable().is_empty() || self.reads.has_resumable_run()
+    }
+
+    /// Returns true during CLIENT PAUSE.
+    pub fn is_paused(&self) -> bool {
+        self.pause_in_force().is_some()
+    }
+
+    /// Returns the present value of `feature-level-max`.
+    pub fn feature_level_max(&self) -> u32 {
+        self.settings.feature_level_max
+    }
+
+    /// Returns true if the node is stopping.
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
+    /// Returns true if a client waits for a write, a read or a key.
+    pub fn has_waiting_clients(&self) -> bool {
+        !self.reads.is_empty() || self.outbox.has_waiting_clients() || self.blocked.keys.is_in_use()
+    }
+
+    /// Ends a turn.
+    pub fn end_turn(&mut self) -> TurnOutput<'_> {
+        TurnOutput {
+            orders: self.sessions.orders(),
+            backups: &mut self.backups,
+            applied: &mut self.applied,
+            shutdown: self.shutdown.take(),
+        }
+    }
+}
+
+impl Node<'_> {
+    /// Does the periodic work. `is_busy` is true while a command is paused, and `room` is a new limit
+    /// that the members' memory calls for.
+    pub fn tick(&mut self, is_busy: bool, room: Option<MemoryRoom>) {
+        let gateway = &mut *self.gateway;
+        gateway.stats.sample(gateway.now, &gateway.host);
+        self.end_overdue_waits();
+        let gateway = &mut *self.gateway;
+        match gateway.is_stopping {
+            // These commands were in flight when the stop began.
+            true => gateway.sessions.close_where(Session::waits_for_data),
+            false => gateway
+                .watchers
+                .check_freshness(&mut gateway.reads, gateway.now.mono_us),
+        }
+        let may_write = !is_busy && !gateway.is_stopping;
+        self.blocking().tick_waits(may_write);
+        self.write_configured_settings();
+        self.write_memory_room(room);
+        commands::resume_paused(self);
+        self.gateway.sessions.wake_stalled();
+    }
+
+    /// Disconnects the clients that are idle or unauthenticated for too long. Call it once a second.
+    pub fn check_clients(&mut self) {
+        commands::close_idle(self);
+        self.gateway.close_unauthenticated();
+    }
+
+    /// Moves the notes about waiting clients into batches.
+    #[inline]
+    pub fn write_wait_notes(&mut self) {
+        if self.gateway.blocked.keys.has_notes() {
+            self.blocking().write_wait_notes();
+        }
+    }
+
+    /// Follows the leader of the group. `has_changed` is true if it or its term is new.
+    pub fn follow_leader(&mut self, has_changed: bool) {
+        if has_changed {
+            self.gateway.blocked.copies.forget();
+        }
+        let consensus = self.group.consensus();
+        self.gateway
+            .outbox
+            .set_leader(consensus.leader, consensus.term);
+    }
+
+    /// Answers the clients whose keys an entry has served. If it `is_complete`, also serves streams and caches.
+    pub fn end_entry(&mut self, is_complete: bool) {
+        let mut blocking = self.blocking();
+        blocking.answer_waits();
+        if is_complete {
+            blocking.answer_reads();
+            self.gateway.send_invalidations();
+        }
+    }
+
+    /// Answers refused batches, as soon as those before them are answered.
+    pub fn answer_refused(&mut self) {
+        while let Some((plan, failure)) = self.gateway.outbox.take_refused() {
+            self.fail(&plan, None, failure);
+        }
+    }
+
+    /// Updates the copies that clients in WAIT count.
+    pub fn refresh_copies(&mut self) {
+        self.blocking().refresh_copies();
+    }
+
+    /// Handles a follower's request for the members' durable indexes.
+    pub fn on_ask_copies(&mut self, from: NodeId, asked: AskCopies) {
+        self.blocking().on_ask_copies(from, asked);
+    }
+
+    /// Handles the leader's answer.
+    pub fn on_copies(&mut self, from: NodeId, copies: Copies) {
+        self.blocking().on_copies(from, copies);
+    }
+
+    /// Returns true if this turn has made new work for the group or for dispatch.
+    pub fn needs_another_round(&mut self) -> bool {
+        let gateway = &mut *self.gateway;
+        let may_resend =
+            self.group.raft().has_applied_current_term() && gateway.outbox.inherited_applied();
+        may_resend
+            || gateway.blocked.keys.has_notes()
+            || !gateway.requests.is_empty()
+            || !gateway.sessions.runnable().is_empty()
+            || !gateway.reads.for_log.is_empty()
+    }
+
+    /// Records the script that is paused at the end of a turn. Wakes the clients that a finished one has held back.
+    pub fn note_busy(&mut self) {
+        let (gateway, paused) = (&mut *self.gateway, self.group.store().paused_command());
+        if gateway.busy.map(|(command, _)| command) != paused {
+            if gateway.holds_requests() {
+                gateway.sessions.wake_stalled();
+            }
+            gateway.busy = paused.map(|command| (command, gateway.now.mono_us));
+        }
+    }
+
+    /// Takes no more input, and ends the waits that could last for ever.
+    pub fn begin_stop(&mut self) {
+        self.gateway.is_stopping = true;
+        self.blocking().end_copy_waits();
+        self.gateway.sessions.close_where(Session::waits_for_data);
+    }
+
+    /// Follows an installed snapshot, which has `skipped` entries and replaced the `old` data. Requests
+    /// whose outcome it hides fail. Subscribers have missed messages, and are disconnected.
+    pub fn snapshot_installed(&mut self, skipped: u64, old: &Store) {
+        self.fail_changes();
+        let (gateway, contained) = (&mut *self.gateway, self.group.own_sequence().unwrap_or(0));
+        gateway.stats.snapshots_installed += 1;
+        gateway.stats.entries_by_snapshot += skipped;
+        gateway.stats.batches_by_snapshot +=
+            contained.saturating_sub(gateway.outbox.last_applied());
+        let mut failed = Vec::new();
+        gateway
+            .outbox
+            .contained(contained, gateway.now.mono_us, &mut failed);
+        for (plan, failure) in failed {
+            self.fail(&plan, None, failure);
+        }
+        self.answer_refused();
+
+        self.gateway
+            .blocked
+            .keys
+            .set_current(self.group.own_sequence().is_some());
+        self.users_changed();
+        self.blocking().recover_waits(old);
+        self.gateway.blocked.streams.note_changes();
+        self.gateway.watchers.tracking.invalidate_all();
+        self.end_entry(true);
+        self.gateway.sessions.close_where(Session::is_subscribed);
+    }
+
+    /// Answers the blocked clients whose deadline has passed.
+    fn end_overdue_waits(&mut self) {
+        // The log ends a wait for keys. This node gives up only when that takes too long.
+        let log_ms = self
+            .group
+            .due_ms()
+            .saturating_sub(self.gateway.config.request_timeout_ms);
+        while let Some(client) = self
+            .gateway
+            .blocked
+            .take_overdue(self.gateway.now.mono_us, log_ms)
+        {
+            match self.session(client).blocked {
+                Some(Blocked::Keys(wait)) => self.blocking().end_uncertain_wait(wait),
+                Some(Blocked::Streams { .. }) => {
+                    self.blocking().end_read_wait(client, WaitEnd::Timeout)
+                }
+                Some(Blocked::Copies(_)) => {
+                    _ = self.blocking().end_copy_wait(client, WaitEnd::Timeout)
+                }
+                Some(Blocked::Deferred(..)) | None => self.poll(client, true),
+            }
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The shell's calls about connections and the host, which the replica passes on unchanged.
+
+use raft::NodeId;
+
+use crate::client::{ClientId, ClientInfo, HostStats};
+use crate::node::{Gateway, Node};
+use crate::session::Session;
+use crate::session::output_limits::one_reply_bytes_max;
+use crate::session::tracker::Mode;
+use crate::stats::Traffic;
+
+impl Node<'_> {
+    /// Adds a client. Returns `None` if there are too many.
+    pub fn client_connected(&mut self, info: ClientInfo) -> Option<ClientId> {
+        let gateway = &mut *self.gateway;
+        if gateway.sessions.count() >= gateway.settings.clients_max {
+            gateway.stats.rejected_connections += 1;
+            return None;
+        }
+        let client = gateway.sessions.insert(info, gateway.now.mono_us, false);
+        self.reset_login(client);
+        Some(client)
+    }
+
+    /// Takes figures about the host.
+    pub fn set_host_stats(&mut self, host: HostStats) {
+        self.gateway.reply_bytes_max = one_reply_bytes_max(&host, self.group.store().data_bytes());
+        self.gateway.host = host;
+    }
+}
+
+impl Gateway {
+    /// Removes a client.
+    pub fn client_disconnected(&mut self, client: ClientId) {
+        self.watchers.stop_watching(&mut self.sessions, client);
+        self.blocked.abandon(&mut self.sessions, client);
+        if let Some(mut session) = self.sessions.remove(client) {
+            self.watchers.pubsub.remove_client(client, &mut session);
+            self.blocked.keys.pops.remove_client(client);
+        }
+    }
+
+    /// Returns a client's unwritten output.
+    #[inline]
+    pub fn client_output(&self, client: ClientId) -> &[u8] {
+        self.sessions
+            .find(client)
+            .map_or(&[], |session| session.output.pending())
+    }
+
+    /// Drops the first `count` bytes of that output.
+    #[inline]
+    pub fn client_written(&mut self, client: ClientId, count: usize) {
+        let Some(session) = self.sessions.find_mut(client) else {
+            return;
+        };
+        session.output.mark_written(count);
+        if !session.output.pending().is_empty() {
+            return;
+        }
+        if let Some(rest) = session.put_aside.take() {
+            self.reads.go_on(rest);
+        } else if !session.input.pending().is_empty() {
+            self.sessions.wake(client);
+        }
+    }
+
+    /// Returns true if the shell may read the client's socket.
+    #[inline]
+    pub fn client_wants_input(&mut self, client: ClientId) -> bool {
+        let Some(session) = self.sessions.find_mut(client) else {
+            return false;
+        };
+        if session.closing || self.is_stopping {
+            return false;
+        }
+        session.input.wants_more()
+    }
+
+    /// Returns the most that the shell should read from a client in one turn.
+    #[inline]
+    pub fn client_input_bytes_max(&self, client: ClientId) -> usize {
+        let session = self.sessions.find(client);
+        session.map_or(usize::MAX, |session| {
+            let queued_count = session.multi.as_ref().map_or(0, |multi| multi.count);
+            session.input.read_bytes_max(queued_count as usize)
+        })
+    }
+
+    /// Returns true if all of a client's requests are answered and the replies are written.
+    #[inline]
+    pub fn client_is_idle(&self, client: ClientId) -> bool {
+        self.sessions.find(client).is_none_or(Session::is_idle)
+    }
+
+    /// Returns true if the client receives messages that it has not requested.
+    #[inline]
+    pub fn client_is_subscriber(&self, client: ClientId) -> bool {
+        self.sessions.find(client).is_some_and(|session| {
+            session.is_listener()
+                || session
+                    .tracker
+                    .as_ref()
+                    .is_some_and(|it| it.mode == Mode::Broadcast)
+        })
+    }
+
+    /// Sets the number of clients that the limit of open files allows.
+    #[inline]
+    pub fn set_clients_possible(&mut self, count: usize) {
+        self.settings.clients_possible = count;
+    }
+
+    /// Notes the bytes that wait to be sent to a peer.
+    #[inline]
+    pub fn set_peer_queue(&mut self, peer: NodeId, bytes: u64) {
+        self.links.entry(peer).or_default().queued_bytes = bytes;
+    }
+
+    /// Notes a new connection to a peer. Batches on the old one may be lost.
+    pub fn peer_connected(&mut self, peer: NodeId) {
+        self.outbox.connection_restored(peer);
+        self.links.entry(peer).or_default().created_ms = self.now.wall_ms;
+    }
+
+    /// Sets the fields of `INFO status` that only the shell knows.
+    pub fn set_status_fields(&mut self, fields: Vec<(String, String)>) {
+        self.stats.status_fields = fields;
+    }
+
+    /// Returns the counts and latencies of this node's commands.
+    pub fn traffic(&self) -> Traffic {
+        self.stats.traffic(self.commands)
+    }
+
+    /// Takes the last receipt of this node's earlier incarnations.
+    pub fn receipt_recovered(&mut self, bytes: &[u8]) {
+        self.blocked.keys.pops.recover(bytes);
+    }
+
+    /// Returns the receipt for this turn's batches, if it has changed.
+    pub fn receipt_for_turn(&mut self) -> Option<&[u8]> {
+        self.blocked.keys.pops.receipt_for_turn(&self.outbox)
+    }
+
+    /// Counts the pops in a client's output as sent. Returns the receipt if it has changed.
+    #[inline]
+    pub fn receipt_for_output(&mut self, client: ClientId) -> Option<&[u8]> {
+        self.blocked.keys.pops.receipt_for_output(client)
+    }
+}

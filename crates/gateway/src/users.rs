@@ -1,0 +1,43 @@
+//! Logins of this node's clients, and the effects that a change of users has on them.
+//!
+//! The users are replicated state ([`kv::users`]), and a gateway may lag. So a login is provisional until a read index
+//! that was asked for after it is applied ([`rounds`]). Nobody waits for that to read or write. Instead the writes of a
+//! provisional login carry the digest of its password, and each change of users checks that login again.
+
+pub(crate) mod rounds;
+pub(crate) mod sources;
+
+use bytes::Bytes;
+use kv::users::{Caller, Proof};
+
+use crate::session::login::Login;
+
+use self::rounds::Rounds;
+use self::sources::Sources;
+
+/// A gateway's state about users. None of it is replicated.
+#[derive(Debug, Default)]
+pub(crate) struct Access {
+    pub(crate) rounds: Rounds,
+    pub(crate) sources: Sources,
+    /// No change of `sources` is sent again before this time.
+    pub(crate) next_offer_us: u64,
+    /// The last value of CONFIG SET requirepass at this node, for CONFIG GET.
+    pub(crate) clear_password: Option<Bytes>,
+    /// The users have changed since the last tick.
+    pub(crate) has_changed: bool,
+}
+
+impl Access {
+    /// The caller that the writes of a login name in the log.
+    pub(crate) fn caller(&self, login: &Login) -> Caller {
+        let proof = match self.rounds.is_confirmed(login.round) {
+            true => Proof::Confirmed,
+            false => Proof::Password(login.password),
+        };
+        Caller {
+            user: login.user,
+            proof,
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! Client-side caching: remembers the keys that clients have read, and tells them about changes.
+//!
+//! Every node applies every write, so each node serves its own clients and nothing is replicated.
+//! An invalidation must never overtake a reply that holds the old value. So invalidations are
+//! queued, and are written only between two replies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use bytes::Bytes;
+use kv::KeyEvent;
+use resp::{Encoder, Protocol};
+use smallvec::SmallVec;
+
+use crate::client::ClientId;
+use crate::session::Sessions;
+use crate::session::tracker::{Mode, Tracker};
+
+/// The channel on which RESP2 clients receive invalidations.
+const CHANNEL: &[u8] = b"__redis__:invalidate";
+
+/// The longest delay of an invalidation that follows the reply to a blocking command.
+const HELD_US_MAX: u64 = 250_000;
+
+/// The keys and prefixes that this node's clients track. As in Redis, a name stands for the keys of
+/// that name in all databases.
+#[derive(Debug, Default)]
+pub(crate) struct Tracking {
+    /// The clients whose session has a [`Tracker`].
+    clients: BTreeSet<ClientId>,
+    /// The readers of each key, sorted. Clients that stop tracking are removed lazily.
+    readers: BTreeMap<Bytes, SmallVec<[ClientId; 2]>>,
+    /// The total length of those lists.
+    reader_count: usize,
+    /// The last key that was dropped to keep `readers` small. The next one follows it.
+    last_dropped: Bytes,
+    prefixes: BTreeMap<Bytes, BTreeSet<ClientId>>,
+    queued: BTreeMap<ClientId, Queued>,
+    /// The client with NOLOOP whose write is being applied.
+    pub(crate) quiet_writer: Option<ClientId>,
+}
+
+/// The invalidations that wait for one client.
+#[derive(Debug, Default)]
+struct Queued {
+    keys: Vec<Bytes>,
+    by_prefix: BTreeMap<Bytes, BTreeSet<Bytes>>,
+    /// The client must drop its whole cache.
+    everything: bool,
+    /// The time at which [`Tracking::hold`] first delayed them.
+    held_us: Option<u64>,
+}
+
+impl Tracking {
+    pub(crate) fn add_client(&mut self, client: ClientId, tracker: &Tracker) {
+        self.clients.insert(client);
+        for prefix in &tracker.prefixes {
+            self.prefixes
+                .entry(prefix.clone())
+                .or_default()
+                .insert(client);
+        }
+    }
+
+    pub(crate) fn remove_client(&mut self, client: ClientId, tracker: &Tracker) {
+        self.clients.remove(&client);
+        self.queued.remove(&client);
+        for prefix in &tracker.prefixes {
+            if let Some(clients) = self.prefixes.get_mut(prefix) {
+                clients.remove(&client);
+                if clients.is_empty() {
+                    self.prefixes.remove(prefix);
+                }
+            }
+        }
+        if self.clients.is_empty() {
+            self.forget_readers();
+        }
+    }
+
+    /// Notes that a client has read a key.
+    pub(crate) fn remember(&mut self, client: ClientId, key: &[u8]) {
+        let readers = self.readers.entry(Bytes::copy_from_slice(key)).or_default();
+        if readers.binary_search(&client).is_ok() {
+            return;
+        }
+        self.reader_count -= readers.len();
+        if readers.len() == readers.capacity() {
+            readers.retain(|reader| self.clients.contains(reader));
+        }
+        readers.insert(readers.partition_point(|reader| *reader < client), client);
+        self.reader_count += readers.len();
+    }
+
+    /// Queues the invalidations for a change.
+    pub(crate) fn note_event(&mut self, event: KeyEvent, key: &[u8]) {
+        let quiet = match event {
+            KeyEvent::Databases => {
+                self.forget_readers();
+                return self.invalidate_all();
+            }
+            KeyEvent::New => return,
+            KeyEvent::Expired => None,
+            _ => self.quiet_writer,
+        };
+        self.invalidate_readers(key, quiet);
+        for (prefix, clients) in &self.prefixes {
+            if key.starts_with(prefix) {
+                let key = Bytes::copy_from_slice(key);
+                for client in clients.iter().filter(|client| Some(**client) != quiet) {
+                    let queued = &mut self.queued.entry(*client).or_default().by_prefix;
+                    queued
+                        .entry(prefix.clone())
+                        .or_default()
+                        .insert(key.clone());
+                }
+            }
+        }
+    }
+
+    /// Tells every client to drop its whole cache.
+    pub(crate) fn invalidate_all(&mut self) {
+        for client in &self.clients {
+            self.queued.entry(*client).or_default().everything = true;
+        }
+    }
+
+    /// Tells one client to drop its whole cache.
+    pub(crate) fn invalidate_client(&mut self, client: ClientId) {
+        self.queued.entry(client).or_default().everything = true;
+    }
+
+    /// Invalidates up to `count_max` keys while more than `keys_max` are tracked. A `keys_max` of 0
+    /// means no limit.
+    pub(crate) fn shrink(&mut self, keys_max: usize, count_max: usize) {
+        if keys_max == 0 {
+            return;
+        }
+        for _ in 0..self.readers.len().saturating_sub(keys_max).min(count_max) {
+            let after = (Bound::Excluded(&self.last_dropped), Bound::Unbounded);
+            let mut keys = self.readers.range::<Bytes, _>(after).chain(&self.readers);
+            let Some(key) = keys.next().map(|(key, _)| key.clone()) else {
+                return;
+            };
+            self.invalidate_readers(&key, None);
+            self.last_dropped = key;
+        }
+    }
+
+    /// Writes a client's queued invalidations. Returns the connection that received them.
+    pub(crate) fn send(&mut self, client: ClientId, sessions: &mut Sessions) -> Option<ClientId> {
+        let mut queued = self.queued.remove(&client)?;
+        let tracker = sessions.find(client)?.tracker.as_ref()?;
+        if tracker.mode == Mode::Broadcast {
+            queued.keys.clear();
+        }
+        let redirect = tracker.redirect;
+        let receiver = redirect.map_or(client, |(receiver, _)| receiver);
+        if let Some(session) = sessions.find_mut(receiver).filter(|it| !it.closing) {
+            // A RESP2 client that has not subscribed would take the message for a reply.
+            if session.protocol == Protocol::Resp3
+                || (redirect.is_some() && session.in_subscriber_mode())
+            {
+                queued.encode(&mut session.output.buffer, session.protocol);
+            }
+            return Some(receiver);
+        }
+        let ((_, id), session) = (redirect?, sessions.find_mut(client)?);
+        session.tracker.as_mut()?.is_redirect_broken = true;
+        if session.protocol == Protocol::Resp3 {
+            let mut out = Encoder::new(&mut session.output.buffer, Protocol::Resp3);
+            out.push(2);
+            out.bulk(b"tracking-redir-broken");
+            out.integer(id as i64);
+        }
+        Some(client)
+    }
+
+    /// Delays a client's queued invalidations. Returns false if they must be sent now.
+    pub(crate) fn hold(&mut self, client: ClientId, now_us: u64) -> bool {
+        self.queued.get_mut(&client).is_some_and(|queued| {
+            !queued.everything && now_us < *queued.held_us.get_or_insert(now_us) + HELD_US_MAX
+        })
+    }
+
+    /// Returns the clients that have queued invalidations.
+    pub(crate) fn queued_clients(&self) -> Vec<ClientId> {
+        self.queued.keys().copied().collect()
+    }
+
+    #[inline]
+    pub(crate) fn is_in_use(&self) -> bool {
+        !self.clients.is_empty()
+    }
+
+    pub(crate) fn client_count(&self) -> usize {
+        self.clients.len()
+    }
+
+    /// Returns the sizes of the tables, under their names in INFO.
+    pub(crate) fn sizes(&self) -> [(&'static str, usize); 3] {
+        [
+            ("tracking_total_keys", self.readers.len()),
+            ("tracking_total_items", self.reader_count),
+            ("tracking_total_prefixes", self.prefixes.len()),
+        ]
+    }
+
+    fn invalidate_readers(&mut self, key: &[u8], quiet: Option<ClientId>) {
+        let Some((key, readers)) = self.readers.remove_entry(key) else {
+            return;
+        };
+        self.reader_count -= readers.len();
+        for reader in readers {
+            if Some(reader) != quiet && self.clients.contains(&reader) {
+                self.queued
+                    .entry(reader)
+                    .or_default()
+                    .keys
+                    .push(key.clone());
+            }
+        }
+    }
+
+    fn forget_readers(&mut self) {
+        self.readers.clear();
+        self.reader_count = 0;
+    }
+}
+
+impl Queued {
+    fn encode(&self, output: &mut Vec<u8>, protocol: Protocol) {
+        let out = &mut Encoder::new(output, protocol);
+        let head: &[&[u8]] = match protocol {
+            Protocol::Resp2 => &[b"message", CHANNEL],
+            Protocol::Resp3 => &[b"invalidate"],
+        };
+        let begin = |out: &mut Encoder<'_>| {
+            out.push(head.len() + 1);
+            head.iter().for_each(|word| out.bulk(word));
+        };
+        for key in &self.keys {
+            begin(out);
+            out.array(1);
+            out.bulk(key);
+        }
+        for keys in self.by_prefix.values() {
+            begin(out);
+            out.array(keys.len());
+            keys.iter().for_each(|key| out.bulk(key));
+        }
+        if self.everything {
+            begin(out);
+            out.null();
+        }
+    }
+}

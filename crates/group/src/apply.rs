@@ -1,0 +1,344 @@
+//! Applies committed entries. This is their only interpreter, so all replicas follow the same rules.
+//!
+//! Only an entry and the state before it decide what happens. The effects go to an [`Observer`], and each
+//! record of a batch is reported to a [`Sink`]. The clients' node passes a sink that makes their replies,
+//! and every other node passes a silent one. Both can read the group, but cannot change it.
+//!
+//! An entry takes three calls: [`Group::begin_entry`], [`Group::apply_batch`] in as many turns as its
+//! records need, and [`Group::end_entry`].
+
+mod sink;
+
+use kv::users::{CHANGE, NodeChange};
+use kv::{CommandFlags, CommandSpec, Effects, Estimate, Store, WAIT_NOTE, WaitNote, WriteOutcome};
+use raft::{Entry, EntryKind, LogIndex, NodeId};
+use resp::Encoder;
+
+use crate::entry::batch::{BatchHeader, BatchReader, HEADER_LENGTH, Record, Watches};
+use crate::entry::bootstrap::Bootstrap;
+use crate::entry::command::{Command, MalformedCommand};
+use crate::entry::parts::Part;
+use crate::group::Group;
+use crate::state::Admission;
+
+pub use self::sink::{Applied, Observer, Sink, Start};
+
+/// A transaction with this many writes left may overdraw its turn. A longer one pauses, so that reads pass it.
+const SHORT_WRITES_MAX: u32 = 256;
+
+const NUMBERS_USED: &str = "this node has been started under its present incarnation before: its \
+     data directory is an old copy. Restore no copies; replace the node by `quorate serve --join HOST:PORT --replace ID` with another \
+     --data-dir";
+
+/// The place in a batch at which its application continues.
+#[derive(Clone, Copy, Debug)]
+pub struct Cursor {
+    /// The offset of the next record or command.
+    at: usize,
+    /// The remaining writes of the open transaction.
+    writes_left: Option<u32>,
+}
+
+impl Group {
+    /// Grants long commands their steps for a new turn.
+    #[inline]
+    pub fn begin_turn(&mut self, steps: u64) {
+        self.machine.store.begin_turn(steps);
+    }
+
+    /// Advances the log's time, and applies an entry that is not a batch. For a batch, returns its header and
+    /// the decision about it. The records of an admitted batch are then in `entry`.
+    pub fn begin_entry(
+        &mut self,
+        entry: &mut Entry,
+        observer: &mut impl Observer,
+    ) -> Option<(BatchHeader, Admission)> {
+        self.machine.begin_entry(entry.id.index, entry.time_ms);
+        observer.report(|| Applied::Entry(entry.id.index));
+        self.expire(observer);
+        self.compaction.note_applied(entry.id.index);
+        match entry.kind {
+            EntryKind::Batch => return self.begin_batch(entry, observer),
+            EntryKind::Noop | EntryKind::ScriptVerdict => {}
+            EntryKind::Membership => self.apply_membership(&entry.payload),
+            EntryKind::Bootstrap => match Bootstrap::decode(&entry.payload) {
+                Ok(record) => self.apply_bootstrap(record),
+                Err(error) => self.fatal = Some(error.to_string()),
+            },
+            EntryKind::FeatureLevel => self.apply_feature_level(&entry.payload),
+        }
+        None
+    }
+
+    /// Applies the records of a batch from their start, or from the cursor of an earlier turn. Returns a
+    /// cursor if they outlast this turn.
+    pub fn apply_batch(
+        &mut self,
+        payload: &[u8],
+        paused: Option<Cursor>,
+        sink: &mut impl Sink,
+    ) -> Option<Cursor> {
+        let (_, batch) = BatchReader::open(payload).ok()?;
+        apply_records(self, batch, paused, sink).unwrap_or_else(|error| {
+            tracing::error!(%error, "cut a malformed batch short, as every replica does");
+            None
+        })
+    }
+
+    /// Ends an entry that is fully applied.
+    pub fn end_entry(&mut self, index: LogIndex) {
+        self.check_state(index);
+        self.compaction
+            .note_steps(self.machine.store.applied_steps());
+        self.consensus.applied = index;
+    }
+
+    /// Tells Raft how far the log is applied.
+    pub fn report_applied(&mut self) {
+        self.raft.applied(self.consensus.applied);
+        self.note_applied(self.consensus.applied);
+    }
+
+    /// Stops the node if the state has batches under its numbers that it did not send. Its gateway has used
+    /// only the numbers below `next_sequence`.
+    pub fn check_own_numbers(&mut self, next_sequence: u64) {
+        let last = self.machine.last_batch(self.config.node);
+        if last.is_some_and(|last| {
+            (last.incarnation, last.sequence) >= (self.config.incarnation, next_sequence)
+        }) {
+            self.stop_as_old_copy();
+        }
+    }
+
+    /// Stops a node that finds its own batch numbers already used. Its disk is an old copy, which has also
+    /// forgotten acknowledged entries.
+    pub fn stop_as_old_copy(&mut self) {
+        self.fatal = Some(NUMBERS_USED.to_owned());
+    }
+
+    /// Reports the keys and the waits that the entry's time has ended.
+    fn expire(&mut self, observer: &mut impl Observer) {
+        let (store, mut effects) = with_effects(self, observer);
+        for (event, database, key) in store.take_expired() {
+            effects.key_event(event, database, &key);
+        }
+        store.end_due_waits(&mut effects);
+    }
+
+    /// Decides whether a batch takes effect. The first batch of an incarnation ends the waits of the
+    /// previous one.
+    fn begin_batch(
+        &mut self,
+        entry: &mut Entry,
+        observer: &mut impl Observer,
+    ) -> Option<(BatchHeader, Admission)> {
+        let Ok((header, _)) = BatchReader::open(&entry.payload) else {
+            tracing::error!("skipped a batch without a header, as every replica does");
+            return None;
+        };
+        let admission = self.machine.admit(&header);
+        if admission == Admission::Apply {
+            self.machine.store.set_gateway(header.gateway.0);
+            if header.sequence == 1 {
+                let (store, mut effects) = with_effects(self, observer);
+                store.forget_gateway(header.gateway.0, &mut effects);
+            }
+            observer.batch_begun(&header);
+            if let Some(part) = Part::of(&entry.payload) {
+                let whole = part.join(&mut self.machine.store, &header);
+                entry.payload = whole.unwrap_or_else(|| entry.payload.slice(..HEADER_LENGTH));
+            }
+        }
+        Some((header, admission))
+    }
+}
+
+/// Walks the records of a batch. Fails on malformed bytes; all replicas then stop at the same record.
+fn apply_records(
+    group: &mut Group,
+    mut batch: BatchReader<'_>,
+    paused: Option<Cursor>,
+    sink: &mut impl Sink,
+) -> Result<Option<Cursor>, MalformedCommand> {
+    let mut writes_left = None;
+    if let Some(cursor) = paused {
+        batch.go_to(cursor.at);
+        writes_left = cursor.writes_left;
+    }
+    loop {
+        let at = batch.position();
+        if !sink.advance(group) {
+            return Ok(Some(Cursor { at, writes_left }));
+        }
+        let command = match writes_left {
+            Some(0) => {
+                if end_transaction(group, sink.observer()) == WriteOutcome::Paused {
+                    return Ok(Some(Cursor { at, writes_left }));
+                }
+                sink.end_transaction(group);
+                writes_left = None;
+                continue;
+            }
+            Some(_) => batch.next_command()?,
+            None => {
+                let Some(record) = batch.next()? else {
+                    return Ok(None);
+                };
+                let store = &mut group.machine.store;
+                store.begin_record(batch.caller());
+                if buggify::ENABLED && !store.is_paused() {
+                    let data_bytes = store.data_bytes();
+                    sink.observer().report(|| Applied::Record { data_bytes });
+                }
+                match record {
+                    Record::Command(command) => command,
+                    Record::Transaction { watches, writes } => {
+                        let start = begin_transaction(store, &mut batch, &watches, writes)?;
+                        sink.begin_transaction(start);
+                        writes_left = (start == Start::Runs).then_some(writes);
+                        continue;
+                    }
+                }
+            }
+        };
+        match write(group, &command, sink) {
+            WriteOutcome::Paused => return Ok(Some(Cursor { at, writes_left })),
+            WriteOutcome::Done => writes_left = writes_left.map(|left| left - 1),
+            WriteOutcome::Stopped => {
+                let skipped = writes_left.take().map_or(0, |left| left - 1);
+                sink.observer().report(|| Applied::Stopped { skipped });
+                for _ in 0..skipped {
+                    batch.next_command()?;
+                }
+            }
+        }
+        let store = &group.machine.store;
+        if store.is_turn_over() || (writes_left > Some(SHORT_WRITES_MAX) && store.is_turn_used()) {
+            let at = batch.position();
+            return Ok(Some(Cursor { at, writes_left }));
+        }
+    }
+}
+
+/// Returns true if no watched key has changed.
+pub fn watches_hold(store: &Store, watches: &Watches<'_>) -> bool {
+    watches
+        .iter()
+        .all(|(db, key, version)| store.version(*db, key) == *version)
+}
+
+/// Begins the transaction whose `writes` come next in the batch, or skips them.
+fn begin_transaction(
+    store: &mut Store,
+    batch: &mut BatchReader<'_>,
+    watches: &Watches<'_>,
+    writes: u32,
+) -> Result<Start, MalformedCommand> {
+    let first = batch.position();
+    let (mut estimate, mut can_grow) = (Estimate::default(), false);
+    for _ in 0..writes {
+        let command = batch.next_command()?;
+        let spec = store.commands().by_id(command.id);
+        can_grow |= spec.is_some_and(|spec| spec.flags.contains(CommandFlags::DENYOOM));
+        if let Some(spec) = spec.filter(|spec| spec.accepts_argument_count(command.args.len())) {
+            estimate.add(spec, &command.args);
+        }
+    }
+    if can_grow && store.is_full() {
+        return Ok(Start::OutOfMemory(store.memory_error()));
+    }
+    if !watches_hold(store, watches) {
+        return Ok(Start::Overtaken);
+    }
+    batch.go_to(first);
+    store.begin_transaction_of(&estimate);
+    Ok(Start::Runs)
+}
+
+/// Begins or continues one write.
+fn write(group: &mut Group, command: &Command<'_>, sink: &mut impl Sink) -> WriteOutcome {
+    let store = &group.machine.store;
+    let spec = store.commands().by_id(command.id);
+    // A paused command was checked when it began.
+    if let Some(spec) = spec.filter(|_| !store.is_paused())
+        && let Err(denial) = store.authorize_write(spec, &command.args)
+    {
+        sink.deny(group, command, &denial);
+        return WriteOutcome::Done;
+    }
+    let (observer, mut out) = sink.begin_write(group);
+    let outcome = execute(group, observer, spec, command, &mut out);
+    let is_cut = out.is_cut();
+    sink.end_write(group, command, outcome, is_cut);
+    outcome
+}
+
+/// Executes one write. `spec` is `None` for a note, or a command of a newer release.
+fn execute(
+    group: &mut Group,
+    observer: &mut impl Observer,
+    spec: Option<&CommandSpec>,
+    command: &Command<'_>,
+    out: &mut Encoder<'_>,
+) -> WriteOutcome {
+    if command.id == WAIT_NOTE {
+        apply_wait_note(group, observer, command, out);
+        return WriteOutcome::Done;
+    }
+    let Some(spec) = spec.filter(|spec| spec.accepts_argument_count(command.args.len())) else {
+        out.error("ERR the log holds a command that this version does not know");
+        return WriteOutcome::Done;
+    };
+    let outcome = {
+        let (store, mut effects) = with_effects(group, observer);
+        store.write(spec, command.db, &command.args, &mut effects, out)
+    };
+    if spec.id == CHANGE.id {
+        if NodeChange::is_reset(&command.args) {
+            let index = group.machine.store.applied();
+            tracing::warn!(index, "the default user was reset by a file RESET-PASSWORD");
+        }
+        observer.users_changed(group);
+    }
+    outcome
+}
+
+/// Ends a transaction, and serves the clients that wait for the keys it changed.
+fn end_transaction(group: &mut Group, observer: &mut impl Observer) -> WriteOutcome {
+    let (store, mut effects) = with_effects(group, observer);
+    store.end_transaction(&mut effects)
+}
+
+/// Applies a node's note about its waiting clients.
+fn apply_wait_note(
+    group: &mut Group,
+    observer: &mut impl Observer,
+    command: &Command<'_>,
+    out: &mut Encoder<'_>,
+) {
+    let Some(note) = WaitNote::of_args(&command.args) else {
+        return out.error("ERR the log holds a note that this version does not know");
+    };
+    if let WaitNote::Return(Some(pop), _) = note {
+        observer.pop_returned(pop);
+    }
+    if let WaitNote::Gone(gateway, incarnation) = note {
+        let last = group.machine.last_batch(NodeId(gateway));
+        if last.map_or(0, |last| last.incarnation) != incarnation {
+            return;
+        }
+    }
+    let (store, mut effects) = with_effects(group, observer);
+    store.apply_note(note, &mut effects, out);
+}
+
+/// Borrows the data together with the receiver of its effects.
+#[inline]
+fn with_effects<'a>(
+    group: &'a mut Group,
+    observer: &'a mut impl Observer,
+) -> (&'a mut Store, impl Effects) {
+    let store = &mut group.machine.store;
+    let effects = observer.effects(store.notifications(), &mut group.compaction.changes);
+    (store, effects)
+}

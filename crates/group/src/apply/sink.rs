@@ -1,0 +1,90 @@
+//! The receivers of an entry's effects and replies. A gateway implements both traits.
+
+use kv::users::Denial;
+use kv::{Effects, KeyEvent, Notifications, PopId, WriteOutcome};
+use raft::LogIndex;
+use resp::Encoder;
+
+use crate::entry::batch::BatchHeader;
+use crate::entry::command::Command;
+use crate::group::Group;
+
+/// The receiver of the effects that entries have on this node's clients.
+pub trait Observer {
+    /// Returns the receiver of messages, key events and waits. It adds the changed keys to `changes`.
+    fn effects<'a>(
+        &'a mut self,
+        notifications: Notifications,
+        changes: &'a mut u64,
+    ) -> impl Effects;
+
+    /// Notes a batch that takes effect, before its records.
+    fn batch_begun(&mut self, header: &BatchHeader);
+
+    /// Notes that the log returns the elements of a pop.
+    fn pop_returned(&mut self, pop: PopId);
+
+    /// Notes a change of users, before the next command is applied.
+    fn users_changed(&mut self, group: &Group);
+
+    /// Reports a step to the simulator. Does nothing unless [`buggify::ENABLED`].
+    fn report(&mut self, step: impl FnOnce() -> Applied);
+}
+
+/// The receiver of a batch's replies.
+pub trait Sink {
+    type Observer: Observer;
+
+    /// Returns the receiver of the writes' effects.
+    fn observer(&mut self) -> &mut Self::Observer;
+
+    /// Does the sink's own work up to the next write, or the next start or end of a transaction.
+    /// Returns false if that takes another turn.
+    fn advance(&mut self, _group: &Group) -> bool {
+        true
+    }
+
+    fn begin_transaction(&mut self, _start: Start) {}
+
+    fn end_transaction(&mut self, _group: &Group) {}
+
+    /// Answers a write that its caller may not run.
+    fn deny(&mut self, _group: &Group, _command: &Command<'_>, _denial: &Denial) {}
+
+    /// Begins or continues a write. Returns the receivers of its effects and of its reply.
+    fn begin_write(&mut self, group: &Group) -> (&mut Self::Observer, Encoder<'_>);
+
+    /// Follows [`Sink::begin_write`]. `is_cut` is true if the reply exceeded the encoder's limit. A
+    /// stopped write ends its transaction.
+    fn end_write(
+        &mut self,
+        group: &Group,
+        command: &Command<'_>,
+        outcome: WriteOutcome,
+        is_cut: bool,
+    );
+}
+
+/// The decision at the start of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    Runs,
+    /// A watched key has changed.
+    Overtaken,
+    /// The transaction can add data, and the store is full. Holds the reason.
+    OutOfMemory(&'static str),
+}
+
+/// A step of applying the log. Every replica reports the same steps, so a checker learns the outcome
+/// of a write whose reply was lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Applied {
+    /// An entry begins.
+    Entry(LogIndex),
+    /// A record begins, with this [`kv::Store::data_bytes`].
+    Record { data_bytes: u64 },
+    /// A limit has stopped the record. This many writes of its transaction have not begun.
+    Stopped { skipped: u32 },
+    /// An event of a key in a database is delivered.
+    Event(KeyEvent, u8, Box<[u8]>),
+}

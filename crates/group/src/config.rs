@@ -1,0 +1,227 @@
+//! A replica's configuration, and the facts that come with each input.
+
+use std::collections::BTreeMap;
+
+use raft::{ClusterId, GroupId, NodeId};
+
+use crate::entry::features::FeatureLevels;
+
+/// The time of an input, read by the shell and passed in: this crate sees no clock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Now {
+    /// Unix time in milliseconds. It may jump either way, and only steers the log's time slowly.
+    pub wall_ms: u64,
+    /// Microseconds since an arbitrary start. Never goes back; deadlines are kept in it.
+    pub mono_us: u64,
+}
+
+/// The configuration of a replica.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The cluster this node belongs to; every message and record names it.
+    pub cluster: ClusterId,
+    /// This replica's Raft group.
+    pub group: GroupId,
+    /// This node. Its id is never reused after removal.
+    pub node: NodeId,
+    /// The node's start count, which identifies its gateway's session.
+    pub incarnation: u64,
+    /// Initial peer addresses, including this node's: the founders, or the members at the time of
+    /// joining. The log overrides them; they fill in addresses that it does not have yet.
+    pub members: BTreeMap<NodeId, String>,
+    /// Peer addresses from log entries that are not applied yet at startup. See
+    /// [`storage::addresses`](crate::storage::addresses).
+    pub addresses: BTreeMap<NodeId, String>,
+    /// The feature levels that this program knows: [`FeatureLevels::OF_THIS_RELEASE`], except in tests.
+    pub feature_levels: FeatureLevels,
+    /// The highest feature level in the log on disk, or 0: see
+    /// [`storage::feature_level`](crate::storage::feature_level).
+    pub feature_level_found: u32,
+    /// The highest feature level to which this node raises the cluster while it leads. 0 means no
+    /// limit.
+    pub feature_level_max: u32,
+    /// True if this node joined an existing cluster. It has no configuration until its log provides
+    /// one.
+    pub is_joined: bool,
+    /// True if other nodes can reach this one at its address in [`members`](Self::members).
+    pub serves_peers: bool,
+    /// The period at which the shell calls `Replica::tick`, in milliseconds.
+    pub tick_ms: u64,
+    /// The least time without a leader before an election, in milliseconds; the most is twice that.
+    pub election_timeout_ms: u64,
+    /// The period of the leader's heartbeats, in milliseconds.
+    pub heartbeat_ms: u64,
+    /// Seeds every random choice of this replica that need not agree with the other replicas'.
+    pub seed: u64,
+    /// The cluster secret this node offers if it becomes the first leader of a new cluster.
+    pub cluster_secret: [u8; 16],
+    /// How long a command may wait for a quorum before it is answered with an error, in ms.
+    pub request_timeout_ms: u64,
+    /// The largest entry, hence the largest command, in bytes (`max-entry-size`).
+    pub entry_bytes_max: usize,
+    /// A batch is closed when it reaches this many bytes.
+    pub batch_bytes_max: usize,
+    /// Batches not yet applied may hold this many bytes; beyond it client sockets are not read.
+    pub unapplied_bytes_max: usize,
+    /// No snapshot is taken while the log since the last one holds fewer bytes.
+    pub snapshot_log_bytes_min: u64,
+    /// A snapshot is due when the log since the last one exceeds this size, however large the state
+    /// is.
+    pub snapshot_log_bytes_max: u64,
+    /// A snapshot is also due when the writes since the last one have taken this many steps, unless
+    /// loading it would take longer.
+    pub snapshot_steps_min: u64,
+    /// Between those limits, a snapshot is due when the log exceeds this percentage of the last
+    /// snapshot's size.
+    pub snapshot_state_percent: u64,
+    /// Bytes of log kept after a compaction, so that a slightly lagging follower needs no snapshot.
+    pub log_tail_bytes: u64,
+    /// The number of entries between comparisons of the members' states. 0 disables them.
+    pub state_check_entries: u64,
+    /// The most client connections at once.
+    pub clients_max: usize,
+    /// The limit on a subscriber's unread messages, above which it is disconnected. Any client may
+    /// have eight times as much in replies before its requests are paused, because clients often
+    /// send a whole pipeline before reading.
+    pub output_bytes_max: usize,
+    /// The password of the default user, if one is required.
+    pub requirepass: Option<String>,
+    /// The address at which clients reach this node, told to clients and peers.
+    pub client_addr: String,
+    /// Facts about the process, for INFO and similar commands.
+    pub info: NodeInfo,
+}
+
+impl Config {
+    /// The default [`snapshot_log_bytes_min`](Self::snapshot_log_bytes_min).
+    pub const SNAPSHOT_LOG_BYTES_MIN: u64 = 64 << 20;
+    /// The default [`snapshot_log_bytes_max`](Self::snapshot_log_bytes_max).
+    pub const SNAPSHOT_LOG_BYTES_MAX: u64 = 16 << 30;
+    /// The default [`snapshot_state_percent`](Self::snapshot_state_percent).
+    pub const SNAPSHOT_STATE_PERCENT: u64 = 100;
+    /// The default [`log_tail_bytes`](Self::log_tail_bytes).
+    pub const LOG_TAIL_BYTES: u64 = 32 << 20;
+
+    /// The default [`state_check_entries`](Self::state_check_entries).
+    pub const STATE_CHECK_ENTRIES: u64 = 1024;
+
+    /// Returns the configuration of a founder at its first start, with the usual limits and no password.
+    pub fn new(
+        cluster: ClusterId,
+        node: NodeId,
+        members: BTreeMap<NodeId, String>,
+        cluster_secret: [u8; 16],
+    ) -> Config {
+        Config {
+            cluster,
+            node,
+            members,
+            cluster_secret,
+            group: GroupId(1),
+            incarnation: 1,
+            addresses: BTreeMap::new(),
+            feature_levels: FeatureLevels::OF_THIS_RELEASE,
+            feature_level_found: 0,
+            feature_level_max: 0,
+            is_joined: false,
+            serves_peers: true,
+            tick_ms: 10,
+            election_timeout_ms: 150,
+            heartbeat_ms: 30,
+            seed: node.0,
+            request_timeout_ms: 5_000,
+            entry_bytes_max: 16 << 20,
+            batch_bytes_max: 1 << 20,
+            unapplied_bytes_max: 64 << 20,
+            snapshot_log_bytes_min: Config::SNAPSHOT_LOG_BYTES_MIN,
+            snapshot_log_bytes_max: Config::SNAPSHOT_LOG_BYTES_MAX,
+            // About three seconds. That leaves time for the writes during the next snapshot.
+            snapshot_steps_min: 100_000_000,
+            snapshot_state_percent: Config::SNAPSHOT_STATE_PERCENT,
+            log_tail_bytes: Config::LOG_TAIL_BYTES,
+            state_check_entries: Config::STATE_CHECK_ENTRIES,
+            clients_max: 10_000,
+            output_bytes_max: 64 << 20,
+            requirepass: None,
+            client_addr: String::new(),
+            info: NodeInfo::default(),
+        }
+    }
+}
+
+/// Facts about this process that INFO, CONFIG GET and HELLO report.
+#[derive(Clone, Debug, Default)]
+pub struct NodeInfo {
+    /// The operating system's process id.
+    pub process_id: u32,
+    /// The port clients connect to.
+    pub tcp_port: u16,
+    /// 40 hexadecimal digits, new at each start, as Redis's `run_id`.
+    pub run_id: String,
+    /// Quorate's own version.
+    pub version: String,
+    /// The commit that the program is built from.
+    pub commit: String,
+    /// Operating system, release and machine.
+    pub os: String,
+    /// Path of the running program.
+    pub executable: String,
+    /// Path of the configuration file, empty if none.
+    pub config_file: String,
+    /// The data directory.
+    pub data_dir: String,
+    /// When the process started, in milliseconds since the Unix epoch.
+    pub started_wall_ms: u64,
+    /// The addresses clients may connect to.
+    pub bind: String,
+    /// True if the node listens on all addresses and no setting names its host.
+    pub lacks_client_host: bool,
+    pub cluster_name: String,
+    /// Values for CONFIG GET that only the shell knows, by Redis's names.
+    pub parameters: BTreeMap<&'static str, String>,
+}
+
+/// A peer's description of itself, from the handshake.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PeerInfo {
+    /// The peer's client address.
+    pub client_addr: String,
+    /// Its software version.
+    pub version: String,
+    /// The peer's start count.
+    pub incarnation: u64,
+    /// The highest feature level that the peer supports, or 0 if it reports none.
+    pub feature_level: u32,
+    /// The peer address that it reports, or empty.
+    pub peer_addr: String,
+}
+
+/// The members of the cluster, for the shell.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Membership {
+    /// The peer addresses of the members of the latest and the committed configuration, including
+    /// this node.
+    pub members: BTreeMap<NodeId, String>,
+    /// All lower ids were assigned by committed entries. A lower id that is not in `members` was
+    /// removed for good. A higher one may be a new member.
+    pub ids_used_below: u64,
+    /// True if this node was removed, by a committed entry: it has to stop, for good.
+    pub is_removed: bool,
+    /// True if this node leads and has applied all earlier commits, so it knows every assigned id.
+    pub is_leader: bool,
+    /// The committed feature level, or 0 if it is not known yet. Peers that do not support it must
+    /// be refused.
+    pub feature_level: u32,
+    /// A random number from the founding, which distinguishes clusters with the same name. 0 if it
+    /// is not known yet.
+    pub history: u64,
+}
+
+/// The reason why a peer's connection ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disconnect {
+    /// Reset, end of stream, or connection refused: its process is gone.
+    Reset,
+    /// The peer was silent for too long. It may be alive but partitioned.
+    Lost,
+}

@@ -1,0 +1,10 @@
+//! The payloads of log entries, one module for each [`raft::EntryKind`]. Their bytes are stored, so
+//! they never change.
+
+pub mod batch;
+pub(crate) mod bootstrap;
+pub mod command;
+pub mod features;
+pub mod parts;
+pub mod roster;
+pub(crate) mod verdict;

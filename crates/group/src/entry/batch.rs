@@ -1,0 +1,321 @@
+//! The payload of a Batch entry: commands of one gateway that enter the log together.
+//!
+//! `u8 version | u64 gateway | u64 incarnation | u64 sequence | record*`, little-endian, where a
+//! record is a command (see [`crate::entry::command`]) or a transaction: `u16 0xFFFF | u32 count of
+//! watched keys | (u8 database, u32 length, key, u64 version)* | u32 count of writes | command*`.
+//!
+//! A record may be preceded by its [`Caller`], as a command with id 0xFFFD and one argument.
+//! Otherwise the caller is the default user. The first release skips that command, like any unknown
+//! one.
+//!
+//! A batch contains only writes. The reads between them run only at the gateway (see
+//! the gateway's plans), so they cost the other replicas nothing.
+
+use bytes::Bytes;
+use kv::CommandId;
+use kv::users::Caller;
+use raft::NodeId;
+
+use crate::entry::command::{Command, MalformedCommand, Reader, push_command};
+
+const VERSION: u8 = 1;
+
+/// A reserved command id that marks a transaction.
+const TRANSACTION: u16 = 0xFFFF;
+
+/// The id of the command that names the caller of the next record.
+const CALLER: u16 = 0xFFFD;
+
+pub const HEADER_LENGTH: usize = 25;
+
+/// The identity of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchHeader {
+    /// The node that holds the clients.
+    pub gateway: NodeId,
+    /// The gateway's start count when it made the batch.
+    pub incarnation: u64,
+    /// Consecutive numbers from 1 within an incarnation.
+    pub sequence: u64,
+}
+
+impl BatchHeader {
+    /// Writes the header over the first [`HEADER_LENGTH`] bytes of `batch`.
+    pub fn write(&self, batch: &mut [u8]) {
+        batch[0] = VERSION;
+        batch[1..9].copy_from_slice(&self.gateway.0.to_le_bytes());
+        batch[9..17].copy_from_slice(&self.incarnation.to_le_bytes());
+        batch[17..25].copy_from_slice(&self.sequence.to_le_bytes());
+    }
+}
+
+/// The database, name and version of each watched key.
+pub(crate) type Watches<'a> = Vec<(u8, &'a [u8], u64)>;
+
+/// The next record of a batch.
+#[derive(Debug)]
+pub enum Record<'a> {
+    /// One write.
+    Command(Command<'a>),
+    /// An EXEC, whose commands run only if no watched key has changed.
+    Transaction {
+        watches: Watches<'a>,
+        /// The number of following commands that belong to the transaction.
+        writes: u32,
+    },
+}
+
+/// Reads a batch, checking every length.
+#[derive(Debug)]
+pub struct BatchReader<'a> {
+    reader: Reader<'a>,
+    caller: &'a [u8],
+}
+
+impl<'a> BatchReader<'a> {
+    /// Reads the header, and returns a reader at the first record.
+    pub fn open(bytes: &'a [u8]) -> Result<(BatchHeader, Self), MalformedCommand> {
+        let mut reader = Reader::new(bytes);
+        if reader.u8()? != VERSION {
+            return Err(MalformedCommand { at: 0 });
+        }
+        let header = BatchHeader {
+            gateway: NodeId(reader.u64()?),
+            incarnation: reader.u64()?,
+            sequence: reader.u64()?,
+        };
+        Ok((
+            header,
+            BatchReader {
+                reader,
+                caller: &[],
+            },
+        ))
+    }
+
+    /// Reads records that have no header before them.
+    pub fn at_record(bytes: &'a [u8]) -> Self {
+        BatchReader {
+            reader: Reader::new(bytes),
+            caller: &[],
+        }
+    }
+
+    /// Returns the offset of the next record or command.
+    pub fn position(&self) -> usize {
+        self.reader.position()
+    }
+
+    /// Seeks to an offset that [`BatchReader::position`] has returned.
+    pub fn go_to(&mut self, position: usize) {
+        self.reader.go_to(position);
+    }
+
+    /// The next record; `None` at the end.
+    pub fn next(&mut self) -> Result<Option<Record<'a>>, MalformedCommand> {
+        if self.reader.is_at_end() {
+            return Ok(None);
+        }
+        Ok(Some(match self.next_head()? {
+            None => Record::Command(self.reader.command()?),
+            Some((watches, writes)) => Record::Transaction { watches, writes },
+        }))
+    }
+
+    /// Reads the next record up to its first command. For a transaction, returns the watched keys
+    /// and the number of writes.
+    #[inline]
+    pub fn next_head(&mut self) -> Result<Option<(Watches<'a>, u32)>, MalformedCommand> {
+        self.read_caller()?;
+        let mut peek = self.reader.clone();
+        if peek.u16()? != TRANSACTION {
+            return Ok(None);
+        }
+        self.reader = peek;
+        let watch_count = self.reader.u32()?;
+        let mut watches = Vec::new();
+        for _ in 0..watch_count {
+            let db = self.reader.u8()?;
+            let key = self.reader.prefixed()?;
+            watches.push((db, key, self.reader.u64()?));
+        }
+        Ok(Some((watches, self.reader.u32()?)))
+    }
+
+    /// Reads only the id of the next record's command. Returns `None` for a transaction.
+    pub fn next_id(mut self) -> Result<Option<CommandId>, MalformedCommand> {
+        self.read_caller()?;
+        let id = self.reader.u16()?;
+        Ok((id != TRANSACTION).then_some(CommandId(id)))
+    }
+
+    /// Reads the next command of a transaction.
+    pub fn next_command(&mut self) -> Result<Command<'a>, MalformedCommand> {
+        self.read_caller()?;
+        self.reader.command()
+    }
+
+    /// The encoded caller of the record that was read last; empty if it names none.
+    pub fn caller(&self) -> &'a [u8] {
+        self.caller
+    }
+
+    fn read_caller(&mut self) -> Result<(), MalformedCommand> {
+        self.caller = match self.reader.clone().u16()? {
+            CALLER => self.reader.command()?.args.pop().unwrap_or_default(),
+            _ => &[],
+        };
+        Ok(())
+    }
+}
+
+/// Appends the caller of the next record, unless it is the default.
+pub fn push_caller(out: &mut Vec<u8>, caller: &Caller) {
+    if *caller != Caller::DEFAULT {
+        push_command(
+            out,
+            CommandId(CALLER),
+            0,
+            [&caller.encode()[..]].into_iter(),
+        );
+    }
+}
+
+/// Appends the head of a transaction; its writes follow as commands.
+pub fn push_transaction(out: &mut Vec<u8>, watches: &[Watch], writes: u32) {
+    out.extend_from_slice(&TRANSACTION.to_le_bytes());
+    out.extend_from_slice(&(watches.len() as u32).to_le_bytes());
+    for watch in watches {
+        out.push(watch.db);
+        out.extend_from_slice(&(watch.key.len() as u32).to_le_bytes());
+        out.extend_from_slice(&watch.key);
+        out.extend_from_slice(&watch.version.to_le_bytes());
+    }
+    out.extend_from_slice(&writes.to_le_bytes());
+}
+
+/// A watched key, and the version that WATCH saw. The version of a missing key is 0.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Watch {
+    pub db: u8,
+    pub key: Bytes,
+    pub version: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use raft::Random;
+
+    const HEADER: BatchHeader = BatchHeader {
+        gateway: NodeId(3),
+        incarnation: 0x0102_0304_0506_0708,
+        sequence: u64::MAX,
+    };
+
+    fn command(out: &mut Vec<u8>, args: &[&[u8]]) {
+        push_command(out, CommandId(2), 4, args.iter().copied());
+    }
+
+    fn batch() -> Vec<u8> {
+        let mut bytes = vec![0; HEADER_LENGTH];
+        HEADER.write(&mut bytes);
+        command(&mut bytes, &[b"SET", b"a", b"1"]);
+        let watch = |key: &'static [u8], version| Watch {
+            db: 1,
+            key: Bytes::from_static(key),
+            version,
+        };
+        push_transaction(&mut bytes, &[watch(b"w", 7), watch(b"", 0)], 2);
+        command(&mut bytes, &[b"INCR", b"a"]);
+        command(&mut bytes, &[b"DEL", b"b"]);
+        command(&mut bytes, &[b"INCR", b"c"]);
+        bytes
+    }
+
+    /// Reads a batch until it ends or is malformed, and counts the records.
+    fn read(bytes: &[u8]) -> (usize, Result<(), MalformedCommand>) {
+        let mut seen = 0;
+        let outcome = BatchReader::open(bytes).and_then(|(_, mut reader)| {
+            while let Some(record) = reader.next()? {
+                seen += 1;
+                if let Record::Transaction { writes, .. } = record {
+                    for _ in 0..writes {
+                        reader.next_command()?;
+                        seen += 1;
+                    }
+                }
+            }
+            Ok(())
+        });
+        (seen, outcome)
+    }
+
+    #[test]
+    fn a_batch_reads_back_as_it_was_written() {
+        let bytes = batch();
+        let (header, mut reader) = BatchReader::open(&bytes).expect("whole");
+        assert_eq!(header, HEADER);
+        let Ok(Some(Record::Command(first))) = reader.next() else {
+            panic!("a command");
+        };
+        assert_eq!(first.args[..], [&b"SET"[..], b"a", b"1"]);
+        let Ok(Some(Record::Transaction { watches, writes })) = reader.next() else {
+            panic!("a transaction");
+        };
+        assert_eq!(watches, [(1, &b"w"[..], 7), (1, b"", 0)]);
+        assert_eq!(writes, 2);
+        for name in [&b"INCR"[..], b"DEL"] {
+            assert_eq!(reader.next_command().expect("whole").args[0], name);
+        }
+        assert!(matches!(reader.next(), Ok(Some(Record::Command(_)))));
+        assert!(matches!(reader.next(), Ok(None)));
+    }
+
+    #[test]
+    fn a_header_alone_is_an_empty_batch_and_less_is_none() {
+        let bytes = batch();
+        assert_eq!(read(&bytes[..HEADER_LENGTH]), (0, Ok(())));
+        for length in 0..HEADER_LENGTH {
+            assert!(BatchReader::open(&bytes[..length]).is_err());
+        }
+        let newer = [&[VERSION + 1], &bytes[1..]].concat();
+        assert!(BatchReader::open(&newer).is_err());
+    }
+
+    #[test]
+    fn a_batch_that_is_cut_is_read_up_to_the_cut() {
+        let bytes = batch();
+        let (all, outcome) = read(&bytes);
+        assert_eq!((all, outcome), (5, Ok(())));
+        let mut before = 0;
+        let mut whole = Vec::new();
+        for length in HEADER_LENGTH..bytes.len() {
+            let (seen, outcome) = read(&bytes[..length]);
+            assert!(seen >= before && seen < all, "cut at {length}");
+            before = seen;
+            if outcome.is_ok() {
+                whole.push(seen);
+            }
+        }
+        // A cut between records goes unnoticed. That is safe, because log entries are atomic.
+        assert_eq!(whole, [0, 1, 4]);
+    }
+
+    #[test]
+    fn bytes_that_are_changed_at_random_are_read_without_harm() {
+        let bytes = batch();
+        let mut random = Random::new(1);
+        for _ in 0..20_000 {
+            let mut changed = bytes.clone();
+            for _ in 0..=random.next_u64() % 4 {
+                let place = random.next_u64() as usize % changed.len();
+                changed[place] = random.next_u64() as u8;
+            }
+            let length = random.next_u64() as usize % (changed.len() + 1);
+            // Every record consumes bytes, so the input's length bounds their number.
+            assert!(read(&changed[..length]).0 <= length);
+        }
+    }
+}

@@ -1,0 +1,426 @@
+//! This node's part of one Raft group: the log, the state machine, and the members.
+//!
+//! Batches, read tokens and requests go in as values. Committed entries and confirmed read indexes come
+//! out as a [`Progress`]. Each submodule is one duty of the group, and `view` is what a gateway sees.
+
+mod checks;
+mod clocks;
+mod disks;
+mod levels;
+mod members;
+mod membership;
+mod memory;
+mod snapshots;
+mod start;
+mod stop;
+mod verdicts;
+mod view;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use buggify::Point;
+use bytes::Bytes;
+use kv::CommandTable;
+use raft::{
+    Entry, EntryKind, Envelope, LogIndex, Message, NodeId, Raft, ReadEntries, ReadRequestId,
+    ReadToken, Recovered, SendSnapshot, WriteId,
+};
+
+use crate::admission::Refused;
+use crate::admission::runs::LostHistory;
+use crate::compaction::Compaction;
+use crate::config::{Config, Disconnect, Now, PeerInfo};
+use crate::consistency::Consistency;
+use crate::entry::batch::BatchReader;
+use crate::log_clock::LogClock;
+use crate::message::{Forward, ForwardRefused, PeerMessage, Refusal};
+use crate::state::Machine;
+use crate::state::snapshot::LoadedSnapshot;
+use crate::storage;
+
+use self::disks::Disks;
+use self::levels::Raise;
+use self::membership::Changes;
+use self::memory::Memories;
+use self::verdicts::Verdicts;
+
+pub use self::members::{Consensus, Member};
+pub use self::membership::{Answer, Begun, Goal, MemberChange};
+pub use self::memory::MemorySample;
+pub use self::start::StartError;
+
+/// A forwarded batch may be twice this node's `max-entry-size`, but at most this much more: it must fit a frame.
+const FORWARD_SLACK_BYTES_MAX: usize = 32 << 20;
+
+/// Raft and the state machine that it drives.
+#[derive(Debug)]
+pub struct Group {
+    pub(crate) config: Config,
+    /// The time of the input that is being handled.
+    pub(crate) now: Now,
+    pub(crate) raft: Raft,
+    /// The replicated state.
+    pub(crate) machine: Machine,
+    /// Raft's state as of the last drain.
+    pub(crate) consensus: Consensus,
+    /// The current leader, or the previous one while there is none.
+    pub(crate) last_leader: Option<NodeId>,
+    /// The last time at which a leader was known.
+    pub(crate) last_leader_us: u64,
+    /// All members, this node included.
+    pub(crate) members: BTreeMap<NodeId, Member>,
+    /// Membership changes in progress.
+    changes: Changes,
+    /// The log's time, by which keys expire, and the members' clocks.
+    pub(crate) log_clock: LogClock,
+    /// Decides when to take a snapshot, and how far to cut the log.
+    pub(crate) compaction: Compaction,
+    /// The members' state hashes.
+    pub(crate) consistency: Consistency,
+    /// The members' full disks.
+    pub(crate) disks: Disks,
+    /// The members' free memory.
+    pub(crate) memories: Memories,
+    /// Messages that leave at the next drain.
+    pub(crate) messages: Vec<(NodeId, PeerMessage)>,
+    /// Messages that wait for a write to become durable, oldest first.
+    held: VecDeque<(WriteId, Vec<Envelope>)>,
+    /// Followers that are receiving a snapshot, with the last entry in it.
+    pub(crate) sending: BTreeMap<NodeId, LogIndex>,
+    /// This leader's last time entry. No other is proposed before it is applied.
+    time_entry: Option<LogIndex>,
+    /// This leader's entry that raises the feature level, until it is applied.
+    raise: Option<Raise>,
+    /// Verdicts on long scripts that this node has asked for.
+    verdicts: Verdicts,
+    /// The reason why the node must stop, if it must.
+    pub(crate) fatal: Option<String>,
+    /// Proof that this node has lost entries that it acknowledged.
+    pub(crate) outdated: Option<Refused>,
+}
+
+/// The results of consensus: work for the shell, and news for the clients.
+#[derive(Debug)]
+pub struct Progress {
+    /// Records for the log on disk.
+    pub write: Option<Write>,
+    /// Entries to read back from the disk.
+    pub entry_reads: Vec<ReadEntries>,
+    /// Followers that need the newest snapshot.
+    pub send_snapshots: Vec<SendSnapshot>,
+    /// True if the role or the leader has changed.
+    pub has_new_role: bool,
+    /// Entries to apply, in order. They share their bytes with the log.
+    pub committed: Vec<Entry>,
+    /// Confirmed read indexes.
+    pub reads: Vec<(ReadToken, LogIndex)>,
+    /// Read requests that no leader will answer.
+    pub reads_failed: Vec<ReadToken>,
+}
+
+impl Group {
+    /// Starts from the recovered log, and from the snapshot before it if there is one.
+    pub fn new(
+        config: Config,
+        commands: &'static CommandTable,
+        mut recovered: Recovered,
+        snapshot: Option<LoadedSnapshot>,
+        now: Now,
+    ) -> Result<Self, StartError> {
+        if config.tick_ms == 0 || config.tick_ms > config.heartbeat_ms {
+            return Err(StartError::Tick {
+                tick_ms: config.tick_ms,
+                heartbeat_ms: config.heartbeat_ms,
+            });
+        }
+        config.feature_levels.check(config.feature_level_found)?;
+        recovered.snapshot = snapshot.as_ref().map(|snapshot| snapshot.meta.clone());
+        let raft = Raft::new(start::raft_config(&config), recovered)?;
+        let (machine, loaded) = match snapshot {
+            Some(snapshot) => {
+                let level = snapshot.machine.feature_level();
+                config.feature_levels.check(level)?;
+                (
+                    snapshot.machine.with_commands(commands),
+                    Some((snapshot.meta, snapshot.bytes)),
+                )
+            }
+            None => (Machine::new(commands), None),
+        };
+        let mut group = Group {
+            now,
+            machine,
+            consensus: Consensus::of(&raft),
+            raft,
+            last_leader: None,
+            last_leader_us: 0,
+            members: start::members(&config),
+            changes: Changes::new(),
+            log_clock: LogClock::new(config.node, now),
+            compaction: Compaction::default(),
+            consistency: Consistency::default(),
+            disks: Disks::default(),
+            memories: Memories::default(),
+            messages: Vec::new(),
+            held: VecDeque::new(),
+            sending: BTreeMap::new(),
+            time_entry: None,
+            raise: None,
+            verdicts: Verdicts::default(),
+            fatal: None,
+            outdated: None,
+            config,
+        };
+        if let Some((meta, bytes)) = loaded {
+            group.note_loaded(&meta, bytes);
+        }
+        Ok(group)
+    }
+
+    /// Sets the time of the input that comes next.
+    #[inline]
+    pub fn set_now(&mut self, now: Now) {
+        self.now = now;
+        self.log_clock.set_now(now);
+        // With 0, the entry inherits the previous entry's time.
+        let time_ms = self.log_clock.time_ms();
+        self.raft.set_wall_ms(time_ms.unwrap_or(0));
+    }
+
+    /// Advances the timers of Raft and the log's time.
+    pub fn tick(&mut self) {
+        self.raft.tick();
+        self.tick_clocks();
+    }
+
+    /// Does the periodic work that needs no gateway. `is_paused` is true during CLIENT PAUSE.
+    pub fn maintain(&mut self, is_paused: bool, feature_level_max: u32) {
+        self.machine.store.tidy();
+        self.propose_time(is_paused);
+        self.refresh_members();
+        self.tick_disks();
+        self.advance_intents();
+        self.raise_level(feature_level_max);
+    }
+
+    /// Appends a batch of this node's gateway. Returns false if Raft does not take it.
+    #[inline]
+    pub fn propose_batch(&mut self, batch: Bytes, time_ms: u64) -> bool {
+        self.raft.propose(EntryKind::Batch, batch, time_ms).is_ok()
+    }
+
+    /// As the leader, appends an entry without effect.
+    pub fn propose_noop(&mut self) {
+        if let Some(time_ms) = self.stamp_ms() {
+            let _ = self.raft.propose(EntryKind::Noop, Bytes::new(), time_ms);
+        }
+    }
+
+    /// Requests a read index. Returns false if no leader is known.
+    #[inline]
+    pub fn read_index(&mut self, token: ReadToken) -> bool {
+        self.raft.read_index(token).is_ok()
+    }
+
+    /// Starts an election.
+    pub fn campaign(&mut self) {
+        self.raft.campaign();
+    }
+
+    /// Lets committed entries come out while an earlier one is not fully applied.
+    pub fn set_read_ahead(&mut self, reads_ahead: bool) {
+        self.raft.set_read_ahead(reads_ahead);
+    }
+
+    /// Takes entries that were read back from the log on disk.
+    pub fn entries_read(&mut self, request: ReadRequestId, entries: Vec<Entry>) {
+        self.raft.entries_read(request, entries);
+    }
+
+    /// Returns the queue of messages to peers. The replica adds those of the gateway, and empties it.
+    #[inline]
+    pub fn messages(&mut self) -> &mut Vec<(NodeId, PeerMessage)> {
+        &mut self.messages
+    }
+
+    /// Takes the proof that this node has lost entries that it acknowledged.
+    pub fn take_outdated(&mut self) -> Option<Refused> {
+        self.outdated.take()
+    }
+
+    /// Handles a new connection to a peer.
+    pub fn peer_connected(&mut self, peer: NodeId, info: PeerInfo) {
+        self.ask_for_clock(peer, info.feature_level);
+        match self.members.get_mut(&peer) {
+            Some(member) => member.connect(info),
+            None => self.non_member_connected(peer, info),
+        }
+        self.changes.note_connected();
+        self.raft.peer_connected(peer);
+    }
+
+    /// Handles the end of a connection to a peer.
+    pub fn peer_disconnected(&mut self, peer: NodeId, reason: Disconnect) {
+        if let Some(member) = self.members.get_mut(&peer) {
+            member.connected = false;
+            member.stopping = None;
+        }
+        self.non_member_disconnected(peer);
+        if reason == Disconnect::Reset {
+            self.raft.peer_reset(peer);
+        }
+    }
+
+    /// Notes that a write, and all before it, is on stable storage.
+    pub fn persisted(&mut self, write: WriteId) {
+        self.raft.persisted(write);
+        while self.held.front().is_some_and(|(held, _)| *held <= write) {
+            if let Some((_, envelopes)) = self.held.pop_front() {
+                self.send(envelopes);
+            }
+        }
+    }
+
+    /// Returns the number of messages that wait for the disk.
+    pub fn held_messages(&self) -> usize {
+        self.held.iter().map(|(_, envelopes)| envelopes.len()).sum()
+    }
+
+    /// Handles a message of the Raft algorithm.
+    pub fn step(&mut self, from: NodeId, message: Message) {
+        let envelope = Envelope {
+            cluster: self.config.cluster,
+            group: self.config.group,
+            from,
+            to: self.config.node,
+            message: self.admit_to_disk(message),
+        };
+        match self.raft.step(envelope) {
+            Ok(()) => {}
+            Err(raft::StepError::CommitBeyondLog { commit, last }) => {
+                let lost = LostHistory::Entries {
+                    acknowledged: commit,
+                    last,
+                };
+                self.outdated = Some(Refused::data_lost(self.config.node.0, lost, from.0));
+            }
+            Err(error) => tracing::warn!(%from, %error, "refused a message"),
+        }
+    }
+
+    /// Appends a batch that a gateway has forwarded.
+    pub fn forwarded(&mut self, from: NodeId, forward: Forward) {
+        let header = match BatchReader::open(&forward.batch) {
+            Ok((header, _)) if header.gateway == from => header,
+            _ => {
+                tracing::warn!(%from, "refused a malformed forwarded batch");
+                return;
+            }
+        };
+        // More copies in the log would only leave a lagging gateway further behind. The first batch of a run
+        // goes in anyway: a node on an old disk learns from it that its numbers were used.
+        if header.sequence > 1 && self.machine.has_applied(&header) {
+            return;
+        }
+        let limit = self.config.entry_bytes_max;
+        let oversized = forward.batch.len() > limit + limit.min(FORWARD_SLACK_BYTES_MAX);
+        let has_no_time = self.raft.is_leader() && self.stamp_ms().is_none();
+        let reason = if oversized {
+            Refusal::Malformed
+        } else if has_no_time || buggify::point(Point::ForwardRefusedBusy) {
+            Refusal::Busy
+        } else if !self.admit_batch(from, forward.batch.len())
+            || buggify::point(Point::ForwardRefusedFull)
+        {
+            Refusal::DiskFull
+        } else {
+            let time_ms = self.stamp_ms().unwrap_or(0);
+            match self.raft.propose(EntryKind::Batch, forward.batch, time_ms) {
+                Ok(_) => return,
+                Err(raft::ProposeError::NotLeader { .. }) => Refusal::NotLeader,
+                Err(_) => Refusal::Busy,
+            }
+        };
+        let refusal = ForwardRefused {
+            term: forward.term,
+            incarnation: header.incarnation,
+            sequence: header.sequence,
+            reason,
+            leader: self.raft.leader(),
+        };
+        self.messages
+            .push((from, PeerMessage::ForwardRefused(refusal)));
+    }
+
+    /// Queues Raft's messages, and returns its other output. Returns `None` if Raft has nothing to do.
+    pub fn poll(&mut self) -> Option<Progress> {
+        let ready = self.raft.ready()?;
+        self.send(ready.messages);
+        let write = ready.persist.map(|mut persist| {
+            self.note_appended(&persist);
+            let envelopes = std::mem::take(&mut persist.messages);
+            if !envelopes.is_empty() {
+                self.held.push_back((persist.write, envelopes));
+            }
+            let group = self.config.group;
+            let records = storage::records(group, &persist, self.raft.snapshot().time_ms);
+            self.compaction.note_written(&self.config, &records);
+            Write {
+                id: persist.write,
+                records,
+                sync: persist.sync,
+            }
+        });
+        Some(Progress {
+            write,
+            entry_reads: ready.read_entries,
+            send_snapshots: ready.send_snapshots,
+            has_new_role: ready.soft_state.is_some(),
+            committed: ready.apply,
+            reads: ready.reads,
+            reads_failed: ready.reads_failed,
+        })
+    }
+
+    /// As the leader, proposes an entry that advances the log's time when a key or wait is due.
+    /// During CLIENT PAUSE, only waits count.
+    fn propose_time(&mut self, is_paused: bool) {
+        let applied = self.consensus.applied;
+        let is_under_way = self.time_entry.is_some_and(|index| index > applied);
+        if is_under_way || self.consensus.disk_full || !self.raft.is_leader() {
+            return;
+        }
+        self.time_entry = None;
+        let Some(time_ms) = self.stamp_ms() else {
+            return;
+        };
+        let store = &self.machine.store;
+        let next_expiry = store.next_expiry().filter(|_| !is_paused);
+        let mut next = next_expiry.into_iter().chain(store.next_wait_end());
+        let is_due = next.any(|at| at <= time_ms.max(store.time_ms()));
+        let is_due = is_due || (!is_paused && store.needs_eviction());
+        let is_due = is_due || buggify::point(Point::TimeEntryUnasked);
+        if is_due && let Ok(id) = self.raft.propose(EntryKind::Noop, Bytes::new(), time_ms) {
+            self.time_entry = Some(id.index);
+        }
+    }
+
+    fn send(&mut self, envelopes: Vec<Envelope>) {
+        self.messages.extend(
+            envelopes
+                .into_iter()
+                .map(|envelope| (envelope.to, PeerMessage::Raft(envelope.message))),
+        );
+    }
+}
+
+/// One write for the log on disk: durable as a whole, after all writes before it.
+#[derive(Debug)]
+pub struct Write {
+    /// The id by which the shell reports that the write is durable.
+    pub id: WriteId,
+    /// The records, in order.
+    pub records: Vec<wal::Record>,
+    /// True if anything waits for it to be durable.
+    pub sync: bool,
+}

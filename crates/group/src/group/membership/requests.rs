@@ -1,0 +1,434 @@
+//! Checks requests for membership changes, and proposes them.
+
+use raft::{EntryId, MembershipChange, NodeId};
+
+use crate::entry::features::FeatureLevels;
+use crate::entry::roster::{Intent, Roster, RosterEntry};
+use crate::group::Group;
+
+use super::intents::{intent_to_vote, next_change, set_intent};
+
+/// The most by which a requested id may exceed the next free one.
+const ID_LEAP_MAX: u64 = 1000;
+
+/// The numbers of voters and of live voters, which tell how many may still fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Spare {
+    voters: usize,
+    alive: usize,
+}
+
+impl Spare {
+    fn majority(self) -> usize {
+        self.voters / 2 + 1
+    }
+
+    fn count(self) -> isize {
+        self.alive as isize - self.majority() as isize
+    }
+}
+
+impl Group {
+    /// Checks a request and begins to carry it out. The error is the client's reply.
+    pub fn change_members(&mut self, request: &MemberChange) -> Result<Begun, String> {
+        if !self.raft.is_leader() {
+            return Err(self.not_leader_error());
+        }
+        match *request {
+            MemberChange::Transfer(to) => Ok(match self.begin_transfer(to)? {
+                None => Begun::Already(Answer::Done),
+                Some(goal) => Begun::Proposed(goal, Answer::Done),
+            }),
+            _ => self.begin_change(request),
+        }
+    }
+
+    fn begin_transfer(&mut self, to: NodeId) -> Result<Option<Goal>, String> {
+        if to == self.config.node {
+            return Ok(None);
+        }
+        let conf = self.raft.conf();
+        if !conf.contains(to) {
+            let next_id = self.roster().next_id;
+            return Err(unknown_id(self, to, next_id));
+        }
+        if !conf.is_voter(to) {
+            return Err(format!(
+                "ERR node {} is a learner: only a voter can lead; QUORATE PROMOTE {} makes it one",
+                to.0, to.0
+            ));
+        }
+        if !self.is_alive(to) {
+            return Err(format!(
+                "ERR node {} does not answer: it cannot take over; start it, or repair its connection",
+                to.0
+            ));
+        }
+        match self.raft.transfer_leadership(Some(to)) {
+            Ok(_) => Ok(Some(Goal::Leads(to))),
+            Err(error) => Err(format!("ERR {error}, nothing was changed")),
+        }
+    }
+
+    fn begin_change(&mut self, request: &MemberChange) -> Result<Begun, String> {
+        if let MemberChange::Add { levels, .. } = request
+            && let Some(Err(error)) = levels.map(|levels| self.check_levels(levels))
+        {
+            return Err(format!("ERR {error}, nothing was changed"));
+        }
+        if let MemberChange::Add { token, is_join, .. } = request
+            && *is_join
+            && let Some(id) = self.machine.roster.with_token(*token)
+            && self.raft.conf_committed().1.contains(id)
+        {
+            return Ok(Begun::Already(Answer::Joined(id)));
+        }
+        let is_busy = self.is_changing() || !self.changes.rosters.is_settled();
+        if is_busy {
+            return Err(
+                "ERR a change of members is under way, nothing was changed: try again when it is done"
+                    .to_owned(),
+            );
+        }
+        match request {
+            MemberChange::Add { .. } => self.begin_add(request),
+            MemberChange::Remove { id, force } => self.begin_remove(*id, *force),
+            MemberChange::Demote { id, force } => self.begin_demote(*id, *force),
+            MemberChange::Promote(id) => self.begin_promote(*id),
+            MemberChange::Transfer(_) => Err("ERR syntax error".to_owned()),
+        }
+    }
+
+    fn begin_add(&mut self, request: &MemberChange) -> Result<Begun, String> {
+        let MemberChange::Add {
+            peer_addr,
+            id,
+            token,
+            replaces,
+            is_learner,
+            is_join,
+            levels: _,
+        } = request
+        else {
+            return Err("ERR syntax error".to_owned());
+        };
+        if !self.config.serves_peers {
+            return Err(
+                "ERR this node has no address for other nodes: set peer-bind, restart it, and \
+                 then add the node"
+                    .to_owned(),
+            );
+        }
+        let mut roster = self.own_roster();
+        // A replacement may reuse the address of the node that it replaces.
+        if let Some(id) = roster.at_address(peer_addr)
+            && Some(id) != *replaces
+        {
+            return self.add_known(id, *is_join, *token);
+        }
+        let intent = match (replaces, is_learner) {
+            (Some(old), _) => self.plan_replacement(*old, &mut roster)?,
+            (None, true) => Intent::Stay,
+            (None, false) => Intent::Vote,
+        };
+        let id = new_id(*id, roster.next_id)?;
+        let enrolled = RosterEntry {
+            peer_addr: peer_addr.clone(),
+            token: *token,
+            intent,
+        };
+        roster.members.insert(id, enrolled);
+        roster.next_id = id.0 + 1;
+        let answer = match is_join {
+            true => Answer::Joined(id),
+            false => Answer::Id(id),
+        };
+        let entry = self.propose_change(MembershipChange::AddLearner(id), &roster)?;
+        Ok(Begun::Proposed(Goal::Applied(entry), answer))
+    }
+
+    /// Returns the intent of a node that replaces `old`. An old voter leaves once the new node has
+    /// caught up. An old learner leaves at once, and the new node inherits its intent.
+    fn plan_replacement(&self, old: NodeId, roster: &mut Roster) -> Result<Intent, String> {
+        self.must_be_member(old, roster)?;
+        if self.is_alive(old) {
+            return Err(format!(
+                "ERR node {} answers, nothing was changed: only a dead node can be replaced; to \
+                 move one, add the new node first and then remove the old one",
+                old.0
+            ));
+        }
+        if let Some(new) = roster.replacement_of(old) {
+            return Err(format!(
+                "ERR node {} is already replacing node {}, nothing was changed: start it, or \
+                 replace it if it is lost too",
+                new.0, old.0
+            ));
+        }
+        let intent = roster.intent(old);
+        if intent == Intent::Leave {
+            return Err(format!(
+                "ERR node {} is being removed already, nothing was changed: add the new node \
+                 without replacing another",
+                old.0
+            ));
+        }
+        if self.raft.conf().is_voter(old) {
+            return Ok(Intent::Replace(old));
+        }
+        set_intent(roster, old, Intent::Leave);
+        Ok(intent)
+    }
+
+    /// Handles a request to add a node at a member's address. If that member was only announced,
+    /// this is the expected node, and its token is recorded for future leaders.
+    fn add_known(&mut self, id: NodeId, is_join: bool, token: u64) -> Result<Begun, String> {
+        let was_met = self
+            .members
+            .get(&id)
+            .is_some_and(|member| member.connected || member.matched > 0)
+            || self.machine.was_ever_active(id);
+        let is_expected = self.roster().members.get(&id).is_some_and(|enrolled| {
+            enrolled.token == 0 && !was_met && !self.raft.conf().is_voter(id)
+        });
+        if is_join && is_expected {
+            let mut roster = self.own_roster();
+            roster.members.entry(id).or_default().token = token;
+            let entry = self.propose_change(MembershipChange::Keep, &roster)?;
+            return Ok(Begun::Proposed(Goal::Applied(entry), Answer::Joined(id)));
+        }
+        Err(format!(
+            "ERR node {} is a member at this address already, nothing was changed; if it lost its data, \
+             join with --replace {}, or remove it first",
+            id.0, id.0
+        ))
+    }
+
+    fn begin_remove(&mut self, id: NodeId, force: bool) -> Result<Begun, String> {
+        let mut roster = self.own_roster();
+        self.must_be_member(id, &roster)?;
+        if !self.raft.conf().is_voter(id) {
+            roster.members.remove(&id);
+            let entry = self.propose_change(MembershipChange::RemoveLearner(id), &roster)?;
+            return Ok(Begun::Proposed(Goal::Applied(entry), Answer::Done));
+        }
+        self.check_fault_tolerance(id, force)?;
+        set_intent(&mut roster, id, Intent::Leave);
+        let first = self.propose_change(MembershipChange::Demote(id), &roster)?;
+        // The next leader removes this one, which does not hear of it.
+        let goal = match id == self.config.node {
+            true => Goal::Applied(first),
+            false => Goal::Removed { first, node: id },
+        };
+        Ok(Begun::Proposed(goal, Answer::Done))
+    }
+
+    fn begin_demote(&mut self, id: NodeId, force: bool) -> Result<Begun, String> {
+        let mut roster = self.own_roster();
+        self.must_be_member(id, &roster)?;
+        if !self.raft.conf().is_voter(id) {
+            return Err(format!("ERR node {} is a learner already", id.0));
+        }
+        self.check_fault_tolerance(id, force)?;
+        set_intent(&mut roster, id, Intent::Stay);
+        let entry = self.propose_change(MembershipChange::Demote(id), &roster)?;
+        Ok(Begun::Proposed(Goal::Applied(entry), Answer::Done))
+    }
+
+    fn begin_promote(&mut self, id: NodeId) -> Result<Begun, String> {
+        let mut roster = self.own_roster();
+        self.must_be_member(id, &roster)?;
+        if self.raft.conf().is_voter(id) {
+            return Ok(Begun::Already(Answer::Done));
+        }
+        if !self.was_heard(id) {
+            return Err(format!(
+                "ERR node {} was not heard from yet, nothing was changed: start it first, and wait until \
+                 it has caught up",
+                id.0
+            ));
+        }
+        let intent = intent_to_vote(&roster, id);
+        let Some(change) = next_change(self.raft.conf(), &mut roster, id, intent) else {
+            return Ok(Begun::Already(Answer::Done));
+        };
+        let entry = self.propose_change(change, &roster)?;
+        Ok(Begun::Proposed(Goal::Applied(entry), Answer::Done))
+    }
+
+    fn must_be_member(&self, id: NodeId, roster: &Roster) -> Result<(), String> {
+        match self.raft.conf().contains(id) {
+            true => Ok(()),
+            false => Err(unknown_id(self, id, roster.next_id)),
+        }
+    }
+
+    /// Refuses to take a node's vote if that would leave no room for a failure.
+    fn check_fault_tolerance(&self, id: NodeId, force: bool) -> Result<(), String> {
+        let voters = &self.raft.conf().voters;
+        if voters.len() == 1 {
+            return Err(format!(
+                "ERR node {} is the only voter, nothing was changed: add another node first",
+                id.0
+            ));
+        }
+        let spare = |without: Option<NodeId>| {
+            let left = voters.iter().filter(|voter| Some(**voter) != without);
+            let (mut voters, mut alive) = (0, 0);
+            for voter in left {
+                voters += 1;
+                alive += usize::from(self.is_alive(*voter));
+            }
+            Spare { voters, alive }
+        };
+        let (before, after) = (spare(None), spare(Some(id)));
+        if after.count() < 0 {
+            return Err(format!(
+                "ERR only {} of the {} remaining voters answer, and {} are needed: the quorum \
+                 would be lost, nothing was changed; bring the others back, or remove them first",
+                after.alive,
+                after.voters,
+                after.majority()
+            ));
+        }
+        if after.count() < before.count() && after.count() == 0 && !force {
+            return Err(format!(
+                "ERR all {} voters that answer would then be needed, so one more failure would \
+                 stop all reads and writes, nothing was changed; FORCE does it all the same",
+                after.alive
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns true if a member is connected and recently heard from. Only meaningful on the
+    /// leader.
+    fn is_alive(&self, id: NodeId) -> bool {
+        let member = self.members.get(&id);
+        let is_there = member.is_some_and(|member| member.connected && member.is_alive);
+        is_there || id == self.config.node
+    }
+}
+
+/// The immediate result of a valid request.
+pub enum Begun {
+    /// The cluster is already in the requested state.
+    Already(Answer),
+    /// The change is in progress.
+    Proposed(Goal, Answer),
+}
+
+/// Returns the requested id, or the next free one. Skipped ids are lost forever, so a large jump is
+/// refused as a typing error.
+fn new_id(wanted: Option<NodeId>, next_id: u64) -> Result<NodeId, String> {
+    let next_id = next_id.max(1);
+    let id = wanted.map_or(next_id, |id| id.0);
+    if id < next_id {
+        return Err(format!(
+            "ERR id {id} was used before, and ids are never reused: the next free one is {next_id}"
+        ));
+    }
+    if id - next_id > ID_LEAP_MAX {
+        return Err(format!(
+            "ERR id {id} is far above the next free one, {next_id}, nothing was changed: the ids between \
+             could never be used; choose one up to {}",
+            next_id.saturating_add(ID_LEAP_MAX)
+        ));
+    }
+    Ok(NodeId(id))
+}
+
+/// The event that completes a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// This entry is applied.
+    Applied(EntryId),
+    /// This entry is applied, and then one that removes the node.
+    Removed { first: EntryId, node: NodeId },
+    /// The same, with the first entry applied.
+    Gone(NodeId),
+    /// The node leads.
+    Leads(NodeId),
+}
+
+/// The reply to a successful change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// `OK`.
+    Done,
+    /// The id of the new node.
+    Id(NodeId),
+    /// The id, and what a node that joins needs to know.
+    Joined(NodeId),
+}
+
+/// A requested change of the members or of the leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberChange {
+    /// A new node.
+    Add {
+        peer_addr: String,
+        /// The requested id, or `None` for the next free one.
+        id: Option<NodeId>,
+        /// The node's join token, or 0 if an operator adds it.
+        token: u64,
+        /// The member that it replaces.
+        replaces: Option<NodeId>,
+        /// True if the node should remain a learner.
+        is_learner: bool,
+        /// True if the node itself asks, and needs the cluster's details in the reply.
+        is_join: bool,
+        /// The feature levels that it knows, if it has said so.
+        levels: Option<FeatureLevels>,
+    },
+    /// Removes a member.
+    Remove {
+        id: NodeId,
+        /// Allows a change that leaves no room for a failure.
+        force: bool,
+    },
+    /// Makes a learner a voter.
+    Promote(NodeId),
+    /// Makes a voter a learner.
+    Demote {
+        id: NodeId,
+        /// See [`MemberChange::Remove`].
+        force: bool,
+    },
+    /// Transfers leadership.
+    Transfer(NodeId),
+}
+
+/// Returns the error for an unknown node id, listing the valid ones.
+fn unknown_id(group: &Group, id: NodeId, next_id: u64) -> String {
+    let ids: Vec<String> = group.members.keys().map(|id| id.0.to_string()).collect();
+    let before = match id.0 < next_id {
+        true => "; it was one before, and its id is not used again",
+        false => "",
+    };
+    format!(
+        "ERR node {} is not a member{before}: the members are {}",
+        id.0,
+        ids.join(", ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_rise_and_do_not_leap() {
+        assert_eq!(new_id(None, 0), Ok(NodeId(1)));
+        assert_eq!(new_id(None, 4), Ok(NodeId(4)));
+        assert_eq!(new_id(Some(NodeId(1004)), 4), Ok(NodeId(1004)));
+        for (id, said) in [
+            (3, "used before"),
+            (1005, "choose one up to 1004"),
+            (u64::MAX, "far above the next free one, 4"),
+        ] {
+            let refused = new_id(Some(NodeId(id)), 4).expect_err("refused");
+            assert!(refused.contains(said), "{refused}");
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! The replicated side of a node, sans-IO: one member of one Raft group, with its state machine.
+//!
+//! A [`Group`] takes batches of writes, commits them with Raft, and applies them. It knows no client
+//! and no session: it reports effects to an [`Observer`], and replies to a [`Sink`]. A gateway
+//! implements both, and reads the group through a shared reference. The crate uses no sockets, files,
+//! threads or clocks.
+//!
+//! # What goes where
+//!
+//! A module uses only those below it in this table.
+//!
+//! | module | job |
+//! |---|---|
+//! | `apply/` | applies committed entries, by the same code on every node |
+//! | `group/` | Raft and its duties: members, disks, memory, clocks, feature levels, snapshots, verdicts |
+//! | [`founding`] | a node without data founds a cluster, joins one, or stops |
+//! | [`admission`] | the handshake accepts or refuses a peer |
+//! | [`storage`] | Raft's entries as records of the log on disk |
+//! | `state/` | the state machine, which applies a batch exactly once, and its snapshots |
+//! | `message` | the messages between nodes |
+//! | `compaction/` | decides when to take a snapshot, and how far to cut the log |
+//! | `consistency` | compares the members' state hashes |
+//! | `log_clock/` | the log's time, by which keys expire |
+//! | `config` | the settings, and the facts that come with each input |
+//! | [`entry`] | the payload of each kind of entry |
+//!
+//! **To add a kind of entry**, name it in [`raft::EntryKind`] and encode its payload in `entry/`. Propose
+//! it from a duty in `group/`, and apply it in [`Group::begin_entry`]. It needs a new feature level.
+
+pub mod admission;
+pub mod entry;
+pub mod founding;
+pub mod storage;
+
+mod apply;
+mod compaction;
+mod config;
+mod consistency;
+mod group;
+mod log_clock;
+mod message;
+mod state;
+
+pub use apply::{Applied, Cursor, Observer, Sink, Start, watches_hold};
+pub use compaction::{Compaction, LastSnapshot};
+pub use config::{Config, Disconnect, Membership, NodeInfo, Now, PeerInfo};
+pub use consistency::{Consistency, StateHash};
+pub use group::{
+    Answer, Begun, Consensus, Goal, Group, Member, MemberChange, MemorySample, Progress,
+    StartError, Write,
+};
+pub use log_clock::{ClockRequest, ClockResponse, LogClock};
+pub use message::{
+    AskCopies, AskSubscribers, Copies, DiskState, Forward, ForwardRefused, PeerMessage, Refusal,
+    Stopping, Subscribers,
+};
+pub use state::restore::{HeadSummary, adopt, summary};
+pub use state::snapshot::{
+    LoadedSnapshot, Retired, Snapshot, SnapshotError, SnapshotLoader, key_loader,
+};
+pub use state::{Admission, LastBatch, Machine};

@@ -1,0 +1,344 @@
+//! The log's time: the clock with which the leader stamps entries, and each follower's estimate of
+//! it.
+//!
+//! Keys expire by the times of entries. A wall clock may jump by hours, so no single one sets these
+//! times. The leader advances the log's time by its monotonic clock, which only drifts, and steers
+//! it slowly towards the wall clocks of a majority of the voters. One faulty wall clock therefore
+//! cannot change a time to live, and absolute expiries follow the majority's time.
+//!
+//! # How clocks are compared
+//! Each member asks the others for their clocks once a second. The round trip bounds the other
+//! clock to a range (Cristian, "Probabilistic clock synchronization", 1989). An estimate changes
+//! only if it lies outside that range, so slow answers do no harm.
+//!
+//! A clock is stored as its offset from this node's monotonic clock, so that it needs no update
+//! unless it jumps.
+//!
+//! # Leaders come and go
+//! A follower learns the log's time from its leader's answers. If it becomes leader, it continues
+//! from there, regardless of its own wall clock.
+//!
+//! # Starts
+//! A process that has just started does not know the log's time. It learns it from any member that
+//! does. If no member does, the whole cluster was down, and keys have aged meanwhile: the first
+//! leader continues from the majority's wall clocks. It stamps no commands before it knows them.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use raft::NodeId;
+
+use crate::config::Now;
+
+/// The first feature level whose releases answer clock requests.
+const ANSWERS_FROM_LEVEL: u32 = 2;
+
+/// Steering changes the rate of the log's time by at most one part in this many. This bounds the
+/// error of a time to live.
+const STEERED_PART: i64 = 100;
+
+/// The longest interval that one steering step covers. It prevents a jump after the process was
+/// paused.
+const STEERED_US_MAX: u64 = 100_000;
+
+/// Clocks that differ by more than this are logged, and count as disagreeing at startup.
+const OFF_US: i64 = 1_000_000;
+
+/// The time that the first leader waits for another member's clock, if the known ones disagree.
+const DECISION_US: u64 = 1_000_000;
+
+/// If the log's time lags by this much, it jumps, because steering would never catch up. This
+/// happens if the first leader's clocks were unset: a machine without a battery boots in 1970.
+const UNSET_US: i64 = 365 * 24 * 3_600 * 1_000_000;
+
+/// A member's clock is ignored after three unanswered requests. Otherwise a wrong last reading
+/// would keep steering the log's time.
+const HEARD_US: u64 = 3_000_000;
+
+/// How often the members are asked for their clocks: usually, and until the log's time is settled.
+const ASK_PERIOD_US: u64 = 1_000_000;
+const ASK_PERIOD_AT_START_US: u64 = 100_000;
+
+/// The number of recent requests whose answers are accepted.
+const QUESTIONS_MAX: usize = 32;
+
+/// A member asks another for its clocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClockRequest {
+    /// The sender's [`Now::mono_us`]. Comes back in the answer.
+    pub asked_us: u64,
+}
+
+/// The answer to a [`ClockRequest`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClockResponse {
+    /// Copied from the request.
+    pub asked_us: u64,
+    /// The wall clock of the member that answers.
+    pub wall_ms: u64,
+    /// The log's time, if the member knows it.
+    pub log_ms: Option<u64>,
+}
+
+/// The clocks of the members and the log's time, as one node knows them.
+#[derive(Debug)]
+pub struct LogClock {
+    node: NodeId,
+    now: Now,
+    /// The offset of the log's time from this node's monotonic clock, once it is known.
+    ahead_us: Option<i64>,
+    /// True once this node has led or heard from a leader. Until then, any member's answer may
+    /// correct the log's time, because the first answers may have been slow.
+    is_settled: bool,
+    /// The wall clocks of the other members.
+    walls: BTreeMap<NodeId, Wall>,
+    /// The times of recent requests, oldest first.
+    asked_us: VecDeque<u64>,
+    /// When the log's time was last steered.
+    steered_us: u64,
+    /// When this node first led without knowing the log's time.
+    undecided_us: Option<u64>,
+    /// Members whose clocks were logged as wrong.
+    named: BTreeSet<NodeId>,
+}
+
+/// The wall clock of another member.
+#[derive(Clone, Copy, Debug)]
+struct Wall {
+    /// Its offset from this node's monotonic clock.
+    ahead_us: i64,
+    /// When the member last answered.
+    heard_us: u64,
+}
+
+impl LogClock {
+    pub(crate) fn new(node: NodeId, now: Now) -> Self {
+        LogClock {
+            node,
+            now,
+            ahead_us: None,
+            is_settled: false,
+            walls: BTreeMap::new(),
+            asked_us: VecDeque::new(),
+            steered_us: now.mono_us,
+            undecided_us: None,
+            named: BTreeSet::new(),
+        }
+    }
+
+    /// Takes the time of an input.
+    pub fn set_now(&mut self, now: Now) {
+        self.now = now;
+    }
+
+    /// The log's time; `None` if this node does not know it yet.
+    pub fn time_ms(&self) -> Option<u64> {
+        let time_us = self.now.mono_us.saturating_add_signed(self.ahead_us?);
+        Some(time_us / 1_000)
+    }
+
+    /// Raises the log's time to at least that of an entry.
+    pub(crate) fn at_least(&mut self, time_ms: u64) {
+        let least_us = distance(time_ms, self.now.mono_us);
+        self.ahead_us = self.ahead_us.map(|ahead_us| ahead_us.max(least_us));
+    }
+
+    /// Steers the log's time towards the clocks of a majority of the voters.
+    pub(crate) fn steer(&mut self, voters: &BTreeSet<NodeId>) {
+        let passed_us = self.now.mono_us.saturating_sub(self.steered_us);
+        self.steered_us = self.now.mono_us;
+        let most_us = passed_us.min(STEERED_US_MAX) as i64 / STEERED_PART;
+        if let Some((low, high)) = self.majority(voters)
+            && let Some(ahead_us) = &mut self.ahead_us
+        {
+            if low.saturating_sub(*ahead_us) > UNSET_US {
+                tracing::warn!(
+                    "the clocks jumped forward by more than a year: keys with an earlier time to \
+                     live expire now"
+                );
+                *ahead_us = low;
+            }
+            let aim_us = (*ahead_us).clamp(low, high);
+            let slowest_us = ahead_us.saturating_sub(most_us);
+            *ahead_us = aim_us.clamp(slowest_us, ahead_us.saturating_add(most_us));
+        }
+    }
+
+    /// Returns true if this node knows the log's time well enough to lead by it.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_settled
+    }
+
+    /// Settles the log's time on a leader: continues the known time, or sets it after a restart of
+    /// the whole cluster. `last_ms` is the time of the last entry. `answering` counts the connected
+    /// voters that answer clock requests, including this node.
+    pub(crate) fn decide(&mut self, voters: &BTreeSet<NodeId>, last_ms: u64, answering: usize) {
+        if self.ahead_us.is_some() {
+            self.is_settled = true;
+            return;
+        }
+        let now_us = self.now.mono_us;
+        let waits_us = now_us - *self.undecided_us.get_or_insert(now_us);
+        let last_us = distance(last_ms, now_us);
+        let time_us = match self.majority(voters) {
+            // The quorum that has elected this node is about to answer.
+            None if answering > voters.len() / 2 => return,
+            // Most members run the first release, whose leaders use their own clocks.
+            None => distance(self.now.wall_ms, now_us),
+            Some((low, high)) if high.saturating_sub(low) > OFF_US && waits_us < DECISION_US => {
+                return;
+            }
+            Some((low, high)) => last_us.clamp(low, high),
+        };
+        self.ahead_us = Some(time_us.max(last_us));
+        self.is_settled = true;
+    }
+
+    /// Returns a request for all members, if one is due.
+    pub(crate) fn ask(&mut self) -> Option<ClockRequest> {
+        let now_us = self.now.mono_us;
+        let period_us = match self.is_settled {
+            true => ASK_PERIOD_US,
+            false => ASK_PERIOD_AT_START_US,
+        };
+        let last_us = self.asked_us.back();
+        if last_us.is_some_and(|last_us| now_us.saturating_sub(*last_us) < period_us) {
+            return None;
+        }
+        Some(self.ask_now())
+    }
+
+    /// Returns a request for a newly connected member.
+    pub(crate) fn ask_now(&mut self) -> ClockRequest {
+        let asked_us = self.now.mono_us;
+        if self.asked_us.len() == QUESTIONS_MAX {
+            self.asked_us.pop_front();
+        }
+        self.asked_us.push_back(asked_us);
+        ClockRequest { asked_us }
+    }
+
+    /// The answer to a member's question.
+    pub(crate) fn answer(&self, request: ClockRequest) -> ClockResponse {
+        ClockResponse {
+            asked_us: request.asked_us,
+            wall_ms: self.now.wall_ms,
+            log_ms: self.time_ms().filter(|_| self.ahead_us.is_some()),
+        }
+    }
+
+    /// Handles a member's answer. The leader's answer determines the log's time.
+    pub(crate) fn answered(&mut self, from: NodeId, response: ClockResponse, is_leader: bool) {
+        if !self.asked_us.contains(&response.asked_us) {
+            return;
+        }
+        // The range of current values for a clock in the answer.
+        let range_us = |time_ms: u64| {
+            let low_us = distance(time_ms, self.now.mono_us);
+            let high_us = distance(time_ms.saturating_add(1), response.asked_us);
+            (low_us, high_us.max(low_us))
+        };
+        let own_us = distance(self.now.wall_ms, self.now.mono_us);
+        if let Some(log_ms) = response.log_ms
+            && (is_leader || !self.is_settled)
+        {
+            self.is_settled |= is_leader;
+            let apart_us = distance(log_ms, 0).saturating_sub(distance(response.wall_ms, 0));
+            let likely_us = own_us.saturating_add(apart_us);
+            self.ahead_us = Some(within(range_us(log_ms), self.ahead_us, likely_us));
+        }
+        let known_us = self.walls.get(&from).map(|wall| wall.ahead_us);
+        let wall = Wall {
+            ahead_us: within(range_us(response.wall_ms), known_us, own_us),
+            heard_us: self.now.mono_us,
+        };
+        self.walls.insert(from, wall);
+    }
+
+    /// Forgets the clocks of former members.
+    pub(crate) fn keep(&mut self, is_member: impl Fn(NodeId) -> bool) {
+        self.walls.retain(|node, _| is_member(*node));
+        self.named.retain(|node| is_member(*node));
+    }
+
+    /// Returns the offset of a member's wall clock from the voters' median, if both are known.
+    pub fn off_ms(&self, node: NodeId, voters: &BTreeSet<NodeId>) -> Option<i64> {
+        let (low, high) = self.majority(voters)?;
+        let off_us = self.wall_us(node)?.saturating_sub(i64::midpoint(low, high));
+        Some(off_us / 1_000)
+    }
+
+    /// Logs once when a member's clock goes wrong, and once when it recovers.
+    pub(crate) fn name(&mut self, voters: &BTreeSet<NodeId>) {
+        let nodes: Vec<NodeId> = self.walls.keys().copied().chain([self.node]).collect();
+        for node in nodes {
+            let Some(off_ms) = self.off_ms(node, voters) else {
+                self.named.remove(&node);
+                continue;
+            };
+            let off_us = off_ms.saturating_abs().saturating_mul(1_000);
+            let seconds = off_ms as f64 / 1_000.0;
+            if off_us > OFF_US && self.named.insert(node) {
+                tracing::warn!(
+                    node = node.0,
+                    seconds,
+                    "the clock of a node is off: correct it and keep it synchronized (NTP)"
+                );
+            } else if off_us < OFF_US / 2 && self.named.remove(&node) {
+                tracing::info!(node = node.0, seconds, "the clock of a node is right again");
+            }
+        }
+    }
+
+    /// Counts the members whose clocks are wrong.
+    pub fn off_count(&self) -> usize {
+        self.named.len()
+    }
+
+    /// Returns the possible range of the median of the voters' wall clocks, or `None` unless a
+    /// majority is known. The range is a single point if all of an odd number are known.
+    fn majority(&self, voters: &BTreeSet<NodeId>) -> Option<(i64, i64)> {
+        let mut known: Vec<i64> = voters
+            .iter()
+            .filter_map(|node| self.wall_us(*node))
+            .collect();
+        known.sort_unstable();
+        let majority = voters.len() / 2 + 1;
+        let first = known.len().checked_sub(majority)?;
+        Some((known[first], known[majority - 1]))
+    }
+
+    /// Returns the offset of a member's wall clock from this node's monotonic clock, if it is
+    /// recent.
+    fn wall_us(&self, node: NodeId) -> Option<i64> {
+        if node == self.node {
+            return Some(distance(self.now.wall_ms, self.now.mono_us));
+        }
+        let wall = self.walls.get(&node)?;
+        let silent_us = self.now.mono_us.saturating_sub(wall.heard_us);
+        (silent_us < HEARD_US).then_some(wall.ahead_us)
+    }
+}
+
+/// Returns true if a release with this feature level answers clock requests.
+pub(crate) fn answers(feature_level: u32) -> bool {
+    feature_level >= ANSWERS_FROM_LEVEL
+}
+
+/// Returns a time's offset from the monotonic clock, in microseconds.
+fn distance(time_ms: u64, mono_us: u64) -> i64 {
+    let time_us = i64::try_from(time_ms.saturating_mul(1_000)).unwrap_or(i64::MAX);
+    time_us.saturating_sub_unsigned(mono_us)
+}
+
+/// Clamps the previous estimate to a range. Without an estimate, assumes that both wall clocks are
+/// right. If that value is outside the range, returns the middle.
+fn within((low, high): (i64, i64), known: Option<i64>, likely: i64) -> i64 {
+    match known {
+        Some(known) => known.clamp(low, high),
+        None if (low..=high).contains(&likely) => likely,
+        None => i64::midpoint(low, high),
+    }
+}
+
+#[cfg(test)]
+mod tests;

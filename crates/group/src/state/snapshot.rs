@@ -1,0 +1,210 @@
+//! Snapshots of the replicated state, for writing and loading.
+
+use bytes::Bytes;
+use kv::{DecodedBlock, Frozen, LoadError};
+use raft::SnapshotMeta;
+use snapshot::Unloadable;
+
+use crate::state::Machine;
+use crate::state::head::{Head, HeadError};
+
+/// The frozen state after one entry, which a background thread writes.
+///
+/// Write `head`, then the blocks of `frozen`; [`SnapshotLoader`] expects that order. Report the
+/// result with `Replica::snapshot_written` or `Replica::snapshot_failed`. No
+/// other snapshot starts before that.
+#[derive(Debug)]
+pub struct Snapshot {
+    pub meta: SnapshotMeta,
+    /// All of the state that is not a key. Opaque outside this crate.
+    pub head: Bytes,
+    /// The keys.
+    pub frozen: Frozen,
+}
+
+/// Rebuilds the state from a snapshot's head and blocks. Run it in a background thread, because its
+/// time grows with the data.
+#[derive(Debug)]
+pub struct SnapshotLoader {
+    head: Head,
+    keys: kv::SnapshotLoader,
+    bytes: u64,
+}
+
+/// Also checks that the head and the file's header name the same entry.
+impl snapshot::Load for SnapshotLoader {
+    type State = LoadedSnapshot;
+
+    fn begin(meta: &snapshot::Meta) -> Result<Self, Unloadable> {
+        let loader = SnapshotLoader::new(&meta.head)?;
+        let last = loader.meta().last;
+        if (last.index.0, last.term.0) == (meta.index, meta.term) {
+            return Ok(loader);
+        }
+        let reason = format!(
+            "its head names entry {} of term {}, but its header names entry {} of term {}",
+            last.index, last.term, meta.index, meta.term
+        );
+        Err(SnapshotError::new(reason).into())
+    }
+
+    fn block(&mut self, block: Vec<u8>) -> Result<(), Unloadable> {
+        Ok(SnapshotLoader::block(self, &block)?)
+    }
+
+    fn finish(self) -> Result<LoadedSnapshot, Unloadable> {
+        Ok(SnapshotLoader::finish(self)?)
+    }
+}
+
+impl From<SnapshotError> for Unloadable {
+    fn from(error: SnapshotError) -> Self {
+        Unloadable {
+            reason: error.reason,
+            is_newer: error.is_newer,
+        }
+    }
+}
+
+/// A state that was read back, for `Replica::new` or `Replica::install`.
+#[derive(Debug)]
+pub struct LoadedSnapshot {
+    pub meta: SnapshotMeta,
+    pub(crate) machine: Machine,
+    /// Bytes of its head and blocks before compression.
+    pub bytes: u64,
+}
+
+/// A state that is no longer needed. Freeing it takes time, so drop it on another thread.
+#[derive(Debug)]
+pub struct Retired(pub(crate) Machine);
+
+impl Retired {
+    /// Returns the data that a snapshot has replaced.
+    pub fn store(&self) -> &kv::Store {
+        &self.0.store
+    }
+}
+
+impl From<LoadedSnapshot> for Retired {
+    fn from(snapshot: LoadedSnapshot) -> Self {
+        Retired(snapshot.machine)
+    }
+}
+
+/// A snapshot cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
+pub struct SnapshotError {
+    reason: String,
+    /// The snapshot is intact but needs a newer release.
+    is_newer: bool,
+}
+
+impl SnapshotError {
+    pub(crate) fn new(reason: String) -> Self {
+        let is_newer = false;
+        SnapshotError { reason, is_newer }
+    }
+
+    /// Returns true if the snapshot is intact but needs a newer release.
+    pub fn is_newer(&self) -> bool {
+        self.is_newer
+    }
+}
+
+impl From<HeadError> for SnapshotError {
+    fn from(error: HeadError) -> Self {
+        SnapshotError {
+            is_newer: error.is_newer(),
+            reason: error.to_string(),
+        }
+    }
+}
+
+impl From<LoadError> for SnapshotError {
+    fn from(error: LoadError) -> Self {
+        SnapshotError {
+            is_newer: error.is_newer(),
+            reason: error.to_string(),
+        }
+    }
+}
+
+impl LoadedSnapshot {
+    /// Returns the hash by which running nodes compare this state.
+    pub fn rolling_hash(&self) -> u64 {
+        self.machine.rolling_hash()
+    }
+
+    /// The same state without users and passwords, to be written again.
+    pub fn without_users(mut self) -> Snapshot {
+        self.machine.store.remove_users();
+        let head = self.machine.head(self.meta.clone());
+        Snapshot {
+            meta: self.meta,
+            head: head
+                .expect("a snapshot has a bootstrap record")
+                .encode()
+                .into(),
+            frozen: self.machine.store.freeze(),
+        }
+    }
+}
+
+impl SnapshotLoader {
+    /// Starts loading. Fails if the head is malformed or too new.
+    pub fn new(head: &[u8]) -> Result<Self, SnapshotError> {
+        let bytes = head.len() as u64;
+        let head = Head::decode(head)?;
+        if head.meta.conf.is_empty() {
+            return Err(SnapshotError::new(
+                "the snapshot names no members".to_owned(),
+            ));
+        }
+        let keys = kv::SnapshotLoader::new(
+            head.bootstrap.secret,
+            head.meta.last.index.0,
+            head.meta.time_ms,
+        );
+        Ok(SnapshotLoader { head, keys, bytes })
+    }
+
+    pub fn meta(&self) -> &SnapshotMeta {
+        &self.head.meta
+    }
+
+    /// Adds the next block. Fails if it is malformed.
+    pub fn block(&mut self, block: &[u8]) -> Result<(), SnapshotError> {
+        self.decoded_block(DecodedBlock::new(block)?)
+    }
+
+    /// Adds the next block, which another thread may have decoded.
+    pub fn decoded_block(&mut self, block: DecodedBlock) -> Result<(), SnapshotError> {
+        self.bytes += block.uncompressed_bytes() as u64;
+        Ok(self.keys.decoded_block(block)?)
+    }
+
+    /// Returns the state. Fails if the number of keys differs from the head's.
+    pub fn finish(self) -> Result<LoadedSnapshot, SnapshotError> {
+        let (keys, expected) = (self.keys.key_count() as u64, self.head.keys);
+        if keys != expected {
+            return Err(SnapshotError::new(format!(
+                "the snapshot's head announces {expected} keys, but its blocks hold {keys}"
+            )));
+        }
+        let store = self.keys.finish();
+        Ok(LoadedSnapshot {
+            meta: self.head.meta.clone(),
+            machine: Machine::of_snapshot(self.head, store),
+            bytes: self.bytes,
+        })
+    }
+}
+
+/// Returns a loader of keys for a snapshot, without the checks of [`SnapshotLoader`]. A tool may give it
+/// only some of the blocks.
+pub fn key_loader(meta: &snapshot::Meta) -> Result<kv::SnapshotLoader, SnapshotError> {
+    let secret = Head::decode(&meta.head)?.bootstrap.secret;
+    Ok(kv::SnapshotLoader::new(secret, meta.index, meta.time_ms))
+}

@@ -1,0 +1,81 @@
+//! The shell's calls about the connections of clients. The gateway does the work.
+
+use gateway::{BackupAnswer, ClientId, ClientInfo};
+use group::Now;
+
+use super::Replica;
+
+impl Replica {
+    /// Adds a client. Returns `None` if there are too many, and the shell must disconnect it.
+    pub fn client_connected(&mut self, now: Now, info: ClientInfo) -> Option<ClientId> {
+        self.set_now(now);
+        self.node().client_connected(info)
+    }
+
+    /// Removes a client. Its writes in the log still take effect.
+    pub fn client_disconnected(&mut self, client: ClientId) {
+        self.gateway.client_disconnected(client);
+    }
+
+    /// Returns true if the shell may read the client's socket. Otherwise it waits for
+    /// [`Output::resumed`](crate::Output::resumed).
+    #[inline]
+    pub fn client_wants_input(&mut self, client: ClientId) -> bool {
+        self.gateway.client_wants_input(client)
+    }
+
+    /// Returns the most that the shell should read from a client in one turn. A request or
+    /// transaction of many small pieces takes far longer to parse than its size suggests.
+    #[inline]
+    pub fn client_input_bytes_max(&self, client: ClientId) -> usize {
+        self.gateway.client_input_bytes_max(client)
+    }
+
+    /// Returns true if all of a client's requests are answered and the replies are written. The
+    /// shell may then close a half-closed connection.
+    #[inline]
+    pub fn client_is_idle(&self, client: ClientId) -> bool {
+        self.gateway.client_is_idle(client)
+    }
+
+    /// Returns true if the client receives messages that it has not requested.
+    #[inline]
+    pub fn client_is_subscriber(&self, client: ClientId) -> bool {
+        self.gateway.client_is_subscriber(client)
+    }
+
+    /// Reports how many clients the limit of open files allows.
+    #[inline]
+    pub fn set_clients_possible(&mut self, count: usize) {
+        self.gateway.set_clients_possible(count)
+    }
+
+    /// Passes the last receipt of this node's earlier incarnations, before the first turn. Leave it out if a later one
+    /// may have been lost, as after a power failure.
+    pub fn receipt_recovered(&mut self, bytes: &[u8]) {
+        self.gateway.receipt_recovered(bytes);
+    }
+
+    /// Returns the receipt to store between [`drain`](Self::drain) and carrying out its output, if it has changed.
+    pub fn receipt_for_turn(&mut self) -> Option<&[u8]> {
+        self.gateway.receipt_for_turn()
+    }
+
+    /// Counts the popped elements in a client's output as delivered. Call it right before each write of
+    /// [`client_output`](Self::client_output), and first store the receipt that it returns.
+    #[inline]
+    pub fn receipt_for_output(&mut self, client: ClientId) -> Option<&[u8]> {
+        self.gateway.receipt_for_output(client)
+    }
+
+    /// Completes a [`BackupRequest`](crate::BackupRequest) with its result, or with an error text for the client.
+    pub fn answer_backup(
+        &mut self,
+        now: Now,
+        client: ClientId,
+        answer: Result<BackupAnswer, String>,
+    ) {
+        self.set_now(now);
+        self.gateway.answer_backup(client, &answer);
+    }
+}
