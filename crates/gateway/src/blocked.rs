@@ -102,19 +102,11 @@ impl BlockedClients {
 
     /// Takes a client whose deadline has passed. It stays blocked until the caller answers it.
     pub(crate) fn take_overdue(&mut self, local_us: u64, log_ms: u64) -> Option<ClientId> {
-        let first = |deadline| {
-            (
-                deadline,
-                ClientId {
-                    slot: 0,
-                    generation: 0,
-                },
-            )
-        };
-        let local = self.deadlines.range(..=(Deadline::Local(local_us), NOBODY));
-        let log = self
-            .deadlines
-            .range(first(Deadline::Log(0))..=(Deadline::Log(log_ms), NOBODY));
+        // `NOBODY` sorts after every client, and the log's times after all local ones.
+        let end = |deadline| (deadline, NOBODY);
+        let local = self.deadlines.range(..end(Deadline::Local(local_us)));
+        let log = end(Deadline::Local(u64::MAX))..end(Deadline::Log(log_ms));
+        let log = self.deadlines.range(log);
         let overdue = *local.chain(log).next()?;
         self.deadlines.remove(&overdue);
         Some(overdue.1)
@@ -146,7 +138,6 @@ impl Blocking<'_> {
         let Some(session) = self.sessions.find_mut(client) else {
             return;
         };
-
         let offset = session.output.written_bytes + session.output.pending().len() as u64;
         let index = LogIndex(self.group.store().applied());
         if reply.starts_with(b"-")

@@ -27,6 +27,7 @@ mod memory;
 mod parameters;
 mod password;
 mod persistence;
+mod prelude;
 mod pubsub;
 mod quorate;
 mod reply;
@@ -57,7 +58,9 @@ pub(crate) use password::{is_wrong_login, log_denial};
 pub(crate) use wait::waits_for_copies;
 
 use group::entry::command::Command;
-use kv::CommandTable;
+use kv::row::flag::{LOADING, STALE};
+use kv::row::{GeneratedHelp, subcommand};
+use kv::{CommandSpec, CommandTable, Group};
 use resp::Encoder;
 
 use crate::client::ClientId;
@@ -140,6 +143,35 @@ impl SessionCommand {
 
 /// The HELP subcommand of any container.
 pub(crate) const HELP: SessionCommand = in_place(command::help);
+
+/// A command that replies OK, because it asks for something that always holds here.
+const NO_EFFECT: SessionCommand = in_place(|_, _, _, out| out.ok());
+
+/// Tips for a report that differs between nodes, or between shards.
+const EACH_NODE_TIPS: &[&str] = &[
+    "nondeterministic_output",
+    "request_policy:all_nodes",
+    "response_policy:special",
+];
+const EACH_SHARD_TIPS: &[&str] = &[
+    "nondeterministic_output",
+    "request_policy:all_shards",
+    "response_policy:special",
+];
+
+/// Returns the row of a container's HELP.
+const fn help_row(
+    id: u16,
+    container: &'static str,
+    group: Group,
+    since: &'static str,
+) -> CommandSpec {
+    subcommand(id, container, "help", 2)
+        .in_group(group, since)
+        .flags(&[LOADING, STALE])
+        .docs("Describes the subcommands.", "O(1)", "")
+        .session(&GeneratedHelp)
+}
 
 const fn in_place(handler: Handler) -> SessionCommand {
     SessionCommand::new(Schedule::InPlace, handler)

@@ -218,7 +218,7 @@ impl Node<'_> {
         self.start(client, run, &request)
     }
 
-    /// Counts an empty request as the one that CLIENT REPLY SKIP skips, as Redis does.
+    /// Lets an empty request use up CLIENT REPLY SKIP, as in Redis.
     fn skip_nothing(&mut self, client: ClientId, run: &Run) {
         let session = self.session(client);
         if run.target == Target::Undecided && session.runs_in_flight == 0 {
@@ -337,11 +337,7 @@ impl Node<'_> {
             Kind::Multi => self.start_multi(client, run),
             Kind::Exec => self.start_exec(client, run),
             Kind::Discard => self.start_discard(client, run),
-            Kind::Unsupported => {
-                let text = error_text::refused(spec)
-                    .unwrap_or_else(|| format!("ERR '{}' is not supported", spec.name));
-                self.reply_error(client, run, text.as_bytes())
-            }
+            Kind::Unsupported => self.reply_error(client, run, unsupported(spec).as_bytes()),
         }
     }
 
@@ -412,6 +408,11 @@ impl Node<'_> {
     /// Returns true if a request other than a write may join the run.
     fn may_join(&mut self, client: ClientId, run: &Run) -> bool {
         run.target != Target::Undecided || self.session(client).runs_in_flight == 0
+    }
+
+    /// Returns true if the client has no request in flight or in this run.
+    fn is_alone(&mut self, client: ClientId, run: &Run) -> bool {
+        run.target == Target::Undecided && self.session(client).runs_in_flight == 0
     }
 
     /// Returns true if a write may join the run. It may follow writes in flight, but not reads.
@@ -528,7 +529,7 @@ impl Node<'_> {
 }
 
 /// Looks up a request's command and checks its arity. The error is the reply's text.
-fn find_command(args: &[&[u8]]) -> Result<&'static CommandSpec, Vec<u8>> {
+pub(crate) fn find_command(args: &[&[u8]]) -> Result<&'static CommandSpec, Vec<u8>> {
     let Some(spec) = COMMANDS.lookup(args[0]) else {
         return Err(error_text::unknown_command(args));
     };
@@ -543,4 +544,9 @@ fn find_command(args: &[&[u8]]) -> Result<&'static CommandSpec, Vec<u8>> {
         return Err(error_text::wrong_number_of_arguments(spec).into_bytes());
     }
     Ok(spec)
+}
+
+/// Returns the reply to a command without an implementation.
+fn unsupported(spec: &CommandSpec) -> String {
+    error_text::refused(spec).unwrap_or_else(|| format!("ERR '{}' is not supported", spec.name))
 }

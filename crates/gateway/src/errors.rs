@@ -4,7 +4,7 @@
 /// The reason why a command in flight failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// It was never handed to a leader.
+    /// The command was never handed to a leader.
     NeverHanded { waited_ms: u64 },
     /// The command was sent to a leader, and its outcome is unknown.
     Uncertain { waited_ms: u64 },
@@ -74,7 +74,7 @@ impl Failure {
     }
 }
 
-/// The reply that replaces one for which this node lacks memory.
+/// Returns the error that replaces a reply if this node lacks memory for it.
 pub(crate) fn reply_too_large(has_written: bool) -> &'static str {
     match has_written {
         false => {
@@ -90,7 +90,7 @@ pub(crate) fn reply_too_large(has_written: bool) -> &'static str {
 pub(crate) const BUSY_SCRIPT: &str =
     "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
 
-/// The same reply for a function.
+/// The reply while a function does.
 pub(crate) const BUSY_FUNCTION: &str =
     "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.";
 

@@ -39,7 +39,7 @@ pub struct Metrics {
     pub feature_level: u64,
     /// The highest level that this node supports.
     pub feature_level_known: u64,
-    /// How often the leader changed.
+    /// The number of leader changes.
     pub leader_changes: u64,
     /// Connected voters, including this node.
     pub members_connected: u64,
@@ -68,7 +68,7 @@ pub struct Metrics {
     pub batches_resent: u64,
     /// Batches of this gateway that are not applied.
     pub batches_unapplied: u64,
-    /// Bytes they hold.
+    /// The size of those batches.
     pub unapplied_bytes: u64,
     /// Groups of reads that were confirmed.
     pub read_rounds: u64,
@@ -96,7 +96,7 @@ pub struct Metrics {
     pub has_current_settings: bool,
     /// Reads that found their key.
     pub keyspace_hits: u64,
-    /// Reads that did not.
+    /// Reads that missed their key.
     pub keyspace_misses: u64,
     /// True while writes are refused for lack of disk space.
     pub disk_full: bool,

@@ -163,8 +163,8 @@ impl Gateway {
                 .watch_call(&mut self.sessions, self.now, client, id, args);
         }
         let (settings, wall_ms) = (&self.settings, self.now.wall_ms);
-        self.stats
-            .count_call(id, reply, reply.first() == Some(&b'-'));
+        let has_failed = reply.first() == Some(&b'-');
+        self.stats.count_call(id, reply, has_failed);
         self.stats
             .count_time(self.commands, settings, id, wall_ms, duration_us);
         let slower_than_us = settings.slowlog_slower_than_us;
@@ -233,7 +233,7 @@ impl Gateway {
 /// The figures of the connection to a peer.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Link {
-    /// The wall time at which it was established.
+    /// The wall time at which the connection was established.
     pub(crate) created_ms: u64,
     /// The bytes that wait to be sent, as of the last second.
     pub(crate) queued_bytes: u64,

@@ -86,7 +86,7 @@ const NOTE_BYTES_MAX: usize = 16 << 10;
 #[derive(Debug, Default)]
 pub(crate) struct Gathering {
     /// Room for the header, then the records.
-    pub(crate) payload: Vec<u8>,
+    payload: Vec<u8>,
     /// The steps that answer the clients at apply.
     pub(crate) plan: Plan,
     /// The notes about waiting clients among the records.
@@ -451,7 +451,7 @@ impl Outbox {
         batch.refused = match failure {
             _ if batch.refused.is_some() => return,
             Some(failure) if batch.hands == 1 => Some(failure),
-            // Another copy may be in a log. But this leader takes none, and later batches must go on.
+            // Another copy may be in a log. But this leader takes none, and later batches must pass.
             Some(Failure::TooLarge) => Some(Failure::Uncertain { waited_ms }),
             _ => return,
         };

@@ -22,6 +22,7 @@ use crate::commands::{COMMANDS, log_denial};
 use crate::errors::Failure;
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
+use crate::session::Session;
 
 use self::pause::PartialReply;
 use self::transaction::Transaction;
@@ -69,7 +70,7 @@ pub struct Runner<'a> {
     step: usize,
     /// The offset of the next step in the plan's buffer.
     byte: usize,
-    /// The client whose steps are being run, if it is still there.
+    /// The client whose steps are being run, if it is still connected.
     client: Option<ClientId>,
     /// The protocol that client speaks.
     protocol: Protocol,
@@ -175,7 +176,7 @@ impl<'a> Runner<'a> {
         let (mut outcome, mut is_push) = (ReadOutcome::Done, false);
         match (step, self.point) {
             (Step::Read { .. }, _) => outcome = self.read(group, step),
-            (Step::Session { .. }, _) => is_push = self.session(group, step),
+            (Step::Session { .. }, _) => is_push = self.run_session(group, step),
             (Step::Literal { .. }, _) if self.client.is_some() => {
                 self.out.extend_from_slice(self.step_bytes(step));
             }
@@ -410,6 +411,15 @@ impl<'a> Runner<'a> {
         &self.plan.buffer[self.byte..self.byte + step.length()]
     }
 
+    #[inline]
+    fn session(&self) -> Option<&Session> {
+        self.gateway.sessions.find(self.client?)
+    }
+
+    fn session_mut(&mut self) -> Option<&mut Session> {
+        self.gateway.sessions.find_mut(self.client?)
+    }
+
     fn encoder(&mut self) -> Encoder<'_> {
         match self.client {
             Some(_) => Encoder::new(&mut self.out, self.protocol),
@@ -420,7 +430,7 @@ impl<'a> Runner<'a> {
     /// Counts a command in the statistics, if its client is connected here.
     fn count(&mut self, group: &Group, command: &Command<'_>, length: usize) {
         let Some(client) = self.client else { return };
-        let duration_us = self.gateway.now.mono_us.saturating_sub(self.arrived_us);
+        let duration_us = self.gateway.now.since_us(self.arrived_us);
         for denial in group.store().take_script_denials() {
             log_denial(self.gateway, client, &denial, Context::Script);
         }

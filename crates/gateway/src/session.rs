@@ -95,7 +95,7 @@ pub(crate) struct Session {
 
     pub(crate) input: InputBuffer,
     pub(crate) output: OutputBuffer,
-    /// The rest of a run of reads, which goes on when the output is written. Invariant: the run is in
+    /// The rest of a run of reads, which resumes when the output is written. Invariant: the run is in
     /// flight, and there is output.
     pub(crate) put_aside: Option<Plan>,
     /// Runs started and not yet answered.
@@ -176,6 +176,12 @@ impl Session {
             authenticated,
             ..Session::default()
         }
+    }
+
+    /// Drops the queued commands and the watched keys.
+    pub(crate) fn end_transaction(&mut self) {
+        self.multi = None;
+        self.watches.clear();
     }
 
     /// Counts the subscribed channels and patterns, without shard channels, as SUBSCRIBE reports

@@ -15,7 +15,7 @@ pub use traffic::{Latencies, Traffic};
 use std::collections::BTreeMap;
 
 use group::Now;
-use kv::{CommandFlags, CommandId, CommandTable};
+use kv::{CommandFlags, CommandId, CommandSpec, CommandTable};
 
 use crate::client::HostStats;
 use crate::errors::Failure;
@@ -90,11 +90,11 @@ pub(crate) struct Base {
 /// Counters of one command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CommandStats {
-    /// How often it ran.
+    /// The number of calls.
     pub(crate) calls: u64,
-    /// How often it answered with an error.
+    /// The calls that were answered with an error.
     pub(crate) failed: u64,
-    /// How often it was refused before it ran.
+    /// The requests that were refused before they ran.
     pub(crate) rejected: u64,
     /// Time from arrival to reply, in microseconds, added up.
     pub(crate) total_us: u64,
@@ -197,13 +197,10 @@ impl Stats {
 
     /// Takes a sample of the recent speeds. Called every tick.
     pub(crate) fn sample(&mut self, now: Now, host: &HostStats) {
-        self.rates
-            .commands
-            .sample(self.commands_processed, now.mono_us);
-        self.rates
-            .input_bytes
-            .sample(host.net_input_bytes, now.mono_us);
-        self.rates
+        let rates = &mut self.rates;
+        rates.commands.sample(self.commands_processed, now.mono_us);
+        rates.input_bytes.sample(host.net_input_bytes, now.mono_us);
+        rates
             .output_bytes
             .sample(host.net_output_bytes, now.mono_us);
     }
@@ -228,12 +225,13 @@ impl Stats {
         &mut self.commands[index]
     }
 
-    /// All counters by command id.
-    pub(crate) fn commands(&self) -> impl Iterator<Item = (CommandId, &CommandStats)> {
-        self.commands
-            .iter()
-            .enumerate()
-            .map(|(id, stats)| (CommandId(id as u16), stats))
+    /// Returns the counters of the commands in `table`, by id.
+    pub(crate) fn commands(
+        &self,
+        table: &'static CommandTable,
+    ) -> impl Iterator<Item = (&'static CommandSpec, &CommandStats)> {
+        let all = (0..).zip(&self.commands);
+        all.filter_map(|(id, stats)| Some((table.by_id(CommandId(id))?, stats)))
     }
 
     /// Error replies by code, in order.

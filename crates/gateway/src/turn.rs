@@ -141,7 +141,7 @@ impl Gateway {
         failed
     }
 
-    /// Returns true if requests can start or go on without new input.
+    /// Returns true if requests can start or resume without new input.
     #[inline]
     pub fn has_work(&self) -> bool {
         !self.sessions.runnable().is_empty() || self.reads.has_resumable_run()

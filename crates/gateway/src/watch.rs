@@ -207,7 +207,7 @@ impl Watchers {
         }
     }
 
-    /// Notes a reply. A refused command uses up a CLIENT CACHING, as one that runs does.
+    /// Notes a reply. A refused command also uses up CLIENT CACHING.
     #[inline]
     pub(crate) fn watch_reply(&mut self, sessions: &mut Sessions, client: ClientId, reply: &[u8]) {
         if self.tracking.is_in_use() && reply.starts_with(b"-") {

@@ -181,7 +181,7 @@ fn apply_records(
             }
             Some(_) => batch.next_command()?,
             None => {
-                let Some(record) = batch.next()? else {
+                let Some(record) = batch.next_record()? else {
                     return Ok(None);
                 };
                 let store = &mut group.machine.store;

@@ -15,6 +15,14 @@ pub struct Now {
     pub mono_us: u64,
 }
 
+impl Now {
+    /// Returns the microseconds since an earlier value of [`Now::mono_us`].
+    #[inline]
+    pub fn since_us(self, earlier_us: u64) -> u64 {
+        self.mono_us.saturating_sub(earlier_us)
+    }
+}
+
 /// The configuration of a replica.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -55,7 +63,7 @@ pub struct Config {
     pub seed: u64,
     /// The cluster secret this node offers if it becomes the first leader of a new cluster.
     pub cluster_secret: [u8; 16],
-    /// How long a command may wait for a quorum before it is answered with an error, in ms.
+    /// The longest wait of a command for a quorum, in milliseconds.
     pub request_timeout_ms: u64,
     /// The largest entry, hence the largest command, in bytes (`max-entry-size`).
     pub entry_bytes_max: usize,

@@ -57,36 +57,36 @@ const FORWARD_SLACK_BYTES_MAX: usize = 32 << 20;
 pub struct Group {
     pub(crate) config: Config,
     /// The time of the input that is being handled.
-    pub(crate) now: Now,
+    now: Now,
     pub(crate) raft: Raft,
     /// The replicated state.
     pub(crate) machine: Machine,
     /// Raft's state as of the last drain.
     pub(crate) consensus: Consensus,
     /// The current leader, or the previous one while there is none.
-    pub(crate) last_leader: Option<NodeId>,
+    last_leader: Option<NodeId>,
     /// The last time at which a leader was known.
-    pub(crate) last_leader_us: u64,
+    last_leader_us: u64,
     /// All members, this node included.
-    pub(crate) members: BTreeMap<NodeId, Member>,
+    members: BTreeMap<NodeId, Member>,
     /// Membership changes in progress.
     changes: Changes,
     /// The log's time, by which keys expire, and the members' clocks.
-    pub(crate) log_clock: LogClock,
+    log_clock: LogClock,
     /// Decides when to take a snapshot, and how far to cut the log.
     pub(crate) compaction: Compaction,
     /// The members' state hashes.
-    pub(crate) consistency: Consistency,
+    consistency: Consistency,
     /// The members' full disks.
-    pub(crate) disks: Disks,
+    disks: Disks,
     /// The members' free memory.
-    pub(crate) memories: Memories,
+    memories: Memories,
     /// Messages that leave at the next drain.
-    pub(crate) messages: Vec<(NodeId, PeerMessage)>,
+    messages: Vec<(NodeId, PeerMessage)>,
     /// Messages that wait for a write to become durable, oldest first.
     held: VecDeque<(WriteId, Vec<Envelope>)>,
     /// Followers that are receiving a snapshot, with the last entry in it.
-    pub(crate) sending: BTreeMap<NodeId, LogIndex>,
+    sending: BTreeMap<NodeId, LogIndex>,
     /// This leader's last time entry. No other is proposed before it is applied.
     time_entry: Option<LogIndex>,
     /// This leader's entry that raises the feature level, until it is applied.
@@ -96,7 +96,7 @@ pub struct Group {
     /// The reason why the node must stop, if it must.
     pub(crate) fatal: Option<String>,
     /// Proof that this node has lost entries that it acknowledged.
-    pub(crate) outdated: Option<Refused>,
+    outdated: Option<Refused>,
 }
 
 /// The results of consensus: work for the shell, and news for the clients.
@@ -276,7 +276,7 @@ impl Group {
         self.raft.persisted(write);
         while self.held.front().is_some_and(|(held, _)| *held <= write) {
             if let Some((_, envelopes)) = self.held.pop_front() {
-                self.send(envelopes);
+                self.send_all(envelopes);
             }
         }
     }
@@ -317,7 +317,7 @@ impl Group {
                 return;
             }
         };
-        // More copies in the log would only leave a lagging gateway further behind. The first batch of a run
+        // More copies in the log would only leave a lagging gateway further behind. The first batch of an incarnation
         // goes in anyway: a node on an old disk learns from it that its numbers were used.
         if header.sequence > 1 && self.machine.has_applied(&header) {
             return;
@@ -348,14 +348,13 @@ impl Group {
             reason,
             leader: self.raft.leader(),
         };
-        self.messages
-            .push((from, PeerMessage::ForwardRefused(refusal)));
+        self.send(from, PeerMessage::ForwardRefused(refusal));
     }
 
     /// Queues Raft's messages, and returns its other output. Returns `None` if Raft has nothing to do.
     pub fn poll(&mut self) -> Option<Progress> {
         let ready = self.raft.ready()?;
-        self.send(ready.messages);
+        self.send_all(ready.messages);
         let write = ready.persist.map(|mut persist| {
             self.note_appended(&persist);
             let envelopes = std::mem::take(&mut persist.messages);
@@ -405,12 +404,14 @@ impl Group {
         }
     }
 
-    fn send(&mut self, envelopes: Vec<Envelope>) {
-        self.messages.extend(
-            envelopes
-                .into_iter()
-                .map(|envelope| (envelope.to, PeerMessage::Raft(envelope.message))),
-        );
+    #[inline]
+    fn send(&mut self, to: NodeId, message: PeerMessage) {
+        self.messages.push((to, message));
+    }
+
+    fn send_all(&mut self, envelopes: Vec<Envelope>) {
+        let message = |it: Envelope| (it.to, PeerMessage::Raft(it.message));
+        self.messages.extend(envelopes.into_iter().map(message));
     }
 }
 

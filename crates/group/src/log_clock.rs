@@ -54,7 +54,7 @@ const UNSET_US: i64 = 365 * 24 * 3_600 * 1_000_000;
 /// would keep steering the log's time.
 const HEARD_US: u64 = 3_000_000;
 
-/// How often the members are asked for their clocks: usually, and until the log's time is settled.
+/// The intervals between requests for the members' clocks: after and before the log's time is settled.
 const ASK_PERIOD_US: u64 = 1_000_000;
 const ASK_PERIOD_AT_START_US: u64 = 100_000;
 
@@ -144,7 +144,7 @@ impl LogClock {
 
     /// Steers the log's time towards the clocks of a majority of the voters.
     pub(crate) fn steer(&mut self, voters: &BTreeSet<NodeId>) {
-        let passed_us = self.now.mono_us.saturating_sub(self.steered_us);
+        let passed_us = self.now.since_us(self.steered_us);
         self.steered_us = self.now.mono_us;
         let most_us = passed_us.min(STEERED_US_MAX) as i64 / STEERED_PART;
         if let Some((low, high)) = self.majority(voters)
@@ -314,7 +314,7 @@ impl LogClock {
             return Some(distance(self.now.wall_ms, self.now.mono_us));
         }
         let wall = self.walls.get(&node)?;
-        let silent_us = self.now.mono_us.saturating_sub(wall.heard_us);
+        let silent_us = self.now.since_us(wall.heard_us);
         (silent_us < HEARD_US).then_some(wall.ahead_us)
     }
 }

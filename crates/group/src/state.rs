@@ -43,16 +43,16 @@ pub struct Machine {
 pub struct LastBatch {
     /// The number of starts of the gateway's node when it made the batch.
     pub incarnation: u64,
-    /// Its number in that incarnation.
+    /// The batch's number in that incarnation.
     pub sequence: u64,
 }
 
 /// The decision about a batch in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// It is the next of its gateway: apply it.
+    /// The batch is the next of its gateway, and takes effect.
     Apply,
-    /// It was applied before, or belongs to an earlier incarnation of its gateway.
+    /// The batch was applied before, or belongs to an earlier incarnation of its gateway.
     Seen,
     /// A batch before it is missing.
     Gap,
@@ -139,7 +139,7 @@ impl Machine {
         ConfState::of_voters(founders.map(|&(node, _)| node))
     }
 
-    /// A hash of all of the state: equal on replicas that have applied the same entries. Walks all
+    /// Hashes the whole state. Replicas that have applied the same entries get equal hashes. Walks all
     /// keys.
     pub fn state_hash(&self) -> u64 {
         self.hash_with(self.store.state_hash())
@@ -183,6 +183,7 @@ impl Machine {
     }
 
     /// Returns the current feature level, or 0 before the bootstrap record.
+    #[inline]
     pub fn feature_level(&self) -> u32 {
         match self.is_bootstrapped() {
             true => self.store.feature_level(),
@@ -200,6 +201,7 @@ impl Machine {
     }
 
     /// Returns true if the bootstrap record has been applied: before it, no key may be placed.
+    #[inline]
     pub fn is_bootstrapped(&self) -> bool {
         self.bootstrap.is_some()
     }

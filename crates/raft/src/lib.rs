@@ -139,7 +139,6 @@ mod transfer;
 mod types;
 mod writes;
 
-pub use random::Random;
 pub use crate::conf_change::{ConfChange, MembershipChange};
 pub use crate::config::{Config, ConfigError, Recovered};
 pub use crate::error::{MembershipError, ProposeError, ReadError, StepError, TransferError};
@@ -150,6 +149,7 @@ pub use crate::message::{
     RequestVoteResponse, TimeoutNow,
 };
 pub use crate::raft::Raft;
+pub use crate::random::Random;
 pub use crate::ready::{Persist, ReadEntries, Ready, SoftState};
 pub use crate::snapshot::{SendSnapshot, SnapshotMeta};
 pub use crate::status::{PeerStatus, Status};

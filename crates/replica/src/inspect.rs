@@ -144,7 +144,7 @@ impl<'a> Batch<'a> {
 impl<'a> BatchRecord<'a> {
     /// Reads the next record and its encoded caller. Returns `None` at the end of the batch.
     fn read(reader: &mut BatchReader<'a>) -> Result<Option<(&'a [u8], Self)>, MalformedCommand> {
-        let Some(record) = reader.next()? else {
+        let Some(record) = reader.next_record()? else {
             return Ok(None);
         };
         let caller = reader.caller();

@@ -20,7 +20,7 @@ use crate::apply_position::ApplyPosition;
 
 use self::stage::Stage;
 
-/// One replica with its clients; see the [crate](crate) documentation. The shell must follow four
+/// One replica with its clients; see the [crate] documentation. The shell must follow four
 /// rules:
 ///
 /// 1. Call [`tick`](Self::tick) every [`Config::tick_ms`], and pass each input as it arrives.

@@ -89,11 +89,8 @@ impl Blocking<'_> {
             return true;
         };
         let now_us = self.now.mono_us;
-        let leader = self
-            .group
-            .consensus()
-            .leader
-            .and_then(|id| self.group.members().get(&id));
+        let leader = self.group.consensus().leader;
+        let leader = leader.and_then(|id| self.group.members().get(&id));
         // A leader of the first release cannot be asked.
         let is_unanswerable = leader.is_some_and(|leader| leader.feature_level == 1);
         if wait.end.is_some() || is_unanswerable {
@@ -188,13 +185,10 @@ impl Blocking<'_> {
         let Some(leader) = self.group.raft().leader() else {
             return;
         };
-        let is_asked = self
-            .blocked
-            .copies
-            .asked
-            .is_some_and(|(node, term, at_us)| {
-                (node, term) == (leader, self.group.raft().term()) && now_us < at_us + ASK_AGAIN_US
-            });
+        let asked = self.blocked.copies.asked;
+        let is_asked = asked.is_some_and(|(node, term, at_us)| {
+            (node, term) == (leader, self.group.raft().term()) && now_us < at_us + ASK_AGAIN_US
+        });
         let sessions = &*self.sessions;
         let waiting = self.blocked.copies.waiting.iter();
         let last = waiting.filter_map(|client| Some(sessions.find(*client)?.last_logged));

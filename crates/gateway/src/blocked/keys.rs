@@ -32,7 +32,7 @@ const GONE_AGAIN_US: u64 = 1_000_000;
 pub(crate) struct KeyWaits {
     /// This node.
     gateway: u64,
-    /// True once a batch of this incarnation was applied. Older waits belong to earlier incarnations, whose clients are gone.
+    /// True once a batch of this incarnation was applied. The clients of older waits are gone.
     is_current: bool,
     clients: BTreeMap<WaitId, KeyWait>,
     /// The waits whose [`WaitNote::Take`] is under way. Their clients may have left since.
@@ -203,14 +203,12 @@ impl BlockedClients {
             return self.keys.notes.push(WaitNote::Forget(wait));
         };
         let protocol = session.protocol;
-        self.keys.clients.insert(
-            wait,
-            KeyWait {
-                client,
-                protocol,
-                is_silent,
-            },
-        );
+        let local = KeyWait {
+            client,
+            protocol,
+            is_silent,
+        };
+        self.keys.clients.insert(wait, local);
         let deadline = (until_ms > 0).then_some(Deadline::Log(until_ms));
         self.block(sessions, client, Blocked::Keys(wait), deadline);
     }
@@ -292,8 +290,8 @@ impl Blocking<'_> {
         }
     }
 
-    /// Writes a note without effect, because the first batch of an incarnation ends the waits of earlier incarnations
-    /// and releases their unsent pops.
+    /// Writes a note without effect. The first batch of an incarnation ends the waits of earlier
+    /// ones, and releases their unsent pops.
     fn end_waits_of_earlier_incarnations(&mut self) {
         let own = self.config.node;
         if self.outbox.unapplied_count() == 0
@@ -336,7 +334,6 @@ impl Blocking<'_> {
     /// Moves the pending notes into batches.
     pub(crate) fn write_wait_notes(&mut self) {
         let store = self.group.store();
-
         let returns = self.blocked.keys.pops.take_notes();
         for note in self.blocked.keys.notes.drain(..).chain(returns) {
             if matches!(note, WaitNote::Take(_)) {

@@ -5,7 +5,7 @@
 //! replays the log and collects the pops that the receipt shows as unsent. Three rules prevent a second delivery:
 //!
 //! - A return names its pop, so the replay drops the pops that an earlier incarnation has returned.
-//! - The rest go back only after this incarnation's first batch. No batch of an earlier incarnation takes effect after that.
+//! - The rest go back only after this incarnation's first batch. No earlier batch takes effect after that.
 //! - The receipt lists each batch with a blocking command or a claim before the batch leaves. Any other such batch
 //!   in the log shows that the receipt is outdated, and then nothing goes back.
 

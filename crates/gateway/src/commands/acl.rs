@@ -2,19 +2,11 @@
 
 use std::sync::Arc;
 
-use kv::row::flag::{ADMIN, LOADING, NOSCRIPT, STALE};
-use kv::row::{GeneratedHelp, command, subcommand};
+use kv::AclCategories;
 use kv::users::{DEFAULT_NAME, User};
-use kv::{AclCategories, CommandSpec, Group};
-use resp::Encoder;
 
-use crate::client::ClientId;
-use crate::commands::COMMANDS;
-use crate::node::Node;
-
-use super::in_place;
 use super::password::hex_digest;
-use super::reply::{NOT_AN_INTEGER, error_about, integer, is, key, wrong_arguments};
+use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
     .in_group(Group::Server, "6.0.0")
@@ -65,11 +57,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "username",
             )
             .session(&in_place(getuser)),
-        subcommand(457, "acl", "help", 2)
-            .in_group(Group::Server, "6.0.0")
-            .flags(&[LOADING, STALE])
-            .docs("Describes the subcommands.", "O(1)", "")
-            .session(&GeneratedHelp),
+        help_row(457, "acl", Group::Server, "6.0.0"),
         subcommand(458, "acl", "list", 2)
             .in_group(Group::Server, "6.0.0")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
@@ -105,7 +93,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "O(N), N being the number of users",
                 "",
             )
-            .session(&in_place(save)),
+            .session(&NO_EFFECT),
         // Dispatch turns this command into a write: see `kv::users::CHANGE`.
         subcommand(459, "acl", "setuser", -3)
             .in_group(Group::Server, "6.0.0")
@@ -182,11 +170,6 @@ fn deluser(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encode
 /// `ACL LOAD` at a node without a file.
 fn load(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     out.error("ERR This Redis instance is not configured to use an ACL file. Set acl-file, or use ACL SETUSER.");
-}
-
-/// `ACL SAVE`: the users are durable already.
-fn save(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.ok();
 }
 
 /// `ACL CAT [category]`
@@ -285,19 +268,13 @@ fn log(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     out.array(entries.len().min(count));
     for entry in entries.take(count) {
         out.map(7);
-        key(out, "count");
-        out.integer(entry.count as i64);
-        key(out, "reason");
-        out.bulk(entry.reason.as_bytes());
-        key(out, "context");
-        out.bulk(entry.context.as_bytes());
-        key(out, "object");
-        out.bulk(&entry.object);
-        key(out, "username");
-        out.bulk(&entry.username);
+        integer_field(out, "count", entry.count as i64);
+        text_field(out, "reason", entry.reason);
+        text_field(out, "context", entry.context);
+        text_field(out, "object", &entry.object);
+        text_field(out, "username", &entry.username);
         key(out, "age-seconds");
         out.double(node.gateway.now.wall_ms.saturating_sub(entry.wall_ms) as f64 / 1_000.0);
-        key(out, "client-info");
-        out.bulk(entry.client.as_bytes());
+        text_field(out, "client-info", &entry.client);
     }
 }

@@ -1,18 +1,14 @@
 //! The CLIENT command. LIST and KILL have their own modules.
 
 use bytes::Bytes;
-use kv::row::flag::{ADMIN, LOADING, NOSCRIPT, STALE};
-use kv::row::{GeneratedHelp, category, command, subcommand};
-use kv::{CommandSpec, Group, UnblockReply, WaitId};
-use resp::Encoder;
+use kv::{UnblockReply, WaitId};
 
-use crate::client::ClientId;
-use crate::node::{Node, Pause};
+use crate::node::Pause;
 use crate::session::ReplyMode;
 use crate::session::blocked::{Blocked, WaitEnd};
 
-use super::reply::{NOT_AN_INTEGER, SYNTAX, error_about, integer, is, switch, wrong_arguments};
-use super::{alone, client_kill, client_list, in_place, tracking};
+use super::prelude::*;
+use super::{client_kill, client_list, tracking};
 
 pub(super) static ROWS: &[CommandSpec] = &[
     command(307, "client", -2)
@@ -39,7 +35,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "O(1)",
                     "capability [capability ...]",
                 )
-                .session(&in_place(capa)),
+                .session(&NO_EFFECT),
             subcommand(309, "client", "getname", 2)
                 .in_group(Group::Connection, "2.6.9")
                 .flags(&[NOSCRIPT, LOADING, STALE])
@@ -52,12 +48,8 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .categories(&[category::CONNECTION])
                 .docs("Returns where invalidation messages go.", "O(1)", "")
                 .session(&in_place(tracking::getredir)),
-            subcommand(310, "client", "help", 2)
-                .in_group(Group::Connection, "5.0.0")
-                .flags(&[LOADING, STALE])
-                .categories(&[category::CONNECTION])
-                .docs("Describes the subcommands.", "O(1)", "")
-                .session(&GeneratedHelp),
+            help_row(310, "client", Group::Connection, "5.0.0")
+                .categories(&[category::CONNECTION]),
             subcommand(311, "client", "id", 2)
                 .in_group(Group::Connection, "5.0.0")
                 .flags(&[NOSCRIPT, LOADING, STALE])
@@ -287,21 +279,12 @@ fn pause(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'
     let Ok(timeout_ms) = u64::try_from(timeout_ms) else {
         return out.error("ERR timeout is negative");
     };
-    let until_us = node
-        .gateway
-        .now
-        .mono_us
-        .saturating_add(timeout_ms.saturating_mul(1_000));
-    let wanted = Pause {
-        until_us,
-        writes_only,
-    };
-    node.gateway.pause = Some(match node.gateway.pause_in_force() {
-        Some(pause) => Pause {
-            until_us: pause.until_us.max(until_us),
-            writes_only: pause.writes_only && writes_only,
-        },
-        None => wanted,
+    let now_us = node.gateway.now.mono_us;
+    let until_us = now_us.saturating_add(timeout_ms.saturating_mul(1_000));
+    let current = node.gateway.pause_in_force();
+    node.gateway.pause = Some(Pause {
+        until_us: current.map_or(until_us, |pause| pause.until_us.max(until_us)),
+        writes_only: writes_only && current.is_none_or(|pause| pause.writes_only),
     });
     out.ok();
 }
@@ -314,13 +297,9 @@ fn unpause(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encode
     out.ok();
 }
 
-/// Ends CLIENT PAUSE when its time is over: the held connections go on. Called every tick.
+/// Ends CLIENT PAUSE when its time is over, and wakes the clients. Called every tick.
 pub(crate) fn resume_paused(node: &mut Node) {
-    if node
-        .gateway
-        .pause
-        .is_some_and(|pause| pause.until_us <= node.gateway.now.mono_us)
-    {
+    if node.gateway.pause.is_some() && node.gateway.pause_in_force().is_none() {
         node.gateway.pause = None;
         wake_all(node);
     }
@@ -335,11 +314,7 @@ fn wake_all(node: &mut Node) {
 /// Disconnects clients that have sent nothing for longer than CONFIG's `timeout`. Subscribers are
 /// spared, as in Redis: they have nothing to send.
 pub(crate) fn close_idle(node: &mut Node) {
-    let idle_us_max = node
-        .gateway
-        .settings
-        .idle_seconds_max
-        .saturating_mul(1_000_000);
+    let idle_us_max = node.gateway.settings.idle_seconds_max * 1_000_000;
     if idle_us_max == 0 {
         return;
     }
@@ -414,10 +389,4 @@ fn find_by_id<'a>(node: &'a Node, id: i64) -> Option<(ClientId, Option<&'a Block
     let mut sessions = node.gateway.sessions.iter();
     let found = sessions.find(|(_, session)| i64::try_from(session.id) == Ok(id))?;
     Some((found.0, found.1.blocked.as_ref()))
-}
-
-/// `CLIENT CAPA capability [capability ...]` (Valkey). No reply depends on any: a client is never
-/// redirected.
-fn capa(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.ok();
 }

@@ -1,13 +1,9 @@
 //! CLIENT KILL: disconnects other clients, or this one.
 
-use resp::Encoder;
-
-use crate::client::ClientId;
-use crate::node::Node;
 use crate::session::Session;
 
 use super::client_list::ClientType;
-use super::reply::{SYNTAX, error_about, integer, is, switch};
+use super::prelude::*;
 
 /// The conditions that a client must all meet to be killed.
 #[derive(Default)]

@@ -3,15 +3,12 @@
 use std::collections::BTreeMap;
 
 use group::Now;
-use kv::CommandSpec;
-use resp::{Encoder, Protocol};
+use resp::Protocol;
 
-use crate::client::ClientId;
-use crate::node::Node;
 use crate::session::Session;
 use crate::session::tracker::{Mode, Tracker};
 
-use super::reply::{SYNTAX, error_about, integer, is, text};
+use super::prelude::*;
 
 /// The client types of CLIENT LIST and CLIENT KILL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,18 +5,13 @@
 //! Every node serves every key, so there are no redirections.
 
 use group::Member;
-use kv::row::flag::{ADMIN, FAST, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE};
-use kv::row::{GeneratedHelp, category, command, data_row, subcommand};
-use kv::{CommandSpec, Group};
 use raft::NodeId;
-use resp::Encoder;
 
-use crate::client::ClientId;
-use crate::node::Node;
-
-use super::in_place;
 use super::password::hex_digest;
-use super::reply::{error_about, host_and_port, key, text};
+use super::prelude::*;
+
+const ONE_SHARD: &str =
+    "all slots belong to the one shard of this cluster; there is nothing to assign";
 
 pub(super) static ROWS: &[CommandSpec] = &[
     data_row("", "cluster").subcommands(&[
@@ -28,10 +23,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "O(N), N being the number of slots",
                 "slot [slot ...]",
             )
-            .refused(
-                "all slots belong to the one shard of this cluster; there is nothing to \
-                     assign",
-            ),
+            .refused(ONE_SHARD),
         subcommand(702, "cluster", "addslotsrange", -4)
             .in_group(Group::Cluster, "7.0.0")
             .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
@@ -40,10 +32,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "O(N), N being the number of slots",
                 "start-slot end-slot [start-slot end-slot ...]",
             )
-            .refused(
-                "all slots belong to the one shard of this cluster; there is nothing to \
-                     assign",
-            ),
+            .refused(ONE_SHARD),
         subcommand(703, "cluster", "bumpepoch", 2)
             .in_group(Group::Cluster, "3.0.0")
             .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
@@ -65,10 +54,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "O(N), N being the number of slots",
                 "slot [slot ...]",
             )
-            .refused(
-                "all slots belong to the one shard of this cluster; there is nothing to \
-                     assign",
-            ),
+            .refused(ONE_SHARD),
         subcommand(707, "cluster", "delslotsrange", -4)
             .in_group(Group::Cluster, "7.0.0")
             .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
@@ -77,10 +63,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "O(N), N being the number of slots",
                 "start-slot end-slot [start-slot end-slot ...]",
             )
-            .refused(
-                "all slots belong to the one shard of this cluster; there is nothing to \
-                     assign",
-            ),
+            .refused(ONE_SHARD),
         subcommand(708, "cluster", "failover", -2)
             .in_group(Group::Cluster, "3.0.0")
             .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
@@ -97,10 +80,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             .in_group(Group::Cluster, "3.0.0")
             .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
             .docs("Takes all hash slots from a node.", "O(1)", "")
-            .refused(
-                "all slots belong to the one shard of this cluster; there is nothing to \
-                     assign",
-            ),
+            .refused(ONE_SHARD),
         subcommand(710, "cluster", "forget", 3)
             .in_group(Group::Cluster, "3.0.0")
             .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
@@ -111,11 +91,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             )
             .refused("use \"quorate remove-node\""),
         data_row("cluster", "getkeysinslot"),
-        subcommand(712, "cluster", "help", 2)
-            .in_group(Group::Cluster, "5.0.0")
-            .flags(&[LOADING, STALE])
-            .docs("Describes the subcommands.", "O(1)", "")
-            .session(&GeneratedHelp),
+        help_row(712, "cluster", Group::Cluster, "5.0.0"),
         subcommand(713, "cluster", "info", 2)
             .in_group(Group::Cluster, "3.0.0")
             .flags(&[STALE])
@@ -219,10 +195,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "O(1)",
                 "slot <IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE>",
             )
-            .refused(
-                "all slots belong to the one shard of this cluster; there is nothing to \
-                     assign",
-            ),
+            .refused(ONE_SHARD),
         subcommand(726, "cluster", "shards", 2)
             .in_group(Group::Cluster, "7.0.0")
             .flags(&[STALE])
@@ -282,7 +255,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "",
         )
-        .session(&in_place(acknowledge)),
+        .session(&NO_EFFECT),
 ];
 
 /// The length of a node's name.
@@ -310,7 +283,7 @@ fn name(kind: &[u8], cluster: u64, id: u64) -> String {
 
 /// Returns the node shown as the owner of all slots: the current or last leader, or this node if
 /// their address is unknown.
-pub(super) fn slot_owner(node: &Node) -> NodeId {
+fn slot_owner(node: &Node) -> NodeId {
     let has_address = |id: &NodeId| !client_addr(node, *id).is_empty();
     node.group
         .consensus()
@@ -338,12 +311,8 @@ fn is_reachable(node: &Node, id: NodeId, member: &Member) -> bool {
 /// Members by id, the owner of the slots first.
 fn owner_first<'a>(node: &'a Node) -> Vec<(NodeId, &'a Member)> {
     let owner = slot_owner(node);
-    let mut members: Vec<_> = node
-        .group
-        .members()
-        .iter()
-        .map(|(id, member)| (*id, member))
-        .collect();
+    let members = node.group.members().iter();
+    let mut members = Vec::from_iter(members.map(|(id, member)| (*id, member)));
     members.sort_by_key(|(id, _)| (*id != owner, *id));
     members
 }
@@ -355,24 +324,14 @@ pub(super) fn is_standalone(node: &Node) -> bool {
 
 /// `READONLY`: affects only PUBSUB. The node's role counts as of now, because a cluster client is
 /// never redirected, and so keeps its map when the leader changes.
-pub(super) fn readonly(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+fn readonly(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     node.session(client).is_replica_connection = slot_owner(node) != node.gateway.config.node;
     out.ok();
 }
 
 /// `READWRITE`
-pub(super) fn readwrite(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+fn readwrite(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     node.session(client).is_replica_connection = false;
-    out.ok();
-}
-
-/// `ASKING`: every node serves every key, reads and writes, in any case.
-pub(super) fn acknowledge(
-    _node: &mut Node,
-    _client: ClientId,
-    _args: &[&[u8]],
-    out: &mut Encoder<'_>,
-) {
     out.ok();
 }
 
@@ -499,18 +458,13 @@ fn shards(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<
             false => member.matched,
         };
         out.map(7);
-        key(out, "id");
-        out.bulk(node_name(node, id).as_bytes());
-        key(out, "port");
-        out.integer(i64::from(port));
-        key(out, "ip");
-        out.bulk(host.as_bytes());
-        key(out, "endpoint");
-        out.bulk(host.as_bytes());
+        text_field(out, "id", node_name(node, id));
+        integer_field(out, "port", i64::from(port));
+        text_field(out, "ip", host);
+        text_field(out, "endpoint", host);
         key(out, "role");
         out.bulk(if id == owner { b"master" } else { b"replica" });
-        key(out, "replication-offset");
-        out.integer(offset as i64);
+        integer_field(out, "replication-offset", offset as i64);
         key(out, "health");
         out.bulk(if is_reachable(node, id, member) {
             b"online"
@@ -533,21 +487,13 @@ fn myshardid(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Enco
 /// `CLUSTER REPLICAS node-id`: their lines of CLUSTER NODES.
 fn replicas(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let owner = slot_owner(node);
-    let asked = node
-        .group
-        .members()
-        .keys()
-        .find(|id| node_name(node, **id).as_bytes() == args[2]);
-    match asked {
+    let members = node.group.members();
+    let is_asked = |id: &&NodeId| node_name(node, **id).as_bytes() == args[2];
+    match members.keys().find(is_asked) {
         None => error_about(out, "ERR Unknown node ", args[2], ""),
         Some(id) if *id != owner => out.error("ERR The specified node is not a master"),
         Some(_) => {
-            let replicas: Vec<_> = node
-                .group
-                .members()
-                .iter()
-                .filter(|(id, _)| **id != owner)
-                .collect();
+            let replicas = Vec::from_iter(members.iter().filter(|(id, _)| **id != owner));
             out.array(replicas.len());
             for (id, member) in replicas {
                 out.bulk(node_line(node, client, *id, member).as_bytes());
@@ -569,17 +515,12 @@ fn links(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<
         let link = node.gateway.links.get(&id).copied().unwrap_or_default();
         for (direction, queued_bytes) in [("to", link.queued_bytes), ("from", 0)] {
             out.map(6);
-            key(out, "direction");
-            out.bulk(direction.as_bytes());
-            key(out, "node");
-            out.bulk(name.as_bytes());
-            key(out, "create-time");
-            out.integer(link.created_ms as i64);
-            key(out, "events");
-            out.bulk(b"rw");
+            text_field(out, "direction", direction);
+            text_field(out, "node", &name);
+            integer_field(out, "create-time", link.created_ms as i64);
+            text_field(out, "events", b"rw");
             for field in ["send-buffer-allocated", "send-buffer-used"] {
-                key(out, field);
-                out.integer(queued_bytes as i64);
+                integer_field(out, field, queued_bytes as i64);
             }
         }
     }

@@ -10,18 +10,10 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 
-use kv::row::flag::{LOADING, STALE};
-use kv::row::{GeneratedHelp, category, command, subcommand};
-use kv::{AclCategories, CommandSpec, Group, command_keys_and_flags, error_text, glob};
-use resp::Encoder;
-
-use crate::client::ClientId;
-use crate::commands::COMMANDS;
-use crate::node::Node;
+use kv::{AclCategories, command_keys_and_flags, error_text, glob};
 
 use self::help::help_reply;
-use super::in_place;
-use super::reply::SYNTAX;
+use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
     .in_group(Group::Server, "2.8.13")
@@ -72,12 +64,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
                 "command [arg ...]",
             )
             .session(&in_place(describe)),
-        subcommand(405, "command", "help", 2)
-            .in_group(Group::Server, "5.0.0")
-            .flags(&[LOADING, STALE])
-            .categories(&[category::CONNECTION])
-            .docs("Describes the subcommands.", "O(1)", "")
-            .session(&GeneratedHelp),
+        help_row(405, "command", Group::Server, "5.0.0").categories(&[category::CONNECTION]),
         subcommand(406, "command", "info", -2)
             .in_group(Group::Server, "2.8.13")
             .flags(&[LOADING, STALE])

@@ -1,17 +1,13 @@
 //! CONFIG.
 
-use kv::row::flag::{ADMIN, LOADING, NOSCRIPT, STALE};
-use kv::row::{GeneratedHelp, command, subcommand};
-use kv::{CommandSpec, Group, Setting, glob};
-use resp::Encoder;
+use kv::{Setting, glob};
 
-use crate::client::ClientId;
-use crate::node::{Gateway, Node};
+use crate::node::Gateway;
 use crate::settings::Settings;
 use crate::stats::Base;
 
-use super::reply::SYNTAX;
-use super::{in_place, parameters};
+use super::parameters;
+use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
     .in_group(Group::Server, "2.0.0")
@@ -30,11 +26,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
                 "parameter [parameter ...]",
             )
             .session(&in_place(get)),
-        subcommand(411, "config", "help", 2)
-            .in_group(Group::Server, "5.0.0")
-            .flags(&[LOADING, STALE])
-            .docs("Describes the subcommands.", "O(1)", "")
-            .session(&GeneratedHelp),
+        help_row(411, "config", Group::Server, "5.0.0"),
         subcommand(412, "config", "resetstat", 2)
             .in_group(Group::Server, "2.0.0")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])

@@ -1,21 +1,16 @@
 //! PING, ECHO, QUIT, RESET, HELLO, AUTH, SELECT.
 
 use bytes::Bytes;
-use kv::row::flag::{ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE};
-use kv::row::{category, command};
-use kv::{CommandSpec, DATABASE_COUNT, Group};
-use resp::{Encoder, Protocol};
+use kv::DATABASE_COUNT;
+use resp::Protocol;
 
-use crate::client::ClientId;
-use crate::node::Node;
 use crate::session::ReplyMode;
 
 use super::client::{BAD_NAME, is_printable};
 use super::cluster::is_standalone;
 use super::password::{WRONGPASS, authenticate};
-use super::reply::{NOT_AN_INTEGER, SYNTAX, error_about, integer, is, key};
+use super::prelude::*;
 use super::server::{REDIS_VERSION, is_leader};
-use super::{alone, in_place};
 
 pub(super) static ROWS: &[CommandSpec] = &[
     command(300, "ping", -1)
@@ -86,7 +81,7 @@ const HELLO_NOAUTH: &str = "NOAUTH HELLO must be called with the client already 
     select the RESP protocol version at the same time";
 
 /// `PING [message]`. To a RESP2 subscriber the reply looks like a message.
-pub(super) fn ping(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn ping(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     if args.len() > 2 {
         return out.error("ERR wrong number of arguments for 'ping' command");
     }
@@ -102,26 +97,25 @@ pub(super) fn ping(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut 
 }
 
 /// `ECHO message`
-pub(super) fn echo(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn echo(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     out.bulk(args[1]);
 }
 
 /// `QUIT`
-pub(super) fn quit(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+fn quit(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     out.ok();
     node.gateway.sessions.close(client);
 }
 
 /// `RESET`: restores the connection's initial state, except for its id and CLIENT SETINFO.
-pub(super) fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     node.reset_login(client);
 
     let Some(session) = node.gateway.sessions.find_mut(client) else {
         return;
     };
     node.gateway.watchers.pubsub.remove_client(client, session);
-    session.multi = None;
-    session.watches.clear();
+    session.end_transaction();
     session.protocol = Protocol::Resp2;
     session.db = 0;
     session.name = Bytes::new();
@@ -139,7 +133,7 @@ pub(super) fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mu
 }
 
 /// `AUTH [username] password`
-pub(super) fn auth(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn auth(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (username, password) = match *args {
         [_, _] if node.default_user().takes_any_password() => {
             return out.error(
@@ -158,7 +152,7 @@ pub(super) fn auth(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut 
 }
 
 /// `SELECT index`
-pub(super) fn select(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn select(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let Some(index) = integer(args[1]) else {
         return out.error(NOT_AN_INTEGER);
     };
@@ -185,7 +179,7 @@ struct Hello<'a> {
 
 /// `HELLO [protover [AUTH username password] [SETNAME clientname]]`. Nothing changes unless all of
 /// it is right.
-pub(super) fn hello(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn hello(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let Some(hello) = parse_hello(args, out) else {
         return;
     };
@@ -256,19 +250,19 @@ fn parse_hello<'a>(args: &[&'a [u8]], out: &mut Encoder<'_>) -> Option<Hello<'a>
 /// "redis". INFO's `server_name` gives the real name.
 fn greet(node: &Node, id: u64, out: &mut Encoder<'_>) {
     out.map(7);
-    key(out, "server");
-    out.bulk(b"redis");
-    key(out, "version");
-    out.bulk(REDIS_VERSION.as_bytes());
+    text_field(out, "server", b"redis");
+    text_field(out, "version", REDIS_VERSION);
     key(out, "proto");
     out.integer(match out.protocol() {
         Protocol::Resp2 => 2,
         Protocol::Resp3 => 3,
     });
-    key(out, "id");
-    out.integer(id as i64);
-    key(out, "mode");
-    out.bulk(node.group.store().setting_text(&kv::REDIS_MODE).as_bytes());
+    integer_field(out, "id", id as i64);
+    text_field(
+        out,
+        "mode",
+        node.group.store().setting_text(&kv::REDIS_MODE),
+    );
     key(out, "role");
     out.bulk(if is_leader(node) || is_standalone(node) {
         b"master"

@@ -1,24 +1,13 @@
 //! The supported DEBUG subcommands. Those that read keys are in `kv`.
 
-use kv::row::flag::{ADMIN, LOADING, NOSCRIPT, STALE};
-use kv::row::{GeneratedHelp, data_row, subcommand};
-use kv::{CommandSpec, Group};
-use resp::Encoder;
+use crate::session::blocked::Awaited;
 
-use crate::client::ClientId;
-use crate::node::Node;
-use crate::session::blocked::{Awaited, Deferred};
-
-use super::{alone, in_place};
+use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[data_row("", "debug").subcommands(&[
     data_row("debug", "digest"),
     data_row("debug", "digest-value"),
-    subcommand(450, "debug", "help", 2)
-        .in_group(Group::Server, "5.0.0")
-        .flags(&[LOADING, STALE])
-        .docs("Describes the subcommands.", "O(1)", "")
-        .session(&GeneratedHelp),
+    help_row(450, "debug", Group::Server, "5.0.0"),
     data_row("debug", "object"),
     subcommand(452, "debug", "set-active-expire", 3)
         .in_group(Group::Server, "3.0.0")

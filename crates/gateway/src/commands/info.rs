@@ -6,33 +6,22 @@
 use std::fmt::{Display, Write as _};
 
 use group::Member;
-use kv::row::flag::{LOADING, STALE};
-use kv::row::{category, command};
-use kv::{CommandSpec, Group};
 use raft::Role;
-use resp::Encoder;
 
-use crate::client::ClientId;
-use crate::commands::COMMANDS;
-use crate::node::Node;
 use crate::session::blocked::Blocked;
 use crate::watch::pubsub::Topic;
 
 use super::cluster::{is_standalone, shard_name};
 use super::memory::{client_bytes, percentage};
-use super::reply::{host_and_port, is, text};
-use super::server::{REDIS_VERSION, is_leader, peers, replica_offset};
-use super::{in_place, persistence};
+use super::persistence;
+use super::prelude::*;
+use super::server::{REDIS_VERSION, connected_followers, is_leader, peers, replica_offset};
 
 pub(super) static ROWS: &[CommandSpec] = &[command(408, "info", -1)
     .in_group(Group::Server, "1.0.0")
     .flags(&[LOADING, STALE])
     .categories(&[category::DANGEROUS])
-    .tips(&[
-        "nondeterministic_output",
-        "request_policy:all_shards",
-        "response_policy:special",
-    ])
+    .tips(EACH_SHARD_TIPS)
     .docs(
         "Reports the state of the server.",
         "O(1)",
@@ -109,7 +98,7 @@ impl Fields {
 }
 
 /// `INFO [section ...]`
-pub(super) fn info(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn info(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let wanted = &args[1..];
     let asks = |word: &str| wanted.iter().any(|arg| is(arg, word));
     let everything = asks("all") || asks("everything");
@@ -145,14 +134,11 @@ fn kilobytes(bytes: u64) -> String {
 }
 
 pub(super) fn server(node: &Node, fields: &mut Fields) {
-    let info = &node.gateway.config.info;
-    let uptime_seconds = node
-        .gateway
-        .now
-        .mono_us
-        .saturating_sub(node.gateway.started.mono_us)
-        / 1_000_000;
-    let hz = 1_000 / node.gateway.config.tick_ms.max(1);
+    let gateway = &node.gateway;
+    let store = node.group.store();
+    let info = &gateway.config.info;
+    let uptime_seconds = gateway.now.since_us(gateway.started.mono_us) / 1_000_000;
+    let hz = 1_000 / gateway.config.tick_ms.max(1);
     fields.add("redis_version", REDIS_VERSION);
     fields.add("server_name", "quorate");
     fields.add("quorate_version", &info.version);
@@ -160,10 +146,7 @@ pub(super) fn server(node: &Node, fields: &mut Fields) {
     fields.add("redis_git_sha1", "00000000");
     fields.add("redis_git_dirty", 0);
     fields.add("redis_build_id", 0);
-    fields.add(
-        "redis_mode",
-        node.group.store().setting_text(&kv::REDIS_MODE),
-    );
+    fields.add("redis_mode", store.setting_text(&kv::REDIS_MODE));
     fields.add("os", &info.os);
     fields.add("arch_bits", usize::BITS);
     fields.add("process_id", info.process_id);
@@ -172,7 +155,7 @@ pub(super) fn server(node: &Node, fields: &mut Fields) {
     fields.add("tcp_port", info.tcp_port);
     fields.add(
         "server_time_usec",
-        node.gateway.now.wall_ms.saturating_mul(1_000),
+        gateway.now.wall_ms.saturating_mul(1_000),
     );
     fields.add("uptime_in_seconds", uptime_seconds);
     fields.add("uptime_in_days", uptime_seconds / 86_400);
@@ -180,37 +163,33 @@ pub(super) fn server(node: &Node, fields: &mut Fields) {
     fields.add("configured_hz", hz);
     fields.add("executable", &info.executable);
     fields.add("config_file", &info.config_file);
-    let hints: Vec<&str> = node.gateway.settings.hints.keys().copied().collect();
+    let hints: Vec<&str> = gateway.settings.hints.keys().copied().collect();
     fields.add("config_without_effect", hints.join(","));
     fields.add("data_dir", &info.data_dir);
     fields.add("io_threads_active", 0);
 }
 
 fn clients(node: &Node, fields: &mut Fields) {
-    let sessions = || node.gateway.sessions.iter().map(|(_, session)| session);
+    let gateway = &node.gateway;
+    let sessions = || gateway.sessions.iter().map(|(_, session)| session);
     let input_max = sessions()
         .map(|session| session.input.pending().len())
         .max();
     let output_max = sessions()
         .map(|session| session.output.pending().len())
         .max();
-    let subscribers = sessions()
-        .filter(|session| session.subscription_count() + session.shard_channels.len() > 0)
-        .count();
-    fields.add("connected_clients", node.gateway.sessions.count());
+    let subscribers = sessions().filter(|session| session.is_subscribed()).count();
+    fields.add("connected_clients", gateway.sessions.count());
     fields.add(
         "cluster_connections",
         peers(node).filter(|(_, peer)| peer.connected).count(),
     );
-    fields.add("maxclients", node.gateway.settings.clients_max);
+    fields.add("maxclients", gateway.settings.clients_max);
     fields.add("client_recent_max_input_buffer", input_max.unwrap_or(0));
     fields.add("client_recent_max_output_buffer", output_max.unwrap_or(0));
     let blocked = sessions().filter(|session| session.is_blocked());
     fields.add("blocked_clients", blocked.count());
-    fields.add(
-        "tracking_clients",
-        node.gateway.watchers.tracking.client_count(),
-    );
+    fields.add("tracking_clients", gateway.watchers.tracking.client_count());
     fields.add("pubsub_clients", subscribers);
     let timed = sessions().filter(|session| {
         matches!(session.blocked, Some(Blocked::Copies(_))) && session.deadline.is_some()
@@ -219,11 +198,12 @@ fn clients(node: &Node, fields: &mut Fields) {
 }
 
 fn memory(node: &Node, fields: &mut Fields) {
+    let store = node.group.store();
     let host = &node.gateway.host;
     let peak = host.rss_peak_bytes.max(host.rss_bytes);
     let clients = client_bytes(node);
-    let overhead = clients + node.group.store().keyspace_bytes() as u64;
-    let dataset = node.group.store().data_bytes();
+    let overhead = clients + store.keyspace_bytes() as u64;
+    let dataset = store.data_bytes();
     fields.add_bytes("used_memory", host.rss_bytes);
     fields.add_bytes("used_memory_rss", host.rss_bytes);
     fields.add_bytes("used_memory_peak", peak);
@@ -244,17 +224,17 @@ fn memory(node: &Node, fields: &mut Fields) {
     fields.add("mem_not_counted_for_evict", not_counted);
     fields.add_bytes("total_system_memory", host.system_memory_bytes);
     fields.add_bytes("used_memory_lua", 0);
-    let scripts = node.group.store().script_count();
+    let scripts = store.script_count();
     fields.add("number_of_cached_scripts", scripts);
-    let (libraries, functions) = node.group.store().function_counts();
+    let (libraries, functions) = store.function_counts();
     fields.add("number_of_functions", functions);
     fields.add("number_of_libraries", libraries);
-    fields.add_bytes("maxmemory", node.group.store().setting(&kv::MAXMEMORY));
+    fields.add_bytes("maxmemory", store.setting(&kv::MAXMEMORY));
     fields.add(
         "maxmemory_policy",
-        node.group.store().setting_text(&kv::MAXMEMORY_POLICY),
+        store.setting_text(&kv::MAXMEMORY_POLICY),
     );
-    if let Some(bytes) = node.group.store().memory_room() {
+    if let Some(bytes) = store.memory_room() {
         fields.add_bytes("memory_room", bytes);
     }
     fields.add("mem_fragmentation_ratio", "1.00");
@@ -267,20 +247,12 @@ fn memory(node: &Node, fields: &mut Fields) {
 }
 
 fn stats(node: &Node, fields: &mut Fields) {
-    let (stats, host, base) = (
-        &node.gateway.stats,
-        &node.gateway.host,
-        &node.gateway.stats.base,
-    );
+    let (gateway, stats) = (&node.gateway, &node.gateway.stats);
+    let (host, base, pubsub) = (&gateway.host, &stats.base, &gateway.watchers.pubsub);
+    let connections = gateway.sessions.total().saturating_sub(base.connections);
     let store = node.group.store().stats();
     let rates = &stats.rates;
-    fields.add(
-        "total_connections_received",
-        node.gateway
-            .sessions
-            .total()
-            .saturating_sub(base.connections),
-    );
+    fields.add("total_connections_received", connections);
     fields.add("total_commands_processed", stats.commands_processed);
     fields.add("instantaneous_ops_per_sec", rates.commands.per_second());
     fields.add(
@@ -308,17 +280,11 @@ fn stats(node: &Node, fields: &mut Fields) {
     fields.add("evicted_clients", 0);
     fields.add("keyspace_hits", store.keyspace_hits);
     fields.add("keyspace_misses", store.keyspace_misses);
-    fields.add(
-        "pubsub_channels",
-        node.gateway.watchers.pubsub.name_count(Topic::Channel),
-    );
-    fields.add(
-        "pubsub_patterns",
-        node.gateway.watchers.pubsub.name_count(Topic::Pattern),
-    );
+    fields.add("pubsub_channels", pubsub.name_count(Topic::Channel));
+    fields.add("pubsub_patterns", pubsub.name_count(Topic::Pattern));
     fields.add(
         "pubsubshard_channels",
-        node.gateway.watchers.pubsub.name_count(Topic::ShardChannel),
+        pubsub.name_count(Topic::ShardChannel),
     );
     fields.add("latest_fork_usec", 0);
     fields.add("total_forks", 0);
@@ -353,10 +319,7 @@ fn replication(node: &Node, fields: &mut Fields) {
 }
 
 fn followers(node: &Node, fields: &mut Fields) {
-    let followers: Vec<_> = peers(node)
-        .map(|(_, member)| member)
-        .filter(|member| member.connected && !member.client_addr.is_empty())
-        .collect();
+    let followers = connected_followers(node);
     let is_good = |member: &&&Member| member.is_alive && !member.needs_snapshot;
     fields.add("role", "master");
     fields.add("connected_slaves", followers.len());
@@ -391,11 +354,7 @@ fn link_to_leader(node: &Node, fields: &mut Fields) {
     fields.add("slave_read_repl_offset", consensus.last.0);
     fields.add("slave_repl_offset", consensus.applied.0);
     if !is_up {
-        let since_us = node
-            .gateway
-            .now
-            .mono_us
-            .saturating_sub(node.group.last_leader_us());
+        let since_us = node.gateway.now.since_us(node.group.last_leader_us());
         let seconds = node.group.last_leader().map(|_| since_us / 1_000_000);
         let seconds = seconds.map_or(-1, |seconds| seconds as i64);
         fields.add("master_link_down_since_seconds", seconds);
@@ -415,10 +374,7 @@ fn cpu(node: &Node, fields: &mut Fields) {
 }
 
 fn commandstats(node: &Node, fields: &mut Fields) {
-    for (id, stats) in node.gateway.stats.commands() {
-        let Some(spec) = COMMANDS.by_id(id) else {
-            continue;
-        };
+    for (spec, stats) in node.gateway.stats.commands(&COMMANDS) {
         if stats.calls == 0 && stats.rejected == 0 {
             continue;
         }
@@ -443,10 +399,7 @@ fn errorstats(node: &Node, fields: &mut Fields) {
 }
 
 fn latencystats(node: &Node, fields: &mut Fields) {
-    for (id, stats) in node.gateway.stats.commands() {
-        let Some(spec) = COMMANDS.by_id(id) else {
-            continue;
-        };
+    for (spec, stats) in node.gateway.stats.commands(&COMMANDS) {
         if stats.calls == 0 {
             continue;
         }
@@ -464,17 +417,19 @@ fn latencystats(node: &Node, fields: &mut Fields) {
 }
 
 pub(super) fn raft(node: &Node, fields: &mut Fields) {
-    let consensus = node.group.consensus();
+    let group = node.group;
+    let config = &node.gateway.config;
+    let consensus = group.consensus();
     let list = |votes| {
-        let ids: Vec<String> = node.group.ids(votes).map(|id| id.0.to_string()).collect();
+        let ids: Vec<String> = group.ids(votes).map(|id| id.0.to_string()).collect();
         ids.join(",")
     };
-    fields.add("raft_node_id", node.gateway.config.node.0);
+    fields.add("raft_node_id", config.node.0);
     fields.add(
         "raft_role",
         match consensus.role {
             Role::Leader => "leader",
-            Role::Follower if !node.group.is_voter() => "learner",
+            Role::Follower if !group.is_voter() => "learner",
             Role::Follower => "follower",
             Role::PreCandidate | Role::Candidate => "candidate",
         },
@@ -483,10 +438,7 @@ pub(super) fn raft(node: &Node, fields: &mut Fields) {
         "raft_leader_id",
         consensus.leader.map_or(0, |leader| leader.0),
     );
-    fields.add(
-        "raft_leader_addr",
-        node.group.leader_addr().unwrap_or_default(),
-    );
+    fields.add("raft_leader_addr", group.leader_addr().unwrap_or_default());
     fields.add("raft_term", consensus.term.0);
     fields.add("raft_commit_index", consensus.commit.0);
     fields.add("raft_applied_index", consensus.applied.0);
@@ -494,27 +446,20 @@ pub(super) fn raft(node: &Node, fields: &mut Fields) {
     fields.add("raft_last_index", consensus.last.0);
     fields.add("raft_voters", list(true));
     fields.add("raft_learners", list(false));
-    let history = node.group.machine().history();
+    let history = group.machine().history();
     fields.add("cluster_history", format!("{history:016x}"));
-    fields.add("feature_level", node.group.machine().feature_level());
-    fields.add(
-        "feature_level_known",
-        node.gateway.config.feature_levels.newest,
-    );
+    fields.add("feature_level", group.machine().feature_level());
+    fields.add("feature_level_known", config.feature_levels.newest);
     fields.add("feature_level_max", node.gateway.settings.feature_level_max);
-    let voters = node.group.ids(true).collect();
-    if let Some(off_ms) = node
-        .group
-        .log_clock()
-        .off_ms(node.gateway.config.node, &voters)
-    {
+    let voters = group.ids(true).collect();
+    if let Some(off_ms) = group.log_clock().off_ms(config.node, &voters) {
         fields.add("clock_off_ms", off_ms);
     }
-    let differing = node.group.consistency().differing();
+    let differing = group.consistency().differing();
     let differing = differing
         .iter()
         .map(|(id, index)| format!("{}@{index}", id.0));
-    fields.add("state_agreed_index", node.group.consistency().agreed().0);
+    fields.add("state_agreed_index", group.consistency().agreed().0);
     fields.add(
         "state_differing_nodes",
         differing.collect::<Vec<_>>().join(","),

@@ -3,18 +3,9 @@
 
 use std::fmt::Write as _;
 
-use kv::row::flag::{ADMIN, LOADING, NOSCRIPT, STALE};
-use kv::row::{GeneratedHelp, command, subcommand};
-use kv::{CommandSpec, Group};
-use resp::Encoder;
+use crate::stats::LatencyEvent;
 
-use crate::client::ClientId;
-use crate::commands::COMMANDS;
-use crate::node::Node;
-use crate::stats::{CommandStats, LatencyEvent};
-
-use super::in_place;
-use super::reply::{error_about, key, text};
+use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
     .in_group(Group::Server, "2.8.13")
@@ -23,36 +14,20 @@ pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
         subcommand(434, "latency", "doctor", 2)
             .in_group(Group::Server, "2.8.13")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
-            .tips(&[
-                "nondeterministic_output",
-                "request_policy:all_nodes",
-                "response_policy:special",
-            ])
+            .tips(EACH_NODE_TIPS)
             .docs("Analyzes latency events.", "O(1)", "")
             .session(&in_place(doctor)),
         subcommand(435, "latency", "graph", 3)
             .in_group(Group::Server, "2.8.13")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
-            .tips(&[
-                "nondeterministic_output",
-                "request_policy:all_nodes",
-                "response_policy:special",
-            ])
+            .tips(EACH_NODE_TIPS)
             .docs("Draws the latency of an event over time.", "O(1)", "event")
             .session(&in_place(graph)),
-        subcommand(436, "latency", "help", 2)
-            .in_group(Group::Server, "2.8.13")
-            .flags(&[LOADING, STALE])
-            .docs("Describes the subcommands.", "O(1)", "")
-            .session(&GeneratedHelp),
+        help_row(436, "latency", Group::Server, "2.8.13"),
         subcommand(437, "latency", "histogram", -2)
             .in_group(Group::Server, "7.0.0")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
-            .tips(&[
-                "nondeterministic_output",
-                "request_policy:all_nodes",
-                "response_policy:special",
-            ])
+            .tips(EACH_NODE_TIPS)
             .docs(
                 "Returns how long commands took, as histograms.",
                 "O(N), N being the number of commands asked for",
@@ -62,21 +37,13 @@ pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
         subcommand(438, "latency", "history", 3)
             .in_group(Group::Server, "2.8.13")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
-            .tips(&[
-                "nondeterministic_output",
-                "request_policy:all_nodes",
-                "response_policy:special",
-            ])
+            .tips(EACH_NODE_TIPS)
             .docs("Returns the latency samples of an event.", "O(1)", "event")
             .session(&in_place(history)),
         subcommand(439, "latency", "latest", 2)
             .in_group(Group::Server, "2.8.13")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
-            .tips(&[
-                "nondeterministic_output",
-                "request_policy:all_nodes",
-                "response_policy:special",
-            ])
+            .tips(EACH_NODE_TIPS)
             .docs(
                 "Returns the latest latency sample of each event.",
                 "O(1)",
@@ -136,20 +103,11 @@ fn graph(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'
     let Some((name, event)) = node.gateway.stats.latency.event(args[2]) else {
         return error_about(out, "ERR No samples available for event '", args[2], "'");
     };
-    let longest_ms = event
-        .samples
-        .iter()
-        .map(|sample| sample.1)
-        .max()
-        .unwrap_or(0);
+    let durations = || event.samples.iter().map(|sample| sample.1);
+    let longest_ms = durations().max().unwrap_or(0);
     let mut lines = format!(
         "{name} - high {longest_ms} ms, low {} ms (all time high {} ms)\n",
-        event
-            .samples
-            .iter()
-            .map(|sample| sample.1)
-            .min()
-            .unwrap_or(0),
+        durations().min().unwrap_or(0),
         event.longest_ms,
     );
     let now_seconds = node.gateway.now.wall_ms / 1_000;
@@ -210,22 +168,15 @@ fn histogram(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encod
                     || (!container.is_empty() && arg.eq_ignore_ascii_case(container.as_bytes()))
             })
     };
-    let shown: Vec<(String, &CommandStats)> = node
-        .gateway
-        .stats
-        .commands()
-        .filter(|(_, stats)| stats.calls > 0)
-        .filter_map(|(id, stats)| COMMANDS.by_id(id).map(|spec| (spec, stats)))
-        .map(|(spec, stats)| (spec.full_name().into_owned(), spec.container, stats))
-        .filter(|(name, container, _)| is_wanted(name, container))
-        .map(|(name, _, stats)| (name, stats))
-        .collect();
+    let all = node.gateway.stats.commands(&COMMANDS);
+    let shown =
+        all.filter(|(spec, stats)| stats.calls > 0 && is_wanted(&spec.full_name(), spec.container));
+    let shown = Vec::from_iter(shown);
     out.map(shown.len());
-    for (name, stats) in shown {
-        out.bulk(name.as_bytes());
+    for (spec, stats) in shown {
+        out.bulk(spec.full_name().as_bytes());
         out.map(2);
-        key(out, "calls");
-        out.integer(stats.calls as i64);
+        integer_field(out, "calls", stats.calls as i64);
         key(out, "histogram_usec");
         out.map(stats.durations.cumulative().count());
         for (bound_us, calls) in stats.durations.cumulative() {

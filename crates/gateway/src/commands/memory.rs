@@ -1,52 +1,27 @@
 //! The MEMORY command. MEMORY USAGE reads a key and is in `kv`.
 
-use kv::row::flag::{LOADING, STALE};
-use kv::row::{GeneratedHelp, data_row, subcommand};
-use kv::{CommandSpec, Group};
-use resp::Encoder;
-
-use crate::client::ClientId;
-use crate::node::Node;
-
-use super::in_place;
-use super::reply::{key, text};
+use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[data_row("", "memory").subcommands(&[
     subcommand(422, "memory", "doctor", 2)
         .in_group(Group::Server, "4.0.0")
-        .tips(&[
-            "nondeterministic_output",
-            "request_policy:all_shards",
-            "response_policy:special",
-        ])
+        .tips(EACH_SHARD_TIPS)
         .docs("Comments on the use of memory.", "O(1)", "")
         .session(&in_place(doctor)),
-    subcommand(423, "memory", "help", 2)
-        .in_group(Group::Server, "4.0.0")
-        .flags(&[LOADING, STALE])
-        .docs("Describes the subcommands.", "O(1)", "")
-        .session(&GeneratedHelp),
+    help_row(423, "memory", Group::Server, "4.0.0"),
     subcommand(424, "memory", "malloc-stats", 2)
         .in_group(Group::Server, "4.0.0")
-        .tips(&[
-            "nondeterministic_output",
-            "request_policy:all_shards",
-            "response_policy:special",
-        ])
+        .tips(EACH_SHARD_TIPS)
         .docs("Reports the counters of the allocator.", "O(1)", "")
         .session(&in_place(malloc_stats)),
     subcommand(425, "memory", "purge", 2)
         .in_group(Group::Server, "4.0.0")
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .docs("Asks the allocator to release unused memory.", "O(1)", "")
-        .session(&in_place(purge)),
+        .session(&NO_EFFECT),
     subcommand(426, "memory", "stats", 2)
         .in_group(Group::Server, "4.0.0")
-        .tips(&[
-            "nondeterministic_output",
-            "request_policy:all_shards",
-            "response_policy:special",
-        ])
+        .tips(EACH_SHARD_TIPS)
         .docs("Reports memory usage.", "O(1)", "")
         .session(&in_place(stats)),
     data_row("memory", "usage"),
@@ -90,23 +65,13 @@ fn malloc_stats(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut 
     out.bulk(b"Stats not supported for the current allocator");
 }
 
-/// `MEMORY PURGE`: the allocator gives memory back by itself.
-fn purge(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.ok();
-}
-
 /// `MEMORY STATS`: the applicable fields, in Redis's order. Totals are resident memory, not
 /// allocator statistics.
 fn stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let store = node.group.store();
     let keys: usize = (0..kv::DATABASE_COUNT).map(|db| store.key_count(db)).sum();
-    let (total, peak) = (
-        node.gateway.host.rss_bytes,
-        node.gateway
-            .host
-            .rss_peak_bytes
-            .max(node.gateway.host.rss_bytes),
-    );
+    let total = node.gateway.host.rss_bytes;
+    let peak = node.gateway.host.rss_peak_bytes.max(total);
     let clients = client_bytes(node);
     let overhead = clients + store.keyspace_bytes() as u64;
     let dataset = total.saturating_sub(overhead);
@@ -131,8 +96,7 @@ fn stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<
     ];
     out.map(counts.len() + 2);
     for (name, count) in counts {
-        key(out, name);
-        out.integer(count as i64);
+        integer_field(out, name, count as i64);
     }
     key(out, "dataset.percentage");
     out.double(percentage(dataset, total));

@@ -18,7 +18,7 @@ use super::cluster::is_standalone;
 use super::reply::{host_and_port, integer};
 
 pub(super) struct Parameter {
-    /// Its name, lower case.
+    /// The name, in lower case.
     pub(super) name: &'static str,
     kind: Kind,
 }
@@ -47,10 +47,8 @@ enum Kind {
 /// The syntax of a hint's value.
 #[derive(Clone, Copy)]
 enum Unit {
-    Count {
-        least: i64,
-        most: i64,
-    },
+    /// A number from the first bound to the second.
+    Count(i64, i64),
     /// May end in `kb`, `mb` and so on.
     Bytes,
     /// A size, or a percentage such as `5%`.
@@ -67,7 +65,7 @@ impl Unit {
     fn check(self, node: &Node, text: &[u8]) -> Result<String, Cow<'static, str>> {
         let lower = String::from_utf8_lossy(text).to_ascii_lowercase();
         match self {
-            Unit::Count { least, most } => Ok(bounded(text, least, most)?.to_string()),
+            Unit::Count(least, most) => Ok(bounded(text, least, most)?.to_string()),
             Unit::BytesOrPercent if text.ends_with(b"%") => {
                 match integer(&text[..text.len() - 1]) {
                     Some(0..=100) => Ok(lower),
@@ -103,10 +101,7 @@ impl Unit {
 const YES_OR_NO: Unit = Unit::Word(&["yes", "no"]);
 
 /// Any count.
-const COUNT: Unit = Unit::Count {
-    least: 0,
-    most: i64::MAX,
-};
+const COUNT: Unit = Unit::Count(0, i64::MAX);
 
 const fn settable(
     name: &'static str,
@@ -200,6 +195,14 @@ impl Parameter {
     }
 }
 
+fn announced_host(node: &Node) -> Vec<u8> {
+    host_and_port(&node.gateway.config.client_addr).0.into()
+}
+
+fn announced_port(node: &Node) -> Vec<u8> {
+    number(host_and_port(&node.gateway.config.client_addr).1)
+}
+
 /// A number as text.
 fn number(value: impl ToString) -> Vec<u8> {
     value.to_string().into_bytes()
@@ -216,17 +219,23 @@ fn bounded(text: &[u8], least: i64, most: i64) -> Result<i64, Cow<'static, str>>
     Ok(value)
 }
 
+/// Declares a parameter whose value is a number within bounds, kept in a field of [`Settings`].
+macro_rules! numeric {
+    ($name:literal, $field:ident, $least:expr, $most:expr) => {
+        settable(
+            $name,
+            |node| number(node.gateway.settings.$field),
+            |settings, text| {
+                bounded(text, $least, $most.into()).map(|it| settings.$field = it as _)
+            },
+        )
+    };
+}
+
 /// All parameters by name.
 pub(super) static PARAMETERS: &[Parameter] = &[
     configured("aclfile", ""),
-    settable(
-        "acllog-max-len",
-        |node| number(node.gateway.settings.acl_log_entries_max),
-        |settings, text| {
-            settings.acl_log_entries_max = bounded(text, 0, i64::MAX)? as usize;
-            Ok(())
-        },
-    ),
+    numeric!("acllog-max-len", acl_log_entries_max, 0, i64::MAX),
     hint("activedefrag", "no", YES_OR_NO),
     overruled(
         "appendfsync",
@@ -239,25 +248,11 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         let hosts: Vec<&str> = addresses.map(|addr| host_and_port(addr).0).collect();
         hosts.join(" ").into_bytes()
     }),
-    settable(
-        "busy-reply-threshold",
-        |node| number(node.gateway.settings.busy_reply_threshold_ms),
-        |settings, text| {
-            settings.busy_reply_threshold_ms = bounded(text, 0, i64::MAX)?.unsigned_abs();
-            Ok(())
-        },
-    ),
+    numeric!("busy-reply-threshold", busy_reply_threshold_ms, 0, i64::MAX),
     configured("client-output-buffer-limit", ""),
     hint("client-query-buffer-limit", "1073741824", Unit::Bytes),
-    fixed("cluster-announce-ip", |node| {
-        host_and_port(&node.gateway.config.client_addr)
-            .0
-            .as_bytes()
-            .to_vec()
-    }),
-    fixed("cluster-announce-port", |node| {
-        number(host_and_port(&node.gateway.config.client_addr).1)
-    }),
+    fixed("cluster-announce-ip", announced_host),
+    fixed("cluster-announce-port", announced_port),
     fixed("cluster-enabled", |node| {
         if is_standalone(node) { "no" } else { "yes" }.into()
     }),
@@ -279,26 +274,17 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     }),
     fixed("enable-debug-command", |_| b"yes".to_vec()),
     fixed("enable-module-command", |_| b"no".to_vec()),
-    settable(
-        "feature-level-max",
-        |node| number(node.gateway.settings.feature_level_max),
-        |settings, text| {
-            settings.feature_level_max = bounded(text, 0, i64::from(u32::MAX))? as u32;
-            Ok(())
-        },
-    ),
+    numeric!("feature-level-max", feature_level_max, 0, u32::MAX),
     hint("hash-max-listpack-entries", "512", COUNT),
     hint("hash-max-listpack-value", "64", Unit::Bytes),
     fixed("heartbeat", |node| number(node.gateway.config.heartbeat_ms)),
     hint("hll-sparse-max-bytes", "3000", Unit::Bytes),
     fixed("io-threads", |_| number(1)),
-    settable(
+    numeric!(
         "latency-monitor-threshold",
-        |node| number(node.gateway.settings.latency_threshold_ms),
-        |settings, text| {
-            settings.latency_threshold_ms = bounded(text, 0, i64::MAX)?.unsigned_abs();
-            Ok(())
-        },
+        latency_threshold_ms,
+        0,
+        i64::MAX
     ),
     fixed("latency-tracking", |_| b"yes".to_vec()),
     hint("lazyfree-lazy-eviction", "yes", YES_OR_NO),
@@ -306,21 +292,11 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     hint("lazyfree-lazy-server-del", "yes", YES_OR_NO),
     hint("lazyfree-lazy-user-del", "yes", YES_OR_NO),
     hint("lazyfree-lazy-user-flush", "yes", YES_OR_NO),
-    hint(
-        "list-compress-depth",
-        "0",
-        Unit::Count {
-            least: 0,
-            most: i32::MAX as i64,
-        },
-    ),
+    hint("list-compress-depth", "0", Unit::Count(0, i32::MAX as i64)),
     hint(
         "list-max-listpack-size",
         "-2",
-        Unit::Count {
-            least: i32::MIN as i64,
-            most: i32::MAX as i64,
-        },
+        Unit::Count(i32::MIN as i64, i32::MAX as i64),
     ),
     fixed("logfile", |_| Vec::new()),
     hint(
@@ -367,13 +343,8 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     shared(&kv::CONFIRM_BLOCKING_POPS),
     shared(&kv::REDIS_MODE),
     hint("repl-backlog-size", "1048576", Unit::Bytes),
-    fixed("replica-announce-ip", |node| {
-        let (host, _) = host_and_port(&node.gateway.config.client_addr);
-        host.as_bytes().to_vec()
-    }),
-    fixed("replica-announce-port", |node| {
-        number(host_and_port(&node.gateway.config.client_addr).1)
-    }),
+    fixed("replica-announce-ip", announced_host),
+    fixed("replica-announce-port", announced_port),
     fixed("replica-priority", |_| number(100)),
     fixed("replica-read-only", |_| b"no".to_vec()),
     fixed("replica-serve-stale-data", |_| b"no".to_vec()),
@@ -393,22 +364,13 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     hint("set-max-intset-entries", "512", COUNT),
     hint("set-max-listpack-entries", "128", COUNT),
     hint("set-max-listpack-value", "64", Unit::Bytes),
-    settable(
+    numeric!(
         "slowlog-log-slower-than",
-        |node| number(node.gateway.settings.slowlog_slower_than_us),
-        |settings, text| {
-            settings.slowlog_slower_than_us = bounded(text, -1, i64::MAX)?;
-            Ok(())
-        },
+        slowlog_slower_than_us,
+        -1,
+        i64::MAX
     ),
-    settable(
-        "slowlog-max-len",
-        |node| number(node.gateway.settings.slowlog_entries_max),
-        |settings, text| {
-            settings.slowlog_entries_max = bounded(text, 0, i64::MAX)? as usize;
-            Ok(())
-        },
-    ),
+    numeric!("slowlog-max-len", slowlog_entries_max, 0, i64::MAX),
     hint("stop-writes-on-bgsave-error", "no", YES_OR_NO),
     hint("stream-node-max-bytes", "4096", Unit::Bytes),
     hint("stream-node-max-entries", "100", COUNT),
@@ -416,26 +378,12 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     shared(&kv::COMMAND_STEPS_MAX),
     shared(&kv::COMMAND_BYTES_MAX),
     fixed("supervised", |_| b"no".to_vec()),
-    settable(
-        "timeout",
-        |node| number(node.gateway.settings.idle_seconds_max),
-        |settings, text| {
-            settings.idle_seconds_max = bounded(text, 0, i64::from(i32::MAX))?.unsigned_abs();
-            Ok(())
-        },
-    ),
+    numeric!("timeout", idle_seconds_max, 0, i32::MAX),
     configured("tls-auth-clients", "no"),
     configured("tls-ca-cert-file", ""),
     configured("tls-cert-file", ""),
     configured("tls-key-file", ""),
-    settable(
-        "tracking-table-max-keys",
-        |node| number(node.gateway.settings.tracked_keys_max),
-        |settings, text| {
-            settings.tracked_keys_max = bounded(text, 0, i64::MAX)? as usize;
-            Ok(())
-        },
-    ),
+    numeric!("tracking-table-max-keys", tracked_keys_max, 0, i64::MAX),
     configured("unixsocket", ""),
     configured("unixsocketperm", "0"),
     hint("zset-max-listpack-entries", "128", COUNT),

@@ -3,18 +3,11 @@
 //! Saving takes a snapshot on this node, which shortens the log and the next start. Durability does
 //! not depend on it, because acknowledged writes are in a majority's logs.
 
-use kv::row::flag::{ADMIN, FAST, LOADING, NO_ASYNC_LOADING, NO_MULTI, NOSCRIPT, STALE};
-use kv::row::{category, command};
-use kv::{CommandSpec, Group};
-use resp::Encoder;
-
-use crate::client::ClientId;
-use crate::node::{Gateway, GroupRequest, Node};
-use crate::session::blocked::{Awaited, Deferred};
+use crate::node::{Gateway, GroupRequest};
+use crate::session::blocked::Awaited;
 
 use super::info::Fields;
-use super::reply::{SYNTAX, is};
-use super::{deferred, in_place};
+use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[
     command(420, "lastsave", 1)
@@ -52,7 +45,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
 const SAVE_IN_PROGRESS: &str = "ERR Background save already in progress";
 
 /// `SAVE`: replies when the snapshot is durable. Only this connection waits for it.
-pub(super) fn save(node: &mut Node, deferred: Deferred) {
+fn save(node: &mut Node, deferred: Deferred) {
     node.gateway
         .requests
         .push(GroupRequest::Snapshot(Some(deferred)));
@@ -90,7 +83,7 @@ fn is_saving(node: &Node) -> bool {
 }
 
 /// `BGSAVE [SCHEDULE]`. SCHEDULE makes no difference: nothing else ever keeps a snapshot waiting.
-pub(super) fn bgsave(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn bgsave(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     match args {
         [_] => {}
         [_, option] if is(option, "schedule") => {}
@@ -104,7 +97,7 @@ pub(super) fn bgsave(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &m
 }
 
 /// `LASTSAVE`: when the last snapshot was finished, or, before the first, when the node started.
-pub(super) fn lastsave(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+fn lastsave(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     out.integer(last_save_seconds(node) as i64);
 }
 

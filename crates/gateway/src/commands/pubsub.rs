@@ -2,19 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use kv::row::flag::{LOADING, NOSCRIPT, PUBSUB, STALE};
-use kv::row::{GeneratedHelp, access, command, keys, subcommand};
-use kv::{CommandSpec, Group};
-use resp::Encoder;
+use kv::row::{access, keys};
 
-use crate::client::ClientId;
 use crate::commands::subscriber_counts::Query;
-use crate::node::Node;
-use crate::session::blocked::Deferred;
 use crate::watch::pubsub::{Topic, count_of, names_of};
 
-use super::reply::wrong_arguments;
-use super::{alone, in_place, push, read_alone};
+use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[
     command(500, "subscribe", -2)
@@ -86,11 +79,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "[pattern]",
                 )
                 .session(&in_place(count_here).deferring(count_everywhere)),
-            subcommand(510, "pubsub", "help", 2)
-                .in_group(Group::PubSub, "6.2.0")
-                .flags(&[LOADING, STALE])
-                .docs("Describes the subcommands.", "O(1)", "")
-                .session(&GeneratedHelp),
+            help_row(510, "pubsub", Group::PubSub, "6.2.0"),
             subcommand(511, "pubsub", "numpat", 2)
                 .in_group(Group::PubSub, "2.8.0")
                 .flags(&[PUBSUB, LOADING, STALE])
@@ -127,47 +116,32 @@ pub(super) static ROWS: &[CommandSpec] = &[
 ];
 
 /// `SUBSCRIBE channel [channel ...]`
-pub(super) fn subscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn subscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     add(node, client, Topic::Channel, args, out);
 }
 
 /// `PSUBSCRIBE pattern [pattern ...]`
-pub(super) fn psubscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn psubscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     add(node, client, Topic::Pattern, args, out);
 }
 
 /// `SSUBSCRIBE shardchannel [shardchannel ...]`
-pub(super) fn ssubscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn ssubscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     add(node, client, Topic::ShardChannel, args, out);
 }
 
 /// `UNSUBSCRIBE [channel [channel ...]]`
-pub(super) fn unsubscribe(
-    node: &mut Node,
-    client: ClientId,
-    args: &[&[u8]],
-    out: &mut Encoder<'_>,
-) {
+fn unsubscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     remove(node, client, Topic::Channel, args, out);
 }
 
 /// `PUNSUBSCRIBE [pattern [pattern ...]]`
-pub(super) fn punsubscribe(
-    node: &mut Node,
-    client: ClientId,
-    args: &[&[u8]],
-    out: &mut Encoder<'_>,
-) {
+fn punsubscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     remove(node, client, Topic::Pattern, args, out);
 }
 
 /// `SUNSUBSCRIBE [shardchannel [shardchannel ...]]`
-pub(super) fn sunsubscribe(
-    node: &mut Node,
-    client: ClientId,
-    args: &[&[u8]],
-    out: &mut Encoder<'_>,
-) {
+fn sunsubscribe(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     remove(node, client, Topic::ShardChannel, args, out);
 }
 
@@ -191,8 +165,8 @@ fn add(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: &mu
     }
 }
 
-/// Without names all subscriptions of the kind end, each with a confirmation; if there are none, one
-/// confirmation names none.
+/// Ends the named subscriptions, or all of the kind, and confirms each. Without any, the
+/// confirmation has no name.
 fn remove(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: &mut Encoder<'_>) {
     let pubsub = &mut node.gateway.watchers.pubsub;
     let Some(session) = node.gateway.sessions.find_mut(client) else {

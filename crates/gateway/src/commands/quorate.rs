@@ -3,22 +3,15 @@
 use group::entry::features::FeatureLevels;
 use group::entry::roster::{ADDRESS_BYTES_MAX, Intent, is_address};
 use group::{Member, MemberChange};
-use kv::CommandSpec;
-use kv::row::flag::{ADMIN, ALLOW_BUSY, LOADING, NO_MULTI, NOSCRIPT, STALE};
-use kv::row::{GeneratedHelp, data_row, subcommand};
 use raft::NodeId;
-use resp::Encoder;
 
-use crate::client::ClientId;
-use crate::node::{GroupRequest, Node};
-use crate::session::blocked::Deferred;
+use crate::node::GroupRequest;
 
-use super::reply::{SYNTAX, integer, is, key};
-use super::{deferred, in_place};
+use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&[
     subcommand(751, "quorate", "add-node", -3)
-        .in_group(kv::Group::Cluster, "7.0.0")
+        .in_group(Group::Cluster, "7.0.0")
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
         .docs(
             "Adds a node, which votes as soon as it has caught up; replies its id.",
@@ -27,7 +20,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(change_members)),
     subcommand(770, "quorate", "backup", -3)
-        .in_group(kv::Group::Cluster, "7.0.0")
+        .in_group(Group::Cluster, "7.0.0")
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
         .docs(
             "Hands out the node's newest snapshot, piece by piece: see \"quorate backup\".",
@@ -36,7 +29,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(super::backup::begin)),
     subcommand(752, "quorate", "demote", -3)
-        .in_group(kv::Group::Cluster, "7.0.0")
+        .in_group(Group::Cluster, "7.0.0")
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
         .docs(
             "Takes a member's vote; it goes on receiving the log.",
@@ -45,7 +38,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(change_members)),
     subcommand(753, "quorate", "help", 2)
-        .in_group(kv::Group::Cluster, "7.0.0")
+        .in_group(Group::Cluster, "7.0.0")
         .flags(&[LOADING, STALE])
         .docs(
             "Describes the subcommands.",
@@ -54,7 +47,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&GeneratedHelp),
     subcommand(754, "quorate", "join", -4)
-        .in_group(kv::Group::Cluster, "7.0.0")
+        .in_group(Group::Cluster, "7.0.0")
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
         .docs(
             "Asks for an id as a new node; sent by a node that joins.",
@@ -63,7 +56,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(change_members)),
     subcommand(755, "quorate", "members", 2)
-        .in_group(kv::Group::Cluster, "7.0.0")
+        .in_group(Group::Cluster, "7.0.0")
         .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
         .docs(
             "Lists the members with their roles and progress.",
@@ -72,7 +65,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&in_place(members)),
     subcommand(756, "quorate", "promote", 3)
-        .in_group(kv::Group::Cluster, "7.0.0")
+        .in_group(Group::Cluster, "7.0.0")
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
         .docs(
             "Gives a learner that has caught up a vote.",
@@ -81,7 +74,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(change_members)),
     subcommand(757, "quorate", "remove-node", -3)
-        .in_group(kv::Group::Cluster, "7.0.0")
+        .in_group(Group::Cluster, "7.0.0")
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
         .docs(
             "Removes a member for good; its id is never used again.",
@@ -90,7 +83,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(change_members)),
     subcommand(758, "quorate", "replace", -4)
-        .in_group(kv::Group::Cluster, "7.0.0")
+        .in_group(Group::Cluster, "7.0.0")
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
         .docs(
             "Adds a node in the place of one that does not come back.",
@@ -100,7 +93,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         .session(&deferred(change_members)),
     data_row("quorate", "set"),
     subcommand(759, "quorate", "transfer", 3)
-        .in_group(kv::Group::Cluster, "7.0.0")
+        .in_group(Group::Cluster, "7.0.0")
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
         .docs(
             "Hands the leadership to a member.",
@@ -270,7 +263,7 @@ fn members(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encode
     number(out, "leader", consensus.leader.map_or(0, |leader| leader.0));
     number(out, "term", consensus.term.0);
     number(out, "commit", consensus.commit.0);
-    word(
+    text_field(
         out,
         "change",
         if consensus.is_changing {
@@ -303,10 +296,10 @@ fn write_member(node: &Node, id: NodeId, member: &Member, out: &mut Encoder<'_>)
     };
     out.map(8);
     number(out, "id", id.0);
-    word(out, "peer-address", &member.peer_addr);
-    word(out, "client-address", client_addr);
-    word(out, "role", if member.votes { "voter" } else { "learner" });
-    word(
+    text_field(out, "peer-address", &member.peer_addr);
+    text_field(out, "client-address", client_addr);
+    text_field(out, "role", if member.votes { "voter" } else { "learner" });
+    text_field(
         out,
         "alive",
         if is_self || (member.connected && member.is_alive) {
@@ -317,7 +310,7 @@ fn write_member(node: &Node, id: NodeId, member: &Member, out: &mut Encoder<'_>)
     );
     number(out, "matched", matched);
     number(out, "feature-level", member.feature_level.into());
-    word(out, "intent", &describe_intent(member.intent));
+    text_field(out, "intent", describe_intent(member.intent));
 }
 
 /// Describes the pending change of a member.
@@ -331,13 +324,7 @@ pub(super) fn describe_intent(intent: Intent) -> String {
 }
 
 fn number(out: &mut Encoder<'_>, name: &str, value: u64) {
-    key(out, name);
-    out.integer(i64::try_from(value).unwrap_or(i64::MAX));
-}
-
-fn word(out: &mut Encoder<'_>, name: &str, value: &str) {
-    key(out, name);
-    out.bulk(value.as_bytes());
+    integer_field(out, name, i64::try_from(value).unwrap_or(i64::MAX));
 }
 
 #[cfg(test)]

@@ -57,6 +57,18 @@ pub(super) fn host_and_port(addr: &str) -> (&str, u16) {
     (host, port.parse().unwrap_or(0))
 }
 
+/// Writes a name of a map and its number.
+pub(super) fn integer_field(out: &mut Encoder<'_>, name: &str, value: i64) {
+    key(out, name);
+    out.integer(value);
+}
+
+/// Writes a name of a map and its text.
+pub(super) fn text_field(out: &mut Encoder<'_>, name: &str, value: impl AsRef<[u8]>) {
+    key(out, name);
+    out.bulk(value.as_ref());
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,37 +1,22 @@
 //! The parts of SCRIPT and FUNCTION that concern the running script.
 
-use kv::row::flag::{ALLOW_BUSY, LOADING, NOSCRIPT, STALE};
-use kv::row::{GeneratedHelp, category, data_row, subcommand};
-use kv::{CommandSpec, Group, Kill};
-use resp::Encoder;
+use kv::Kill;
 
-use crate::client::ClientId;
 use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
-use crate::node::Node;
-use crate::session::blocked::{Awaited, Deferred};
+use crate::session::blocked::Awaited;
 
-use super::in_place;
-use super::reply::key;
+use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[
     data_row("", "function").subcommands(&[
         data_row("function", "flush"),
-        subcommand(802, "function", "help", 2)
-            .in_group(Group::Scripting, "7.0.0")
-            .flags(&[LOADING, STALE])
-            .categories(&[category::SCRIPTING])
-            .docs("Describes the subcommands.", "O(1)", "")
-            .session(&GeneratedHelp),
+        help_row(802, "function", Group::Scripting, "7.0.0").categories(&[category::SCRIPTING]),
         data_row("function", "list"),
         subcommand(804, "function", "stats", 2)
             .in_group(Group::Scripting, "7.0.0")
             .flags(&[NOSCRIPT, ALLOW_BUSY])
             .categories(&[category::SCRIPTING])
-            .tips(&[
-                "nondeterministic_output",
-                "request_policy:all_shards",
-                "response_policy:special",
-            ])
+            .tips(EACH_SHARD_TIPS)
             .docs(
                 "Describes the function that runs, and the engines.",
                 "O(1)",
@@ -53,12 +38,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
     data_row("", "script").subcommands(&[
         data_row("script", "exists"),
         data_row("script", "flush"),
-        subcommand(808, "script", "help", 2)
-            .in_group(Group::Scripting, "5.0.0")
-            .flags(&[LOADING, STALE])
-            .categories(&[category::SCRIPTING])
-            .docs("Describes the subcommands.", "O(1)", "")
-            .session(&GeneratedHelp),
+        help_row(808, "script", Group::Scripting, "5.0.0").categories(&[category::SCRIPTING]),
         data_row("script", "load"),
         subcommand(814, "script", "kill", 2)
             .in_group(Group::Scripting, "2.6.0")
@@ -87,25 +67,25 @@ fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut
                 .busy
                 .map_or(node.gateway.now.mono_us, |(_, since_us)| since_us);
             out.map(3);
-            key(out, "name");
-            out.bulk(&name);
+            text_field(out, "name", &name);
             key(out, "command");
             out.array(request.len());
             for argument in &request {
                 out.bulk(argument);
             }
-            key(out, "duration_ms");
-            out.integer((node.gateway.now.mono_us.saturating_sub(since_us) / 1_000) as i64);
+            integer_field(
+                out,
+                "duration_ms",
+                (node.gateway.now.since_us(since_us) / 1_000) as i64,
+            );
         }
     }
     key(out, "engines");
     out.map(1);
     key(out, "LUA");
     out.map(2);
-    key(out, "libraries_count");
-    out.integer(libraries as i64);
-    key(out, "functions_count");
-    out.integer(functions as i64);
+    integer_field(out, "libraries_count", libraries as i64);
+    integer_field(out, "functions_count", functions as i64);
 }
 
 /// `SCRIPT KILL` and `FUNCTION KILL`

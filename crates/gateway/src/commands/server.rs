@@ -4,19 +4,17 @@
 use std::fmt::Write as _;
 
 use group::Member;
-use kv::row::flag::{
-    ADMIN, ALLOW_BUSY, FAST, LOADING, NO_ASYNC_LOADING, NO_MULTI, NOSCRIPT, READONLY, STALE,
-};
-use kv::row::{GeneratedHelp, category, command, subcommand};
-use kv::{CommandSpec, Group};
 use raft::{NodeId, Role};
-use resp::Encoder;
 
-use crate::client::{ClientId, Shutdown};
-use crate::node::Node;
+use crate::client::Shutdown;
 
-use super::reply::{NOT_AN_INTEGER, SYNTAX, host_and_port, integer, is, text};
-use super::{alone, in_place};
+use super::prelude::*;
+
+const START_A_NODE: &str =
+    "nodes replicate through the log of their cluster; start one with \"quorate serve --cluster\"";
+
+const READ_INSTEAD: &str =
+    "nodes replicate through the log of their cluster; read the data with SCAN and GET";
 
 pub(super) static ROWS: &[CommandSpec] = &[
     command(418, "time", 1)
@@ -39,11 +37,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "",
         )
         .subcommands(&[
-            subcommand(442, "module", "help", 2)
-                .in_group(Group::Server, "5.0.0")
-                .flags(&[LOADING, STALE])
-                .docs("Describes the subcommands.", "O(1)", "")
-                .session(&GeneratedHelp),
+            help_row(442, "module", Group::Server, "5.0.0"),
             subcommand(443, "module", "list", 2)
                 .in_group(Group::Server, "4.0.0")
                 .flags(&[ADMIN, NOSCRIPT])
@@ -88,10 +82,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "<host port | NO ONE>",
         )
-        .refused(
-            "nodes replicate through the log of their cluster; start one with \
-             \"quorate serve --cluster\"",
-        ),
+        .refused(START_A_NODE),
     command(467, "slaveof", 3)
         .in_group(Group::Server, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_ASYNC_LOADING])
@@ -101,18 +92,12 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "<host port | NO ONE>",
         )
-        .refused(
-            "nodes replicate through the log of their cluster; start one with \
-             \"quorate serve --cluster\"",
-        ),
+        .refused(START_A_NODE),
     command(468, "sync", 1)
         .in_group(Group::Server, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
         .docs("Copies the data set to a replica, the old way.", "O(1)", "")
-        .refused(
-            "nodes replicate through the log of their cluster; read the data with \
-             SCAN and GET",
-        ),
+        .refused(READ_INSTEAD),
     command(469, "psync", -3)
         .in_group(Group::Server, "2.8.0")
         .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
@@ -121,10 +106,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "replicationid offset",
         )
-        .refused(
-            "nodes replicate through the log of their cluster; read the data with \
-             SCAN and GET",
-        ),
+        .refused(READ_INSTEAD),
     command(470, "failover", -1)
         .in_group(Group::Server, "6.2.0")
         .flags(&[ADMIN, NOSCRIPT, STALE])
@@ -172,6 +154,14 @@ pub(super) fn peers<'a>(node: &'a Node) -> impl Iterator<Item = (NodeId, &'a Mem
         .filter(move |(id, _)| *id != own)
 }
 
+/// Returns the connected members whose client address is known, other than this node.
+pub(super) fn connected_followers<'a>(node: &'a Node) -> Vec<&'a Member> {
+    let members = peers(node).map(|(_, member)| member);
+    members
+        .filter(|it| it.connected && !it.client_addr.is_empty())
+        .collect()
+}
+
 /// Returns a follower's replication offset, capped at the commit index like the leader's.
 pub(super) fn replica_offset(node: &Node, member: &Member) -> u64 {
     member.matched.min(node.group.consensus().commit.0)
@@ -183,7 +173,7 @@ fn module_list(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut E
 }
 
 /// `TIME`: seconds and microseconds of this node's clock, which is read in milliseconds.
-pub(super) fn time(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+fn time(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let wall_ms = node.gateway.now.wall_ms;
     out.array(2);
     out.bulk_i64((wall_ms / 1_000) as i64);
@@ -192,12 +182,9 @@ pub(super) fn time(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mu
 
 /// `ROLE`, in Redis's words: the leader is a master, the others are its slaves, and offsets are
 /// indexes of the log.
-pub(super) fn role(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+fn role(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     if is_leader(node) {
-        let replicas: Vec<&Member> = peers(node)
-            .map(|(_, member)| member)
-            .filter(|member| member.connected && !member.client_addr.is_empty())
-            .collect();
+        let replicas = connected_followers(node);
         out.array(3);
         out.bulk(b"master");
         out.integer(node.group.consensus().commit.0 as i64);
@@ -230,7 +217,7 @@ pub(super) fn role(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mu
 
 /// `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]`. There is nothing to save, so NOSAVE, NOW and
 /// FORCE all mean: without handing leadership over first. No reply: the connection ends.
-pub(super) fn shutdown(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn shutdown(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (mut save, mut nosave, mut at_once, mut abort) = (false, false, false, false);
     for option in &args[1..] {
         match option {
@@ -253,7 +240,7 @@ pub(super) fn shutdown(node: &mut Node, _client: ClientId, args: &[&[u8]], out: 
 }
 
 /// `LOLWUT [VERSION version]`: the cluster as it is, drawn.
-pub(super) fn lolwut(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn lolwut(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let [_, version, number, ..] = *args
         && is(version, "version")
         && integer(number).is_none()

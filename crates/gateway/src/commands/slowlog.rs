@@ -1,15 +1,6 @@
 //! SLOWLOG.
 
-use kv::row::flag::{ADMIN, LOADING, STALE};
-use kv::row::{GeneratedHelp, command, subcommand};
-use kv::{CommandSpec, Group};
-use resp::Encoder;
-
-use crate::client::ClientId;
-use crate::node::Node;
-
-use super::in_place;
-use super::reply::{integer, wrong_arguments};
+use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[command(428, "slowlog", -2)
     .in_group(Group::Server, "2.2.12")
@@ -29,11 +20,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(428, "slowlog", -2)
                 "[count]",
             )
             .session(&in_place(get)),
-        subcommand(430, "slowlog", "help", 2)
-            .in_group(Group::Server, "6.2.0")
-            .flags(&[LOADING, STALE])
-            .docs("Describes the subcommands.", "O(1)", "")
-            .session(&GeneratedHelp),
+        help_row(430, "slowlog", Group::Server, "6.2.0"),
         subcommand(431, "slowlog", "len", 2)
             .in_group(Group::Server, "2.2.12")
             .flags(&[ADMIN, LOADING, STALE])

@@ -56,7 +56,7 @@ pub(super) fn section(node: &Node, fields: &mut Fields) {
                     "script"
                 },
                 name.escape_ascii(),
-                node.gateway.now.mono_us.saturating_sub(since_us) / 1_000,
+                node.gateway.now.since_us(since_us) / 1_000,
                 u8::from(is_killable)
             ),
         );

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use group::entry::roster::Intent;
 use group::{Config, Consensus, Group, Member, NodeInfo, Now};
 use raft::{ClusterId, LogIndex, NodeId, Role, Term};
 use resp::{Encoder, Protocol};
@@ -34,18 +33,17 @@ impl TestNode {
         let config = config(count);
         let member = |id: u64| Member {
             peer_addr: format!("10.0.0.{id}:8000"),
-            announced_addr: String::new(),
+
             client_addr: format!("10.0.0.{id}:7000"),
             version: "0.1.0".to_owned(),
             feature_level: 1,
             connected: true,
-            stopping: None,
+
             votes: true,
-            intent: Intent::Stay,
+
             is_alive: true,
             matched: 7,
-            quiet_ms: 0,
-            needs_snapshot: false,
+            ..Member::default()
         };
         let mut group = Group::new(config, &COMMANDS, raft::Recovered::default(), None, STARTED)
             .expect("a valid configuration");
@@ -123,18 +121,13 @@ impl TestNode {
         let mut reply = Vec::new();
         let session = self.session(client);
         let mut out = Encoder::new(&mut reply, session.protocol);
-        let Some(spec) = COMMANDS.lookup_request(args) else {
-            let text = match COMMANDS.lookup(args[0]) {
-                Some(_) => kv::error_text::unknown_subcommand(args),
-                None => kv::error_text::unknown_command(args),
-            };
-            out.error(text);
-            return reply;
+        let spec = match crate::dispatch::find_command(args) {
+            Ok(spec) => spec,
+            Err(text) => {
+                out.error(text);
+                return reply;
+            }
         };
-        if !spec.accepts_argument_count(args.len()) {
-            out.error(kv::error_text::wrong_number_of_arguments(spec));
-            return reply;
-        }
         if !session.authenticated && !super::allowed_without_authentication(spec) {
             out.error(super::NOAUTH);
             return reply;

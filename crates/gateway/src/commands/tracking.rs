@@ -4,14 +4,11 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use resp::Encoder;
 
-use crate::client::ClientId;
-use crate::node::Node;
 use crate::session::Sessions;
 use crate::session::tracker::{Mode, Tracker};
 
-use super::reply::{NOT_AN_INTEGER, SYNTAX, integer, is, key, switch};
+use super::prelude::*;
 
 /// The options of a CLIENT TRACKING request.
 #[derive(Default)]
@@ -25,29 +22,23 @@ struct Options<'a> {
 }
 
 /// `CLIENT TRACKING <ON | OFF> [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`
-pub(super) fn tracking(
-    node: &mut Node<'_>,
-    client: ClientId,
-    args: &[&[u8]],
-    out: &mut Encoder<'_>,
-) {
+pub(super) fn tracking(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let options = match Options::parse(&args[3..], &node.gateway.sessions) {
         Ok(options) => options,
         Err(error) => return out.error(error),
     };
+    let gateway = &mut *node.gateway;
     match switch(args[2], "on", "off") {
         None => return out.error(SYNTAX),
-        Some(false) => node
-            .gateway
+        Some(false) => gateway
             .watchers
-            .stop_tracking(&mut node.gateway.sessions, client),
-        Some(true) => match options.into_tracker(node.gateway.session(client).tracker.as_deref()) {
-            Ok(tracker) => node.gateway.watchers.start_tracking(
-                &mut node.gateway.sessions,
-                node.gateway.now,
-                client,
-                tracker,
-            ),
+            .stop_tracking(&mut gateway.sessions, client),
+        Some(true) => match options.into_tracker(gateway.session(client).tracker.as_deref()) {
+            Ok(tracker) => {
+                gateway
+                    .watchers
+                    .start_tracking(&mut gateway.sessions, gateway.now, client, tracker)
+            }
             Err(error) => return out.error(error),
         },
     }
@@ -155,12 +146,7 @@ fn overlap_error(prefix: &[u8], kind: &str, other: &[u8]) -> String {
 }
 
 /// `CLIENT CACHING <YES | NO>`
-pub(super) fn caching(
-    node: &mut Node<'_>,
-    client: ClientId,
-    args: &[&[u8]],
-    out: &mut Encoder<'_>,
-) {
+pub(super) fn caching(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let Some(tracker) = &mut node.gateway.session(client).tracker else {
         return out.error(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or \
@@ -182,15 +168,14 @@ pub(super) fn caching(
 }
 
 /// `CLIENT TRACKINGINFO`
-pub(super) fn info(node: &mut Node<'_>, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+pub(super) fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let tracker = node.gateway.session(client).tracker.as_deref();
     let flags = tracker.map_or(vec!["off"], flags);
     out.map(3);
     key(out, "flags");
     out.set(flags.len());
     flags.iter().for_each(|flag| out.bulk(flag.as_bytes()));
-    key(out, "redirect");
-    out.integer(Tracker::redirect_id(tracker));
+    integer_field(out, "redirect", Tracker::redirect_id(tracker));
     key(out, "prefixes");
     out.array(tracker.map_or(0, |tracker| tracker.prefixes.len()));
     for prefix in tracker.iter().flat_map(|tracker| &tracker.prefixes) {
@@ -213,12 +198,7 @@ fn flags(tracker: &Tracker) -> Vec<&'static str> {
 }
 
 /// `CLIENT GETREDIR`
-pub(super) fn getredir(
-    node: &mut Node<'_>,
-    client: ClientId,
-    _args: &[&[u8]],
-    out: &mut Encoder<'_>,
-) {
+pub(super) fn getredir(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     out.integer(Tracker::redirect_id(
         node.gateway.session(client).tracker.as_deref(),
     ));

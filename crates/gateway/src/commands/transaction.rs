@@ -4,27 +4,23 @@
 use bytes::Bytes;
 use group::entry::batch::{Watch, push_transaction};
 use group::entry::command::{Command, Reader};
-use kv::CommandSpec;
-use kv::row::flag::{ALLOW_BUSY, FAST, LOADING, NOSCRIPT, SKIP_SLOWLOG, STALE};
-use kv::row::{access, category, command, keys};
-use resp::Encoder;
+use kv::row::{access, keys};
 
-use crate::client::ClientId;
-use crate::commands::COMMANDS;
 use crate::commands::kinds::{Kind, kind};
-use crate::node::Node;
 use crate::outbox::plan::{Plan, Step};
 use crate::session::Multi;
 
+use super::prelude::*;
+
 pub(crate) static ROWS: &[CommandSpec] = &[
     command(600, "multi", 1)
-        .in_group(kv::Group::Transactions, "1.2.0")
+        .in_group(Group::Transactions, "1.2.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
         .categories(&[category::TRANSACTION])
         .docs("Begins to gather commands into a transaction.", "O(1)", "")
         .session(&Kind::Multi),
     command(601, "exec", 1)
-        .in_group(kv::Group::Transactions, "1.2.0")
+        .in_group(Group::Transactions, "1.2.0")
         .flags(&[NOSCRIPT, LOADING, STALE, SKIP_SLOWLOG])
         .categories(&[category::TRANSACTION])
         .docs(
@@ -34,7 +30,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .session(&Kind::Exec),
     command(602, "discard", 1)
-        .in_group(kv::Group::Transactions, "2.0.0")
+        .in_group(Group::Transactions, "2.0.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
         .categories(&[category::TRANSACTION])
         .docs(
@@ -44,7 +40,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .session(&Kind::Discard),
     command(603, "watch", -2)
-        .in_group(kv::Group::Transactions, "2.2.0")
+        .in_group(Group::Transactions, "2.2.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
         .categories(&[category::TRANSACTION])
         .keys(&[keys(1, -1, 1, access::INSPECT)])
@@ -55,7 +51,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .session(&Kind::Watch),
     command(604, "unwatch", 1)
-        .in_group(kv::Group::Transactions, "2.2.0")
+        .in_group(Group::Transactions, "2.2.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
         .categories(&[category::TRANSACTION])
         .docs("Forgets the watched keys.", "O(1)", "")

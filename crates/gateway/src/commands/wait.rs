@@ -1,17 +1,9 @@
 //! WAIT and WAITAOF. A write is on the disks of a majority before it is acknowledged; they wait for more.
 
-use kv::row::flag::NOSCRIPT;
-use kv::row::{category, command};
-use kv::{CommandSpec, Group};
-use resp::Encoder;
-
-use crate::client::ClientId;
 use crate::errors::UNBLOCKED;
-use crate::node::Node;
 use crate::session::blocked::{Blocked, CopyWait, Deadline, WaitEnd};
 
-use super::after_copies;
-use super::reply::{NOT_AN_INTEGER, integer};
+use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[
     command(227, "wait", 3)
@@ -41,14 +33,14 @@ pub(super) static ROWS: &[CommandSpec] = &[
 ];
 
 /// `WAIT numreplicas timeout`: how many other nodes have this client's last write on their disks.
-pub(super) fn wait(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn wait(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let Some((_, others)) = finish(node, client, args, out) {
         out.integer(others);
     }
 }
 
 /// `WAITAOF numlocal numreplicas timeout`, of Redis 7.2: as [`wait`], with this node's disk apart.
-pub(super) fn waitaof(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn waitaof(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let Some((local, others)) = finish(node, client, args, out) {
         out.array(2);
         out.integer(local);

@@ -20,7 +20,7 @@ use crate::commands::{self, run_session_command};
 use crate::node::Node;
 use crate::session::login::Delay;
 
-use super::{Request, Run, Taken, Target};
+use super::{Request, Run, Taken};
 
 /// The longest wait for current users. After it, the applied users decide.
 const PATIENCE_US: u64 = 500_000;
@@ -174,7 +174,7 @@ impl Node<'_> {
     }
 
     fn await_own_runs(&mut self, client: ClientId, run: &Run) -> ControlFlow<Taken> {
-        match run.target == Target::Undecided && self.session(client).runs_in_flight == 0 {
+        match self.is_alone(client, run) {
             true => Continue(()),
             false => Break(Taken::No),
         }
@@ -194,7 +194,7 @@ impl Node<'_> {
                 || has_just_joined)
     }
 
-    /// Remembers a request that goes on giving the client data, for the next change of its rights.
+    /// Remembers a request that keeps sending data to its client. A change of rights checks it again.
     fn note_lasting(&mut self, client: ClientId, spec: &'static CommandSpec, args: &[&[u8]]) {
         let login = &mut self.session(client).login;
         match spec.name {

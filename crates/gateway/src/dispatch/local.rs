@@ -61,7 +61,7 @@ impl Node<'_> {
         begin: Begin,
         args: &[&[u8]],
     ) -> Taken {
-        if run.target != Target::Undecided || self.session(client).runs_in_flight > 0 {
+        if !self.is_alone(client, run) {
             return Taken::No;
         }
         let deferred = self.gateway.defer(client, spec, args);

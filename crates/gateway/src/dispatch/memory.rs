@@ -8,7 +8,7 @@ use kv::{CommandFlags, CommandSpec};
 use crate::client::ClientId;
 use crate::node::Node;
 
-use super::{Run, Target};
+use super::Run;
 
 impl Node<'_> {
     /// Returns true if the command can add data and this node's replica is full.
@@ -26,7 +26,7 @@ impl Node<'_> {
 
     /// Returns true if the node has caught up for this input. Otherwise the request must wait.
     pub(super) fn confirm_full(&mut self, client: ClientId, run: &mut Run) -> bool {
-        if run.target != Target::Undecided || self.session(client).runs_in_flight > 0 {
+        if !self.is_alone(client, run) {
             return false;
         }
         if !run.has_caught_up {

@@ -1,7 +1,7 @@
 //! Queues commands after MULTI, and turns them into a run at EXEC.
 
 use group::entry::command::{encoded_length, push_command};
-use kv::{CommandFlags, CommandSpec, error_text};
+use kv::{CommandFlags, CommandSpec};
 
 use crate::client::ClientId;
 use crate::commands::kinds::Kind;
@@ -23,8 +23,7 @@ impl Node<'_> {
     ) -> Vec<u8> {
         let session = self.session(client);
         if name.eq_ignore_ascii_case(b"exec") {
-            session.multi = None;
-            session.watches.clear();
+            session.end_transaction();
             return transaction::refused_exec(&refusal);
         }
         if let Some(multi) = &mut session.multi {
@@ -58,10 +57,7 @@ impl Node<'_> {
         let limit = self.gateway.config.entry_bytes_max;
         let refused = match kind {
             Kind::Watch => Some(transaction::WATCH_INSIDE_MULTI.to_owned()),
-            Kind::Unsupported => Some(
-                error_text::refused(spec)
-                    .unwrap_or_else(|| format!("ERR '{}' is not supported", spec.name)),
-            ),
+            Kind::Unsupported => Some(super::unsupported(spec)),
             _ if spec.flags.contains(CommandFlags::NO_MULTI) => {
                 Some("ERR Command not allowed inside a transaction".to_owned())
             }
@@ -98,9 +94,7 @@ impl Node<'_> {
                 client,
                 b"discard",
             );
-            let session = self.session(client);
-            session.multi = None;
-            session.watches.clear();
+            self.session(client).end_transaction();
         }
         taken
     }
@@ -119,9 +113,7 @@ impl Node<'_> {
                     client,
                     b"exec",
                 );
-                let session = self.session(client);
-                session.multi = None;
-                session.watches.clear();
+                self.session(client).end_transaction();
             }
             return taken;
         }

@@ -136,11 +136,11 @@ impl Reads {
 
     /// Queues the rest of a run after its client has taken the earlier replies. Reading at a later
     /// index is still linearizable.
-    pub(crate) fn go_on(&mut self, rest: Plan) {
+    pub(crate) fn resume(&mut self, rest: Plan) {
         self.begun.push_back(rest);
     }
 
-    /// Returns true if a run may go on.
+    /// Returns true if a run may resume.
     pub(crate) fn has_resumable_run(&self) -> bool {
         !self.begun.is_empty()
     }

@@ -9,7 +9,7 @@ use crate::commands::{COMMANDS, log_denial};
 
 use super::Runner;
 
-/// The command under which a call is counted: for a change of users, the one that the client sent.
+/// Returns the command under which a call is counted. A change of users counts as the client's request.
 pub(super) fn counted_id(command: &Command<'_>) -> kv::CommandId {
     let sent = (command.id == CHANGE.id).then(|| COMMANDS.lookup_request(&command.args));
     sent.flatten().map_or(command.id, |spec| spec.id)
@@ -21,9 +21,7 @@ impl Runner<'_> {
     #[inline]
     pub(super) fn may_run(&mut self, group: &Group, command: &Command<'_>) -> bool {
         let store = group.store();
-        let session = self
-            .client
-            .and_then(|client| self.gateway.sessions.find(client));
+        let session = self.session();
         let (Some(session), Some(spec)) = (session, COMMANDS.by_id(command.id)) else {
             return true;
         };

@@ -90,7 +90,7 @@ fn run_early(gateway: &mut Gateway, group: &Group, plan: &Plan, time_ms: u64) {
     runner.run(group);
     group.store().restore_paused(suspended);
     if !rest.is_empty() {
-        gateway.reads.go_on(rest);
+        gateway.reads.resume(rest);
     }
 }
 
@@ -169,7 +169,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Runs a session command. Returns true if it has made pushes.
-    pub(super) fn session(&mut self, group: &Group, step: Step) -> bool {
+    pub(super) fn run_session(&mut self, group: &Group, step: Step) -> bool {
         let command = self.command(step);
         let Some(client) = self.client else {
             return false;
@@ -241,8 +241,7 @@ impl<'a> Runner<'a> {
         rest.arrived_us = Some(self.arrived_us);
         rest.early_index = self.plan.early_index;
         self.postpone(&mut rest);
-        let client = self.client;
-        if let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) {
+        if let Some(session) = self.session_mut() {
             session.put_aside = Some(rest);
         }
     }

@@ -23,7 +23,7 @@ pub(super) struct Transaction {
 impl Runner<'_> {
     /// Begins a transaction that no entry decides: it has no writes, or its batch has failed.
     pub(super) fn begin_local_exec(&mut self, group: &Group, step: Step) {
-        let start = match BatchReader::at_record(self.step_bytes(step)).next() {
+        let start = match BatchReader::at_record(self.step_bytes(step)).next_record() {
             Ok(Some(Record::Transaction { watches, .. }))
                 if watches_hold(group.store(), &watches) =>
             {
@@ -71,9 +71,7 @@ impl Runner<'_> {
         if !runs {
             self.skip(steps_left);
         }
-        let session = self
-            .client
-            .and_then(|client| self.gateway.sessions.find(client));
+        let session = self.session();
         self.transaction = Some(Transaction {
             steps_left: if runs { steps_left } else { 0 },
             is_logged: is_logged && runs,
@@ -90,10 +88,7 @@ impl Runner<'_> {
         self.encoder().error(refused_exec(error.as_bytes()));
         self.silence(start);
         self.skip(transaction.steps_left);
-        if let Some(session) = self
-            .client
-            .and_then(|client| self.gateway.sessions.find_mut(client))
-        {
+        if let Some(session) = self.session_mut() {
             session.db = transaction.database;
         }
         self.end_exec(group);

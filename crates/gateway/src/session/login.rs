@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kv::users::{Sha256, UserId};
 
-/// A connection's user, and the grounds on which it was let in.
+/// A connection's user, and the proof that it gave.
 #[derive(Debug, Default)]
 pub(crate) struct Login {
     pub(crate) user: UserId,

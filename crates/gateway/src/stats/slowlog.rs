@@ -39,7 +39,7 @@ pub(crate) struct SlowEntry {
 }
 
 impl Slowlog {
-    /// Adds a command if it was slow. Nothing is copied if it was not.
+    /// Adds a command if it was slow.
     pub(crate) fn record(
         &mut self,
         commands: &CommandTable,

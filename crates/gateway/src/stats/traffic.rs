@@ -28,12 +28,9 @@ pub struct Latencies {
 
 impl super::Stats {
     /// Returns the counts and latencies of this node's commands.
-    pub(crate) fn traffic(&self, commands: &CommandTable) -> Traffic {
+    pub(crate) fn traffic(&self, table: &'static CommandTable) -> Traffic {
         let mut traffic = Traffic::default();
-        for (id, command) in self.commands().filter(|(_, command)| command.calls > 0) {
-            let Some(spec) = commands.by_id(id) else {
-                continue;
-            };
+        for (spec, command) in self.commands(table).filter(|(_, it)| it.calls > 0) {
             let latencies = traffic.latencies_of(spec);
             latencies.total_us += command.total_us;
             for (sum, count) in latencies.counts.iter_mut().zip(command.durations.counts) {

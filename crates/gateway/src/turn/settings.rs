@@ -20,17 +20,15 @@ impl Gateway {
 }
 
 impl Node<'_> {
-    /// Called every tick. Until the values are applied it writes them again, which has no effect.
+    /// As the leader, writes the changed values. Until they are applied, each tick writes them again.
     pub(super) fn write_configured_settings(&mut self) {
         let may_write = self.group.raft().is_leader() && !self.group.consensus().disk_full;
         if !may_write || !self.is_ready() {
             return;
         }
         let level = self.group.machine().feature_level();
-        let settings = self
-            .gateway
-            .changed_settings(self.group)
-            .filter(|it| it.setting.feature_level <= level);
+        let settings = self.gateway.changed_settings(self.group);
+        let settings = settings.filter(|it| it.setting.feature_level <= level);
         let pairs = settings.flat_map(|it| {
             [
                 format!("{CONFIGURED_PREFIX}{}", it.setting.name),
@@ -46,7 +44,7 @@ impl Node<'_> {
         }
     }
 
-    /// Called every tick. Writes a new room, unless the last one is still on its way.
+    /// Writes a new room, unless the last one is still on its way.
     pub(super) fn write_memory_room(&mut self, room: Option<kv::MemoryRoom>) {
         let outbox = &mut self.gateway.outbox;
         let is_pending =

@@ -59,7 +59,7 @@ impl Gateway {
             return;
         }
         if let Some(rest) = session.put_aside.take() {
-            self.reads.go_on(rest);
+            self.reads.resume(rest);
         } else if !session.input.pending().is_empty() {
             self.sessions.wake(client);
         }

@@ -102,17 +102,18 @@ impl<'a> BatchReader<'a> {
     }
 
     /// Returns the offset of the next record or command.
+    #[inline]
     pub fn position(&self) -> usize {
         self.reader.position()
     }
 
     /// Seeks to an offset that [`BatchReader::position`] has returned.
-    pub fn go_to(&mut self, position: usize) {
+    pub(crate) fn go_to(&mut self, position: usize) {
         self.reader.go_to(position);
     }
 
-    /// The next record; `None` at the end.
-    pub fn next(&mut self) -> Result<Option<Record<'a>>, MalformedCommand> {
+    /// Returns the next record, or `None` at the end.
+    pub fn next_record(&mut self) -> Result<Option<Record<'a>>, MalformedCommand> {
         if self.reader.is_at_end() {
             return Ok(None);
         }
@@ -125,7 +126,7 @@ impl<'a> BatchReader<'a> {
     /// Reads the next record up to its first command. For a transaction, returns the watched keys
     /// and the number of writes.
     #[inline]
-    pub fn next_head(&mut self) -> Result<Option<(Watches<'a>, u32)>, MalformedCommand> {
+    pub(crate) fn next_head(&mut self) -> Result<Option<(Watches<'a>, u32)>, MalformedCommand> {
         self.read_caller()?;
         let mut peek = self.reader.clone();
         if peek.u16()? != TRANSACTION {
@@ -156,6 +157,7 @@ impl<'a> BatchReader<'a> {
     }
 
     /// The encoded caller of the record that was read last; empty if it names none.
+    #[inline]
     pub fn caller(&self) -> &'a [u8] {
         self.caller
     }
@@ -238,7 +240,7 @@ mod tests {
     fn read(bytes: &[u8]) -> (usize, Result<(), MalformedCommand>) {
         let mut seen = 0;
         let outcome = BatchReader::open(bytes).and_then(|(_, mut reader)| {
-            while let Some(record) = reader.next()? {
+            while let Some(record) = reader.next_record()? {
                 seen += 1;
                 if let Record::Transaction { writes, .. } = record {
                     for _ in 0..writes {
@@ -257,11 +259,11 @@ mod tests {
         let bytes = batch();
         let (header, mut reader) = BatchReader::open(&bytes).expect("whole");
         assert_eq!(header, HEADER);
-        let Ok(Some(Record::Command(first))) = reader.next() else {
+        let Ok(Some(Record::Command(first))) = reader.next_record() else {
             panic!("a command");
         };
         assert_eq!(first.args[..], [&b"SET"[..], b"a", b"1"]);
-        let Ok(Some(Record::Transaction { watches, writes })) = reader.next() else {
+        let Ok(Some(Record::Transaction { watches, writes })) = reader.next_record() else {
             panic!("a transaction");
         };
         assert_eq!(watches, [(1, &b"w"[..], 7), (1, b"", 0)]);
@@ -269,8 +271,8 @@ mod tests {
         for name in [&b"INCR"[..], b"DEL"] {
             assert_eq!(reader.next_command().expect("whole").args[0], name);
         }
-        assert!(matches!(reader.next(), Ok(Some(Record::Command(_)))));
-        assert!(matches!(reader.next(), Ok(None)));
+        assert!(matches!(reader.next_record(), Ok(Some(Record::Command(_)))));
+        assert!(matches!(reader.next_record(), Ok(None)));
     }
 
     #[test]

@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Seeks to an offset that [`Reader::position`] has returned.
-    pub fn go_to(&mut self, position: usize) {
+    pub(crate) fn go_to(&mut self, position: usize) {
         self.at = position;
     }
 
@@ -94,21 +94,21 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    pub fn u8(&mut self) -> Result<u8, MalformedCommand> {
+    pub(crate) fn u8(&mut self) -> Result<u8, MalformedCommand> {
         Ok(self.take(1)?[0])
     }
 
-    pub fn u16(&mut self) -> Result<u16, MalformedCommand> {
+    pub(crate) fn u16(&mut self) -> Result<u16, MalformedCommand> {
         let bytes = self.take(2)?;
         Ok(u16::from_le_bytes([bytes[0], bytes[1]]))
     }
 
-    pub fn u32(&mut self) -> Result<u32, MalformedCommand> {
+    pub(crate) fn u32(&mut self) -> Result<u32, MalformedCommand> {
         let bytes = self.take(4)?;
         Ok(u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
     }
 
-    pub fn u64(&mut self) -> Result<u64, MalformedCommand> {
+    pub(crate) fn u64(&mut self) -> Result<u64, MalformedCommand> {
         let bytes = self.take(8)?;
         Ok(u64::from_le_bytes(
             bytes.try_into().expect("eight bytes were taken"),
@@ -116,14 +116,14 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads length-prefixed bytes.
-    pub fn prefixed(&mut self) -> Result<&'a [u8], MalformedCommand> {
+    pub(crate) fn prefixed(&mut self) -> Result<&'a [u8], MalformedCommand> {
         let length = self.u32()? as usize;
         self.take(length)
     }
 
     /// Reads a command up to its first argument. Returns its id, database and argument count.
     #[inline]
-    pub fn head(&mut self) -> Result<(CommandId, u8, usize), MalformedCommand> {
+    pub(crate) fn head(&mut self) -> Result<(CommandId, u8, usize), MalformedCommand> {
         Ok((CommandId(self.u16()?), self.u8()?, self.u32()? as usize))
     }
 

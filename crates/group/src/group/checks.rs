@@ -26,7 +26,7 @@ impl Group {
         };
         let members = self.raft.conf().members();
         for node in members.into_iter().filter(|node| *node != own) {
-            self.messages.push((node, PeerMessage::StateHash(told)));
+            self.send(node, PeerMessage::StateHash(told));
         }
         self.compare_states(index);
     }
@@ -49,7 +49,7 @@ impl Group {
                 is_answer: true,
                 ..told
             };
-            self.messages.push((from, PeerMessage::StateHash(answer)));
+            self.send(from, PeerMessage::StateHash(answer));
         }
     }
 

@@ -51,8 +51,7 @@ impl Group {
 
     pub fn on_clock_request(&mut self, from: NodeId, request: ClockRequest) {
         let response = self.log_clock.answer(request);
-        self.messages
-            .push((from, PeerMessage::ClockResponse(response)));
+        self.send(from, PeerMessage::ClockResponse(response));
     }
 
     pub fn on_clock_response(&mut self, from: NodeId, response: ClockResponse) {

@@ -17,13 +17,13 @@ pub struct Member {
     pub announced_addr: String,
     /// The member's client address. Empty before its first handshake.
     pub client_addr: String,
-    /// Its software version: empty until it has been heard from.
+    /// The member's software version. Empty before its first handshake.
     pub version: String,
-    /// The highest feature level that it knows: 0 until it has been heard from.
+    /// The highest feature level that it supports. 0 before its first handshake.
     pub feature_level: u32,
     /// True if the member is connected, or is this node.
     pub connected: bool,
-    /// Its last message about its own stop.
+    /// The member's last message about its own stop.
     pub stopping: Option<Stopping>,
     /// True for a voter, false for a learner.
     pub votes: bool,
@@ -35,7 +35,7 @@ pub struct Member {
     pub matched: u64,
     /// The time since the leader last heard from it. 0 on other nodes.
     pub quiet_ms: u64,
-    /// It needs a snapshot, because the log does not reach back far enough for it (on the leader).
+    /// True on the leader if the log does not reach back far enough for the member.
     pub needs_snapshot: bool,
 }
 
@@ -107,11 +107,9 @@ impl Group {
     pub fn refresh_consensus(&mut self) -> bool {
         let before = self.consensus;
         let mut after = Consensus::of(&self.raft);
-        after.applied = before.applied;
-        after.first = self.raft.base().index.next();
-        after.disk_full = before.disk_full;
+        (after.applied, after.first) = (before.applied, self.raft.base().index.next());
+        (after.disk_full, after.is_changing) = (before.disk_full, before.is_changing);
         after.leader_changes = before.leader_changes;
-        after.is_changing = before.is_changing;
         if after.leader.is_some() && (after.leader, after.term) != (before.leader, before.term) {
             after.leader_changes += 1;
         }

@@ -33,7 +33,7 @@ const REPORTS_AWAITED_US: u64 = 2 * SAMPLE_INTERVAL_US;
 /// The room that a byte of unapplied writes needs, and the bytes that a gateway may always have.
 const PLAIN_WINDOW: (u64, u64) = (2, 1 << 20);
 
-/// The same while writes can fill copies or zeros. A SETBIT of 32 bytes then takes a chunk of 8 KiB,
+/// The window while writes can fill copies or zeros. A SETBIT of 32 bytes then takes a chunk of 8 KiB,
 /// and several windows pass before a new room is in force.
 const FILLING_WINDOW: (u64, u64) = (1_024, 8 << 10);
 
@@ -80,7 +80,7 @@ impl Group {
         let Some(last) = self.memories.last else {
             return true;
         };
-        let elapsed_us = self.now.mono_us.saturating_sub(last.at_us);
+        let elapsed_us = self.now.since_us(last.at_us);
         let may_have_filled = || {
             let left = last.room.left(self.machine.store.data_bytes());
             elapsed_us.saturating_mul(FILL_RATE_MAX) >= left || left < last.room.bytes / 8 * 7
@@ -117,7 +117,7 @@ impl Group {
             Some(leader) if leader == self.config.node => self.on_memory_report(leader, bytes),
             // At this feature level every member knows the message.
             Some(leader) if is_current => {
-                self.messages.push((leader, PeerMessage::MemoryRoom(bytes)));
+                self.send(leader, PeerMessage::MemoryRoom(bytes));
             }
             _ => {}
         }

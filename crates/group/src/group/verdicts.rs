@@ -50,8 +50,7 @@ impl Group {
             && !is_asked
         {
             self.verdicts.asked = Some((script, now_us + ASK_AGAIN_US));
-            self.messages
-                .push((leader, PeerMessage::KillScript(script)));
+            self.send(leader, PeerMessage::KillScript(script));
         }
     }
 

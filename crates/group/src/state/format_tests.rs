@@ -126,18 +126,18 @@ fn batch() -> Vec<u8> {
 fn check_batch(bytes: &[u8]) {
     let (header, mut reader) = BatchReader::open(bytes).expect("a batch");
     assert_eq!(header, HEADER);
-    let Ok(Some(Record::Command(set))) = reader.next() else {
+    let Ok(Some(Record::Command(set))) = reader.next_record() else {
         panic!("a command");
     };
     assert_eq!((set.id, set.db), (CommandId(2), 4));
     assert_eq!(set.args[..], [&b"SET"[..], b"a", b"1"]);
-    let Ok(Some(Record::Transaction { watches, writes })) = reader.next() else {
+    let Ok(Some(Record::Transaction { watches, writes })) = reader.next_record() else {
         panic!("a transaction");
     };
     assert_eq!((&watches[..], writes), (&[(1, &b"w"[..], 7)][..], 1));
     let delete = reader.next_command().expect("a command");
     assert_eq!((delete.id, delete.db), (CommandId(3), 15));
-    assert!(matches!(reader.next(), Ok(None)));
+    assert!(matches!(reader.next_record(), Ok(None)));
 }
 
 fn written() -> Vec<(&'static str, Vec<u8>)> {

@@ -137,7 +137,7 @@ impl LoadedSnapshot {
         self.machine.rolling_hash()
     }
 
-    /// The same state without users and passwords, to be written again.
+    /// Removes users and passwords, and returns the state for writing.
     pub fn without_users(mut self) -> Snapshot {
         self.machine.store.remove_users();
         let head = self.machine.head(self.meta.clone());

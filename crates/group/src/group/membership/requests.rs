@@ -343,9 +343,9 @@ fn new_id(wanted: Option<NodeId>, next_id: u64) -> Result<NodeId, String> {
 pub enum Goal {
     /// This entry is applied.
     Applied(EntryId),
-    /// This entry is applied, and then one that removes the node.
+    /// This entry is applied, and then a second entry removes the node.
     Removed { first: EntryId, node: NodeId },
-    /// The same, with the first entry applied.
+    /// The second entry of [`Goal::Removed`] is committed.
     Gone(NodeId),
     /// The node leads.
     Leads(NodeId),
@@ -358,7 +358,7 @@ pub enum Answer {
     Done,
     /// The id of the new node.
     Id(NodeId),
-    /// The id, and what a node that joins needs to know.
+    /// The id, and the details of the cluster for a joining node.
     Joined(NodeId),
 }
 

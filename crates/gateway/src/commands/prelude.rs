@@ -1,0 +1,16 @@
+//! The names that a file of rows and handlers needs.
+
+pub(super) use kv::row::flag::*;
+pub(super) use kv::row::{GeneratedHelp, category, command, data_row, subcommand};
+pub(super) use kv::{CommandSpec, Group};
+pub(super) use resp::Encoder;
+
+pub(super) use crate::client::ClientId;
+pub(super) use crate::node::Node;
+pub(super) use crate::session::blocked::Deferred;
+
+pub(super) use super::reply::*;
+pub(super) use super::{
+    COMMANDS, EACH_NODE_TIPS, EACH_SHARD_TIPS, NO_EFFECT, after_copies, alone, deferred, help_row,
+    in_place, push, read_alone,
+};
