@@ -8,11 +8,9 @@ use thiserror::Error;
 use wal::{DataDirError, OpenError};
 
 use crate::disk::DiskError;
+use crate::os::EXIT_FAILURE;
 use crate::peer::handshake::Refused;
 use crate::snapshots::SnapshotStartError;
-
-/// The exit code of a node that failed while it ran.
-pub(crate) const EXIT_FAILURE: i32 = 1;
 
 /// The exit code of a node that cannot start with its configuration. It has changed nothing.
 const EXIT_USAGE: i32 = 2;

@@ -14,7 +14,7 @@ use wal::data_dir::{SNAPSHOTS_NAME, WAL_NAME, read_identity};
 use wal::format::DiskKind;
 use wal::{DumpLine, DumpRecord, OfflineError, Problem, Report};
 
-use crate::server::GROUP;
+use crate::GROUP;
 
 /// A point in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,6 +4,22 @@
 //! threads. This crate turns socket events, time and disk completions into calls to the replica. It
 //! turns the replica's output into system calls.
 //!
+//! # Layout
+//! A module imports only modules of the rows below its own.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `founding`, `disaster_recovery` | the ways to a first data directory |
+//! | `server` | the start of a node, in an order that changes nothing if it fails |
+//! | `reactor`, `admin` | the event loop with the clients' sockets; the HTTP port and /metrics |
+//! | [`status`] | the node's and the cluster's state, for people |
+//! | `ports`, `data_dir` | listeners and certificates; the small files beside the log |
+//! | `error`, [`inspect`] | [`ServeError`]; reading a log without a node |
+//! | `disk`, `snapshots` | the threads that write the log and the snapshots |
+//! | [`peer`] | connections to other nodes, and their protocol |
+//! | `net` | streams over TCP or TLS, and poll tokens |
+//! | [`config`], `os` | settings, their reload, and logging; clocks, signals and memory |
+//!
 //! # Threads
 //! - The **reactor** (`reactor`) owns the replica and all client and peer sockets, so commands
 //!   execute without locks.
@@ -28,46 +44,38 @@ pub mod peer;
 pub mod status;
 
 mod admin;
-mod clock;
-mod crash_marker;
-mod descriptors;
+mod data_dir;
 mod disaster_recovery;
 mod disk;
 mod error;
 mod founding;
-mod host;
-mod identity;
-mod listener;
-mod logging;
-mod memory_warning;
-mod metrics;
-mod ownership;
+mod net;
+mod os;
+mod ports;
 mod reactor;
-mod receipt;
 mod release;
-mod reload;
 mod server;
-mod signals;
 mod snapshots;
-mod supervisor;
-mod tls;
-mod tokens;
-mod transport;
-mod user_files;
 
 pub use config::Config;
+pub use config::reload::Loader;
+pub use data_dir::identity::{begin_charter, read_charter, write_charter};
+pub use data_dir::ownership::check_ownership;
 pub use disaster_recovery::{Kept, RecoverError, SurvivingData};
 pub use disk::{DiskError, OnFailure};
 pub use error::ServeError;
 pub use founding::{Start, StartOptions, found, has_data, prepare};
-pub use identity::{begin_charter, read_charter, write_charter};
-pub use ownership::check_ownership;
+pub use net::tls_failures::tls_error_in_words;
+pub use ports::tls::{chain_end, server_verifier, vouches_for};
 pub use reactor::Stopper;
 pub use release::set_commit;
-pub use reload::Loader;
 pub use server::{Options, Server, check, check_certificate_files, is_running};
 pub use snapshots::SnapshotStartError;
-pub use tls::{chain_end, server_verifier, tls_error_in_words, vouches_for};
+
+/// The only Raft group. Messages and records name it so that later releases can add more.
+const GROUP: raft::GroupId = raft::GroupId(1);
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Runs a node until SIGTERM, SIGINT or SHUTDOWN. SIGHUP reloads the certificates, and the settings
 /// through `loader`.
@@ -77,11 +85,11 @@ pub use tls::{chain_end, server_verifier, tls_error_in_words, vouches_for};
 /// # Errors
 /// If the node cannot start or continue. Print the error and exit with [`ServeError::exit_code`].
 pub fn serve(config: &Config, loader: Loader) -> Result<(), ServeError> {
-    logging::init(config);
+    config::logging::init(config);
     if let Some(warning) = config.password_warning() {
         tracing::warn!("{warning}");
     }
-    signals::survive_sighup().map_err(ServeError::system("handle signals"))?;
+    os::signals::survive_sighup().map_err(ServeError::system("handle signals"))?;
     let options = Options {
         loader: Some(loader),
         ..Options::default()

@@ -390,7 +390,7 @@ fn check_client_protection(config: &Config) -> Result<(), ConfigError> {
     let users = config
         .acl_file
         .as_deref()
-        .map(crate::user_files::read_users);
+        .map(crate::config::user_files::read_users);
     let users = users.transpose().map_err(|reason| Problem::UsersFile {
         origin: config.origin("acl-file").clone(),
         reason,

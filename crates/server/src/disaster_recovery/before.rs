@@ -7,8 +7,8 @@ use replica::{SnapshotLoader, inspect};
 use snapshot::{Found, Position};
 
 use super::{Kept, RecoverError, SurvivingData};
+use crate::GROUP;
 use crate::inspect::{Point, time_text};
-use crate::server::GROUP;
 
 impl SurvivingData {
     /// Selects the entries before a position, or those before a time.

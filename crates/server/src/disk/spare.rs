@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tracing::debug;
 use wal::{Preparation, Wal, WalError};
 
-use crate::metrics::DiskMetrics;
+use super::DiskMetrics;
 
 /// Bytes per scrub step, which take the disk well under a millisecond.
 const SCRUB_PIECE_BYTES: u64 = 128 << 10;

@@ -12,10 +12,10 @@ use tracing::{error, warn};
 use wal::format::record_bytes;
 use wal::{Record, RecordKind, Space, Wal, WalError};
 
+use super::DiskMetrics;
 use super::read_ahead::ReadAhead;
 use super::spare::{SpareTime, Step};
 use super::{Completion, DiskError, Log, OnFailure, SPACE_POLL, Shared, lock};
-use crate::metrics::DiskMetrics;
 
 /// Syncs slower than this are logged.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
@@ -323,7 +323,7 @@ impl Writer {
         self.has_failed = true;
         error!("{failure}; this node stops: nothing more can be promised");
         match self.on_failure {
-            OnFailure::Exit => std::process::exit(crate::error::EXIT_FAILURE),
+            OnFailure::Exit => std::process::exit(crate::os::EXIT_FAILURE),
             OnFailure::Report => self.complete(Completion::Failed(failure)),
         }
     }

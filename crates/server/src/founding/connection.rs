@@ -9,11 +9,10 @@ use mio::net::TcpStream;
 use replica::admission::Hello;
 use replica::founding::Answer;
 
+use crate::net::transport::{Transport, server_name};
 use crate::peer::codec::{self, Greeting};
 use crate::peer::frame::FrameReader;
 use crate::peer::handshake::{HANDSHAKE_BYTES_MAX, MAGIC};
-use crate::peer::server_name;
-use crate::transport::Transport;
 
 /// The longest time that a whole exchange may take.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -43,10 +43,11 @@ use tracing::{debug, error, info, warn};
 use wal::{KnownPeers, PeerRun};
 
 use crate::config::PeerCompression;
-use crate::descriptors;
-use crate::tls::TlsFailures;
-use crate::tokens::Source;
-use crate::transport::Transport;
+use crate::net::tls_failures::TlsFailures;
+use crate::net::tokens::Source;
+use crate::net::transport::PeerTls;
+use crate::net::transport::Transport;
+use crate::os::descriptors;
 
 use self::codec::Scope;
 use self::compression::BatchCompressor;
@@ -58,7 +59,6 @@ use self::outbound::Outbound;
 use self::resolver::Resolver;
 use self::stream::{Stream, is_reset};
 
-pub(crate) use self::outbound::server_name;
 pub(crate) use self::stream::Detached;
 
 /// The minimum interval between log lines for the same refusal.
@@ -66,15 +66,6 @@ const REFUSAL_LOG_INTERVAL_US: u64 = 30_000_000;
 
 /// The maximum number of accepted connections that have not yet sent a greeting.
 const STRANGERS_MAX: usize = 32;
-
-/// Mutual TLS between nodes.
-#[derive(Debug, Clone)]
-pub(crate) struct PeerTls {
-    /// For accepted connections.
-    pub(crate) server: Arc<rustls::ServerConfig>,
-    /// For dialled connections.
-    pub(crate) client: Arc<rustls::ClientConfig>,
-}
 
 #[derive(Debug)]
 pub(crate) struct PeerSettings {
@@ -833,15 +824,6 @@ fn log_refusal(logged: &mut Option<(Refused, u64)>, now_us: u64, refused: &Refus
         }
         *logged = Some((refused.clone(), now_us));
     }
-}
-
-/// Maps a seed to [0, 1) with SplitMix64's finalizer. Used only for jitter.
-fn random_unit(seed: u64) -> f64 {
-    let mut mixed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^= mixed >> 31;
-    (mixed >> 11) as f64 / (1u64 << 53) as f64
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! The delay starts at 10 ms, so a restarted peer is found quickly, and doubles up to 250 ms.
 //! Jitter keeps nodes that restart together from dialling in step.
 
+use std::hash::{DefaultHasher, Hasher as _};
 use std::io;
 use std::net::SocketAddr;
 
@@ -12,21 +13,20 @@ use mio::net::TcpStream;
 use raft::NodeId;
 use replica::founding::LISTEN_US;
 use replica::{Disconnect, PeerMessage};
-use rustls::pki_types::ServerName;
 use tracing::debug;
 use wal::KnownPeers;
 
-use crate::tls::TlsFailures;
-use crate::tokens::Source;
-use crate::transport::Transport;
+use crate::net::tls_failures::TlsFailures;
+use crate::net::tokens::Source;
+use crate::net::transport::{Transport, server_name};
 
+use super::PeerContext;
 use super::codec::{self, Greeting, Incoming};
 use super::compression::{BatchCompressor, LinkPolicy};
 use super::frame::FRAME_BYTES_MAX;
 use super::handshake::{Denial, Hello, MAGIC, Refused, judge_welcome};
 use super::history::remember;
 use super::stream::{Fill, Stream, is_reset};
-use super::{PeerContext, random_unit};
 
 const ADDRESSES_MAX: usize = 4;
 
@@ -327,7 +327,9 @@ impl Outbound {
     pub(super) fn drop_connection(&mut self, context: &PeerContext, now_us: u64) {
         self.close(context.registry());
         self.next_address();
-        let jitter = 0.5 + random_unit(context.seed ^ now_us ^ self.node.0);
+        let mut hasher = DefaultHasher::new();
+        hasher.write_u64(context.seed ^ now_us ^ self.node.0);
+        let jitter = 0.5 + hasher.finish() as f64 / u64::MAX as f64;
         let delay_us = (self.backoff_us as f64 * jitter) as u64;
         self.backoff_us = (self.backoff_us * 2).min(BACKOFF_MAX_US);
         self.phase = Phase::Waiting {
@@ -563,13 +565,6 @@ impl Outbound {
             let _ = stream.transport.deregister(registry);
         }
     }
-}
-
-/// The name that a peer's certificate must show: the host it was dialled by.
-pub(crate) fn server_name(address: &str) -> io::Result<ServerName<'static>> {
-    let host = address.rsplit_once(':').map_or("", |(host, _)| host);
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    ServerName::try_from(host.to_owned()).map_err(io::Error::other)
 }
 
 /// Reads the peer's greeting and the magic before it. Each side sends exactly one greeting.

@@ -6,7 +6,7 @@ use std::io;
 use bytes::{Buf, Bytes};
 use mio::Registry;
 
-use crate::transport::Transport;
+use crate::net::transport::Transport;
 
 use super::frame::FrameReader;
 use super::handshake::HANDSHAKE_BYTES_MAX;

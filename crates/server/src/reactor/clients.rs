@@ -15,12 +15,12 @@ use mio::net::TcpStream;
 use replica::{Backlog, ClientId, ClientInfo, Now, OutputLimits, Replica};
 use tracing::{debug, info, warn};
 
-use crate::descriptors;
-use crate::listener::{Origin, set_client_options};
-use crate::receipt::Receipts;
-use crate::tls::TlsFailures;
-use crate::tokens::Source;
-use crate::transport::Transport;
+use crate::data_dir::receipt::Receipts;
+use crate::net::tls_failures::TlsFailures;
+use crate::net::tokens::Source;
+use crate::net::transport::Transport;
+use crate::os::descriptors;
+use crate::ports::listener::{Origin, set_client_options};
 
 /// Redis's reply to a client beyond `maxclients`.
 const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";

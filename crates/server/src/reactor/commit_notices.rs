@@ -5,7 +5,8 @@
 //! for the next message to its follower, or for [`DELAY_US`]. A later append replaces it. To Raft,
 //! this is a network that delays or loses a message.
 //!
-//! A notice never waits if it starts a read round, or if its follower forwards writes.
+//! A notice never waits if it starts a read round, or if its follower forwards writes. So only
+//! subscribers and waiting clients of the other followers can see the delay.
 
 use std::collections::BTreeMap;
 

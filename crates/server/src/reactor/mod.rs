@@ -10,7 +10,11 @@
 //!
 //! Commands need no locks, because only one thread at a time runs the reactor. However many
 //! commands a turn has, it makes one poll, one read and one write per active connection, and at
-//! most one wake-up of the disk thread.
+//! most one wake-up of the disk thread. One mio loop needs no task for each connection; tokio
+//! serves only the admin port.
+//!
+//! After a long turn, the reactor reads its peers first and makes up for two ticks at most. So a
+//! node does not take its own delay for the leader's silence.
 
 mod clients;
 mod commit_notices;
@@ -33,24 +37,21 @@ pub(crate) use self::clients::Clients;
 use self::commit_notices::CommitNotices;
 use self::inline::InlinePolicy;
 use self::snapshots::SnapshotState;
-use crate::clock::Clock;
-use crate::descriptors;
+use crate::config::reload::Reload;
+use crate::config::user_files::UserFiles;
 use crate::disk::{Completion, Disk, InlineWrite, OnFailure};
-use crate::error::{EXIT_FAILURE, ServeError};
-use crate::host;
-use crate::listener::{Listener, Origin};
-use crate::memory_warning::MemoryWarning;
-use crate::metrics::{Published, Snapshot};
+use crate::error::ServeError;
+use crate::net::tokens::Source;
+use crate::os::clock::Clock;
+use crate::os::memory_warning::MemoryWarning;
+use crate::os::signals::Signals;
+use crate::os::{EXIT_FAILURE, descriptors, host, supervisor};
 use crate::peer::{PeerEvent, Peers};
-use crate::reload::Reload;
-use crate::server::ReplayProgress;
-use crate::signals::Signals;
+use crate::ports::listener::{Listener, Origin};
+use crate::ports::tls::Renewal;
 use crate::snapshots::Snapshots;
-use crate::status::Observer;
-use crate::supervisor;
-use crate::tls::Renewal;
-use crate::tokens::Source;
-use crate::user_files::UserFiles;
+use crate::status::progress::ReplayProgress;
+use crate::status::{Observer, Published, Snapshot};
 
 /// Events taken from the system at a time.
 pub(crate) const EVENTS_MAX: usize = 1024;

@@ -8,10 +8,10 @@ use rustix::fs::{Access, access, major, minor};
 
 use super::{Bound, Options};
 use crate::config::Config;
+use crate::data_dir::identity::Identity;
+use crate::data_dir::ownership;
 use crate::error::ServeError;
-use crate::identity::Identity;
-use crate::ownership;
-use crate::tls::{self, NodeTls};
+use crate::ports::tls::{self, NodeTls};
 
 /// Returns the faults of the certificates, the ports and the data directory. Skips the ports if
 /// this node [runs](is_running).

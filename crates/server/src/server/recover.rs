@@ -13,14 +13,14 @@ use tracing::{error, info, warn};
 use vfs::{LossyVfs, StdVfs, SyncMode, Vfs};
 use wal::{DataDir, OpenError, Recovery, Wal};
 
-use super::GROUP;
-use super::progress::{self, LoadProgress};
+use crate::GROUP;
 use crate::config::{Config, TestVfs};
 use crate::disk::{GuardedVfs, Log};
 use crate::error::ServeError;
-use crate::metrics::Published;
 use crate::peer::codec::Scope;
 use crate::snapshots;
+use crate::status::Published;
+use crate::status::progress::{self, LoadProgress};
 
 /// The recovered state of a node.
 pub(super) struct Storage {

@@ -14,12 +14,12 @@ use raft::NodeId;
 use socket2::SockRef;
 use thiserror::Error;
 
+use crate::net::transport::{Transport, server_name};
 use crate::peer::codec::{self, DecodeError, Greeting, Scope};
 use crate::peer::frame::{FrameError, FrameReader};
 use crate::peer::handshake::{HANDSHAKE_BYTES_MAX, MAGIC, Refused, judge_welcome};
 use crate::peer::transfer::{TRANSFER_FRAME_BYTES_MAX, Transfer, decode_transfer, encode_transfer};
-use crate::peer::{Detached, SnapshotTarget, server_name};
-use crate::transport::Transport;
+use crate::peer::{Detached, SnapshotTarget};
 
 /// The timeout of one socket call.
 const POLL: Duration = Duration::from_millis(100);

@@ -14,6 +14,15 @@
 //! reactor thus neither waits for the disk nor buffers chunks.
 //!
 //! A thread reports by queueing a completion and waking the reactor.
+//!
+//! # Order
+//! A crash must never leave a log that begins after the newest snapshot. So the file first becomes
+//! durable under its final name. Then the log's base becomes durable, and then segments are removed.
+//!
+//! A follower loads a received file under a temporary name, and makes it durable under its final
+//! name. It then replaces the state machine and Raft's log together. Raft acknowledges the snapshot
+//! only after the log's base is durable. So the log continues the snapshot or lags behind it, and a
+//! starting node with a lagging log uses the snapshot.
 
 mod backup;
 mod channel;

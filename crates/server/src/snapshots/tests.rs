@@ -23,12 +23,12 @@ use super::receive::{Arrival, Receiving};
 use super::scrub::{Scrub, Step};
 use super::send::Sending;
 use super::{Completion, Outbox, SnapshotSettings, Snapshots};
+use crate::net::transport::Transport;
 use crate::peer::codec::Scope;
 use crate::peer::frame::FrameReader;
 use crate::peer::handshake::{Hello, MemberList, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Purpose};
 use crate::peer::transfer::{Offer, TRANSFER_FRAME_BYTES_MAX, Transfer};
 use crate::peer::{Detached, SnapshotTarget};
-use crate::transport::Transport;
 
 /// A bound on every wait, far above what any takes.
 const PATIENCE: Duration = Duration::from_secs(30);

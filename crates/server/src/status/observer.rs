@@ -11,8 +11,9 @@ use super::load::Sampler;
 use super::text::clock_text;
 use super::{Absence, NodeInfo, Row};
 use crate::config::{Address, Config};
-use crate::metrics::{CertificateMetrics, Snapshot};
 use crate::peer::Peers;
+use crate::ports::tls::CertificateMetrics;
+use crate::status::Snapshot;
 
 /// Keeps this node's view of the cluster.
 #[derive(Debug)]

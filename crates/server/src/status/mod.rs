@@ -4,6 +4,7 @@
 //! Each node describes itself in fields of INFO ([`NodeInfo`]). `quorate status` asks every node for
 //! them. Nodes also attach them to their pings, so the admin port has them without asking anybody.
 //! Either way the result is a list of [`Row`]s, which [`Status`] judges and prints.
+//! The descriptions serve monitoring only: no decision of a replica reads them.
 
 mod events;
 mod json;
@@ -12,6 +13,8 @@ mod node_info;
 mod observer;
 pub(crate) mod page;
 mod problems;
+pub(crate) mod progress;
+mod published;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,9 +24,10 @@ use self::events::Event;
 use self::load::Load;
 pub use self::node_info::{LongScript, MemberInfo, NodeInfo};
 pub(crate) use self::observer::Observer;
+pub(crate) use self::published::{Published, Snapshot};
 pub use self::text::aligned;
-use crate::clock::wall_ms;
 use crate::config::Address;
+use crate::os::clock::wall_ms;
 
 /// One node of a cluster.
 #[derive(Debug, Clone)]

@@ -8,7 +8,6 @@
 //!    already connect and wait.
 
 mod check;
-mod progress;
 mod recover;
 
 use std::net::{SocketAddr, TcpListener};
@@ -17,7 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mio::{Interest, Poll, Waker};
-use raft::{ClusterId, ConfState, GroupId, NodeId};
+use raft::{ClusterId, ConfState, NodeId};
 use replica::founding::{LISTEN_US, must_listen};
 use replica::{NodeInfo, OutputLimits, Replica};
 use tracing::{error, info, warn};
@@ -25,39 +24,37 @@ use vfs::Vfs;
 use wal::{DataDir, KnownPeers};
 
 use crate::admin::Admin;
-use crate::clock::{Clock, wall_ms};
+use crate::admin::metrics;
+use crate::config::reload::{Loader, Reload};
+use crate::config::user_files::UserFiles;
 use crate::config::{Address, Config, Origin};
-use crate::crash_marker::CrashMarker;
-use crate::disk::{Disk, GuardedVfs, OnFailure};
+use crate::data_dir::crash_marker::CrashMarker;
+use crate::data_dir::identity::Identity;
+use crate::data_dir::ownership;
+use crate::data_dir::receipt::Receipts;
+use crate::disk::{Disk, DiskMetrics, GuardedVfs, OnFailure};
 use crate::error::ServeError;
-use crate::identity::Identity;
-use crate::listener::{self, Listener, LocalListener};
-use crate::metrics::{self, CertificateMetrics, DiskMetrics, Published};
+use crate::net::tokens::Source;
+use crate::net::transport::PeerTls;
+use crate::os::clock::{Clock, wall_ms};
+use crate::os::signals::{ExitOnStop, Signals};
+use crate::os::supervisor::{self, Loading};
+use crate::os::{descriptors, host};
 use crate::peer::codec::Scope;
 use crate::peer::handshake::{
     Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Purpose, RefusalReason,
 };
-use crate::peer::{PeerSettings, PeerTls, Peers};
+use crate::peer::{PeerSettings, Peers};
+use crate::ports::listener::{self, Listener, LocalListener};
+use crate::ports::tls::{CertificateMetrics, NodeTls, Renewal};
 use crate::reactor::{Clients, Parts, Reactor, Stopper};
-use crate::receipt::Receipts;
-use crate::reload::{Loader, Reload};
-use crate::signals::{ExitOnStop, Signals};
 use crate::snapshots::{SnapshotSettings, Snapshots};
-use crate::status::Observer;
-use crate::supervisor::{self, Loading};
-use crate::tls::{NodeTls, Renewal};
-use crate::tokens::Source;
-use crate::user_files::UserFiles;
-use crate::{descriptors, host, ownership};
+use crate::status::progress;
+use crate::status::{Observer, Published};
+use crate::{GROUP, VERSION};
 
 pub use self::check::{check, check_certificate_files, is_running};
-pub(crate) use self::progress::ReplayProgress;
 use self::recover::{Storage, choose_vfs, open_storage};
-
-/// The only Raft group. Messages and records name it so that later releases can add more.
-pub(crate) const GROUP: GroupId = GroupId(1);
-
-pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The minimum idle timeout of a peer connection.
 const PEER_IDLE_MIN: Duration = Duration::from_secs(2);

@@ -2,7 +2,7 @@
 
 use replica::Metrics;
 
-use crate::host;
+use crate::os::host;
 
 /// Compares the cluster's `maxmemory` with this node's memory, at the start and after each change.
 #[derive(Debug, Default)]

@@ -11,8 +11,7 @@ use std::thread;
 
 use tracing::{error, info, warn};
 
-use crate::config::{Config, ConfigError};
-use crate::logging;
+use crate::config::{Config, ConfigError, logging};
 
 /// Reads a node's configuration from its sources.
 pub type Loader = Box<dyn Fn() -> Result<Config, Vec<ConfigError>> + Send>;

@@ -22,16 +22,18 @@ use tracing::{info, warn};
 use wal::{Charter, DataDirError};
 
 use self::connection::Connection;
-use crate::config::Config;
+use crate::config::{Config, logging};
+use crate::data_dir::identity::{draw_token, read_charter, write_charter};
+use crate::disk::DiskMetrics;
 use crate::error::ServeError;
-use crate::identity::{draw_token, read_charter, write_charter};
-use crate::metrics::{CertificateMetrics, DiskMetrics, Published};
-use crate::peer::PeerTls;
+use crate::net::transport::PeerTls;
+use crate::os::signals::Signals;
+use crate::os::supervisor;
 use crate::peer::codec::Greeting;
+use crate::ports::tls::{CertificateMetrics, Renewal};
+use crate::ports::{listener, tls};
 use crate::server::{bind_admin, check_ports, start_admin};
-use crate::signals::Signals;
-use crate::tls::Renewal;
-use crate::{listener, logging, supervisor, tls};
+use crate::status::Published;
 
 /// The polling interval.
 const TURN: Duration = Duration::from_millis(10);
@@ -278,7 +280,7 @@ impl Shell {
             let answer = Connection::dial(&address, client)
                 .and_then(|mut connection| connection.ask(question));
             let answer = answer.map_err(|error| {
-                crate::tls::failure_reason(&error).unwrap_or_else(|| error.to_string())
+                crate::net::tls_failures::reason(&error).unwrap_or_else(|| error.to_string())
             });
             // The receiver is gone once the decision is made.
             let _ = sender.send(Event::Asked(address, answer));
@@ -339,5 +341,5 @@ impl Shell {
 pub fn has_data(config: &Config) -> Result<bool, DataDirError> {
     let charter = read_charter(&config.data_dir)?;
     Ok(charter.is_some_and(|charter| charter.is_complete())
-        || crate::identity::is_in_use(&config.data_dir)?)
+        || crate::data_dir::identity::is_in_use(&config.data_dir)?)
 }

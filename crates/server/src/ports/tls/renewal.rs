@@ -18,8 +18,8 @@ use super::chain;
 use super::expiry::Expiry;
 use crate::config::Config;
 use crate::error::ServeError;
-use crate::metrics::CertificateMetrics;
-use crate::peer::PeerTls;
+use crate::net::transport::PeerTls;
+use crate::ports::tls::CertificateMetrics;
 
 /// The interval between checks of the files.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);

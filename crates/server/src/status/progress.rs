@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
 
-use crate::metrics::Published;
-use crate::supervisor;
+use crate::os::supervisor;
+use crate::status::Published;
 
-pub(super) const INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 
 const WAITING_FOR_SPACE: &str = "the disk is full, and the start waits: free some space on it";
 const READING_LOG: &str = "reading the log";
 
 /// Returns a function that reports the beginning (true) and the end (false) of a wait for disk space.
-pub(super) fn space_reporter(published: &Arc<Published>, dir: &Path) -> impl Fn(bool) + use<> {
+pub(crate) fn space_reporter(published: &Arc<Published>, dir: &Path) -> impl Fn(bool) + use<> {
     let (published, dir) = (Arc::clone(published), dir.to_owned());
     move |is_waiting| {
         let phase = if is_waiting {
@@ -32,14 +32,14 @@ pub(super) fn space_reporter(published: &Arc<Published>, dir: &Path) -> impl Fn(
 }
 
 /// Reports the reading of the data directory to the log, the admin port and systemd.
-pub(super) struct LoadProgress<'a> {
+pub(crate) struct LoadProgress<'a> {
     published: &'a Published,
     started: Instant,
     reported: Instant,
 }
 
 impl<'a> LoadProgress<'a> {
-    pub(super) fn new(published: &'a Published) -> Self {
+    pub(crate) fn new(published: &'a Published) -> Self {
         let started = Instant::now();
         LoadProgress {
             published,
@@ -49,7 +49,7 @@ impl<'a> LoadProgress<'a> {
     }
 
     /// Records that `done` of the snapshot's `total` bytes are read.
-    pub(super) fn loading_snapshot(&mut self, done: u64, total: u64) {
+    pub(crate) fn loading_snapshot(&mut self, done: u64, total: u64) {
         if self.reported.elapsed() >= INTERVAL {
             let percent = done.saturating_mul(100) / total.max(1);
             info!(percent, bytes = done, of = total, "loading the snapshot");
@@ -58,7 +58,7 @@ impl<'a> LoadProgress<'a> {
     }
 
     /// Reports that the node has waited another interval for the log.
-    pub(super) fn reading_log(&mut self) {
+    pub(crate) fn reading_log(&mut self) {
         if *self.published.start_phase() == WAITING_FOR_SPACE {
             return;
         }

@@ -9,6 +9,8 @@
 //! reactor, and a stuck reactor shows as a 503. The port is read-only and has no authentication, so
 //! bind it where only monitoring can reach it.
 
+pub(crate) mod metrics;
+
 use std::convert::Infallible;
 use std::io;
 use std::net::TcpListener as StdListener;
@@ -33,8 +35,7 @@ use tokio::runtime::Builder;
 use tokio::sync::{Semaphore, oneshot};
 use tracing::{debug, warn};
 
-use crate::metrics::Published;
-use crate::status::page;
+use crate::status::{Published, page};
 
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const PLAIN_METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -117,7 +118,7 @@ async fn accept_all(listener: TcpListener, sources: Arc<Sources>) {
             return;
         };
         let socket = match listener.accept().await {
-            Ok((socket, _)) if !crate::descriptors::admits_client(&socket) => continue,
+            Ok((socket, _)) if !crate::os::descriptors::admits_client(&socket) => continue,
             Ok((socket, _)) => socket,
             Err(error) => {
                 debug!(%error, "a connection to the admin port failed");

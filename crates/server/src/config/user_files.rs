@@ -1,7 +1,9 @@
-//! The files that decide who may log in: `acl-file`, `requirepass-file`, and `RESET-PASSWORD` in the data directory.
+//! Watches the files that decide who may log in: `acl-file`, `requirepass-file`, and
+//! `RESET-PASSWORD` in the data directory.
 //!
-//! A thread reads them each second, and at once for ACL LOAD. It compares contents, because times and inodes say
-//! nothing where Kubernetes swaps a link. Contents count once two looks agree, so a half-written file is not applied.
+//! A thread reads them each second, and at once for ACL LOAD. It compares contents, because times
+//! and inodes do not show that Kubernetes has swapped a link. New contents count once two reads
+//! agree, so a half-written file is not applied.
 
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -16,10 +18,10 @@ use tracing::{error, info};
 
 use crate::config::Config;
 
-/// The owner of a machine writes a new password of the default user into this file of the data directory.
+/// The file in the data directory that holds a new password for the default user.
 const RESET_NAME: &str = "RESET-PASSWORD";
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// The time from a look that finds a change to the next.
+/// The time between the two reads of a changed file.
 const SETTLE_TIME: Duration = Duration::from_millis(200);
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -63,7 +65,7 @@ impl UserFiles {
     pub(crate) fn tick(&mut self, replica: &mut Replica) {
         let request = replica.acl_file_request();
         if std::mem::replace(&mut self.last_request, request) != request {
-            // The thread ends only with this.
+            // The thread lives as long as `self`, so this cannot fail.
             let _ = self.requests.send(request);
         }
         for news in self.news.try_iter() {

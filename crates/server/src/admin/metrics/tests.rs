@@ -1,4 +1,7 @@
+use std::time::SystemTime;
+
 use super::*;
+use crate::status::NodeInfo;
 
 /// Returns the metrics of a node with a certificate, a peer and a command, so that none is left out.
 fn scrape() -> String {

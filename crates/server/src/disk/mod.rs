@@ -36,6 +36,7 @@
 
 mod ballast;
 mod guarded;
+mod metrics;
 mod read_ahead;
 mod spare;
 #[cfg(test)]
@@ -56,9 +57,9 @@ use thiserror::Error;
 use tracing::{error, info};
 use wal::{Wal, WalError};
 
+pub(crate) use self::metrics::DiskMetrics;
 pub(crate) use crate::disk::guarded::GuardedVfs;
 use crate::disk::writer::{Next, Writer};
-use crate::metrics::DiskMetrics;
 
 /// The interval between space checks while the disk is low.
 const SPACE_POLL: Duration = Duration::from_millis(250);

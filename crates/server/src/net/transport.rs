@@ -206,3 +206,19 @@ fn retry_interrupted<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T
         }
     }
 }
+
+/// Mutual TLS between nodes.
+#[derive(Debug, Clone)]
+pub(crate) struct PeerTls {
+    /// For accepted connections.
+    pub(crate) server: Arc<rustls::ServerConfig>,
+    /// For dialled connections.
+    pub(crate) client: Arc<rustls::ClientConfig>,
+}
+
+/// Returns the name that a peer's certificate must show: the host of the dialled address.
+pub(crate) fn server_name(address: &str) -> io::Result<ServerName<'static>> {
+    let host = address.rsplit_once(':').map_or("", |(host, _)| host);
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    ServerName::try_from(host.to_owned()).map_err(io::Error::other)
+}

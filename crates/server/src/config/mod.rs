@@ -16,10 +16,13 @@ mod check;
 mod cluster;
 mod derive;
 mod error;
+pub(crate) mod logging;
 mod print;
 mod redis;
+pub(crate) mod reload;
 mod source;
 mod table;
+pub(crate) mod user_files;
 pub mod value;
 
 use std::{

@@ -21,8 +21,8 @@ use wal::{
     Charter, DataDirError, GroupLog, OpenError, Options, ReadOnlyLog, Record, Wal, WalError,
 };
 
+use crate::GROUP;
 use crate::inspect::Point;
-use crate::server::GROUP;
 
 /// Bytes of entries that are copied at a time.
 const COPY_BYTES: usize = 1 << 20;

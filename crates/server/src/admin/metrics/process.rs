@@ -9,8 +9,8 @@ use prometheus_client::metrics::counter::ConstCounter;
 use rustix::process::{Resource, getrlimit};
 
 use super::{gauge, seconds};
-use crate::clock::wall_ms;
-use crate::host;
+use crate::os::clock::wall_ms;
+use crate::os::host;
 
 #[derive(Debug)]
 pub(super) struct ProcessCollector {

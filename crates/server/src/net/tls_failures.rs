@@ -74,12 +74,12 @@ pub(crate) fn reason(error: &io::Error) -> Option<String> {
         rustls::Error::InvalidCertificate(names @ CertificateError::NotValidForNameContext { .. }) => {
             format!("its peer-tls-cert lacks the host of its peer address: {names}")
         }
-        other => in_words(other),
+        other => tls_error_in_words(other),
     })
 }
 
 /// Explains an error about a certificate or its key, with the remedy. Others keep the library's text.
-pub fn in_words(error: &rustls::Error) -> String {
+pub fn tls_error_in_words(error: &rustls::Error) -> String {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     let error = match error {
         rustls::Error::InvalidCertificate(error) => error,

@@ -8,220 +8,22 @@ mod process;
 mod traffic;
 
 use std::fmt;
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::sync::Arc;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
-use prometheus_client::metrics::counter::{ConstCounter, Counter};
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
-use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
 use raft::Role;
-use replica::{HostStats, Traffic};
-use wal::Record;
 
+use crate::disk::DiskMetrics;
 use crate::peer::PeerStatistics;
+use crate::ports::tls::CertificateMetrics;
 use crate::snapshots::SnapshotStatistics;
-use crate::status::{NodeInfo, Row, Status};
+use crate::status::{Published, Snapshot};
 
-/// An older snapshot means that the reactor is stuck and the node cannot serve.
-const STALE_AFTER: Duration = Duration::from_secs(2);
-
-/// The disk thread's figures. Clones share them.
-#[derive(Debug, Clone)]
-pub(crate) struct DiskMetrics {
-    sync_seconds: Histogram,
-    batch_records: Histogram,
-    batch_bytes: Histogram,
-    disk_bytes: Gauge<u64, AtomicU64>,
-    scrubbed: Counter,
-    damage: Counter,
-}
-
-/// One publication of the reactor.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Snapshot {
-    pub(crate) replica: replica::Metrics,
-    pub(crate) peers: Vec<PeerStatistics>,
-    pub(crate) snapshots: SnapshotStatistics,
-    pub(crate) host: HostStats,
-    pub(crate) turns: u64,
-    /// True while the node stops, so that load balancers avoid it.
-    pub(crate) is_stopping: bool,
-    /// True while `acl-file` or `requirepass-file` cannot be used.
-    pub(crate) has_bad_users: bool,
-    /// True if the last reload of the settings found a mistake.
-    pub(crate) has_bad_settings: bool,
-    pub(crate) traffic: Traffic,
-    /// This node's description of itself.
-    pub(crate) own: Option<NodeInfo>,
-    /// All members as this node sees them.
-    pub(crate) rows: Vec<Row>,
-}
-
-/// State shared by the reactor and the admin thread.
-#[derive(Debug)]
-pub(crate) struct Published {
-    /// Describes the startup phase before the reactor's first turn.
-    before: Mutex<String>,
-    snapshot: Mutex<Option<(Instant, Snapshot)>>,
-}
-
-impl DiskMetrics {
-    pub(crate) fn new() -> DiskMetrics {
-        DiskMetrics {
-            // From 32 µs (a write cache) to 1 s (a failing disk).
-            sync_seconds: Histogram::new(exponential_buckets(0.000_032, 2.0, 16)),
-            batch_records: Histogram::new(exponential_buckets(1.0, 2.0, 12)),
-            batch_bytes: Histogram::new(exponential_buckets(64.0, 4.0, 10)),
-            disk_bytes: Gauge::default(),
-            scrubbed: Counter::default(),
-            damage: Counter::default(),
-        }
-    }
-
-    pub(crate) fn observe_size(&self, bytes: u64) {
-        self.disk_bytes.set(bytes);
-    }
-
-    pub(crate) fn count_scrubbed(&self, bytes: u64) {
-        self.scrubbed.inc_by(bytes);
-    }
-
-    pub(crate) fn count_damage(&self) {
-        self.damage.inc();
-    }
-
-    #[cfg(test)]
-    pub(crate) fn scrubbed_bytes(&self) -> u64 {
-        self.scrubbed.get()
-    }
-
-    #[cfg(test)]
-    pub(crate) fn damage_found(&self) -> u64 {
-        self.damage.get()
-    }
-
-    pub(crate) fn observe_sync(&self, took: Duration) {
-        self.sync_seconds.observe(took.as_secs_f64());
-    }
-
-    pub(crate) fn observe_batch(&self, records: &[Record]) {
-        let bytes: usize = records.iter().map(|record| record.body.len()).sum();
-        self.batch_records.observe(records.len() as f64);
-        self.batch_bytes.observe(bytes as f64);
-    }
-}
-
-/// Metrics of the ports' certificates.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct CertificateMetrics {
-    expiry: Family<[(&'static str, &'static str); 1], Gauge>,
-    renewal_failed: Gauge,
-}
-
-impl CertificateMetrics {
-    pub(crate) fn set_renewal_failed(&self, has_failed: bool) {
-        self.renewal_failed.set(has_failed.into());
-    }
-
-    /// `port` is "clients" or "peers".
-    pub(crate) fn set_expiry(&self, port: &'static str, ends_at: SystemTime) {
-        let since_1970 = ends_at.duration_since(SystemTime::UNIX_EPOCH);
-        let seconds = since_1970.map_or(0, |duration| duration.as_secs() as i64);
-        self.expiry.get_or_create(&[("port", port)]).set(seconds);
-    }
-
-    pub(crate) fn has_renewal_failed(&self) -> bool {
-        self.renewal_failed.get() != 0
-    }
-
-    /// Returns the earliest expiry in seconds since 1970.
-    pub(crate) fn first_expiry(&self) -> Option<u64> {
-        let expiry = |port| u64::try_from(self.expiry.get(&[("port", port)])?.get()).ok();
-        ["clients", "peers"].into_iter().filter_map(expiry).min()
-    }
-}
-
-impl Published {
-    /// `before` is what the node does before the reactor's first turn.
-    pub(crate) fn new(before: &'static str) -> Arc<Published> {
-        Arc::new(Published {
-            before: Mutex::new(before.to_owned()),
-            snapshot: Mutex::new(None),
-        })
-    }
-
-    /// Returns the description of the startup phase, to read or replace it.
-    pub(crate) fn start_phase(&self) -> MutexGuard<'_, String> {
-        self.before.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn publish(&self, snapshot: Snapshot) {
-        *self.lock() = Some((Instant::now(), snapshot));
-    }
-
-    /// Returns the reason why the node cannot serve reads, if any.
-    pub(crate) fn unready_reason(&self) -> Option<String> {
-        let guard = self.lock();
-        let Some((published, snapshot)) = guard.as_ref() else {
-            return Some(format!("starting: {}", self.start_phase()));
-        };
-        let metrics = &snapshot.replica;
-        if published.elapsed() > STALE_AFTER {
-            Some(format!("stuck: no progress for {:?}", published.elapsed()))
-        } else if snapshot.is_stopping {
-            Some("stopping".into())
-        } else if metrics.ready {
-            None
-        } else if metrics.disk_full {
-            Some("the disk is full".into())
-        } else if metrics.leader == 0 {
-            Some(format!(
-                "no leader: {} of {} members are connected",
-                metrics.members_connected, metrics.members
-            ))
-        } else if let Some(script) = snapshot.own.as_ref().and_then(|own| own.script.as_ref()) {
-            Some(script.to_string())
-        } else {
-            Some(format!(
-                "catching up: applied {} of {} entries",
-                metrics.applied_index, metrics.commit_index
-            ))
-        }
-    }
-
-    /// Returns the cluster's status and this node's id. Stale rows are withheld.
-    pub(crate) fn status(&self) -> (Status, Option<u64>) {
-        let guard = self.lock();
-        let Some((published, snapshot)) = guard.as_ref() else {
-            return (
-                Status::unknown(format!("starting: {}", self.start_phase())),
-                None,
-            );
-        };
-        let status = match published.elapsed() {
-            age if age > STALE_AFTER => Status::unknown(format!("stuck for {} s", age.as_secs())),
-            _ => Status::new(snapshot.rows.clone()),
-        };
-        (status, snapshot.own.as_ref().map(|own| own.id))
-    }
-
-    fn snapshot(&self) -> Option<Snapshot> {
-        let (published, mut snapshot) = self.lock().clone()?;
-        snapshot.replica.ready &= published.elapsed() <= STALE_AFTER;
-        Some(snapshot)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<(Instant, Snapshot)>> {
-        self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// The registry that /metrics is made from.
+/// Builds the registry behind /metrics.
 pub(crate) fn registry(
     published: &Arc<Published>,
     disk: &DiskMetrics,
@@ -230,51 +32,8 @@ pub(crate) fn registry(
     let mut root = Registry::default();
     root.register_collector(Box::new(process::ProcessCollector::new()));
     let registry = root.sub_registry_with_prefix("quorate");
-    registry.register_with_unit(
-        "wal_sync_duration",
-        "Duration of a log sync",
-        Unit::Seconds,
-        disk.sync_seconds.clone(),
-    );
-    registry.register(
-        "wal_batch_records",
-        "Records per append",
-        disk.batch_records.clone(),
-    );
-    registry.register_with_unit(
-        "wal_batch",
-        "Bytes per append",
-        Unit::Bytes,
-        disk.batch_bytes.clone(),
-    );
-    registry.register_with_unit(
-        "wal_disk",
-        "Size of the log on disk",
-        Unit::Bytes,
-        disk.disk_bytes.clone(),
-    );
-    registry.register_with_unit(
-        "wal_scrubbed",
-        "Bytes of the log that were read again and found intact",
-        Unit::Bytes,
-        disk.scrubbed.clone(),
-    );
-    registry.register(
-        "wal_damage_found",
-        "Damaged places found in the log; the node stops, or has started despite one",
-        disk.damage.clone(),
-    );
-    registry.register_with_unit(
-        "tls_certificate_expiry_timestamp",
-        "Expiry time of a port's certificate, in seconds since 1970",
-        Unit::Seconds,
-        certificates.expiry.clone(),
-    );
-    registry.register(
-        "tls_reload_failed",
-        "1 while new certificate files cannot be used and the old ones stay in force",
-        certificates.renewal_failed.clone(),
-    );
+    disk.register(registry);
+    certificates.register(registry);
     registry.register_collector(Box::new(SnapshotCollector(Arc::clone(published))));
     root
 }

@@ -21,7 +21,7 @@ use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 pub(crate) use self::local::LocalListener;
 use crate::config::Address;
 use crate::error::ServeError;
-use crate::tokens::Source;
+use crate::net::tokens::Source;
 
 /// The listen backlog, equal to Redis's default `tcp-backlog`.
 const BACKLOG: i32 = 511;

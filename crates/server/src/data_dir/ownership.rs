@@ -72,8 +72,8 @@ fn data_paths(data_dir: &Path) -> Vec<PathBuf> {
         "IDENTITY",
         "CHARTER",
         "PEERS",
-        crate::receipt::NAME,
-        crate::crash_marker::NAME,
+        crate::data_dir::receipt::NAME,
+        crate::data_dir::crash_marker::NAME,
         WAL_NAME,
         SNAPSHOTS_NAME,
     ] {

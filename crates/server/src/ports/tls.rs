@@ -5,7 +5,7 @@
 
 mod chain;
 mod expiry;
-mod failures;
+mod metrics;
 mod pinned;
 mod renewal;
 
@@ -22,11 +22,11 @@ use rustls::server::danger::ClientCertVerifier;
 
 use crate::config::{Config, TlsClientAuth};
 use crate::error::ServeError;
-use crate::peer::{PeerTls, server_name};
+use crate::net::tls_failures::tls_error_in_words;
+use crate::net::transport::{PeerTls, server_name};
 
 pub use self::chain::{chain_end, vouches_for};
-pub use self::failures::in_words as tls_error_in_words;
-pub(crate) use self::failures::{TlsFailures, reason as failure_reason};
+pub(crate) use self::metrics::CertificateMetrics;
 pub use self::pinned::server_verifier;
 pub(crate) use self::renewal::{NodeTls, Renewal};
 

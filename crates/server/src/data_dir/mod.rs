@@ -1,0 +1,6 @@
+//! The data directory's permissions, and its small files beside the log and the snapshots.
+
+pub(crate) mod crash_marker;
+pub(crate) mod identity;
+pub(crate) mod ownership;
+pub(crate) mod receipt;

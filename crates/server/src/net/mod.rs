@@ -1,0 +1,5 @@
+//! The parts that client and peer connections share.
+
+pub(crate) mod tls_failures;
+pub(crate) mod tokens;
+pub(crate) mod transport;

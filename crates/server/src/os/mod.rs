@@ -1,0 +1,11 @@
+//! The process and its machine: clocks, descriptors, memory, signals and the service manager.
+
+pub(crate) mod clock;
+pub(crate) mod descriptors;
+pub(crate) mod host;
+pub(crate) mod memory_warning;
+pub(crate) mod signals;
+pub(crate) mod supervisor;
+
+/// The exit code of a node that failed while it ran.
+pub(crate) const EXIT_FAILURE: i32 = 1;

@@ -1,0 +1,4 @@
+//! The listening sockets and their certificates.
+
+pub(crate) mod listener;
+pub(crate) mod tls;

@@ -1,0 +1,117 @@
+//! The node's figures, as the reactor publishes them to the admin thread a few times per second.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use replica::{HostStats, Traffic};
+
+use super::{NodeInfo, Row, Status};
+use crate::peer::PeerStatistics;
+use crate::snapshots::SnapshotStatistics;
+
+/// An older snapshot means that the reactor is stuck and the node cannot serve.
+const STALE_AFTER: Duration = Duration::from_secs(2);
+
+/// One publication of the reactor.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Snapshot {
+    pub(crate) replica: replica::Metrics,
+    pub(crate) peers: Vec<PeerStatistics>,
+    pub(crate) snapshots: SnapshotStatistics,
+    pub(crate) host: HostStats,
+    pub(crate) turns: u64,
+    /// True while the node stops, so that load balancers avoid it.
+    pub(crate) is_stopping: bool,
+    /// True while `acl-file` or `requirepass-file` cannot be used.
+    pub(crate) has_bad_users: bool,
+    /// True if the last reload of the settings found a mistake.
+    pub(crate) has_bad_settings: bool,
+    pub(crate) traffic: Traffic,
+    /// This node's description of itself.
+    pub(crate) own: Option<NodeInfo>,
+    /// All members as this node sees them.
+    pub(crate) rows: Vec<Row>,
+}
+
+/// State shared by the reactor and the admin thread.
+#[derive(Debug)]
+pub(crate) struct Published {
+    /// Describes the startup phase before the reactor's first turn.
+    before: Mutex<String>,
+    snapshot: Mutex<Option<(Instant, Snapshot)>>,
+}
+
+impl Published {
+    /// `before` describes the first phase of the start.
+    pub(crate) fn new(before: &'static str) -> Arc<Published> {
+        Arc::new(Published {
+            before: Mutex::new(before.to_owned()),
+            snapshot: Mutex::new(None),
+        })
+    }
+
+    /// Returns the description of the startup phase, to read or replace it.
+    pub(crate) fn start_phase(&self) -> MutexGuard<'_, String> {
+        self.before.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn publish(&self, snapshot: Snapshot) {
+        *self.lock() = Some((Instant::now(), snapshot));
+    }
+
+    /// Returns the reason why the node cannot serve reads, if any.
+    pub(crate) fn unready_reason(&self) -> Option<String> {
+        let guard = self.lock();
+        let Some((published, snapshot)) = guard.as_ref() else {
+            return Some(format!("starting: {}", self.start_phase()));
+        };
+        let metrics = &snapshot.replica;
+        if published.elapsed() > STALE_AFTER {
+            Some(format!("stuck: no progress for {:?}", published.elapsed()))
+        } else if snapshot.is_stopping {
+            Some("stopping".into())
+        } else if metrics.ready {
+            None
+        } else if metrics.disk_full {
+            Some("the disk is full".into())
+        } else if metrics.leader == 0 {
+            Some(format!(
+                "no leader: {} of {} members are connected",
+                metrics.members_connected, metrics.members
+            ))
+        } else if let Some(script) = snapshot.own.as_ref().and_then(|own| own.script.as_ref()) {
+            Some(script.to_string())
+        } else {
+            Some(format!(
+                "catching up: applied {} of {} entries",
+                metrics.applied_index, metrics.commit_index
+            ))
+        }
+    }
+
+    /// Returns the cluster's status and this node's id. Stale rows are withheld.
+    pub(crate) fn status(&self) -> (Status, Option<u64>) {
+        let guard = self.lock();
+        let Some((published, snapshot)) = guard.as_ref() else {
+            return (
+                Status::unknown(format!("starting: {}", self.start_phase())),
+                None,
+            );
+        };
+        let status = match published.elapsed() {
+            age if age > STALE_AFTER => Status::unknown(format!("stuck for {} s", age.as_secs())),
+            _ => Status::new(snapshot.rows.clone()),
+        };
+        (status, snapshot.own.as_ref().map(|own| own.id))
+    }
+
+    pub(crate) fn snapshot(&self) -> Option<Snapshot> {
+        let (published, mut snapshot) = self.lock().clone()?;
+        snapshot.replica.ready &= published.elapsed() <= STALE_AFTER;
+        Some(snapshot)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<(Instant, Snapshot)>> {
+        self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
