@@ -7,6 +7,20 @@
 //! A [`CommandSpec`] is a row of the command table. It is the only source of a command's name,
 //! number on disk, arity, keys, flags, help text and [`Handler`].
 //!
+//! # Layout
+//! A folder imports only the folders below it.
+//!
+//! | folder | holds | add here |
+//! |---|---|---|
+//! | `store` | [`Store`]: applies entries, serves waiting clients, makes snapshots | |
+//! | `commands` | commands on any key, scripts, settings; the table of all commands | a general command |
+//! | `types` | the commands of each type, one folder each | a command of one type |
+//! | `runtime` | the contexts of handlers, rows, budget, undo, memory limit, users | |
+//! | `system` | typed tables over database 16 | replicated state that is no key |
+//! | `data` | databases, the keyspace, [`tree`]s, and `values` | a data type |
+//! | `syntax` | numbers, patterns and other arguments; shared error replies | |
+//! | `work` | the meter, and loops that pause | |
+//!
 //! # Determinism
 //! Replicas that apply the same entries must produce identical states and replies. A write
 //! therefore depends only on the state, its arguments and the *log time*, which the leader stamps
@@ -14,9 +28,8 @@
 //! orders keys uses a secret from the cluster's first entry, so it is equal on all replicas.
 //!
 //! # Limits
-//! Every command, transaction and script has a budget of steps and bytes (module `budget`). The data
-//! structures charge it (`meter`). A write that exceeds it is undone (`journal`), and a command that
-//! outlasts its turn pauses (`task`).
+//! Every command, transaction and script has a budget of steps and bytes. The data structures charge
+//! it. A write that exceeds it is undone, and a command that outlasts its turn pauses.
 //!
 //! # Expiry
 //! A key is expired when its expiry is at or before the log time. Every command treats it as
@@ -29,83 +42,45 @@
 //!
 //! Hash fields expire in the same way and count towards the same limit.
 //!
-//! # The keyspace
-//! Keys are ordered by slot and keyed hash, in segments of about a thousand (see module
-//! `keyspace`). SCAN, the slot commands and snapshots ([`Store::freeze`], [`SnapshotLoader`]) use
-//! that order.
-//!
 //! # Scope
 //! Crate `replica` declares and executes the commands about connections, nodes and the cluster. It
 //! adds their rows with [`CommandTable::extended`]. This crate does no I/O.
 
-mod budget;
-mod command;
 mod commands;
-pub mod compression;
-mod context;
-mod database;
-mod digest;
-mod errors;
-mod events;
-mod expiries;
-mod footprint;
-mod functions;
-mod garbage;
-mod job;
-mod journal;
-mod keyspace;
-mod memory;
-mod meter;
-mod notifications;
-mod parts;
-mod pool;
-mod request_keys;
-mod rolling;
-mod scripts;
-mod settings;
-mod snapshot;
+mod data;
+mod runtime;
 mod store;
-mod task;
-mod trace;
+mod syntax;
+mod system;
 mod types;
-mod waits;
+mod work;
 
-pub mod error_text;
-mod key_spec;
-mod table;
+pub use commands::{DATA_COMMANDS, by_id, lookup, lookup_request};
+pub use data::{Key, KeyEvent, SLOT_COUNT, key_slot};
+pub use data::{compression, tree};
+pub use runtime::{
+    AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, CommandTable,
+    Deprecation, EVICT_PER_ENTRY_MAX, EXPIRE_PER_ENTRY_MAX, Effects, Estimate, FEATURE_LEVEL,
+    Footprint, Group, Handler, KeysError, Kill, KillableScript, OUT_OF_MEMORY, OUT_OF_ROOM,
+    PausedCommand, Pop, PopId, ReadContext, ReadEnv, ReadHandler, ReadOutcome, ReadWait, Trace,
+    Verdict, WAIT_NOTE, WaitEvent, WaitingClient, WriteContext, WriteHandler, WriteOutcome,
+    command_keys, command_keys_and_flags,
+};
+pub use runtime::{error_text, users};
+pub use store::{
+    BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, PARTS_KEPT_MS, SnapshotLoader,
+    Stats, Store, Suspended, UnblockReply, WaitNote,
+};
+pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
+pub use syntax::{glob, number};
+pub use system::{
+    COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,
+    MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, NOTIFY_KEYSPACE_EVENTS,
+    Notifications, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting, WaitId, is_panic_caught,
+};
 
-mod big_natural;
-mod double;
-mod extended;
-pub mod glob;
-pub mod number;
-pub mod tree;
-pub mod users;
-
-pub use budget::Estimate;
-pub use command::{
-    AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
-    Handler, ReadHandler, WriteHandler,
-};
-pub use context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
-pub use events::KeyEvent;
-pub use footprint::Footprint;
-pub use job::{PausedCommand, Suspended};
-pub use key_spec::{BeginSearch, FindKeys, KeyFlags, KeySpec};
-pub use keyspace::{Key, SLOT_COUNT, key_slot};
-pub use memory::{EVICT_PER_ENTRY_MAX, MEMORY_ROOM_LEVEL, MemoryRoom, OUT_OF_MEMORY, OUT_OF_ROOM};
-pub use notifications::Notifications;
-pub use parts::PARTS_KEPT_MS;
-pub use request_keys::{KeysError, command_keys, command_keys_and_flags};
-pub use scripts::{Kill, KillableScript, Verdict, is_panic_caught};
-pub use settings::{
-    COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, MAXMEMORY,
-    MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting,
-};
-pub use snapshot::{BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, SnapshotLoader};
-pub use store::{DATABASE_COUNT, EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Stats, Store};
-pub use table::{CommandTable, DATA_COMMANDS, by_id, lookup, lookup_request, row};
-pub use trace::Trace;
-pub use waits::{
-    Pop, PopId, ReadWait, UnblockReply, WAIT_NOTE, WaitEvent, WaitId, WaitNote, WaitingClient,
-};
+/// A compile-time builder for rows of the command table.
+pub mod row {
+    pub use crate::commands::data_row;
+    pub use crate::runtime::row::*;
+}

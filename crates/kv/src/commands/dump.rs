@@ -4,15 +4,11 @@ use rdb::payload::{self, Payload};
 use rdb::{Completeness, Decoder, Element, Malformed, Writer, crc64};
 use resp::Encoder;
 
-use crate::context::{ReadContext, WriteContext};
-use crate::database::Expiry;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::meter;
-use crate::number::parse_integer;
-use crate::task::steps;
-use crate::types::Value;
-use crate::types::string::ranges::STRING_BYTES_MAX;
+use crate::data::{Expiry, KeyEvent, Value};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::types::string::STRING_BYTES_MAX;
+use crate::work::{meter, steps};
 
 const BUSY_KEY: &str = "BUSYKEY Target key name already exists.";
 const INVALID_IDLE_TIME: &str = "ERR Invalid IDLETIME value, must be >= 0";

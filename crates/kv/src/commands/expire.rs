@@ -2,11 +2,9 @@
 
 use resp::Encoder;
 
-use crate::context::{ReadContext, WriteContext};
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::keyspace::Entry;
-use crate::number::parse_integer;
+use crate::data::{Entry, KeyEvent};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, parse_integer};
 
 const INCOMPATIBLE_WITH_NX: &str =
     "ERR NX and XX, GT or LT options at the same time are not compatible";

@@ -2,14 +2,11 @@
 
 use resp::Encoder;
 
-use crate::context::{ReadContext, WriteContext};
-use crate::database::Expiry;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::keyspace::Entry;
-use crate::number::parse_integer;
-use crate::store::DATABASE_COUNT;
-use crate::task::steps;
+use crate::data::{Entry, Expiry, KeyEvent, Random};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::system::DATABASE_COUNT;
+use crate::work::steps;
 
 /// `DEL key [key ...]`
 pub(crate) fn del(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -142,8 +139,8 @@ pub(crate) fn move_(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
 pub(crate) fn randomkey(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut Encoder<'_>) {
     const ATTEMPTS_MAX: u32 = 100;
     let keys = context.database().keys();
-    let mut state = context.seed();
-    let mut random = || split_mix(&mut state);
+    let mut numbers = Random(context.seed());
+    let mut random = || numbers.next_u64();
     let mut chosen = None;
     for _ in 0..ATTEMPTS_MAX {
         let Some(entry) = keys.random_entry(&mut random) else {
@@ -186,14 +183,4 @@ fn move_key(context: &mut WriteContext<'_>, source: &[u8], destination: &[u8]) {
             expiry,
         );
     }
-}
-
-/// The next number of the SplitMix64 generator (Steele, Lea, Flood: "Fast Splittable Pseudorandom
-/// Number Generators", 2014).
-fn split_mix(state: &mut u64) -> u64 {
-    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut mixed = *state;
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
 }

@@ -10,12 +10,10 @@
 
 use resp::Encoder;
 
-use crate::context::ReadContext;
-use crate::errors;
-use crate::glob;
-use crate::keyspace::{Entry, Position};
-use crate::number::parse_integer;
-use crate::task::{Rows, steps};
+use crate::data::{Entry, Position};
+use crate::runtime::ReadContext;
+use crate::syntax::{errors, glob, parse_cursor, parse_integer};
+use crate::work::{Rows, steps};
 
 /// The bits of a position within a cell.
 const CELL_BITS: u32 = 11;
@@ -148,29 +146,6 @@ impl Filter<'_> {
                 .type_name
                 .is_none_or(|wanted| wanted.eq_ignore_ascii_case(type_name))
     }
-}
-
-/// Parses a cursor like Redis's `strtoul`: empty means 0, a sign is allowed, and negative numbers
-/// wrap. Leading spaces, trailing bytes and overflow are errors.
-pub(crate) fn parse_cursor(text: &[u8]) -> Option<u64> {
-    let (negative, digits) = match text {
-        [] => return Some(0),
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] => (false, digits),
-        digits => (false, digits),
-    };
-    if digits.is_empty() {
-        return None;
-    }
-    let magnitude = digits.iter().try_fold(0u64, |number, digit| {
-        let digit = digit.is_ascii_digit().then(|| u64::from(digit - b'0'))?;
-        number.checked_mul(10)?.checked_add(digit)
-    })?;
-    Some(if negative {
-        magnitude.wrapping_neg()
-    } else {
-        magnitude
-    })
 }
 
 #[cfg(test)]

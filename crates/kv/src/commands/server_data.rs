@@ -3,13 +3,11 @@
 
 use resp::Encoder;
 
-use crate::context::{ReadContext, WriteContext};
-use crate::digest::Digest;
-use crate::errors;
-use crate::keyspace::{Entry, Position};
-use crate::number::parse_integer;
-use crate::store::DATABASE_COUNT;
-use crate::task::steps;
+use crate::data::{Digest, Entry, Position};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::system::DATABASE_COUNT;
+use crate::work::steps;
 
 /// `DBSIZE`
 pub(crate) fn dbsize(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -22,7 +20,7 @@ pub(crate) fn flushdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         return out.error(errors::SYNTAX);
     }
     let database = context.database_number();
-    context.store_mut().flush([database]);
+    context.state_mut().flush([database]);
     context.notify_databases();
     out.ok();
 }
@@ -32,7 +30,7 @@ pub(crate) fn flushall(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
     if !is_flush_mode(&args[1..]) {
         return out.error(errors::SYNTAX);
     }
-    context.store_mut().flush(0..DATABASE_COUNT);
+    context.state_mut().flush(0..DATABASE_COUNT);
     context.notify_databases();
     out.ok();
 }
@@ -54,7 +52,7 @@ pub(crate) fn swapdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let (Some(first), Some(second)) = (index(first), index(second)) else {
         return out.error(errors::DATABASE_OUT_OF_RANGE);
     };
-    context.store_mut().swap_databases(first, second);
+    context.state_mut().swap_databases(first, second);
     context.notify_databases();
     out.ok();
 }
@@ -143,7 +141,7 @@ pub(crate) fn debug_object(context: &ReadContext<'_>, args: &[&[u8]], out: &mut 
 pub(crate) fn debug_digest(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let (mut task, (mut all, mut next)) = context.task::<(Digest, u64)>();
     for number in 0..DATABASE_COUNT {
-        let keys = context.database_at(number).keys();
+        let keys = context.state().database(number).keys();
         task.once(|| next = Position::FIRST.0);
         task.repeat_until(0..usize::MAX, steps::CHANGE, |part| {
             for (count, (position, entry)) in keys.entries_from(Position(next)).enumerate() {

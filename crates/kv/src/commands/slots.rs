@@ -2,10 +2,9 @@
 
 use resp::Encoder;
 
-use crate::context::ReadContext;
-use crate::errors;
-use crate::keyspace::SLOT_COUNT;
-use crate::number::parse_integer;
+use crate::data::SLOT_COUNT;
+use crate::runtime::ReadContext;
+use crate::syntax::{errors, parse_integer};
 
 /// `CLUSTER COUNTKEYSINSLOT slot`
 pub(crate) fn countkeysinslot(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -13,7 +12,7 @@ pub(crate) fn countkeysinslot(context: &ReadContext<'_>, args: &[&[u8]], out: &m
         return out.error(errors::NOT_AN_INTEGER);
     };
     match slot(number) {
-        Some(slot) => out.integer(context.store().count_keys_in_slot(slot) as i64),
+        Some(slot) => out.integer(context.state().count_keys_in_slot(slot) as i64),
         None => out.error("ERR Invalid slot"),
     }
 }
@@ -26,7 +25,7 @@ pub(crate) fn getkeysinslot(context: &ReadContext<'_>, args: &[&[u8]], out: &mut
     let (Some(slot), Ok(count_max)) = (slot(number), usize::try_from(count)) else {
         return out.error("ERR Invalid slot or number of keys");
     };
-    let keys = context.store().keys_in_slot(slot, count_max);
+    let keys = context.state().keys_in_slot(slot, count_max);
     out.array(keys.len());
     for key in &keys {
         out.bulk(key);

@@ -8,15 +8,11 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use crate::context::{ReadContext, WriteContext};
-use crate::database::Expiry;
-use crate::double::parse_double;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::task::{Row, Rows, Task, steps};
-use crate::types::list::End;
-use crate::types::{List, StringValue, Value};
+use crate::data::values::list::End;
+use crate::data::{Expiry, KeyEvent, List, StringValue, Value};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, parse_double, parse_integer};
+use crate::work::{Row, Rows, Task, steps};
 
 /// Looks up the keys that BY and GET patterns name.
 #[derive(Clone, Copy)]

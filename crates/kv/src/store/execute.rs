@@ -2,17 +2,31 @@
 
 use resp::Encoder;
 
-use crate::budget::{Budget, Estimate, argument_steps};
-use crate::command::{Bound, CommandSpec, Handler, ReadHandler};
-use crate::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteOutcome};
-use crate::error_text;
-use crate::errors;
-use crate::job::{PausedRead, Suspended};
-use crate::meter::{self, Meter};
-use crate::settings::{MAXMEMORY, MAXMEMORY_POLICY};
-
+use super::Store;
 use super::unit::Ending;
-use super::{DATABASE_COUNT, FEATURE_LEVEL, Store};
+use crate::runtime::{
+    Bound, Budget, CommandSpec, Effects, Estimate, FEATURE_LEVEL, Handler, ReadContext, ReadEnv,
+    ReadHandler, ReadOutcome, Trace, WriteOutcome, argument_steps, error_text,
+};
+use crate::syntax::errors;
+use crate::system::{DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY};
+use crate::work::{Meter, PausedTask, meter};
+
+/// A paused native command, set aside while independent reads run.
+#[derive(Debug)]
+#[must_use]
+pub struct Suspended {
+    task: Option<PausedTask>,
+    read: Option<Box<PausedRead>>,
+    trace: Option<Trace>,
+}
+
+/// The inputs and the budget that a paused read keeps in all its turns.
+#[derive(Debug)]
+pub(super) struct PausedRead {
+    env: ReadEnv,
+    budget: Option<Budget>,
+}
 
 impl Store {
     /// Executes one command of the current entry, then serves clients waiting for the changed keys.
@@ -31,7 +45,7 @@ impl Store {
         effects: &mut dyn Effects,
         out: &mut Encoder<'_>,
     ) -> WriteOutcome {
-        if let Some(ending) = self.unit.ending.take() {
+        if let Some(ending) = self.ending.take() {
             return match ending {
                 Ending::Commit => self.end_write(spec, database, args, effects),
                 Ending::Undo => self.end_stopped(),
@@ -46,37 +60,38 @@ impl Store {
             out.error(errors::DATABASE_OUT_OF_RANGE);
             return WriteOutcome::Done;
         }
-        let level = self.feature_level;
+        let level = self.feature_level();
         if spec.feature_level > level {
             out.error(error_text::feature_level(spec, args, level));
             return WriteOutcome::Done;
         }
-        let before = self.operation;
-        self.operation += u64::from(level >= spec.counted_from);
+        let operations = i64::from(level >= spec.counted_from);
+        self.state.count_operations(operations);
         if level < FEATURE_LEVEL && spec.level_of(args) > level {
             out.error(error_text::feature_level(spec, args, level));
             return WriteOutcome::Done;
         }
-        if !self.admit_write(spec, database, args) {
+        if !self.state.admit_write(spec, database, args) {
             out.error(self.memory_error());
             return WriteOutcome::Done;
         }
-        if !self.waits.is_in_transaction && !self.work.is_paused() {
-            let estimate = Estimate::of(self, spec, database, args);
-            self.begin_unit(&estimate, self.current_version());
+        if !self.state.is_in_transaction() && !self.state.is_paused() {
+            let estimate = Estimate::of(&self.state, spec, database, args);
+            self.state
+                .begin_unit(&estimate, self.state.current_version());
         }
         if !self.run_handler((spec, handler), database, args, true, effects, out) {
             return self.end_stopped();
         }
-        if self.work.is_paused() {
+        if self.state.is_paused() {
             // It is counted when it is executed again.
-            self.operation = before;
+            self.state.count_operations(-operations);
             return WriteOutcome::Paused;
         }
         self.end_write(spec, database, args, effects)
     }
 
-    /// Follows a handler that has run to its end.
+    /// Ends a write whose handler has finished.
     #[inline(always)]
     fn end_write(
         &mut self,
@@ -85,17 +100,17 @@ impl Store {
         args: &[&[u8]],
         effects: &mut dyn Effects,
     ) -> WriteOutcome {
-        if self.waits.is_in_transaction {
+        if self.state.is_in_transaction() {
             effects.command_done();
-            self.allow_evictions(args);
+            self.state.allow_evictions(args);
             return WriteOutcome::Done;
         }
-        if !self.commit(effects, true) {
+        if !self.state.commit(effects, true) {
             return self.pause_at(Ending::Commit);
         }
         effects.command_done();
         self.begin_wait(spec, database, args, effects);
-        self.allow_evictions(args);
+        self.state.allow_evictions(args);
         self.settle(effects)
     }
 
@@ -136,7 +151,7 @@ impl Store {
             Some(read) if is_script => PausedRead { env: *env, ..*read },
             Some(read) => *read,
             None => {
-                let budget = Budget::of_read(self, is_script);
+                let budget = Budget::of_read(&self.state, is_script);
                 if let Some(budget) = &budget {
                     budget.spend(*steps);
                     budget.begin_command();
@@ -165,31 +180,33 @@ impl Store {
         // A script meters its commands one by one.
         let budget = read.budget.as_ref().filter(|_| !is_script);
         let start = budget.map_or(Meter::UNLIMITED, Budget::command_start);
-        let resumed = self.work.has_task().then_some(Meter::UNLIMITED);
-        let context = ReadContext::new(self, database, read.env, read.budget.as_ref(), true);
+        let resumed = self.state.work().has_task().then_some(Meter::UNLIMITED);
+        let context = ReadContext::new(&self.state, database, read.env, read.budget.as_ref(), true);
         let ended = meter::run(resumed.unwrap_or(start), || {
             meter::charge(argument_steps(args));
             handler(&context, args, out);
         });
         if context.is_due() {
             // The read starts again in the log.
-            self.work.take_task();
-            self.work.take_stop();
+            self.state.work().take_task();
+            self.state.work().take_stop();
             return ReadOutcome::DueByClock;
         }
         let steps = match (ended, budget) {
             (Err(resource), Some(budget)) => {
-                self.work.stop(budget.limit(resource).error("the command"));
+                self.state
+                    .work()
+                    .stop(budget.limit(resource).error("the command"));
                 budget.steps_left()
             }
-            _ if self.work.is_paused() => return ReadOutcome::Paused,
+            _ if self.state.is_paused() => return ReadOutcome::Paused,
             _ => ended.map_or(0, |end| end.steps_since(start)),
         };
-        self.work.spend(steps);
+        self.state.work().spend(steps);
         if let Some(budget) = budget {
             budget.spend(steps);
         }
-        match self.work.take_stop() {
+        match self.state.work().take_stop() {
             true => ReadOutcome::Stopped,
             false => ReadOutcome::Done,
         }
@@ -197,23 +214,23 @@ impl Store {
 
     /// Returns the error of the command that was just stopped.
     pub fn take_stop_error(&self) -> String {
-        self.work.take_stop_error()
+        self.state.work().take_stop_error()
     }
 
     /// Returns the steps of all writes since this store was created or loaded.
     pub fn applied_steps(&self) -> u64 {
-        self.work.applied_steps()
+        self.state.work().applied_steps()
     }
 
     /// Returns the bytes that were charged to all writes with a budget. Tests compare them between replicas.
     pub fn charged_bytes(&self) -> u64 {
-        self.work.charged_bytes()
+        self.state.work().charged_bytes()
     }
 
     /// Starts a turn in which long commands may take `steps` steps. Without this call they never
     /// pause.
     pub fn begin_turn(&mut self, steps: u64) {
-        self.work.begin_turn(steps);
+        self.state.work().begin_turn(steps);
         if self.is_paused() {
             // A long command allocates in every turn.
             self.tidy();
@@ -222,13 +239,13 @@ impl Store {
 
     /// Returns true if the commands of this turn have taken all its steps.
     pub fn is_turn_used(&self) -> bool {
-        self.work.steps_left() == 0
+        self.state.work().steps_left() == 0
     }
 
     /// Returns true if the commands of this turn have taken so long that the next one must wait.
     #[inline]
     pub fn is_turn_over(&self) -> bool {
-        self.work.is_overdrawn()
+        self.state.work().is_overdrawn()
     }
 
     /// Returns true if keys can change only by expiry, or within the [`Footprint`](crate::Footprint) of
@@ -238,8 +255,8 @@ impl Store {
         let may_evict =
             self.setting(&MAXMEMORY) != 0 && self.setting(&MAXMEMORY_POLICY) != NO_EVICTION;
         !may_evict
-            && self.unit.ending.is_none()
-            && self.work.job().is_none()
+            && self.ending.is_none()
+            && !self.state.paused_script.exists()
             && self.waiting_gateways().next().is_none()
     }
 
@@ -247,9 +264,9 @@ impl Store {
     /// [`Store::restore_paused`] before any other command.
     pub fn suspend_paused(&self) -> Suspended {
         Suspended {
-            task: self.work.take_task(),
+            task: self.state.work().take_task(),
             read: self.paused_read.take(),
-            trace: self.trace.take(),
+            trace: self.state.trace.take(),
         }
     }
 
@@ -257,21 +274,34 @@ impl Store {
     pub fn restore_paused(&self, suspended: Suspended) {
         assert!(!self.is_paused(), "a second command has paused");
         if let Some(task) = suspended.task {
-            self.work.pause_task(task);
+            self.state.work().pause_task(task);
         }
         self.paused_read.replace(suspended.read);
-        self.trace.replace(suspended.trace);
+        self.state.trace.replace(suspended.trace);
     }
 
-    /// Gives up the command that is paused: it only reads, and its client is gone.
+    /// Drops the paused read, because its client is gone.
     pub fn give_up_read(&self) {
         self.paused_read.take();
-        self.work.take_task();
-        self.give_up_script();
+        self.state.work().take_task();
+        self.state.paused_script.give_up(&self.state);
+    }
+
+    /// Starts a trace for the next command. A paused command keeps the trace that it has.
+    pub fn begin_trace(&self) {
+        if !self.is_paused() {
+            self.state.trace.replace(Some(Trace::default()));
+        }
+    }
+
+    /// Ends the trace and returns it.
+    #[inline]
+    pub fn take_trace(&self) -> Option<Trace> {
+        self.state.trace.take()
     }
 
     /// Returns true if a command is paused: see [`WriteOutcome::Paused`].
     pub fn is_paused(&self) -> bool {
-        self.work.is_paused() || self.unit.ending.is_some()
+        self.state.is_paused() || self.ending.is_some()
     }
 }

@@ -1,51 +1,14 @@
-//! Parts that collections share: the hash that places members, random picks, cursors, and pieces of snapshots.
+//! The parts that commands on collections share: random picks and scans.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use resp::Encoder;
 
-use crate::context::ReadContext;
-use crate::errors;
-use crate::glob;
-use crate::meter;
-use crate::number::parse_integer;
-use crate::rolling;
-use crate::task::{Task, steps};
-
-/// The hash by which large hashes, sets and sorted sets order their members. It is part of the state: cursors
-/// name it, and replies come in its order.
-pub(crate) fn member_hash(member: &[u8]) -> u32 {
-    meter::charge(member.len() / meter::READ_BYTES_PER_STEP);
-    (rolling::of_bytes(rolling::SEEDS[3], member) >> 32) as u32
-}
-
-/// Compares two members in a search through a small collection. Members often share their length and a prefix,
-/// so the last byte spares most calls of `memcmp`.
-#[inline]
-pub(crate) fn is_same_member(left: &[u8], right: &[u8]) -> bool {
-    left.last() == right.last() && left == right
-}
-
-/// Random numbers for one command: SplitMix64 (Steele, Lea, Flood: "Fast Splittable Pseudorandom Number Generators",
-/// 2014).
-#[derive(Debug, Default)]
-pub(crate) struct Random(pub(crate) u64);
-
-impl Random {
-    /// A number below `limit`, which is not 0.
-    pub(crate) fn below(&mut self, limit: usize) -> usize {
-        ((u128::from(self.next_u64()) * limit as u128) >> 64) as usize
-    }
-
-    pub(crate) fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-}
+use crate::data::Random;
+use crate::runtime::ReadContext;
+use crate::syntax::{errors, glob, parse_integer};
+use crate::work::{Task, meter, steps};
 
 /// The places that SPOP, SRANDMEMBER, HRANDFIELD or ZRANDMEMBER picks.
 #[derive(Debug, Default)]

@@ -1,17 +1,13 @@
-//! The types of values. Each type is one folder.
+//! The commands of each type. Each type is one folder; its value is in [`crate::data::values`].
 //!
-//! # A new type
-//! Copy the shape of [`string`]: `value.rs` implements [`DataType`], `rows.rs` has the rows of the
-//! command table, and the other files have handlers. Three lines register the type:
+//! Bitmaps, HyperLogLogs and geospatial indexes have no value of their own. They are commands on
+//! strings and sorted sets.
 //!
-//! 1. a `mod`, below;
-//! 2. a variant of [`Value`], in `data_types!` below;
-//! 3. its rows, in `FAMILIES` of [`crate::table`], which also lists the command numbers of each family.
-//!
-//! Each row says by `.level(N)` which feature level its command came with: below it no node serves the command.
-//!
-//! Bitmaps, HyperLogLogs and geospatial indexes are commands on values of other types. Their folders have
-//! rows and handlers, and need lines 1 and 3. A value is an `Arc`, or an enum of such: it has 16 bytes.
+//! # A new command
+//! 1. Write its handler in the type's folder.
+//! 2. Add a row to that folder's `rows.rs`, with the next free number. `.level(N)` names the feature
+//!    level that brings the command: below it no node serves the command.
+//! 3. For a new folder, add its rows to `FAMILIES` in [`crate::commands`].
 //!
 //! # A handler
 //! Handlers read a value with `lookup` and change it with `update`. Both reply WRONGTYPE
@@ -39,79 +35,16 @@
 //! ```
 //!
 //! # Tests
-//! Replies recorded from Redis are a file in `tests/golden`, in both protocols. Everything else about a type
-//! is a file of its own in `tests`.
+//! `tests/golden` holds replies recorded from Redis, in both protocols. A type's other tests are a
+//! file in `tests`.
 
 pub(crate) mod bitmap;
-mod capacity;
-pub(crate) mod collection;
-mod data_type;
+mod collection;
 pub(crate) mod geo;
 pub(crate) mod hash;
 pub(crate) mod hyperloglog;
 pub(crate) mod list;
-mod new_value;
-pub(crate) mod piece;
 pub(crate) mod set;
 pub(crate) mod stream;
 pub(crate) mod string;
 pub(crate) mod zset;
-
-use resp::Encoder;
-
-use crate::errors;
-use data_type::data_types;
-pub(crate) use data_type::{DataType, Decoder, FORM_BITS, MalformedPiece, Variant};
-pub(crate) use hash::HashValue;
-pub(crate) use list::List;
-pub(crate) use new_value::NewValue;
-pub(crate) use set::SetValue;
-pub(crate) use stream::Stream;
-pub(crate) use string::StringValue;
-pub(crate) use zset::ZSetValue;
-
-data_types! {
-    /// A string: bytes or a decimal integer.
-    String(StringValue),
-    /// Fields with values.
-    Hash(HashValue),
-    /// Members without order.
-    Set(SetValue),
-    /// A list of byte strings.
-    List(List),
-    /// Members ordered by their scores.
-    SortedSet(ZSetValue),
-    /// Entries with fields, in the order of their ids.
-    Stream(Stream),
-}
-
-/// The value of a key as one of type `T`; `None` if the key is absent. If it is of another type, that is
-/// the reply.
-pub(crate) fn typed<'v, T: DataType>(
-    value: Option<&'v Value>,
-    out: &mut Encoder<'_>,
-) -> Result<Option<&'v T>, Replied> {
-    let Some(value) = value else {
-        return Ok(None);
-    };
-    match T::of(value) {
-        Some(value) => Ok(Some(value)),
-        None => {
-            out.error(errors::WRONG_TYPE);
-            Err(Replied)
-        }
-    }
-}
-
-/// The reply is given, an error: nothing is left to be done.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Replied;
-
-impl Value {
-    /// A placeholder that owns no memory.
-    pub(crate) const EMPTY: Value = Value::String(StringValue::ZERO);
-}
-
-/// A keyspace entry must fit one cache line. That leaves a type room for a pointer and eight more
-/// bytes.
-const _: () = assert!(size_of::<Value>() == 24);

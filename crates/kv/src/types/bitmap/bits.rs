@@ -1,6 +1,6 @@
 //! Bits of a byte string: to count, to find, to read and to write.
 
-use crate::types::StringValue;
+use crate::data::StringValue;
 
 /// Bytes that one integer of 64 bits touches at most.
 const WINDOW_BYTES: usize = 9;

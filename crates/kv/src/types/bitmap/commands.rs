@@ -5,13 +5,10 @@ use std::ops;
 use resp::Encoder;
 
 use super::bits::{self, byte_of};
-use crate::context::{ReadContext, WriteContext};
-use crate::database::Expiry;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::types::string::ranges::STRING_BYTES_MAX;
-use crate::types::{Replied, StringValue};
+use crate::data::{Expiry, KeyEvent, StringValue};
+use crate::runtime::{ReadContext, Replied, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::types::string::STRING_BYTES_MAX;
 
 const OFFSET: &str = "ERR bit offset is not an integer or out of range";
 const BIT: &str = "ERR bit is not an integer or out of range";

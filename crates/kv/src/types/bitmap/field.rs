@@ -4,10 +4,9 @@ use resp::Encoder;
 
 use super::bits;
 use super::commands::{SETBIT, parse_offset};
-use crate::context::{ReadContext, WriteContext};
-use crate::errors;
-use crate::number::parse_integer;
-use crate::types::StringValue;
+use crate::data::StringValue;
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, parse_integer};
 
 const TYPE: &str = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
 
@@ -69,22 +68,6 @@ pub(crate) fn bitfield_ro(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
     if let Ok(string) = context.lookup::<StringValue>(args[1], out) {
         read_all(string, &operations, out);
     }
-}
-
-/// Returns true if a BITFIELD with these subcommands changes nothing. Their arguments need not be valid.
-pub(crate) fn only_reads(mut args: &[&[u8]]) -> bool {
-    while let Some((name, rest)) = args.split_first() {
-        let argument_count = match () {
-            () if name.eq_ignore_ascii_case(b"GET") => 2,
-            () if name.eq_ignore_ascii_case(b"OVERFLOW") => 1,
-            () => return false,
-        };
-        match rest.get(argument_count..) {
-            Some(rest) => args = rest,
-            None => return false,
-        }
-    }
-    true
 }
 
 fn read_all(string: Option<&StringValue>, operations: &[Operation], out: &mut Encoder<'_>) {

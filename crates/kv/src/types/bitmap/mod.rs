@@ -5,5 +5,4 @@ mod commands;
 mod field;
 mod rows;
 
-pub(crate) use field::only_reads;
-pub(crate) use rows::ROWS;
+pub(crate) use self::rows::ROWS;

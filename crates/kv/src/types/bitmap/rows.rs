@@ -1,13 +1,13 @@
 //! The rows of the command table for bitmaps.
 
 use super::{commands, field};
-use crate::command::{Bound, CommandSpec, Group};
-use crate::table::row::flag::{DENYOOM, FAST, READONLY, WRITE};
-use crate::table::row::{access, category, keys, noted};
+use crate::runtime::row::flag::{DENYOOM, FAST, READONLY, WRITE};
+use crate::runtime::row::{access, category, keys, noted};
+use crate::runtime::{Bound, CommandSpec, Group};
 
 /// Begins the row of a command on bitmaps, which came with level 2.
 const fn command(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
-    crate::table::row::command(id, name, arity)
+    crate::runtime::row::command(id, name, arity)
         .level(2)
         .in_group(Group::Bitmap, since)
         .categories(&[category::BITMAP])

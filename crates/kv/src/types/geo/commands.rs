@@ -4,9 +4,9 @@ use resp::{Encoder, Protocol};
 
 use super::position::Position;
 use super::request::{parse_position, parse_unit};
-use crate::context::{ReadContext, WriteContext};
-use crate::errors;
-use crate::types::ZSetValue;
+use crate::data::ZSetValue;
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::errors;
 use crate::types::zset::{AddOptions, add};
 
 /// `GEOADD key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]`

@@ -7,4 +7,4 @@ mod request;
 mod rows;
 mod search;
 
-pub(crate) use rows::ROWS;
+pub(crate) use self::rows::ROWS;

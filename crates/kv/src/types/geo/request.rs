@@ -4,10 +4,8 @@ use std::borrow::Cow;
 
 use super::area::{Area, Shape};
 use super::position::Position;
-use crate::double::parse_double;
-use crate::errors;
-use crate::number::parse_integer;
-use crate::types::ZSetValue;
+use crate::data::ZSetValue;
+use crate::syntax::{errors, parse_double, parse_integer};
 
 /// The syntax of a search command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

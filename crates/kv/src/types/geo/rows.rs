@@ -1,10 +1,10 @@
 //! The rows of the command table for geospatial indexes.
 
 use super::{commands, search};
-use crate::command::{Bound, CommandSpec, Group};
-use crate::key_spec::KeySpec;
-use crate::table::row::flag::{DENYOOM, MOVABLEKEYS, READONLY, WRITE};
-use crate::table::row::{access, category, command, keys, keys_after};
+use crate::runtime::row::flag::{DENYOOM, MOVABLEKEYS, READONLY, WRITE};
+use crate::runtime::row::{access, category, command, keys, keys_after};
+use crate::runtime::{Bound, CommandSpec, Group};
+use crate::syntax::KeySpec;
 
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
     command(id, name, arity)

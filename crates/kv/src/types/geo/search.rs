@@ -5,10 +5,11 @@ use resp::Encoder;
 use super::commands::{reply_distance, reply_position};
 use super::position::Position;
 use super::request::{Form, Order, Request};
-use crate::context::{ReadContext, WriteContext};
-use crate::task::{Rows, Task, steps};
-use crate::types::ZSetValue;
-use crate::types::zset::{ZSetBuilder, store};
+use crate::data::ZSetValue;
+use crate::data::values::zset::ZSetBuilder;
+use crate::runtime::{ReadContext, WriteContext};
+use crate::types::zset::store;
+use crate::work::{Rows, Task, steps};
 
 /// Finds the members that a request asks for, and returns their number: they are the first rows of `found`. A row's
 /// score is the distance from the centre in metres, and its tag holds the bits of the member's own score.

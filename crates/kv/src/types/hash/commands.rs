@@ -4,16 +4,12 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use super::HashValue;
-use super::expiry::LiveHash;
-use crate::commands::scan::parse_cursor;
-use crate::context::{ReadContext, WriteContext};
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::task::steps;
-use crate::types::Replied;
+use crate::data::values::hash::LiveHash;
+use crate::data::{HashValue, KeyEvent};
+use crate::runtime::{ReadContext, Replied, WriteContext};
+use crate::syntax::{errors, parse_cursor, parse_integer};
 use crate::types::collection::{Scan, reply_page};
+use crate::work::steps;
 
 pub(super) const HSET: KeyEvent = KeyEvent::Hash("hset");
 pub(super) const HDEL: KeyEvent = KeyEvent::Hash("hdel");

@@ -2,12 +2,9 @@
 
 use resp::Encoder;
 
-use super::HashValue;
-use crate::context::WriteContext;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::extended::Extended;
-use crate::number::parse_integer;
+use crate::data::{HashValue, KeyEvent};
+use crate::runtime::WriteContext;
+use crate::syntax::{Extended, errors, parse_integer};
 
 /// `HINCRBY key field increment`
 pub(crate) fn hincrby(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {

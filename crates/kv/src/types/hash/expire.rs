@@ -2,14 +2,11 @@
 
 use resp::Encoder;
 
-use super::HashValue;
 use super::commands::{HDEL, NOT_A_FIELD_COUNT, look_up, named_fields, update_fields};
-use super::times::TIME_MAX;
-use crate::context::{ReadContext, WriteContext};
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::types::Replied;
+use crate::data::values::hash::TIME_MAX;
+use crate::data::{HashValue, KeyEvent};
+use crate::runtime::{ReadContext, Replied, WriteContext};
+use crate::syntax::{errors, parse_integer};
 
 pub(super) const HEXPIRE: KeyEvent = KeyEvent::Hash("hexpire");
 pub(super) const HPERSIST: KeyEvent = KeyEvent::Hash("hpersist");

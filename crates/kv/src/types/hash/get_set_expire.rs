@@ -4,14 +4,12 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use super::HashValue;
 use super::commands::{HDEL, HSET, named_fields, reply, update_fields};
 use super::expire::{HEXPIRE, HPERSIST, Unit, expire_field, parse_time};
-use crate::context::WriteContext;
-use crate::errors;
-use crate::number::parse_integer;
-use crate::task::steps;
-use crate::types::Replied;
+use crate::data::HashValue;
+use crate::runtime::{Replied, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::work::steps;
 
 /// The change that a command makes to its fields' expiries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,15 +1,10 @@
-//! Hashes: fields with values.
+//! The commands on hashes.
 
 mod commands;
 mod counters;
-mod encoding;
 mod expire;
-mod expiry;
 mod get_set_expire;
 mod random;
 mod rows;
-mod times;
-mod value;
 
-pub(crate) use rows::ROWS;
-pub(crate) use value::HashValue;
+pub(crate) use self::rows::ROWS;

@@ -3,11 +3,11 @@
 use resp::{Encoder, Protocol};
 
 use super::commands::look_up;
-use crate::context::ReadContext;
-use crate::errors;
-use crate::number::parse_integer;
-use crate::task::steps;
-use crate::types::collection::{Picks, Random};
+use crate::data::Random;
+use crate::runtime::ReadContext;
+use crate::syntax::{errors, parse_integer};
+use crate::types::collection::Picks;
+use crate::work::steps;
 
 /// `HRANDFIELD key [count [WITHVALUES]]`
 pub(crate) fn hrandfield(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {

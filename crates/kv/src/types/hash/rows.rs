@@ -1,9 +1,9 @@
 //! The rows of the command table for hashes.
 
 use super::{commands, counters, expire, get_set_expire, random};
-use crate::command::{Bound, CommandSpec, Group, ReadHandler, WriteHandler};
-use crate::table::row::flag::{DENYOOM, FAST, READONLY, WRITE};
-use crate::table::row::{access, category, command, keys};
+use crate::runtime::row::flag::{DENYOOM, FAST, READONLY, WRITE};
+use crate::runtime::row::{access, category, command, keys};
+use crate::runtime::{Bound, CommandSpec, Group, ReadHandler, WriteHandler};
 
 /// A command on the hash at the first argument.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {

@@ -4,13 +4,10 @@ use resp::Encoder;
 
 use super::estimate::estimate;
 use super::sketch::{self, PASS_STEPS, REGISTER_COUNT, Registers};
-use crate::context::{ReadContext, WriteContext};
-use crate::database::Expiry;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::meter;
-use crate::task::steps;
-use crate::types::{Replied, StringValue, Value, Variant};
+use crate::data::{Expiry, KeyEvent, StringValue, Value, Variant};
+use crate::runtime::{ReadContext, Replied, WriteContext};
+use crate::syntax::errors;
+use crate::work::{meter, steps};
 
 /// The event of every change.
 pub(super) const PFADD: KeyEvent = KeyEvent::String("pfadd");

@@ -8,9 +8,9 @@ use super::commands::PFADD;
 use super::estimate::estimate;
 use super::sketch::{self, Encoding, HEADER_BYTES, REGISTER_COUNT};
 use super::sparse;
-use crate::context::{ReadContext, WriteContext};
-use crate::meter;
-use crate::types::{Replied, StringValue};
+use crate::data::StringValue;
+use crate::runtime::{ReadContext, Replied, WriteContext};
+use crate::work::meter;
 
 /// `PFDEBUG <GETREG | DECODE | ENCODING | TODENSE> key`
 ///

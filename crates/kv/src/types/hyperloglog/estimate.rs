@@ -4,7 +4,7 @@
 //! computes it: sums, products and square roots, which are the same on every platform.
 
 use super::sketch::{PASS_STEPS, REGISTER_BITS, REGISTER_COUNT, Registers};
-use crate::meter;
+use crate::work::meter;
 
 /// 1 / (2 ln 2)
 const ALPHA: f64 = 0.721_347_520_444_481_7;

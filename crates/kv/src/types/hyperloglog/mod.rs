@@ -19,4 +19,4 @@ mod rows;
 mod sketch;
 mod sparse;
 
-pub(crate) use rows::ROWS;
+pub(crate) use self::rows::ROWS;

@@ -1,13 +1,13 @@
 //! The rows of the command table for HyperLogLogs.
 
 use super::{commands, debug};
-use crate::command::{CommandSpec, Group};
-use crate::table::row::flag::{ADMIN, DENYOOM, FAST, READONLY, WRITE};
-use crate::table::row::{access, category, keys, noted};
+use crate::runtime::row::flag::{ADMIN, DENYOOM, FAST, READONLY, WRITE};
+use crate::runtime::row::{access, category, keys, noted};
+use crate::runtime::{CommandSpec, Group};
 
 /// Begins the row of a command on HyperLogLogs, which came with level 2.
 const fn command(id: u16, name: &'static str, arity: i32) -> CommandSpec {
-    crate::table::row::command(id, name, arity)
+    crate::runtime::row::command(id, name, arity)
         .level(2)
         .in_group(Group::HyperLogLog, "2.8.9")
         .categories(&[category::HYPERLOGLOG])

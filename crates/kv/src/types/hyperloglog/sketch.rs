@@ -13,7 +13,7 @@
 
 use super::element::register_of;
 use super::sparse::{self, Raised};
-use crate::meter;
+use crate::work::meter;
 
 /// The bits of an element's hash that choose its register.
 pub(super) const REGISTER_BITS: u32 = 14;

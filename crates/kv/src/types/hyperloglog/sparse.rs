@@ -10,8 +10,8 @@
 //! commands give the same bytes.
 
 use super::sketch::{CORRUPTED, HEADER_BYTES, REGISTER_COUNT};
-use crate::meter;
-use crate::types::capacity;
+use crate::data::values::capacity;
+use crate::work::meter;
 
 /// A longer sketch becomes dense: Redis's default for `hll-sparse-max-bytes`.
 pub(super) const BYTES_MAX: usize = 3_000;

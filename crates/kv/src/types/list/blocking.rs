@@ -7,23 +7,12 @@ use resp::Encoder;
 use super::commands::{at_end, remove};
 use super::moved::move_and_hand_out;
 use super::moves::{move_element, parse_lmpop};
-use super::value::{End, List};
-use crate::context::WriteContext;
-use crate::errors;
-use crate::meter;
-use crate::types::{Replied, Variant as _};
-use crate::waits::{ELEMENT_BYTES, Fields, Parcel, parse_timeout, push_bytes};
-
-/// Elements that were taken from an end of a list.
-#[derive(Debug)]
-pub(crate) struct Popped {
-    key: Vec<u8>,
-    end: End,
-    /// They are replied as an array, because the command may take several.
-    is_array: bool,
-    /// In the order in which they were taken.
-    elements: Vec<Vec<u8>>,
-}
+use crate::data::values::list::End;
+use crate::data::{List, Variant as _};
+use crate::runtime::{Replied, WriteContext};
+use crate::syntax::{errors, parse_timeout};
+use crate::system::{ELEMENT_BYTES, Parcel, Popped};
+use crate::work::meter;
 
 /// `BLPOP key [key ...] timeout`
 pub(super) fn blpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -149,64 +138,13 @@ fn move_or_wait(
     }
 }
 
-impl Popped {
-    pub(crate) fn reply(&self, out: &mut Encoder<'_>) {
-        out.array(2);
-        out.bulk(&self.key);
-        if self.is_array {
-            out.array(self.elements.len());
-        }
-        for element in &self.elements {
-            out.bulk(element);
-        }
-    }
-
-    /// Puts the elements back at their end.
-    pub(crate) fn give_back(&self, context: &mut WriteContext<'_>) {
-        // The key may have another type by now. No client receives that error.
-        let mut out = Encoder::discard(resp::Protocol::Resp2);
-        let _ = context.update(&self.key, &mut out, |list: &mut List| {
-            let elements = self.elements.iter().rev();
-            elements.for_each(|element| list.push(self.end, element));
-            ((), Some(self.end.pushed()))
-        });
-    }
-
-    pub(crate) fn split_off_half(&mut self) -> Option<Self> {
-        let half = self.elements.len() / 2;
-        (half > 0).then(|| Self {
-            key: self.key.clone(),
-            elements: self.elements.split_off(half),
-            ..*self
-        })
-    }
-
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        push_bytes(out, &self.key);
-        out.push(u8::from(self.end == End::Right));
-        out.push(u8::from(self.is_array));
-        out.extend_from_slice(&(self.elements.len() as u32).to_le_bytes());
-        for element in &self.elements {
-            push_bytes(out, element);
-        }
-    }
-
-    pub(crate) fn decode(fields: &mut Fields<'_>) -> Option<Popped> {
-        let key = fields.bytes()?.to_vec();
-        let end = match fields.u8()? {
-            0 => End::Left,
-            _ => End::Right,
-        };
-        let is_array = fields.u8()? != 0;
-        let mut elements = Vec::new();
-        for _ in 0..fields.u32()? {
-            elements.push(fields.bytes()?.to_vec());
-        }
-        Some(Popped {
-            key,
-            end,
-            is_array,
-            elements,
-        })
-    }
+/// Puts the elements back at their end.
+pub(crate) fn return_elements(popped: &Popped, context: &mut WriteContext<'_>) {
+    // The key may have another type by now. No client receives that error.
+    let mut out = Encoder::discard(resp::Protocol::Resp2);
+    let _ = context.update(&popped.key, &mut out, |list: &mut List| {
+        let elements = popped.elements.iter().rev();
+        elements.for_each(|element| list.push(popped.end, element));
+        ((), Some(popped.end.pushed()))
+    });
 }

@@ -4,13 +4,11 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use super::value::{End, List};
-use crate::context::{ReadContext, WriteContext};
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::{index_range, parse_integer};
-use crate::task::Task;
-use crate::types::Replied;
+use crate::data::values::list::End;
+use crate::data::{KeyEvent, List};
+use crate::runtime::{ReadContext, Replied, WriteContext};
+use crate::syntax::{errors, index_range, parse_integer};
+use crate::work::Task;
 
 const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
 const INDEX_OUT_OF_RANGE: &str = "ERR index out of range";

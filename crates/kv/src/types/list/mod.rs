@@ -1,15 +1,12 @@
-//! Lists.
+//! The commands on lists.
 
 mod blocking;
 mod commands;
-mod encoding;
 mod moved;
 mod moves;
 mod rows;
 mod search;
-mod value;
 
-pub(crate) use blocking::Popped;
-pub(crate) use moved::Moved;
-pub(crate) use rows::ROWS;
-pub(crate) use value::{End, List};
+pub(crate) use self::blocking::return_elements;
+pub(crate) use self::moved::move_back;
+pub(crate) use self::rows::ROWS;

@@ -3,11 +3,10 @@
 use resp::Encoder;
 
 use super::commands::{at_end, remove, reply_popped};
-use super::value::{End, List};
-use crate::context::WriteContext;
-use crate::errors;
-use crate::number::parse_integer;
-use crate::types::Replied;
+use crate::data::List;
+use crate::data::values::list::End;
+use crate::runtime::{Replied, WriteContext};
+use crate::syntax::{errors, parse_integer};
 
 /// `LMOVE source destination LEFT | RIGHT LEFT | RIGHT`
 pub(super) fn lmove(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {

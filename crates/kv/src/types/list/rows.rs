@@ -1,9 +1,9 @@
 //! The rows of the command table for lists.
 
 use super::{blocking, commands, moves, search};
-use crate::command::{Bound, CommandSpec, Group};
-use crate::table::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, NOSCRIPT, READONLY, WRITE};
-use crate::table::row::{access, category, command, counted_keys, keys};
+use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, NOSCRIPT, READONLY, WRITE};
+use crate::runtime::row::{access, category, command, counted_keys, keys};
+use crate::runtime::{Bound, CommandSpec, Group};
 
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[

@@ -4,15 +4,10 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use super::value::List;
-use crate::context::{ReadContext, WriteContext};
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::meter;
-use crate::number::parse_integer;
-use crate::task::{Task, mirror, steps};
-use crate::tree::Garbage;
-use crate::types::Replied;
+use crate::data::{Garbage, KeyEvent, List};
+use crate::runtime::{ReadContext, Replied, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::work::{Task, meter, mirror, steps};
 
 const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
                             second ... or use negative to start from the end of the list";

@@ -4,14 +4,10 @@ use std::collections::BTreeSet;
 
 use resp::Encoder;
 
-use super::SetValue;
-use crate::context::{ReadContext, WriteContext};
-use crate::database::Expiry;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::task::{Task, steps};
-use crate::types::{DataType, Replied};
+use crate::data::{DataType, Expiry, KeyEvent, SetValue};
+use crate::runtime::{ReadContext, Replied, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::work::{Task, steps};
 
 /// The sets at some keys, absent ones as `None`.
 type Sets<'a> = Vec<Option<&'a SetValue>>;
@@ -127,8 +123,8 @@ fn read(context: &ReadContext<'_>, keys: &[&[u8]], out: &mut Encoder<'_>, combin
     combine(&mut task, &sets, &mut combined);
     reply(&mut task, &combined.result, out);
     if let Some(combined) = task.finish(context.work(), combined) {
-        context.work().discard(combined.result.into_garbage());
-        context.work().discard(combined.subtracted.into_garbage());
+        context.state().discard(combined.result.into_garbage());
+        context.state().discard(combined.subtracted.into_garbage());
     }
 }
 

@@ -2,10 +2,9 @@
 
 use resp::Encoder;
 
-use super::SetValue;
-use crate::commands::scan::parse_cursor;
-use crate::context::{ReadContext, WriteContext};
-use crate::events::KeyEvent;
+use crate::data::{KeyEvent, SetValue};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::parse_cursor;
 use crate::types::collection::{Scan, reply_page};
 
 /// `SADD key member [member ...]`

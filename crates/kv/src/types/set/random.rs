@@ -4,13 +4,11 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use super::SetValue;
-use crate::context::{ReadContext, WriteContext};
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::task::{Task, mirror, steps};
-use crate::types::collection::{Picks, Random};
+use crate::data::{KeyEvent, Random, SetValue};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::types::collection::Picks;
+use crate::work::{Task, mirror, steps};
 
 const SPOP: KeyEvent = KeyEvent::Set("spop");
 

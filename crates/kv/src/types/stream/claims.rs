@@ -2,17 +2,12 @@
 
 use resp::Encoder;
 
-use super::Stream;
-use super::fields::reply_entry;
-use super::groups::{Consumer, Delivery, Group};
-use super::id::StreamId;
 use super::xgroup::CONSUMER_CREATED;
-use crate::context::WriteContext;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::task::{Task, steps};
-use crate::types::Replied;
+use crate::data::values::stream::{Consumer, Delivery, Group, StreamId, reply_entry};
+use crate::data::{KeyEvent, Stream};
+use crate::runtime::{Replied, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::work::{Task, steps};
 
 /// The number of pending entries that XAUTOCLAIM examines for each one that it may claim.
 const LOOKED_AT_PER_CLAIM: u64 = 10;

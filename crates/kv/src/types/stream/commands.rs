@@ -4,16 +4,12 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use super::Stream;
-use super::id::StreamId;
 use super::trim::{NewId, Options};
-use super::value::Counters;
-use crate::context::WriteContext;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::task::steps;
-use crate::types::Replied;
+use crate::data::values::stream::{Counters, StreamId};
+use crate::data::{KeyEvent, Stream};
+use crate::runtime::{Replied, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::work::steps;
 
 /// The most bytes of an entry's fields and values.
 const ENTRY_BYTES_MAX: usize = 1 << 30;

@@ -4,19 +4,14 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use super::Stream;
-use super::fields::reply_entry;
-use super::groups::{Consumer, Group, Groups};
-use super::id::StreamId;
-use super::progress::Progress;
 use super::ranges::reply_in_parts;
 use super::trim::BLOCK_ENTRIES_MAX;
 use super::xgroup::{no_group, syntax_error};
-use crate::context::ReadContext;
-use crate::errors;
-use crate::number::parse_integer;
-use crate::task::{Task, steps};
-use crate::types::Replied;
+use crate::data::Stream;
+use crate::data::values::stream::{Consumer, Group, Groups, Progress, StreamId, reply_entry};
+use crate::runtime::{ReadContext, Replied};
+use crate::syntax::{errors, parse_integer};
+use crate::work::{Task, steps};
 
 /// The number of entries and of pending ones that FULL shows.
 const COUNT_DEFAULT: usize = 10;

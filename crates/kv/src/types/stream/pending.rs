@@ -4,17 +4,12 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use super::Stream;
 use super::claims::no_group;
-use super::groups::{Delivery, Group, Groups};
-use super::id::StreamId;
-use super::ranges::parse_count;
-use crate::context::{ReadContext, WriteContext};
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::task::steps;
-use crate::types::Replied;
+use crate::data::values::stream::{Delivery, Group, Groups, StreamId};
+use crate::data::{KeyEvent, Stream};
+use crate::runtime::{ReadContext, Replied, WriteContext};
+use crate::syntax::{errors, parse_count, parse_integer};
+use crate::work::steps;
 
 /// `XACK key group id [id ...]`
 pub(super) fn xack(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {

@@ -4,14 +4,11 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use super::Stream;
-use super::fields::reply_entry;
-use super::id::StreamId;
-use crate::context::ReadContext;
-use crate::errors;
-use crate::number::parse_integer;
-use crate::task::Task;
-use crate::types::Replied;
+use crate::data::Stream;
+use crate::data::values::stream::{StreamId, reply_entry};
+use crate::runtime::{ReadContext, Replied};
+use crate::syntax::{errors, parse_count};
+use crate::work::Task;
 
 /// `XLEN key`
 pub(super) fn xlen(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -93,10 +90,4 @@ fn parse(
         };
     }
     Ok((first, last, count))
-}
-
-/// Reads a COUNT: a negative one is 0.
-pub(super) fn parse_count(number: &[u8]) -> Result<usize, &'static str> {
-    let count = parse_integer(number).ok_or(errors::NOT_AN_INTEGER)?;
-    Ok(usize::try_from(count).unwrap_or(0))
 }

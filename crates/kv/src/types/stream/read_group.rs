@@ -4,18 +4,15 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use super::Stream;
 use super::claims::{no_group, reply_by_id, touch};
-use super::groups::{Delivery, Group};
-use super::id::StreamId;
-use super::progress::Progress;
 use super::ranges::reply_in_parts;
-use super::read::{Member, Request, begin_stream, begin_streams};
+use super::read::{begin_stream, begin_streams};
 use super::xgroup::CONSUMER_CREATED;
-use crate::context::WriteContext;
-use crate::events::KeyEvent;
-use crate::task::steps;
-use crate::types::{Replied, Variant as _};
+use crate::data::values::stream::{Delivery, Group, Progress, StreamId};
+use crate::data::{KeyEvent, Stream, Variant as _};
+use crate::runtime::{Replied, WriteContext};
+use crate::syntax::{Member, StreamRequest};
+use crate::work::steps;
 
 /// The entries that a consumer asks for.
 #[derive(Clone, Copy)]
@@ -45,7 +42,7 @@ impl Found {
 
 /// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]`
 pub(super) fn xreadgroup(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (request, member) = match Request::parse_of_group(args) {
+    let (request, member) = match StreamRequest::parse_of_group(args) {
         Ok(parsed) => parsed,
         Err(error) => return out.error(error),
     };
@@ -73,7 +70,7 @@ pub(super) fn xreadgroup(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
 /// The reason why a consumer that waits will get nothing any more.
 fn loss(
     context: &WriteContext<'_>,
-    request: &Request<'_>,
+    request: &StreamRequest<'_>,
     member: &Member<'_>,
 ) -> Option<&'static str> {
     request.keys.iter().find_map(|key| {
@@ -89,7 +86,7 @@ fn loss(
 /// Delivers entries and replies, or pauses. Returns false, without a reply, if there are none.
 fn read(
     context: &mut WriteContext<'_>,
-    request: &Request<'_>,
+    request: &StreamRequest<'_>,
     member: &Member<'_>,
     out: &mut Encoder<'_>,
 ) -> Result<bool, Replied> {
@@ -98,7 +95,7 @@ fn read(
     found.resize_with(asked.len(), || None);
     for ((key, asked), found) in request.keys.iter().zip(asked).zip(&mut found) {
         let count = match asked {
-            Asked::New if member.acknowledges => context.store().deliveries_max(),
+            Asked::New if member.acknowledges => context.state().deliveries_max(),
             _ => usize::MAX,
         };
         task.repeat_until(0..request.count.min(count), steps::CHANGE, |part| {
@@ -129,7 +126,7 @@ fn read(
 /// Checks that all groups exist, and parses the ids.
 fn check(
     context: &WriteContext<'_>,
-    request: &Request<'_>,
+    request: &StreamRequest<'_>,
     member: &Member<'_>,
     out: &mut Encoder<'_>,
 ) -> Result<Vec<Asked>, Replied> {

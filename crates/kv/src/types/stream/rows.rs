@@ -1,12 +1,12 @@
 //! The rows of the command table for streams.
 
 use super::{claims, commands, info, pending, ranges, read, read_group, xgroup};
-use crate::command::{Bound, CommandSpec, Group};
-use crate::key_spec::{BeginSearch, FindKeys, KeySpec};
-use crate::table::row::flag::{
+use crate::runtime::row::flag::{
     BLOCKING, DENYOOM, FAST, LOADING, MOVABLEKEYS, READONLY, STALE, WRITE,
 };
-use crate::table::row::{GeneratedHelp, access, category, command, keys, noted, subcommand};
+use crate::runtime::row::{GeneratedHelp, access, category, command, keys, noted, subcommand};
+use crate::runtime::{Bound, CommandSpec, Group};
+use crate::syntax::{BeginSearch, FindKeys, KeySpec};
 
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[

@@ -5,10 +5,9 @@
 //! which follow from the entries alone: a hundred, or fewer if they are large. Streams have the same length as those of
 //! Redis then, as long as no entry was removed from their middle.
 
-use super::id::StreamId;
-use super::value::Stream;
-use crate::errors;
-use crate::number::parse_integer;
+use crate::data::Stream;
+use crate::data::values::stream::StreamId;
+use crate::syntax::{errors, parse_integer};
 
 /// Redis's default for the entries of a node, and for their bytes.
 pub(super) const BLOCK_ENTRIES_MAX: usize = 100;

@@ -2,15 +2,11 @@
 
 use resp::Encoder;
 
-use super::Stream;
-use super::groups::{Consumer, Group};
-use super::id::StreamId;
-use crate::context::WriteContext;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::task::steps;
-use crate::types::Replied;
+use crate::data::values::stream::{Consumer, Group, StreamId};
+use crate::data::{KeyEvent, Stream};
+use crate::runtime::{Replied, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::work::steps;
 
 const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.";
 

@@ -4,13 +4,10 @@ use resp::Encoder;
 
 use super::ranges::{UNPAUSED_BYTES_MAX, reply_range};
 use super::set_options::{Condition, ExpiryOption, SetOptions, TimeUnit, parse_getex_options};
-use crate::context::{ReadContext, WriteContext};
-use crate::database::Expiry;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::task::steps;
-use crate::types::{Replied, StringValue, Value, Variant, typed};
+use crate::data::{Expiry, KeyEvent, StringValue, Value, Variant};
+use crate::runtime::{ReadContext, Replied, WriteContext, typed};
+use crate::syntax::{errors, parse_integer};
+use crate::work::steps;
 
 /// `GET key`
 pub(crate) fn get(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {

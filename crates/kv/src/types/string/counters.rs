@@ -2,13 +2,9 @@
 
 use resp::Encoder;
 
-use crate::context::WriteContext;
-use crate::database::Expiry;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::extended::Extended;
-use crate::number::parse_integer;
-use crate::types::{Replied, StringValue};
+use crate::data::{Expiry, KeyEvent, StringValue};
+use crate::runtime::{Replied, WriteContext};
+use crate::syntax::{Extended, errors, parse_integer};
 
 const OVERFLOW: &str = "ERR increment or decrement would overflow";
 const DECREMENT_OVERFLOW: &str = "ERR decrement would overflow";

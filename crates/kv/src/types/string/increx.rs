@@ -5,13 +5,9 @@ use std::cmp::Ordering;
 use resp::{Encoder, Protocol};
 
 use super::set_options::{ExpiryOption, TimeUnit};
-use crate::context::WriteContext;
-use crate::database::Expiry;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::extended::Extended;
-use crate::number::parse_integer;
-use crate::types::{Replied, StringValue};
+use crate::data::{Expiry, KeyEvent, StringValue};
+use crate::runtime::{Replied, WriteContext};
+use crate::syntax::{Extended, errors, parse_integer};
 
 /// The arguments of INCREX.
 #[derive(Debug)]

@@ -9,11 +9,10 @@ use std::ops::RangeInclusive;
 use resp::Encoder;
 
 use super::ranges::STRING_BYTES_MAX;
-use crate::context::ReadContext;
-use crate::errors;
-use crate::meter;
-use crate::number::parse_integer;
-use crate::types::{StringValue, Variant};
+use crate::data::{StringValue, Variant};
+use crate::runtime::ReadContext;
+use crate::syntax::{errors, parse_integer};
+use crate::work::meter;
 
 const NOT_STRINGS: &str = "ERR The specified keys must contain string values";
 const LEN_AND_IDX: &str = "ERR If you want both the length and indexes, please just use IDX.";

@@ -1,15 +1,12 @@
-//! Strings.
+//! The commands on strings.
 
-pub(crate) mod commands;
-pub(crate) mod counters;
-mod encoding;
+mod commands;
+mod counters;
 mod increx;
-pub(crate) mod lcs;
-pub(crate) mod ranges;
-mod rope;
+mod lcs;
+mod ranges;
 mod rows;
 mod set_options;
-mod value;
 
-pub(crate) use rows::ROWS;
-pub(crate) use value::StringValue;
+pub(crate) use self::ranges::STRING_BYTES_MAX;
+pub(crate) use self::rows::ROWS;

@@ -4,12 +4,9 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use crate::context::{ReadContext, WriteContext};
-use crate::database::Expiry;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::types::{Replied, StringValue};
+use crate::data::{Expiry, KeyEvent, StringValue};
+use crate::runtime::{ReadContext, Replied, WriteContext};
+use crate::syntax::{errors, parse_integer};
 
 /// The longest string there may be: Redis' `proto-max-bulk-len`, 512 MiB.
 pub(crate) const STRING_BYTES_MAX: u64 = 512 * 1024 * 1024;

@@ -1,9 +1,9 @@
 //! The rows of the command table for strings.
 
 use super::{commands, counters, increx, lcs, ranges};
-use crate::command::{Bound, CommandSpec, Group};
-use crate::table::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
-use crate::table::row::{access, category, command, counted_keys, keys, noted};
+use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
+use crate::runtime::row::{access, category, command, counted_keys, keys, noted};
+use crate::runtime::{Bound, CommandSpec, Group};
 
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[

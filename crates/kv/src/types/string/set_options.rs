@@ -1,8 +1,7 @@
 //! The options that SET and GETEX share: conditions and expiry.
 
-use crate::database::Expiry;
-use crate::errors;
-use crate::number::parse_integer;
+use crate::data::Expiry;
+use crate::syntax::{errors, parse_integer};
 
 /// The expiry option of SET or GETEX.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,7 +28,7 @@ impl ExpiryOption<'_> {
     }
 }
 
-/// How a time is meant.
+/// The unit and the origin of a time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TimeUnit {
     /// Seconds from now.

@@ -1,6 +1,6 @@
 //! The options of ZADD and their effect on a score. GEOADD shares some of them.
 
-use crate::errors;
+use crate::syntax::errors;
 
 /// The options of ZADD.
 #[derive(Clone, Copy, Default, Debug)]

@@ -8,15 +8,12 @@ use std::ops::Range;
 use resp::Encoder;
 
 use super::range::{begin_members, reply_member, store};
-use super::{ZSetBuilder, ZSetValue};
-use crate::context::{ReadContext, WriteContext};
-use crate::double::parse_double;
-use crate::errors;
-use crate::meter;
-use crate::number::parse_integer;
-use crate::task::{Row, Task, steps};
+use crate::data::values::zset::ZSetBuilder;
+use crate::data::{DataType, SetValue, Value, ZSetValue};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, parse_double, parse_integer};
 use crate::types::set::is_union_cheaper;
-use crate::types::{DataType, SetValue, Value};
+use crate::work::{Row, Task, meter, steps};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Operation {
@@ -353,7 +350,7 @@ fn read(
                 |row| reply_member((row.bytes, row.score), request.with_scores, out),
             );
             if let Some((_, subtracted)) = task.finish(context.work(), combined) {
-                context.work().discard(subtracted.into_garbage());
+                context.state().discard(subtracted.into_garbage());
             }
         }
         Err(error) => out.error(&*error),

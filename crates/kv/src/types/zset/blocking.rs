@@ -6,22 +6,12 @@ use resp::Encoder;
 
 use super::pop::parse_zmpop;
 use super::range::Removal;
-use super::{End, ZSetValue};
-use crate::context::WriteContext;
-use crate::events::KeyEvent;
-use crate::meter;
-use crate::types::{Replied, Variant as _};
-use crate::waits::{ELEMENT_BYTES, Fields, Parcel, parse_timeout, push_bytes};
-
-/// Members that were taken from an end of a sorted set.
-#[derive(Debug)]
-pub(crate) struct PoppedMembers {
-    key: Vec<u8>,
-    end: End,
-    /// They are replied as an array of pairs, because the command may take several.
-    has_pairs: bool,
-    members: Vec<(Vec<u8>, f64)>,
-}
+use crate::data::values::zset::End;
+use crate::data::{KeyEvent, Variant as _, ZSetValue};
+use crate::runtime::{Replied, WriteContext};
+use crate::syntax::parse_timeout;
+use crate::system::{ELEMENT_BYTES, Parcel, PoppedMembers};
+use crate::work::meter;
 
 /// `BZPOPMIN key [key ...] timeout`
 pub(super) fn bzpopmin(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -102,79 +92,18 @@ fn take(
     }
 }
 
-impl PoppedMembers {
-    pub(crate) fn reply(&self, out: &mut Encoder<'_>) {
-        out.array(if self.has_pairs { 2 } else { 3 });
-        out.bulk(&self.key);
-        if self.has_pairs {
-            out.array(self.members.len());
-        }
-        for (member, score) in &self.members {
-            if self.has_pairs {
-                out.array(2);
+/// Puts the members back, except those that were added again meanwhile: their newer score stays.
+pub(crate) fn return_members(popped: &PoppedMembers, context: &mut WriteContext<'_>) {
+    // The key may have another type by now. No client receives that error.
+    let mut out = Encoder::discard(resp::Protocol::Resp2);
+    let _ = context.update(&popped.key, &mut out, |zset: &mut ZSetValue| {
+        let mut is_changed = false;
+        for (member, score) in &popped.members {
+            if zset.score(member).is_none() {
+                zset.insert(member, *score);
+                is_changed = true;
             }
-            out.bulk(member);
-            out.double(*score);
         }
-    }
-
-    /// Puts the members back, except those that were added again meanwhile: their newer score stays.
-    pub(crate) fn give_back(&self, context: &mut WriteContext<'_>) {
-        // The key may have another type by now. No client receives that error.
-        let mut out = Encoder::discard(resp::Protocol::Resp2);
-        let _ = context.update(&self.key, &mut out, |zset: &mut ZSetValue| {
-            let mut is_changed = false;
-            for (member, score) in &self.members {
-                if zset.score(member).is_none() {
-                    zset.insert(member, *score);
-                    is_changed = true;
-                }
-            }
-            ((), is_changed.then_some(KeyEvent::SortedSet("zadd")))
-        });
-    }
-
-    pub(crate) fn split_off_half(&mut self) -> Option<Self> {
-        let half = self.members.len() / 2;
-        (half > 0).then(|| Self {
-            key: self.key.clone(),
-            members: self.members.split_off(half),
-            ..*self
-        })
-    }
-
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        push_bytes(out, &self.key);
-        out.push(u8::from(self.end == End::Max));
-        out.push(u8::from(self.has_pairs));
-        out.extend_from_slice(&(self.members.len() as u32).to_le_bytes());
-        for (member, score) in &self.members {
-            push_bytes(out, member);
-            out.extend_from_slice(&score.to_bits().to_le_bytes());
-        }
-    }
-
-    pub(crate) fn decode(fields: &mut Fields<'_>) -> Option<PoppedMembers> {
-        let key = fields.bytes()?.to_vec();
-        let end = match fields.u8()? {
-            0 => End::Min,
-            _ => End::Max,
-        };
-        let has_pairs = fields.u8()? != 0;
-        let mut members = Vec::new();
-        for _ in 0..fields.u32()? {
-            let member = fields.bytes()?.to_vec();
-            let score = f64::from_bits(fields.u64()?);
-            if score.is_nan() {
-                return None;
-            }
-            members.push((member, score));
-        }
-        Some(PoppedMembers {
-            key,
-            end,
-            has_pairs,
-            members,
-        })
-    }
+        ((), is_changed.then_some(KeyEvent::SortedSet("zadd")))
+    });
 }

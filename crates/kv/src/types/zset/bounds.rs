@@ -2,10 +2,8 @@
 
 use std::ops::Range;
 
-use super::ZSetValue;
-use crate::double::parse_bound;
-use crate::errors;
-use crate::number::{index_range, parse_integer};
+use crate::data::ZSetValue;
+use crate::syntax::{errors, index_range, parse_bound, parse_integer};
 
 /// The kind of a range's bounds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,13 +5,11 @@ use std::ops::Range;
 use resp::Encoder;
 use smallvec::SmallVec;
 
-use super::ZSetValue;
 use super::add_options::AddOptions;
-use crate::context::{ReadContext, WriteContext};
-use crate::double::parse_double;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::task::steps;
+use crate::data::{KeyEvent, ZSetValue};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, parse_double};
+use crate::work::steps;
 
 /// `ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]`
 pub(crate) fn zadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {

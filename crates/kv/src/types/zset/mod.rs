@@ -1,22 +1,17 @@
-//! Sorted sets.
+//! The commands on sorted sets.
 
 mod add_options;
 mod algebra;
 mod blocking;
 mod bounds;
-mod builder;
 mod commands;
-mod encoding;
 mod pop;
 mod range;
 mod rows;
-mod value;
 mod walk;
 
-pub(crate) use add_options::AddOptions;
-pub(crate) use blocking::PoppedMembers;
-pub(crate) use builder::ZSetBuilder;
-pub(crate) use commands::add;
-pub(crate) use range::store;
-pub(crate) use rows::ROWS;
-pub(crate) use value::{End, ZSetValue};
+pub(crate) use self::add_options::AddOptions;
+pub(crate) use self::blocking::return_members;
+pub(crate) use self::commands::add;
+pub(crate) use self::range::store;
+pub(crate) use self::rows::ROWS;

@@ -5,13 +5,11 @@ use std::ops::Range;
 use resp::{Encoder, Protocol};
 
 use super::range::Removal;
-use super::{End, ZSetValue};
-use crate::context::WriteContext;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::task::Task;
-use crate::types::Replied;
+use crate::data::values::zset::End;
+use crate::data::{KeyEvent, ZSetValue};
+use crate::runtime::{Replied, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::work::Task;
 
 impl End {
     /// The end that a client names.

@@ -5,14 +5,11 @@ use std::ops::Range;
 use resp::{Encoder, Protocol};
 
 use super::bounds::{Bounds, RangeKind};
-use super::{ZSetBuilder, ZSetValue};
-use crate::context::{ReadContext, WriteContext};
-use crate::database::Expiry;
-use crate::errors;
-use crate::events::KeyEvent;
-use crate::number::parse_integer;
-use crate::task::Task;
-use crate::tree::Garbage;
+use crate::data::values::zset::ZSetBuilder;
+use crate::data::{Expiry, Garbage, KeyEvent, ZSetValue};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::work::Task;
 
 /// The request of a command that replies or stores a range.
 struct Request<'a> {

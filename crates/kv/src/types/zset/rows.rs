@@ -1,9 +1,9 @@
 //! The rows of the command table for sorted sets.
 
 use super::{algebra, blocking, commands, pop, range, walk};
-use crate::command::{Bound, CommandSpec, Group};
-use crate::table::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, NOSCRIPT, READONLY, WRITE};
-use crate::table::row::{access, category, command, counted_keys, keys};
+use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, NOSCRIPT, READONLY, WRITE};
+use crate::runtime::row::{access, category, command, counted_keys, keys};
+use crate::runtime::{Bound, CommandSpec, Group};
 
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
     command(id, name, arity)

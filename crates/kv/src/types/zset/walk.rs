@@ -2,13 +2,11 @@
 
 use resp::Encoder;
 
-use super::ZSetValue;
 use super::range::{begin_members, reply_member};
-use crate::commands::scan::parse_cursor;
-use crate::context::ReadContext;
-use crate::errors;
-use crate::number::parse_integer;
-use crate::types::collection::{Picks, Random, Scan, reply_page};
+use crate::data::{Random, ZSetValue};
+use crate::runtime::ReadContext;
+use crate::syntax::{errors, parse_cursor, parse_integer};
+use crate::types::collection::{Picks, Scan, reply_page};
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
 pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {

@@ -1,0 +1,108 @@
+//! The commands that belong to no single type, and the table of all commands of this crate.
+//!
+//! [`crate::types`] has the commands of each type, and shows how to write a handler. A handler gets
+//! the arguments as they were typed, with the name in front and the arity checked. It encodes
+//! exactly one reply. The rows of the handlers in this folder are in [`rows`].
+//!
+//! Crate `replica` adds the session commands at compile time. It gives the whole table to each
+//! store, because scripts and ACL rules can name any command.
+//!
+//! # Numbers
+//!
+//! The log and the peer protocol identify a command by number. Never change or reuse a number. A
+//! new command takes the next free number in its family's range. A test in crate `replica` pins all
+//! assigned numbers.
+//!
+//! | numbers | family |
+//! | --- | --- |
+//! | 100–199 | strings |
+//! | 200–299 | keys of every type |
+//! | 300–399 | connections |
+//! | 400–499 | the server |
+//! | 500–599 | publish/subscribe |
+//! | 600–699 | transactions |
+//! | 700–749 | the cluster |
+//! | 750–799 | `QUORATE` |
+//! | 800–899 | scripts and functions |
+//! | 900–999 | lists |
+//! | 1000–1099 | hashes |
+//! | 1100–1199 | sets |
+//! | 1200–1299 | sorted sets |
+//! | 1300–1399 | streams |
+//! | 1400–1499 | bitmaps |
+//! | 1500–1599 | HyperLogLogs |
+//! | 1600–1699 | geospatial indexes |
+
+mod dump;
+mod expire;
+mod functions;
+mod keys;
+mod rows;
+mod scan;
+mod scripts;
+mod server_data;
+mod settings;
+mod slots;
+mod sort;
+
+use crate::runtime::{CommandId, CommandSpec, CommandTable};
+use crate::types::{bitmap, geo, hash, hyperloglog, list, set, stream, string, zset};
+
+/// Each family's first number, last number and rows, in ascending order.
+static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
+    (100, 199, string::ROWS),
+    (200, 299, rows::keys::ROWS),
+    (400, 499, rows::server::ROWS),
+    (500, 599, rows::pubsub::ROWS),
+    (700, 749, rows::cluster::ROWS),
+    (750, 799, rows::quorate::ROWS),
+    (800, 899, rows::scripting::ROWS),
+    (900, 999, list::ROWS),
+    (1000, 1099, hash::ROWS),
+    (1100, 1199, set::ROWS),
+    (1200, 1299, zset::ROWS),
+    (1300, 1399, stream::ROWS),
+    (1400, 1499, bitmap::ROWS),
+    (1500, 1599, hyperloglog::ROWS),
+    (1600, 1699, geo::ROWS),
+];
+
+/// The commands that this crate executes.
+pub static DATA_COMMANDS: CommandTable = CommandTable::of_families(FAMILIES);
+
+/// Finds one of the [`DATA_COMMANDS`] by name.
+#[must_use]
+pub fn lookup(name: &[u8]) -> Option<&'static CommandSpec> {
+    DATA_COMMANDS.lookup(name)
+}
+
+/// Finds a request's command among the [`DATA_COMMANDS`].
+#[must_use]
+pub fn lookup_request(args: &[&[u8]]) -> Option<&'static CommandSpec> {
+    DATA_COMMANDS.lookup_request(args)
+}
+
+/// Finds one of the [`DATA_COMMANDS`] by number.
+#[must_use]
+pub fn by_id(id: CommandId) -> Option<&'static CommandSpec> {
+    DATA_COMMANDS.by_id(id)
+}
+
+/// Copies a row of [`DATA_COMMANDS`], for a container that also has session subcommands.
+/// `container` is empty for the container's own row.
+///
+/// # Panics
+/// If the row does not exist.
+pub const fn data_row(container: &str, name: &str) -> CommandSpec {
+    let top = if container.is_empty() {
+        name
+    } else {
+        container
+    };
+    let top = DATA_COMMANDS.find(top.as_bytes()).expect("a data command");
+    let row = match container.is_empty() {
+        true => top,
+        false => top.subcommand(name.as_bytes()).expect("a data subcommand"),
+    };
+    CommandSpec { ..*row }
+}

@@ -1,0 +1,228 @@
+//! Scripts and functions.
+
+use crate::commands::{functions, scripts};
+use crate::runtime::row::flag::{
+    DENYOOM, MOVABLEKEYS, NO_MANDATORY_KEYS, NOSCRIPT, READONLY, SKIP_MONITOR, STALE, WRITE,
+};
+use crate::runtime::row::{access, category, command, counted_keys, noted, subcommand};
+use crate::runtime::{Bound, CommandFlags, CommandSpec, Group};
+
+/// The rows of this family, numbers 800 to 899.
+pub(crate) static ROWS: &[CommandSpec] = &[
+    command(800, "function", -2)
+        .in_group(Group::Scripting, "7.0.0")
+        .docs(
+            "Loads and manages libraries of functions.",
+            "Depends on the subcommand",
+            "",
+        )
+        .subcommands(&[
+            subcommand(801, "function", "flush", -2)
+                .in_group(Group::Scripting, "7.0.0")
+                .flags(&[WRITE, NOSCRIPT])
+                .categories(&[category::SCRIPTING])
+                .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+                .docs(
+                    "Deletes all libraries.",
+                    "O(N), N being the number of functions",
+                    "[ASYNC | SYNC]",
+                )
+                .counted_from(2)
+                .writes(functions::flush),
+            subcommand(803, "function", "list", -2)
+                .in_group(Group::Scripting, "7.0.0")
+                .flags(&[NOSCRIPT])
+                .categories(&[category::SCRIPTING])
+                .tips(&["nondeterministic_output_order"])
+                .docs(
+                    "Lists the libraries and their functions.",
+                    "O(N), N being the number of functions",
+                    "[LIBRARYNAME library-name-pattern] [WITHCODE]",
+                )
+                .reads(functions::list),
+            subcommand(817, "function", "load", -3)
+                .in_group(Group::Scripting, "7.0.0")
+                .flags(&[WRITE, DENYOOM, NOSCRIPT])
+                .categories(&[category::SCRIPTING])
+                .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+                .docs(
+                    "Loads a library of functions.",
+                    "O(1), and what the library does when it is loaded",
+                    "[REPLACE] function-code",
+                )
+                .level(2)
+                .writes(functions::load),
+            subcommand(818, "function", "delete", 3)
+                .in_group(Group::Scripting, "7.0.0")
+                .flags(&[WRITE, NOSCRIPT])
+                .categories(&[category::SCRIPTING])
+                .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+                .docs(
+                    "Deletes a library and its functions.",
+                    "O(1)",
+                    "library-name",
+                )
+                .level(2)
+                .writes(functions::delete),
+            subcommand(820, "function", "dump", 2)
+                .in_group(Group::Scripting, "7.0.0")
+                .flags(&[NOSCRIPT])
+                .categories(&[category::SCRIPTING])
+                .docs(
+                    "Returns all libraries in a form that FUNCTION RESTORE reads.",
+                    "O(N), N being the number of functions",
+                    "",
+                )
+                .level(2)
+                .reads(functions::dump),
+            subcommand(821, "function", "restore", -3)
+                .in_group(Group::Scripting, "7.0.0")
+                .flags(&[WRITE, DENYOOM, NOSCRIPT])
+                .categories(&[category::SCRIPTING])
+                .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+                .docs(
+                    "Loads the libraries that FUNCTION DUMP has returned.",
+                    "O(N), N being the number of functions",
+                    "serialized-value [FLUSH | APPEND | REPLACE]",
+                )
+                .level(2)
+                .writes(functions::restore),
+        ]),
+    command(805, "script", -2)
+        .in_group(Group::Scripting, "2.6.0")
+        .docs("Manages stored scripts.", "Depends on the subcommand", "")
+        .subcommands(&[
+            subcommand(806, "script", "exists", -3)
+                .in_group(Group::Scripting, "2.6.0")
+                .flags(&[NOSCRIPT])
+                .categories(&[category::SCRIPTING])
+                .tips(&[
+                    "request_policy:all_shards",
+                    "response_policy:agg_logical_and",
+                ])
+                .docs(
+                    "Checks which scripts are stored.",
+                    "O(N), N being the number of digests",
+                    "sha1 [sha1 ...]",
+                )
+                .reads(scripts::exists),
+            subcommand(807, "script", "flush", -2)
+                .in_group(Group::Scripting, "2.6.0")
+                .flags(&[NOSCRIPT])
+                .categories(&[category::SCRIPTING])
+                .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+                .docs(
+                    "Removes all scripts.",
+                    "O(N), N being the number of scripts",
+                    "[ASYNC | SYNC]",
+                )
+                .counted_from(2)
+                .writes(scripts::flush),
+            subcommand(813, "script", "load", 3)
+                .in_group(Group::Scripting, "2.6.0")
+                .flags(&[NOSCRIPT, STALE])
+                .categories(&[category::SCRIPTING])
+                .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+                .docs(
+                    "Stores a script without running it.",
+                    "O(N), N being the length of the script",
+                    "script",
+                )
+                .level(2)
+                .writes(scripts::load),
+        ]),
+    command(809, "eval", -3)
+        .in_group(Group::Scripting, "2.6.0")
+        .flags(SCRIPT)
+        .categories(&[category::SCRIPTING])
+        .keys(&[noted(counted_keys(2, 1, access::MODIFY), ANY_WRITE)])
+        .docs(
+            "Runs a Lua script.",
+            COMPLEXITY,
+            "script numkeys [key [key ...]] [arg [arg ...]]",
+        )
+        .level(2)
+        .bound(Bound::Script)
+        .writes(scripts::eval),
+    command(810, "evalsha", -3)
+        .in_group(Group::Scripting, "2.6.0")
+        .flags(SCRIPT)
+        .categories(&[category::SCRIPTING])
+        .keys(&[counted_keys(2, 1, access::MODIFY)])
+        .docs(
+            "Runs a stored Lua script.",
+            COMPLEXITY,
+            "sha1 numkeys [key [key ...]] [arg [arg ...]]",
+        )
+        .level(2)
+        .bound(Bound::Script)
+        .writes(scripts::evalsha),
+    command(811, "eval_ro", -3)
+        .in_group(Group::Scripting, "7.0.0")
+        .flags(SCRIPT)
+        .flags(&[READONLY])
+        .categories(&[category::SCRIPTING])
+        .keys(&[noted(counted_keys(2, 1, access::READ), ANY_READ)])
+        .docs(
+            "Runs a Lua script that only reads.",
+            COMPLEXITY,
+            "script numkeys [key [key ...]] [arg [arg ...]]",
+        )
+        .level(2)
+        .bound(Bound::Script)
+        .reads(scripts::eval_read_only),
+    command(812, "evalsha_ro", -3)
+        .in_group(Group::Scripting, "7.0.0")
+        .flags(SCRIPT)
+        .flags(&[READONLY])
+        .categories(&[category::SCRIPTING])
+        .keys(&[counted_keys(2, 1, access::READ)])
+        .docs(
+            "Runs a stored read-only Lua script.",
+            COMPLEXITY,
+            "sha1 numkeys [key [key ...]] [arg [arg ...]]",
+        )
+        .level(2)
+        .bound(Bound::Script)
+        .reads(scripts::evalsha_read_only),
+    command(815, "fcall", -3)
+        .in_group(Group::Scripting, "7.0.0")
+        .flags(SCRIPT)
+        .categories(&[category::SCRIPTING])
+        .keys(&[noted(counted_keys(2, 1, access::MODIFY), ANY_WRITE)])
+        .docs(
+            "Calls a function.",
+            "Depends on the function",
+            "function numkeys [key [key ...]] [arg [arg ...]]",
+        )
+        .level(2)
+        .bound(Bound::Script)
+        .writes(functions::call),
+    command(816, "fcall_ro", -3)
+        .in_group(Group::Scripting, "7.0.0")
+        .flags(SCRIPT)
+        .flags(&[READONLY])
+        .categories(&[category::SCRIPTING])
+        .keys(&[noted(counted_keys(2, 1, access::READ), ANY_READ)])
+        .docs(
+            "Calls a function that only reads.",
+            "Depends on the function",
+            "function numkeys [key [key ...]] [arg [arg ...]]",
+        )
+        .level(2)
+        .bound(Bound::Script)
+        .reads(functions::call_read_only),
+];
+
+const SCRIPT: &[CommandFlags] = &[
+    NOSCRIPT,
+    STALE,
+    SKIP_MONITOR,
+    NO_MANDATORY_KEYS,
+    MOVABLEKEYS,
+];
+const COMPLEXITY: &str = "Depends on the script";
+const ANY_WRITE: &str =
+    "We cannot tell how the keys will be used so we assume the worst, RW and UPDATE";
+const ANY_READ: &str =
+    "We cannot tell how the keys will be used so we assume the worst, RO and ACCESS";

@@ -1,0 +1,229 @@
+//! EVAL, EVALSHA, their `_RO` forms, and SCRIPT.
+
+mod sources;
+
+use resp::Encoder;
+use script::Flags;
+
+use crate::data::DataType;
+use crate::runtime::{Limits, ReadContext, Run, Runner, State, WriteContext};
+use crate::syntax::{errors, parse_integer};
+use crate::system::{Digest, Scripts, digest_of, digest_of_source, refusal, tables};
+use crate::work::meter;
+
+const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
+
+/// `EVAL script numkeys [key [key ...]] [arg [arg ...]]`
+pub(crate) fn eval(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if let Some(run) = Run::paused(context.state()) {
+        return run.apply(context, out);
+    }
+    let digest = digest_of_source(args[1]);
+    let call = Call::of_write(context, args, args[1].len());
+    if let Some(run) = prepare(context.state(), call, &digest, || args[1].to_vec(), out) {
+        sources::keep_evaluated(context, &digest, args[1]);
+        run.begin(context, out);
+    }
+}
+
+/// `EVALSHA sha1 numkeys [key [key ...]] [arg [arg ...]]`
+pub(crate) fn evalsha(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if let Some(run) = Run::paused(context.state()) {
+        return run.apply(context, out);
+    }
+    let digest = digest_of(args[1]);
+    let Some(value) = sources::use_source(context, &digest) else {
+        return out.error(NO_SCRIPT);
+    };
+    let call = Call::of_write(context, args, DataType::length(&value));
+    if let Some(run) = prepare(
+        context.state(),
+        call,
+        &digest,
+        || value.with_bytes(<[u8]>::to_vec),
+        out,
+    ) {
+        run.begin(context, out);
+    }
+}
+
+/// `EVAL_RO script numkeys [key [key ...]] [arg [arg ...]]`
+pub(crate) fn eval_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if let Some(run) = Run::paused(context.state()) {
+        return run.serve(context, out);
+    }
+    let digest = digest_of_source(args[1]);
+    let call = Call::of_read(context, args, args[1].len());
+    if let Some(run) = prepare(context.state(), call, &digest, || args[1].to_vec(), out) {
+        run.serve(context, out);
+    }
+}
+
+/// `EVALSHA_RO sha1 numkeys [key [key ...]] [arg [arg ...]]`
+pub(crate) fn evalsha_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if let Some(run) = Run::paused(context.state()) {
+        return run.serve(context, out);
+    }
+    let digest = digest_of(args[1]);
+    let Some(entry) = tables::SCRIPTS.entry(context.state().system(), &digest) else {
+        return out.error(NO_SCRIPT);
+    };
+    let call = Call::of_read(context, args, entry.value.length());
+    let source = || tables::SCRIPTS.decode(entry).unwrap_or_default();
+    if let Some(run) = prepare(context.state(), call, &digest, source, out) {
+        run.serve(context, out);
+    }
+}
+
+/// `SCRIPT LOAD script`
+pub(crate) fn load(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    // Compiling takes about a step for each byte.
+    meter::charge(args[2].len());
+    let digest = digest_of_source(args[2]);
+    if let Some(error) = context.state().script_load_refusal(args[2].len())
+        && tables::SCRIPTS
+            .entry(context.state().system(), &digest)
+            .is_none()
+    {
+        return out.error(error);
+    }
+    let mut scripts = context.state().take_scripts();
+    let compiled = scripts.compile(context.feature_level(), &digest, || args[2].to_vec());
+    let compiled = compiled.map(drop);
+    context.state().put_scripts(scripts);
+    match compiled {
+        Ok(()) => {
+            sources::keep(context, &digest, args[2]);
+            out.bulk(&digest);
+        }
+        Err(error) => out.error(error),
+    }
+}
+
+/// `SCRIPT EXISTS sha1 [sha1 ...]`
+pub(crate) fn exists(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    out.array(args.len() - 2);
+    for digest in &args[2..] {
+        let is_there = tables::SCRIPTS
+            .entry(context.state().system(), &digest_of(digest))
+            .is_some();
+        out.integer(i64::from(is_there));
+    }
+}
+
+/// `SCRIPT FLUSH [ASYNC | SYNC]`
+pub(crate) fn flush(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let is_mode =
+        |mode: &[u8]| mode.eq_ignore_ascii_case(b"async") || mode.eq_ignore_ascii_case(b"sync");
+    match &args[2..] {
+        [] => {}
+        [mode] if is_mode(mode) => {}
+        _ => return out.error("ERR SCRIPT FLUSH only support SYNC|ASYNC option"),
+    }
+    sources::flush(context);
+    context.state().put_scripts(Scripts::default());
+    out.ok();
+}
+
+type Operands<'a> = (&'a [&'a [u8]], &'a [&'a [u8]]);
+
+/// Keys and arguments of a call; an error if their number is wrong.
+fn operands<'a>(args: &'a [&'a [u8]]) -> Result<Operands<'a>, &'static str> {
+    let rest = &args[3..];
+    match parse_integer(args[2]) {
+        None => Err(errors::NOT_AN_INTEGER),
+        Some(count) if count < 0 => Err("ERR Number of keys can't be negative"),
+        Some(count) if count > rest.len() as i64 => {
+            Err("ERR Number of keys can't be greater than number of args")
+        }
+        Some(count) => Ok(rest.split_at(count as usize)),
+    }
+}
+
+/// Compiles a script and prepares its run. Replies if that fails.
+fn prepare(
+    state: &State,
+    call: Call<'_>,
+    digest: &Digest,
+    source: impl FnOnce() -> Vec<u8>,
+    out: &mut Encoder<'_>,
+) -> Option<Run> {
+    let (keys, arguments) = match operands(call.args) {
+        Ok(operands) => operands,
+        Err(error) => {
+            out.error(error);
+            return None;
+        }
+    };
+    // Only the turn counts the compiling, because other nodes may have the program already.
+    let source = || {
+        let source = source();
+        state.work().spend(source.len() as u64);
+        source
+    };
+    let mut scripts = state.take_scripts();
+    match scripts.compile(state.feature_level(), digest, source) {
+        Ok((engine, program, flags)) => {
+            let refused = flags.and_then(|flags| refusal(flags, call.only_reads));
+            if let Some(error) = refused.or_else(|| state.script_refusal(flags)) {
+                out.error(error);
+                state.put_scripts(scripts);
+                return None;
+            }
+            engine.start(
+                &program,
+                keys,
+                arguments,
+                call.seed as u32,
+                call.limits.heap_bytes(),
+            );
+            let is_read_only = flags.is_some_and(|flags| flags.contains(Flags::NO_WRITES));
+            let runner = Runner::Scripts(scripts);
+            Some(Run::new(
+                runner,
+                digest,
+                is_read_only,
+                call.database,
+                call.limits,
+            ))
+        }
+        Err(error) => {
+            out.error(error);
+            state.put_scripts(scripts);
+            None
+        }
+    }
+}
+
+/// The request that calls a script.
+struct Call<'a> {
+    args: &'a [&'a [u8]],
+    database: u8,
+    /// Begins the script's random numbers.
+    seed: u64,
+    /// The command is read-only.
+    only_reads: bool,
+    limits: Limits,
+}
+
+impl<'a> Call<'a> {
+    fn of_write(context: &WriteContext<'_>, args: &'a [&'a [u8]], source_bytes: usize) -> Call<'a> {
+        Call {
+            args,
+            database: context.database_number(),
+            seed: context.seed(0),
+            only_reads: false,
+            limits: Limits::new(context.state(), context.budget(), args, source_bytes),
+        }
+    }
+
+    fn of_read(context: &ReadContext<'_>, args: &'a [&'a [u8]], source_bytes: usize) -> Call<'a> {
+        Call {
+            args,
+            database: context.database_number(),
+            seed: context.seed(),
+            only_reads: true,
+            limits: Limits::new(context.state(), context.budget(), args, source_bytes),
+        }
+    }
+}

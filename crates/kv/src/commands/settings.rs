@@ -1,0 +1,61 @@
+//! The command that changes the cluster's settings.
+
+use resp::Encoder;
+
+use crate::runtime::WriteContext;
+use crate::syntax::errors;
+use crate::system::{CONFIGURED_PREFIX, Decimal, Setting, tables};
+
+/// `QUORATE SET parameter value [parameter value ...]`: sets all of them or none. CONFIG SET turns
+/// into this command.
+///
+/// A value marked with [`CONFIGURED_PREFIX`] takes effect only if it differs from the last such
+/// value. So an unchanged configuration file never undoes a CONFIG SET.
+pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if context.state_mut().set_room(args) {
+        return out.ok();
+    }
+    let pairs = &args[2..];
+    if !pairs.len().is_multiple_of(2) {
+        return out.error(errors::SYNTAX);
+    }
+    let level = context.state().feature_level();
+    let mut changes: Vec<(&Setting, u64, bool)> = Vec::new();
+    for pair in pairs.chunks_exact(2) {
+        let configured = pair[0].strip_prefix(CONFIGURED_PREFIX.as_bytes());
+        let Some(setting) = Setting::named(configured.unwrap_or(pair[0])) else {
+            let before = &b"ERR Unknown option or number of arguments for CONFIG SET - '"[..];
+            return out.error([before, pair[0], b"'"].concat());
+        };
+        let parsed = match changes.iter().any(|(other, ..)| other.name == setting.name) {
+            true => Err("duplicate parameter".into()),
+            // An older release refuses the name at this same point.
+            false if setting.feature_level > level => Err(format!(
+                "it needs feature level {}, this cluster runs at {level}",
+                setting.feature_level
+            )),
+            false => setting.parse(pair[1]),
+        };
+        match parsed {
+            Ok(value) => changes.push((setting, value, configured.is_some())),
+            Err(reason) => {
+                return out.error(format!(
+                    "ERR CONFIG SET failed (possibly related to argument '{}') - {reason}",
+                    setting.name
+                ));
+            }
+        }
+    }
+    for (setting, value, is_configured) in changes {
+        let name = setting.name.as_bytes();
+        if is_configured {
+            if tables::CONFIGURED.get(context.state().system(), name) == Some(value) {
+                continue;
+            }
+            context.put(&tables::CONFIGURED, name, &Decimal(value));
+        }
+        context.put(&tables::SETTINGS, name, &Decimal(value));
+    }
+    context.state_mut().reload_settings();
+    out.ok();
+}

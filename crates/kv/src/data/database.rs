@@ -1,0 +1,456 @@
+//! One numbered database: its keys and an index of their expiry times.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::num::NonZeroU64;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
+use super::events::KeyEvent;
+use super::expiries::{Due, Expiries};
+use super::garbage::GarbageQueue;
+use super::keyspace::{Entry, Key, Keyspace, Place, Position};
+use super::tree::Garbage;
+use super::values::{DataType, NewValue, Value};
+
+/// The effect on a key's expiry when its value is set.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Expiry {
+    /// Removes the expiry.
+    Clear,
+    /// Keeps the existing expiry.
+    Keep,
+    /// The key expires at this time, in milliseconds since the epoch.
+    At(u64),
+}
+
+/// The outcome of [`Database::update`].
+#[derive(Debug)]
+pub(crate) struct Updated<R> {
+    pub(crate) result: R,
+    /// The event of the key, if it changed.
+    pub(crate) event: Option<KeyEvent>,
+    /// The key did not exist before.
+    pub(crate) is_created: bool,
+    /// The value became empty, so the key was removed.
+    pub(crate) is_removed: bool,
+}
+
+/// The outcome of [`Database::remove_first_expired`].
+#[derive(Debug)]
+pub(crate) struct ExpiredFirst {
+    pub(crate) key: Key,
+    /// The number of keys, or of parts of a value, that were removed.
+    pub(crate) count: usize,
+    pub(crate) events: &'static [KeyEvent],
+}
+
+/// The keys of one database.
+///
+/// Mutating methods take the log time of the entry being applied. They treat an expired key as
+/// absent and remove it. Only [`Database::raw`] and [`Database::keys`] show expired keys that are
+/// not yet removed.
+#[derive(Debug)]
+pub(crate) struct Database {
+    keys: Keyspace,
+    /// Keys with an expiry or an expiring field, ordered by the earliest time. Invariant: exactly
+    /// the keys of `keys` whose entry has a [`Due`].
+    expiries: Expiries,
+    /// The number of expired keys removed. Not replicated.
+    expired_count: Cell<u64>,
+    /// Expired keys that commands have removed since [`Database::take_expired`]. Not replicated.
+    expired: Vec<Key>,
+    /// Removed data that is not yet freed. Not replicated.
+    garbage: GarbageQueue,
+}
+
+impl Database {
+    /// A database of these keys. `expiries` are those of all keys that expire, in any order.
+    pub(crate) fn from_parts(keys: Keyspace, expiries: Vec<(Due, Key)>) -> Self {
+        Database {
+            keys,
+            expiries: Expiries::new(expiries),
+            expired_count: Cell::new(0),
+            expired: Vec::new(),
+            garbage: GarbageQueue::default(),
+        }
+    }
+
+    /// Sets the value of a key. Returns true if the key is new.
+    pub(crate) fn set(
+        &mut self,
+        key: &[u8],
+        value: NewValue<'_>,
+        expiry: Expiry,
+        version: u64,
+        time_ms: u64,
+    ) -> bool {
+        self.garbage.make_room(|| value.data_bytes());
+        match self.keys.find(key) {
+            Ok(place) => {
+                let entry = self.keys.entry_mut(place);
+                let before = Due::of(entry);
+                let expired = entry.is_expired(time_ms);
+                let kept = entry.expire_at().filter(|_| !expired);
+                let after = match expiry {
+                    Expiry::Clear => None,
+                    Expiry::Keep => kept,
+                    Expiry::At(time) => NonZeroU64::new(time).map(NonZeroU64::get),
+                };
+                value.replace(&mut entry.value, &mut self.garbage);
+                entry.version = version;
+                entry.expire_at = after.and_then(NonZeroU64::new);
+                let after = Due::of(entry);
+                if expired {
+                    let key = entry.key.clone();
+                    self.note_expired(key);
+                }
+                self.expiries.update(key, before, after);
+                expired
+            }
+            Err(place) => {
+                let at = match expiry {
+                    Expiry::At(time) => NonZeroU64::new(time),
+                    Expiry::Clear | Expiry::Keep => None,
+                };
+                let entry = Entry {
+                    key: Key::new(key),
+                    value: value.into_value(),
+                    version,
+                    expire_at: at,
+                };
+                let expiry = Due::of(&entry);
+                self.keys.insert(place, entry);
+                self.expiries.update(key, None, expiry);
+                true
+            }
+        }
+    }
+
+    /// Calls `change` on the key's value: see [`WriteContext::update`](crate::WriteContext).
+    /// Returns `None` if the value has another type.
+    pub(crate) fn update<T: DataType, R>(
+        &mut self,
+        key: &[u8],
+        version: u64,
+        time_ms: u64,
+        change: impl FnOnce(&mut T) -> (R, Option<KeyEvent>),
+    ) -> Option<Updated<R>> {
+        let Some(place) = self.find_live(key, time_ms) else {
+            let mut value = T::default();
+            let (result, event) = change(&mut value);
+            let event = event.filter(|_| !value.is_absent());
+            if event.is_some() {
+                let value = NewValue::Value(value.into());
+                self.set(key, value, Expiry::Clear, version, time_ms);
+            }
+            return Some(Updated {
+                result,
+                event,
+                is_created: event.is_some(),
+                is_removed: false,
+            });
+        };
+        T::of(&self.keys.entry(place).value)?;
+        let entry = self.keys.entry_mut(place);
+        let value = T::of_mut(&mut entry.value)?;
+        let before = cfg!(debug_assertions).then(|| value.rolling_hash());
+        let expiry_before = value.next_expiry(0);
+        let bytes_before = value.data_bytes();
+        let (result, event) = match catch_unwind(AssertUnwindSafe(|| change(value))) {
+            Ok(changed) => changed,
+            Err(stop) => {
+                // The budget has stopped the change halfway. The undo must find the key in the index.
+                let of_value = value.next_expiry(0);
+                let due = |of_value| Due::new(entry.expire_at(), of_value);
+                self.expiries.update(key, due(expiry_before), due(of_value));
+                resume_unwind(stop)
+            }
+        };
+        self.garbage
+            .make_room(|| value.data_bytes().saturating_sub(bytes_before));
+        let is_removed = value.is_absent() || value.is_expired(time_ms);
+        if event.is_none() {
+            assert!(
+                before.is_none_or(|before| before == value.rolling_hash()),
+                "a change without an event"
+            );
+            return Some(Updated {
+                result,
+                event,
+                is_created: false,
+                is_removed: false,
+            });
+        }
+        let expiry = value.next_expiry(0);
+        if event != Some(KeyEvent::Hidden) {
+            entry.version = version;
+        }
+        if expiry != expiry_before {
+            let of_key = entry.expire_at();
+            let first = |of_value| Due::new(of_key, of_value);
+            self.expiries
+                .update(key, first(expiry_before), first(expiry));
+        }
+        if is_removed {
+            drop(self.remove_at(place));
+        }
+        Some(Updated {
+            result,
+            event,
+            is_created: false,
+            is_removed,
+        })
+    }
+
+    /// Sets or clears the expiry of a key. Returns true if the key exists.
+    pub(crate) fn set_expire_at(
+        &mut self,
+        key: &[u8],
+        expire_at: Option<u64>,
+        version: u64,
+        time_ms: u64,
+    ) -> bool {
+        let Some(place) = self.find_live(key, time_ms) else {
+            return false;
+        };
+        let entry = self.keys.entry_mut(place);
+        let before = Due::of(entry);
+        entry.version = version;
+        entry.expire_at = expire_at.and_then(NonZeroU64::new);
+        let after = Due::of(entry);
+        self.expiries.update(key, before, after);
+        true
+    }
+
+    /// Removes a key. Returns true if it existed.
+    pub(crate) fn remove(&mut self, key: &[u8], time_ms: u64) -> bool {
+        let place = self.find_live(key, time_ms);
+        if let Some(place) = place {
+            self.remove_at(place);
+        }
+        place.is_some()
+    }
+
+    /// Removes a key and returns its entry.
+    pub(crate) fn take(&mut self, key: &[u8], time_ms: u64) -> Option<Entry> {
+        let place = self.find_live(key, time_ms)?;
+        Some(self.take_at(place))
+    }
+
+    /// Processes the earliest expiry if it is due. Removes the key, or up to `count_max` parts of
+    /// its value. A key that remains gets `version`.
+    pub(crate) fn remove_first_expired(
+        &mut self,
+        version: u64,
+        time_ms: u64,
+        count_max: usize,
+    ) -> Option<ExpiredFirst> {
+        let key = self.first_expired(time_ms)?;
+        let place = self.keys.find(key);
+        let place = place
+            .unwrap_or_else(|_| panic!("{key:?} is in the expiry index but not in the keyspace"));
+        let entry = self.keys.entry(place);
+        if entry.is_expired(time_ms) {
+            let is_due = entry.expire_at().is_some_and(|at| at <= time_ms);
+            *self.expired_count.get_mut() += 1;
+            return Some(ExpiredFirst {
+                key: self.remove_at(place),
+                count: 1,
+                events: match is_due {
+                    true => &[KeyEvent::Expired],
+                    false => &[KeyEvent::HEXPIRED, KeyEvent::DEL],
+                },
+            });
+        }
+        let entry = self.keys.entry_mut(place);
+        let before = Due::of(entry);
+        let count = entry.value.remove_expired(time_ms, count_max);
+        entry.version = version;
+        let (key, after) = (entry.key.clone(), Due::of(entry));
+        self.expiries.update(&key, before, after);
+        Some(ExpiredFirst {
+            key,
+            count,
+            events: &[KeyEvent::HEXPIRED],
+        })
+    }
+
+    /// Returns true if [`Database::take_expired`] has any keys.
+    pub(crate) fn has_expired(&self) -> bool {
+        !self.expired.is_empty()
+    }
+
+    /// Returns the expired keys that commands have removed since the last call.
+    pub(crate) fn take_expired(&mut self) -> Vec<Key> {
+        std::mem::take(&mut self.expired)
+    }
+
+    /// Restores an earlier entry of a key.
+    pub(crate) fn restore(&mut self, key: &[u8], entry: Option<Entry>) {
+        // The stopped command may have left the event of an expired key behind.
+        self.expired.clear();
+        if let Ok(place) = self.keys.find(key) {
+            self.remove_at(place);
+        }
+        if let Some(entry) = entry
+            && let Err(place) = self.keys.find(key)
+        {
+            let expiry = Due::of(&entry);
+            self.keys.insert(place, entry);
+            self.expiries.update(key, None, expiry);
+        }
+    }
+
+    pub(crate) fn clear(&mut self) {
+        if self.keys.key_count() > 0 {
+            let expiries = std::mem::take(&mut self.expiries);
+            self.garbage.add_database(self.keys.take_all(), expiries);
+        }
+    }
+
+    /// Moves all keys into a new database.
+    pub(crate) fn take_contents(&mut self) -> Database {
+        Database {
+            expiries: std::mem::take(&mut self.expiries),
+            ..Database::from_parts(self.keys.take(), Vec::new())
+        }
+    }
+
+    /// Undoes [`Database::take_contents`], and drops the keys that were added since.
+    pub(crate) fn put_contents(&mut self, contents: Database) {
+        self.clear();
+        (self.keys, self.expiries) = (contents.keys, contents.expiries);
+    }
+
+    /// Queues data to be freed later.
+    pub(crate) fn discard(&mut self, garbage: Garbage) {
+        self.garbage.add(garbage);
+    }
+
+    /// Queues a value to be freed later.
+    pub(crate) fn discard_value(&mut self, value: Value) {
+        self.garbage.add_value(value);
+    }
+
+    /// Queues the contents of another database to be freed later.
+    pub(crate) fn discard_database(&mut self, mut database: Database) {
+        database.clear();
+        self.garbage.append(database.garbage);
+    }
+
+    /// See [`Keyspace::settle_patches`].
+    pub(crate) fn settle_patches(&mut self, position: Position) -> Option<Position> {
+        let garbage = &mut self.garbage;
+        self.keys
+            .settle_patches(position, |discarded| garbage.add(discarded))
+    }
+
+    /// Frees some removed data: see [`GarbageQueue::free`].
+    pub(crate) fn free_garbage(&mut self, nodes_max: &mut usize) -> bool {
+        self.garbage.free(nodes_max)
+    }
+
+    pub(crate) fn add_expired_count(&mut self, count: u64) {
+        *self.expired_count.get_mut() += count;
+    }
+
+    pub(crate) fn reset_expired_count(&self) {
+        self.expired_count.set(0);
+    }
+
+    /// The entry of a key that is not expired.
+    pub(crate) fn live(&self, key: &[u8], time_ms: u64) -> Option<&Entry> {
+        self.raw(key).filter(|entry| !entry.is_expired(time_ms))
+    }
+
+    /// The entry of a key, expired or not.
+    pub(crate) fn raw(&self, key: &[u8]) -> Option<&Entry> {
+        self.keys.lookup(key)
+    }
+
+    /// Returns the keyspace, including expired keys.
+    pub(crate) fn keys(&self) -> &Keyspace {
+        &self.keys
+    }
+
+    /// The keys that have a time to live, in the order of expiry.
+    pub(crate) fn volatile(&self) -> &BTreeSet<(u64, Key)> {
+        &self.expiries.volatile
+    }
+
+    /// Returns the key with the earliest expiry, if that is due.
+    pub(crate) fn first_expired(&self, time_ms: u64) -> Option<&Key> {
+        let (_, key) = self.expiries.first().filter(|(at, _)| *at <= time_ms)?;
+        Some(key)
+    }
+
+    pub(crate) fn next_expiry(&self) -> Option<u64> {
+        self.expiries.first().map(|(expire_at, _)| *expire_at)
+    }
+
+    /// Counts the keys that have an expiry or an expiring field.
+    pub(crate) fn expires_count(&self) -> usize {
+        self.expiries.len()
+    }
+
+    /// The number of keys that were removed because they expired, since the last reset.
+    pub(crate) fn expired_count(&self) -> u64 {
+        self.expired_count.get()
+    }
+
+    /// Finds a key. Removes it and returns `None` if it has expired.
+    fn find_live(&mut self, key: &[u8], time_ms: u64) -> Option<Place> {
+        let place = self.keys.find(key).ok()?;
+        if self.keys.entry(place).is_expired(time_ms) {
+            let key = self.remove_at(place);
+            self.note_expired(key);
+            return None;
+        }
+        Some(place)
+    }
+
+    fn note_expired(&mut self, key: Key) {
+        *self.expired_count.get_mut() += 1;
+        self.expired.push(key);
+    }
+
+    fn remove_at(&mut self, place: Place) -> Key {
+        let entry = self.take_at(place);
+        self.garbage.add_value(entry.value);
+        entry.key
+    }
+
+    fn take_at(&mut self, place: Place) -> Entry {
+        let entry = self.keys.remove(place);
+        self.expiries.update(&entry.key, Due::of(&entry), None);
+        entry
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::keyspace::Placement;
+    use crate::data::values::StringValue;
+
+    #[test]
+    fn an_update_without_an_event_changes_no_version_and_makes_no_key() {
+        let keys = Keyspace::of_kind(Placement::new([0; 16]), None);
+        let mut database = Database::from_parts(keys, Vec::new());
+        let looks = |string: &mut StringValue| (string.length(), None);
+        let updated = database.update(b"key", 5, 1, looks).expect("no other type");
+        assert_eq!((updated.result, database.keys().key_count()), (0, 0));
+        database.set(b"key", b"text".as_slice().into(), Expiry::At(10), 6, 1);
+        let updated = database.update(b"key", 7, 1, looks).expect("no other type");
+        let entry = database.raw(b"key").expect("it is there");
+        assert_eq!((updated.result, entry.version), (4, 6));
+        let grows = |string: &mut StringValue| {
+            string.make_mut().push(b's');
+            ((), Some(KeyEvent::String("append")))
+        };
+        database.update(b"key", 8, 1, grows);
+        let entry = database.raw(b"key").expect("it is there");
+        assert_eq!((entry.version, entry.expire_at()), (8, Some(10)));
+        assert_eq!(entry.value, StringValue::from_bytes(b"texts").into());
+    }
+}

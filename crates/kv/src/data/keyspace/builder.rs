@@ -1,0 +1,85 @@
+//! Builds a keyspace from sorted entries, such as those of a snapshot.
+//!
+//! Each entry is appended to the last segment. This avoids the searching, shifting and splitting of
+//! ordinary insertion.
+
+use super::Keyspace;
+use super::directory::Directory;
+use super::entry::Entry;
+use super::position::{Placement, Position};
+use super::segment::{SEGMENT_KEYS_LIMIT, SEGMENT_KEYS_MAX, Segment};
+use crate::data::RecordCounter;
+
+/// Keys per built segment. Completely full segments would all split at the first insertions.
+const FILL_KEYS: usize = SEGMENT_KEYS_MAX / 4 * 3;
+
+#[derive(Debug)]
+pub(crate) struct Builder {
+    keyspace: Keyspace,
+    /// The segment being filled. It follows those in `keyspace`.
+    filling: Segment,
+    /// The first position of `filling`.
+    start: Position,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum PushError {
+    /// The entry does not sort after the previous one.
+    Order,
+    /// More keys share this position than a segment can hold.
+    Crowded,
+}
+
+impl Builder {
+    pub(crate) fn new(placement: Placement, counter: Option<RecordCounter>) -> Self {
+        let mut keyspace = Keyspace::of_kind(placement, counter);
+        keyspace.directory = Directory::default();
+        Builder {
+            keyspace,
+            filling: Segment::with_capacity(0),
+            start: Position::FIRST,
+        }
+    }
+
+    /// Appends an entry. It must sort after all earlier ones, by position and then by key.
+    pub(crate) fn push(&mut self, entry: Entry) -> Result<(), PushError> {
+        let position = self.keyspace.placement.position(&entry.key);
+        let is_equal = match self.filling.last() {
+            Some((last, _)) if last > position => return Err(PushError::Order),
+            Some((last, before)) if last == position => {
+                if before.key >= entry.key {
+                    return Err(PushError::Order);
+                }
+                true
+            }
+            _ => false,
+        };
+        // Lookups and splits require equal positions to stay in one segment.
+        if !is_equal && self.filling.len() >= FILL_KEYS {
+            self.close(Segment::with_capacity(FILL_KEYS));
+            self.start = position;
+        }
+        if self.filling.len() >= SEGMENT_KEYS_LIMIT {
+            return Err(PushError::Crowded);
+        }
+        let sum = self.keyspace.sum;
+        self.keyspace.sum = sum.wrapping_add(entry.rolling_hash());
+        self.keyspace.count.add(&entry, self.keyspace.counter);
+        self.filling.push(position, entry);
+        self.keyspace.key_count += 1;
+        Ok(())
+    }
+
+    pub(crate) fn finish(mut self) -> Keyspace {
+        if self.filling.len() > 0 || self.keyspace.directory.len() == 0 {
+            self.filling.shrink_to_fit();
+            self.close(Segment::with_capacity(0));
+        }
+        self.keyspace
+    }
+
+    fn close(&mut self, next: Segment) {
+        let full = std::mem::replace(&mut self.filling, next);
+        self.keyspace.directory.push(self.start, full);
+    }
+}

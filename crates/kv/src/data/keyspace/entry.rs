@@ -1,0 +1,122 @@
+//! An entry of the keyspace.
+
+use std::num::NonZeroU64;
+
+use super::key::Key;
+use crate::data::Value;
+use crate::data::rolling::{SEEDS, mix, of_bytes};
+
+/// A key with its value, version and expiry.
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    pub(crate) key: Key,
+    pub(crate) value: Value,
+    /// The log position of the last change, never 0.
+    pub(crate) version: u64,
+    /// The expiry in log time, in milliseconds since the epoch.
+    pub(crate) expire_at: Option<NonZeroU64>,
+}
+
+impl Entry {
+    /// The placeholder in unused slots of a page.
+    pub(super) const EMPTY: Entry = Entry {
+        key: Key::EMPTY,
+        value: Value::EMPTY,
+        version: 0,
+        expire_at: None,
+    };
+
+    pub(crate) fn expire_at(&self) -> Option<u64> {
+        self.expire_at.map(NonZeroU64::get)
+    }
+
+    /// Returns true if the key is expired at a time. Expiry is inclusive: a key that expires at `t`
+    /// is gone at `t`. So is one whose value has nothing left.
+    pub(crate) fn is_expired(&self, time_ms: u64) -> bool {
+        self.expire_at
+            .is_some_and(|expire_at| expire_at.get() <= time_ms)
+            || self.value.is_expired(time_ms)
+    }
+
+    /// The hash of one entry, never dependent on how key or value are kept.
+    pub(crate) fn rolling_hash(&self) -> u64 {
+        let expire_at = self.expire_at().unwrap_or(0);
+        let key = of_bytes(self.value.rolling_hash() ^ self.version, &self.key);
+        mix(key ^ SEEDS[2], expire_at ^ SEEDS[3])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::data::StringValue;
+    use crate::data::rolling::of_all;
+
+    fn entry(key: &[u8], value: &[u8]) -> Entry {
+        Entry {
+            key: Key::new(key),
+            value: StringValue::from_bytes(value).into(),
+            version: 7,
+            expire_at: None,
+        }
+    }
+
+    #[test]
+    fn whatever_differs_gives_another_hash() {
+        let mut hashes = BTreeSet::new();
+        let mut add =
+            |entry: &Entry| assert!(hashes.insert(Entry::rolling_hash(entry)), "{entry:?}");
+        for length in 0..600 {
+            add(&entry(b"key", &vec![0; length]));
+        }
+        for length in 0..100 {
+            add(&entry(&vec![b'k'; length], b"value"));
+        }
+        for bit in 0..64 {
+            let mut changed = entry(b"key", b"value");
+            changed.version ^= 1 << bit;
+            add(&changed);
+            changed.version = 7;
+            changed.expire_at = NonZeroU64::new(1 << bit);
+            add(&changed);
+        }
+        for place in (0..256).chain(1_000 - 256..1_000) {
+            let mut value = vec![1; 1_000];
+            value[place] = 2;
+            add(&entry(b"key", &value));
+        }
+        for place in 0..512 {
+            let mut value = vec![1; 512];
+            value[place] = 2;
+            add(&entry(b"key", &value));
+        }
+        // The boundary between key and value matters.
+        add(&entry(b"a", b"bc"));
+        add(&entry(b"ab", b"c"));
+    }
+
+    #[test]
+    fn it_is_the_same_for_ever_and_however_a_value_is_kept() {
+        assert_eq!(
+            Entry::rolling_hash(&entry(b"key", b"value")),
+            0x62e7_c045_2c04_8be1
+        );
+        let mut text = entry(b"key", b"");
+        text.value = StringValue::from_text(b"12").into();
+        assert_eq!(
+            Entry::rolling_hash(&text),
+            Entry::rolling_hash(&entry(b"key", b"12"))
+        );
+        text.value = StringValue::growing(b"12".to_vec()).into();
+        assert_eq!(
+            Entry::rolling_hash(&text),
+            Entry::rolling_hash(&entry(b"key", b"12"))
+        );
+        assert_ne!(
+            of_all([(1, 1), (0, 0)].into_iter()),
+            of_all([(0, 0), (1, 1)].into_iter())
+        );
+    }
+}

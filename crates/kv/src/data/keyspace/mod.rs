@@ -1,0 +1,400 @@
+//! The keyspace: an ordered map of all keys of one database.
+//!
+//! Keys are ordered by [`Position`]: the slot, then a keyed hash. They are stored in *segments*,
+//! contiguous ranges of up to about a thousand keys. A directory maps a position to its segment. A
+//! full segment splits at its median key, so uneven positions do no harm. A million keys with one
+//! hash tag need as many segments as a million keys without one.
+//!
+//! All iteration uses this order:
+//!
+//! - A SCAN cursor is a position. It needs no state on any node and survives splits and merges,
+//!   because a key's position never changes.
+//! - The keys of a slot form one range.
+//! - All parts are reference-counted and immutable while shared. Copying the top of the directory
+//!   therefore freezes the keyspace, and each later write pays a small part of the copying.
+
+mod builder;
+mod directory;
+mod entry;
+mod key;
+mod pages;
+mod position;
+mod segment;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use buggify::Point;
+
+use super::count::{Count, RecordCounter};
+use super::tree::Garbage;
+use super::values::Value;
+use crate::work::meter;
+
+pub(crate) use builder::{Builder, PushError};
+use directory::{At, Directory, Shelf};
+pub(crate) use entry::Entry;
+pub use key::Key;
+pub(crate) use position::{Placement, Position};
+pub use position::{SLOT_COUNT, key_slot};
+use segment::{SEGMENT_KEYS_MAX, Segment};
+
+/// A segment with fewer keys merges with a neighbour if both fit into one.
+const SEGMENT_KEYS_MIN: usize = SEGMENT_KEYS_MAX / 8;
+
+/// The maximum size of a merged segment. The margin keeps splits and merges from alternating.
+const MERGED_KEYS_MAX: usize = SEGMENT_KEYS_MAX / 4 * 3;
+
+/// The keys of one database, ordered by position.
+#[derive(Clone, Debug)]
+pub(crate) struct Keyspace {
+    /// Invariant: no segment is empty, unless it is the only one.
+    directory: Directory,
+    key_count: usize,
+    /// The sum of the hashes of all entries but the one at `open`.
+    sum: u64,
+    /// The size of the same entries, as `maxmemory` counts it.
+    count: Count,
+    /// Set for the system database, whose entries count differently.
+    counter: Option<RecordCounter>,
+    /// The entry last borrowed for writing. Its hash is added to `sum` before the next change.
+    open: Option<Place>,
+    placement: Placement,
+}
+
+/// The location of a key, or its insertion point. Valid until the next insertion or removal.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Place {
+    position: Position,
+    segment: At,
+    rank: usize,
+}
+
+impl Keyspace {
+    pub(crate) fn of_kind(placement: Placement, counter: Option<RecordCounter>) -> Self {
+        Keyspace {
+            directory: Directory::of_one(),
+            key_count: 0,
+            sum: 0,
+            count: Count::default(),
+            counter,
+            open: None,
+            placement,
+        }
+    }
+
+    /// Inserts an entry at the insertion point returned by [`Keyspace::find`].
+    pub(crate) fn insert(&mut self, place: Place, entry: Entry) {
+        let Place {
+            position,
+            segment,
+            rank,
+        } = place;
+        self.settle();
+        self.sum = self.sum.wrapping_add(entry.rolling_hash());
+        self.count.add(&entry, self.counter);
+        let changed = self.directory.get_mut(segment);
+        changed.insert(rank, position, entry);
+        self.key_count += 1;
+        let is_full = changed.len() > SEGMENT_KEYS_MAX;
+        if is_full || buggify::point(Point::KeySegmentCutEarly) {
+            self.split(segment);
+        }
+    }
+
+    /// Removes an entry found by [`Keyspace::find`].
+    pub(crate) fn remove(&mut self, place: Place) -> Entry {
+        self.settle();
+        let range = self.directory.range(place.segment);
+        let segment = self.directory.get_mut(place.segment);
+        let entry = segment.remove(place.rank, &self.placement, range);
+        let is_small = segment.len() < SEGMENT_KEYS_MIN;
+        self.key_count -= 1;
+        self.sum = self.sum.wrapping_sub(entry.rolling_hash());
+        self.count.subtract(&entry, self.counter);
+        if is_small {
+            self.merge(place.segment);
+        }
+        entry
+    }
+
+    /// Borrows an entry found by [`Keyspace::find`] for writing.
+    pub(crate) fn entry_mut(&mut self, place: Place) -> &mut Entry {
+        self.settle();
+        let entry = self.directory.get_mut(place.segment).entry_mut(place.rank);
+        self.sum = self.sum.wrapping_sub(entry.rolling_hash());
+        self.count.subtract(entry, self.counter);
+        self.open = Some(place);
+        entry
+    }
+
+    /// Removes all keys and returns their segments, so the caller can free them gradually.
+    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = DetachedSegment> + use<> {
+        self.take().directory.into_segments().map(DetachedSegment)
+    }
+
+    /// Moves all keys into a new keyspace.
+    pub(crate) fn take(&mut self) -> Keyspace {
+        let empty = Keyspace::of_kind(self.placement.clone(), self.counter);
+        std::mem::replace(self, empty)
+    }
+
+    pub(crate) fn key_count(&self) -> usize {
+        self.key_count
+    }
+
+    /// The sum of the hashes of all entries.
+    pub(crate) fn sum(&self) -> u64 {
+        let open = self
+            .open
+            .map_or(0, |place| self.entry(place).rolling_hash());
+        self.sum.wrapping_add(open)
+    }
+
+    /// The size of all entries, as `maxmemory` counts it.
+    #[inline]
+    pub(crate) fn count(&self) -> Count {
+        let mut count = self.count;
+        if let Some(place) = self.open {
+            count.add(self.entry(place), self.counter);
+        }
+        count
+    }
+
+    /// Returns `Ok` with the key's place, or `Err` with its insertion point.
+    pub(crate) fn find(&self, key: &[u8]) -> Result<Place, Place> {
+        let position = self.placement.position(key);
+        let segment = self.directory.find(position);
+        let range = self.directory.range(segment);
+        let found = self.directory.get(segment).find(position, key, range);
+        match found {
+            Ok(rank) => Ok(Place {
+                position,
+                segment,
+                rank,
+            }),
+            Err(rank) => Err(Place {
+                position,
+                segment,
+                rank,
+            }),
+        }
+    }
+
+    /// Returns an entry found by [`Keyspace::find`].
+    pub(crate) fn entry(&self, place: Place) -> &Entry {
+        self.directory.get(place.segment).entry(place.rank)
+    }
+
+    pub(crate) fn lookup(&self, key: &[u8]) -> Option<&Entry> {
+        self.find(key).ok().map(|place| self.entry(place))
+    }
+
+    /// All entries, in the order of positions.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.directory
+            .segments()
+            .flat_map(|segment| segment.entries_from(0))
+            .map(|(_, entry)| entry)
+            .inspect(|entry| meter::charge_read(entry.key.len()))
+    }
+
+    /// All entries at or after a position, in the order of positions.
+    pub(crate) fn entries_from(&self, from: Position) -> impl Iterator<Item = (Position, &Entry)> {
+        let first = self.directory.find(from);
+        let rank = self.directory.get(first).lower_bound(from);
+        let rest = self
+            .directory
+            .from(first)
+            .skip(1)
+            .flat_map(|segment| segment.entries_from(0));
+        let entries = self.directory.get(first).entries_from(rank).chain(rest);
+        entries.inspect(|(_, entry)| meter::charge_read(entry.key.len()))
+    }
+
+    /// Counts the keys in `from..end`. An `end` of `None` is unbounded.
+    pub(crate) fn count_between(&self, from: Position, end: Option<Position>) -> usize {
+        let first = self.directory.find(from);
+        let last = end.map(|end| self.directory.find(end));
+        let mut count = 0;
+        let mut at = Some(first);
+        while let Some(here) = at
+            && last.is_none_or(|last| here < last)
+        {
+            count += self.directory.get(here).len();
+            at = self.directory.behind(here);
+        }
+        if let (Some(end), Some(last)) = (end, last) {
+            count += self.directory.get(last).lower_bound(end);
+        }
+        count.saturating_sub(self.directory.get(first).lower_bound(from))
+    }
+
+    /// Picks an entry uniformly at random.
+    ///
+    /// Uses rejection sampling: picks a segment and a rank up to the largest segment size, and
+    /// retries if that rank is empty. Keys in small segments are therefore not favoured.
+    pub(crate) fn random_entry(&self, mut random: impl FnMut() -> u64) -> Option<&Entry> {
+        const ATTEMPTS_MAX: u32 = 256;
+        if self.key_count == 0 {
+            return None;
+        }
+        // With few segments, all may be nearly empty. Measuring them is cheap and avoids retries.
+        let few = self.directory.len() <= 8;
+        let first = self.directory.segments().take(8);
+        let largest = first.map(Segment::len).max();
+        let places = largest.filter(|_| few).unwrap_or(SEGMENT_KEYS_MAX) as u64;
+        let mut last = self.directory.find(Position::FIRST);
+        for _ in 0..ATTEMPTS_MAX {
+            let Some(segment) = self.directory.draw(random(), random()) else {
+                continue;
+            };
+            last = segment;
+            let segment = self.directory.get(segment);
+            let rank = (random() % places) as usize;
+            if rank < segment.len() {
+                return Some(segment.entry(rank));
+            }
+        }
+        let segment = self.directory.get(last);
+        let rank = (random() % segment.len() as u64) as usize;
+        Some(segment.entry(rank))
+    }
+
+    /// Returns a copy-on-write view of the current keys.
+    pub(crate) fn freeze(&self) -> FrozenKeyspace {
+        FrozenKeyspace {
+            key_count: self.key_count,
+            shelves: self.directory.shelves().collect(),
+        }
+    }
+
+    /// Merges the patches of the segment at `position` into its pages, once no frozen view shares
+    /// them. Passes replaced data to `discard`. Returns the start of the next segment.
+    pub(crate) fn settle_patches(
+        &mut self,
+        position: Position,
+        discard: impl FnMut(Garbage),
+    ) -> Option<Position> {
+        let at = self.directory.find(position);
+        if let Some(segment) = self.directory.get_unshared(at) {
+            segment.settle().into_iter().for_each(discard);
+        }
+        let next = self.directory.behind(at)?;
+        Some(self.directory.range(next).0)
+    }
+
+    /// Returns the bytes of the directory and segments, excluding allocations of keys and values.
+    pub(crate) fn allocated_bytes(&self) -> usize {
+        let segments = self.directory.segments().map(Segment::allocated_bytes);
+        segments.sum::<usize>() + self.directory.allocated_bytes()
+    }
+
+    /// Adds the hash of the `open` entry to `sum`.
+    #[inline]
+    fn settle(&mut self) {
+        if let Some(place) = self.open.take() {
+            let entry = self.directory.get(place.segment).entry(place.rank);
+            self.sum = self.sum.wrapping_add(entry.rolling_hash());
+            self.count.add(entry, self.counter);
+        }
+    }
+
+    fn split(&mut self, at: At) {
+        let segment = self.directory.get_mut(at);
+        let Some(rank) = segment.split_rank() else {
+            return;
+        };
+        let start = segment.position(rank);
+        let upper = segment.split_off(rank);
+        self.directory.insert_behind(at, start, upper);
+    }
+
+    /// Merges a segment with its smaller neighbour, if both fit into one or nothing has to move.
+    fn merge(&mut self, at: At) {
+        let directory = &mut self.directory;
+        let length = |at: &At| directory.get(*at).len();
+        let neighbours = [directory.before(at), directory.behind(at)];
+        let smaller = neighbours.into_iter().flatten().min_by_key(length);
+        let Some(neighbour) = smaller else {
+            return;
+        };
+        let fits = length(&at) + length(&neighbour) <= MERGED_KEYS_MAX || length(&at) == 0;
+        if !fits {
+            return;
+        }
+        let (lower, upper) = (at.min(neighbour), at.max(neighbour));
+        let start = directory.range(lower).0;
+        let moved = directory.remove(upper);
+        // Look the segment up again: shelves may have merged too.
+        let lower = directory.find(start);
+        directory.get_mut(lower).append(moved);
+    }
+}
+
+#[cfg(test)]
+impl Keyspace {
+    /// The number of segments that a frozen view shares.
+    pub(crate) fn shared_segments(&self) -> usize {
+        self.directory.shared_segments()
+    }
+}
+
+/// A segment of a flushed database.
+#[derive(Debug)]
+pub(crate) struct DetachedSegment(Arc<Segment>);
+
+impl DetachedSegment {
+    /// Frees the segment and passes its values to `take`. Data shared with a frozen view stays
+    /// alive.
+    pub(crate) fn free(self, take: impl FnMut(Value)) {
+        if let Some(segment) = Arc::into_inner(self.0) {
+            segment.into_values(take);
+        }
+    }
+}
+
+/// A frozen view of a keyspace, consumed shelf by shelf.
+#[derive(Clone, Debug)]
+pub(crate) struct FrozenKeyspace {
+    key_count: usize,
+    shelves: VecDeque<Arc<Shelf>>,
+}
+
+impl FrozenKeyspace {
+    /// Returns the number of keys at the time of freezing.
+    pub(crate) fn key_count(&self) -> usize {
+        self.key_count
+    }
+
+    /// Iterates over the remaining entries by position.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        let segments = self.shelves.iter().flat_map(|shelf| shelf.segments());
+        let entries = segments.flat_map(|segment| segment.entries_from(0));
+        entries.map(|(_, entry)| entry)
+    }
+
+    /// Removes the next shelf from the view and returns its segments.
+    pub(crate) fn take_shelf(&mut self) -> Option<VecDeque<FrozenSegment>> {
+        let shelf = self.shelves.pop_front()?;
+        let segments = shelf.segments().iter().cloned();
+        Some(segments.map(FrozenSegment).collect())
+    }
+}
+
+/// A frozen view of a segment. While it exists, the keyspace copies the segment before a change.
+#[derive(Clone, Debug)]
+pub(crate) struct FrozenSegment(Arc<Segment>);
+
+impl FrozenSegment {
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn entry(&self, rank: usize) -> &Entry {
+        self.0.entry(rank)
+    }
+}
+
+#[cfg(test)]
+mod tests;

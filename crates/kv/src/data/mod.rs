@@ -1,0 +1,38 @@
+//! The data: databases, their keys, and the values of every type. Nothing here knows of commands.
+//!
+//! - [`Database`] is a [`keyspace`] with an index of expiries.
+//! - [`values`] has one folder for each type. Collections keep their elements in a [`tree`].
+//! - All parts are shared by reference count and copied on write. So a snapshot copies no value, and
+//!   holds up no change.
+
+pub mod compression;
+mod count;
+mod database;
+mod digest;
+mod events;
+mod expiries;
+mod garbage;
+pub(crate) mod keyspace;
+mod pool;
+mod random;
+pub(crate) mod rolling;
+pub mod tree;
+pub(crate) mod values;
+
+pub(crate) use self::compression::{Compressor, INPUT_BYTES_MAX, decompress};
+pub(crate) use self::count::{Count, KEY_BYTES, RecordCounter, entry_bytes};
+pub(crate) use self::database::{Database, Expiry, Updated};
+pub(crate) use self::digest::{Digest, state_hash};
+pub use self::events::KeyEvent;
+pub(crate) use self::expiries::Due;
+pub(crate) use self::keyspace::{
+    Entry, FrozenKeyspace, FrozenSegment, Keyspace, Placement, Position,
+};
+pub use self::keyspace::{Key, SLOT_COUNT, key_slot};
+pub(crate) use self::pool::Pool;
+pub(crate) use self::random::Random;
+pub(crate) use self::tree::Garbage;
+pub(crate) use self::values::{
+    DataType, HashValue, List, MalformedPiece, NewValue, SetValue, Stream, StringValue, Value,
+    ValueDecoder, Variant, ZSetValue,
+};

@@ -1,0 +1,528 @@
+//! The strip: consecutive elements in one allocation.
+
+use std::cmp::Ordering;
+use std::fmt;
+use std::marker::PhantomData;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::layout::Layout;
+use super::leaf::LEAF_BYTES_MAX;
+use super::record;
+use super::sum::{Change, Sum};
+use crate::data::Pool;
+use crate::data::pool::{self, SHARED_BYTES_MIN};
+use crate::work::meter;
+
+/// The strip's own data before the records: their bytes (`u32`), their number (`u32`), their hash (`u64`).
+const HEAD_BYTES: usize = 16;
+
+/// The size of an `Arc`'s reference counts.
+const COUNTS_BYTES: usize = 16;
+
+/// A small collection: elements packed in one allocation, which clones share until one of them changes.
+///
+/// Finding an element takes a walk from the first one. That is fast for some hundred elements or some
+/// kilobytes; a larger collection belongs into a [`Tree`](super::Tree), whose leaves are strips.
+///
+/// ```
+/// use kv::tree::{Pairs, Strip};
+///
+/// let mut hash: Strip<Pairs> = Strip::new();
+/// hash.push((b"name", b"Ada"));
+/// hash.push((b"born", b"1815"));
+/// let born = hash.iter().position(|(field, _)| field == b"born");
+/// assert_eq!(born, Some(1));
+/// hash.replace_at(1, (b"born", b"1816"));
+/// assert_eq!(hash.at(1), Some((&b"born"[..], &b"1816"[..])));
+/// ```
+pub struct Strip<L: Layout> {
+    /// Empty, or the head, the records, and room for more.
+    bytes: Arc<[u8]>,
+    layout: PhantomData<fn() -> L>,
+}
+
+/// A position at the start of an element or at the end of a strip.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(super) struct Spot {
+    /// The number of elements before it.
+    pub(super) index: usize,
+    /// The number of bytes that they take.
+    pub(super) offset: usize,
+}
+
+impl<L: Layout> Strip<L> {
+    /// An empty strip. It allocates nothing.
+    pub fn new() -> Self {
+        Strip::of_bytes(Arc::default())
+    }
+
+    /// Appends an element.
+    pub fn push(&mut self, element: L::Element<'_>) {
+        self.charge_change(record::length::<L>(element));
+        self.splice(self.end(), 0, Some(element));
+    }
+
+    /// Inserts an element so that `index` elements are before it.
+    ///
+    /// # Panics
+    /// If there are fewer.
+    pub fn insert_at(&mut self, index: usize, element: L::Element<'_>) {
+        self.charge_change(record::length::<L>(element));
+        self.splice(self.spot(index), 0, Some(element));
+    }
+
+    /// Puts an element in the place of another.
+    ///
+    /// # Panics
+    /// If there is no element at `index`.
+    pub fn replace_at(&mut self, index: usize, element: L::Element<'_>) {
+        self.charge_change(record::length::<L>(element));
+        self.splice(self.spot(index), 1, Some(element));
+    }
+
+    /// Passes the element at `index` to `visit`, then removes it.
+    ///
+    /// # Panics
+    /// If there is no element at `index`.
+    pub fn take_at(&mut self, index: usize, visit: impl FnOnce(L::Element<'_>)) {
+        self.charge_change(0);
+        let spot = self.spot(index);
+        visit(self.element_at(spot).expect("the index is in range"));
+        self.splice(spot, 1, None);
+    }
+
+    /// Removes the elements in a range of indexes.
+    ///
+    /// # Panics
+    /// If the range is not within the strip.
+    pub fn remove_range(&mut self, range: Range<usize>) {
+        self.charge_change(0);
+        self.splice(self.spot(range.start), range.len(), None);
+    }
+
+    /// Returns the element at `index`.
+    pub fn at(&self, index: usize) -> Option<L::Element<'_>> {
+        self.iter().nth(index)
+    }
+
+    /// All elements in their order.
+    pub fn iter(&self) -> StripIter<'_, L> {
+        self.charge_walk();
+        StripIter {
+            records: self.records(),
+            layout: PhantomData,
+        }
+    }
+
+    /// The number of elements.
+    pub fn len(&self) -> usize {
+        self.sum().count
+    }
+
+    /// Returns true if there is no element.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The bytes that the elements take, with their lengths and without unused room.
+    #[inline]
+    pub fn packed_bytes(&self) -> usize {
+        let used = self
+            .bytes
+            .first_chunk()
+            .map(|used| u32::from_le_bytes(*used));
+        used.unwrap_or(0) as usize
+    }
+
+    /// The bytes allocated.
+    pub fn heap_bytes(&self) -> usize {
+        if self.bytes.is_empty() {
+            return 0;
+        }
+        COUNTS_BYTES + self.bytes.len()
+    }
+
+    /// Returns a hash that depends only on the elements and their order.
+    pub fn hash(&self) -> u64 {
+        self.sum().hash
+    }
+
+    /// See [`DataType::share`](crate::data::values::data_type::DataType::share).
+    pub(crate) fn share(&mut self, pool: &mut Pool) {
+        match self.packed_bytes() {
+            ..SHARED_BYTES_MIN => pool::unshare(&mut self.bytes),
+            _ => self.share_leaf(pool),
+        }
+    }
+
+    /// Shares a strip of any size but 0. A parent can be shared only if all its leaves are.
+    pub(super) fn share_leaf(&mut self, pool: &mut Pool) {
+        let sum = self.sum();
+        pool.share_bytes(sum.hash, &mut self.bytes, HEAD_BYTES + sum.bytes);
+    }
+
+    /// Charges for a walk to any element. That is cheaper than a charge for each one.
+    #[inline]
+    fn charge_walk(&self) {
+        meter::charge(1 + self.len() / 8);
+    }
+
+    #[inline]
+    fn charge_change(&self, added_bytes: usize) {
+        self.charge_walk();
+        meter::charge(2 + self.packed_bytes() / 1024);
+        meter::charge_stored(added_bytes);
+    }
+
+    /// The element with a key, of a strip that is ordered by key.
+    pub(super) fn get(&self, key: L::Key<'_>) -> Option<L::Element<'_>> {
+        self.prefetch();
+        let mut rest = self.records();
+        while let Some((record, behind)) = record::split_first(rest) {
+            match L::compare(record, key) {
+                Ordering::Less => rest = behind,
+                Ordering::Equal => return Some(L::read(record)),
+                Ordering::Greater => return None,
+            }
+        }
+        None
+    }
+
+    /// Returns the position of a key or its insertion point, and true if the key exists. The strip
+    /// must be ordered by key.
+    pub(super) fn spot_of(&self, key: L::Key<'_>) -> (Spot, bool) {
+        self.prefetch();
+        let records = self.records();
+        let (mut rest, mut index, mut found) = (records, 0, false);
+        while let Some((record, behind)) = record::split_first(rest) {
+            let order = L::compare(record, key);
+            if order.is_ge() {
+                found = order.is_eq();
+                break;
+            }
+            rest = behind;
+            index += 1;
+        }
+        let offset = records.len() - rest.len();
+        (Spot { index, offset }, found)
+    }
+
+    /// Loads a leaf into the processor's cache. A walk finds each record from the previous one, so
+    /// it would wait for one cache line after another. These loads overlap.
+    #[inline]
+    fn prefetch(&self) {
+        const CACHE_LINE_BYTES: usize = 64;
+        let bytes = &self.bytes[..self.bytes.len().min(LEAF_BYTES_MAX)];
+        let (mut offset, mut seen) = (0, 0);
+        while offset < bytes.len() {
+            seen |= bytes[offset];
+            offset += CACHE_LINE_BYTES;
+        }
+        std::hint::black_box(seen);
+    }
+
+    /// Returns the element that starts at a spot.
+    pub(super) fn element_at(&self, spot: Spot) -> Option<L::Element<'_>> {
+        record::split_first(&self.records()[spot.offset..]).map(|(record, _)| L::read(record))
+    }
+
+    #[inline]
+    pub(super) fn sum(&self) -> Sum {
+        let Some(head) = self.bytes.first_chunk::<HEAD_BYTES>() else {
+            return Sum::default();
+        };
+        let [_, _, _, _, c0, c1, c2, c3, hash @ ..] = *head;
+        Sum {
+            count: u32::from_le_bytes([c0, c1, c2, c3]) as usize,
+            bytes: self.packed_bytes(),
+            hash: u64::from_le_bytes(hash),
+        }
+    }
+
+    /// All records with their lengths.
+    #[inline]
+    pub(super) fn records(&self) -> &[u8] {
+        match self.packed_bytes() {
+            0 => &[],
+            used => &self.bytes[HEAD_BYTES..HEAD_BYTES + used],
+        }
+    }
+
+    /// Returns the position of `index`.
+    pub(super) fn spot(&self, index: usize) -> Spot {
+        let end = self.end();
+        assert!(
+            index <= end.index,
+            "{index} is outside of {} elements",
+            end.index
+        );
+        if index == end.index {
+            return end;
+        }
+        if index == 0 {
+            return Spot::default();
+        }
+        self.prefetch();
+        let (skipped, offset) = record::skip_equal_lengths(self.records(), index);
+        self.skip(
+            Spot {
+                index: skipped,
+                offset,
+            },
+            index - skipped,
+        )
+    }
+
+    /// Returns the position after the last element.
+    pub(super) fn end(&self) -> Spot {
+        Spot {
+            index: self.len(),
+            offset: self.packed_bytes(),
+        }
+    }
+
+    /// Returns the position `count` elements after `from`.
+    fn skip(&self, from: Spot, count: usize) -> Spot {
+        let records = self.records();
+        let mut rest = &records[from.offset..];
+        for _ in 0..count {
+            rest = record::split_first(rest).expect("the caller counted").1;
+        }
+        Spot {
+            index: from.index + count,
+            offset: records.len() - rest.len(),
+        }
+    }
+
+    /// Replaces some elements with at most one. Returns the change in the sums.
+    pub(super) fn splice(
+        &mut self,
+        at: Spot,
+        removed_count: usize,
+        element: Option<L::Element<'_>>,
+    ) -> Change {
+        let length = element.map(record::length::<L>);
+        let added = length.map_or(0, record::size);
+        let mut change = self.removal(at, removed_count, length.map_or(0, |_| 1));
+        let (total, used) = (self.sum(), self.packed_bytes());
+        let removed = change.removed.bytes;
+        let needed = used - removed + added;
+        if needed == 0 {
+            *self = Strip::new();
+            return change;
+        }
+        let room = self.bytes.len().saturating_sub(HEAD_BYTES);
+        let fits = needed <= room && (added >= removed || !self.is_too_large_for(needed));
+        let behind = HEAD_BYTES + at.offset + removed..HEAD_BYTES + used;
+        let place = HEAD_BYTES + at.offset..HEAD_BYTES + at.offset + added;
+        let bytes = match Arc::get_mut(&mut self.bytes) {
+            Some(bytes) if fits => {
+                if added != removed {
+                    bytes.copy_within(behind, place.end);
+                }
+                bytes
+            }
+            _ => {
+                let old = std::mem::replace(&mut self.bytes, allocate(needed));
+                let bytes = Arc::get_mut(&mut self.bytes).expect("nobody else has it yet");
+                if used > 0 {
+                    bytes[..place.start].copy_from_slice(&old[..place.start]);
+                    bytes[place.end..][..behind.len()].copy_from_slice(&old[behind]);
+                }
+                bytes
+            }
+        };
+        if let Some((element, length)) = element.zip(length) {
+            let record = record::put::<L>(element, length, &mut bytes[place]);
+            change.added = Sum::of_record(record);
+        }
+        write_head(bytes, needed, change.apply::<L::Order>(total));
+        change
+    }
+
+    /// Gives back unused room, if there is much of it.
+    pub(super) fn shrink(&mut self) {
+        if self.is_too_large_for(self.packed_bytes()) {
+            *self = Strip::of_records(&[self.records()], self.sum());
+        }
+    }
+
+    /// Returns true if records of this size would leave a third of the allocation unused. A new
+    /// allocation has at most a fifth unused, so growing and shrinking do not alternate.
+    fn is_too_large_for(&self, record_bytes: usize) -> bool {
+        3 * (COUNTS_BYTES + HEAD_BYTES + record_bytes) < 2 * self.heap_bytes()
+    }
+
+    /// Returns the change in the sums when `added_count` elements replace `removed_count`. The
+    /// caller must set `added`.
+    pub(super) fn removal(&self, at: Spot, removed_count: usize, added_count: usize) -> Change {
+        let mut removed = Sum::default();
+        let mut rest = &self.records()[at.offset..];
+        for _ in 0..removed_count {
+            let (record, behind) = record::split_first(rest).expect("the elements are there");
+            removed = removed.join::<L::Order>(Sum::of_record(record));
+            rest = behind;
+        }
+        Change::new::<L::Order>(self.sum(), at.index, removed, added_count, || {
+            sum_of::<L>(&self.records()[..at.offset]).hash
+        })
+    }
+
+    /// Splits off the elements from `at` on.
+    pub(super) fn split_off(&mut self, at: Spot) -> Strip<L> {
+        if at.index == 0 {
+            return std::mem::take(self);
+        }
+        if at == self.end() {
+            return Strip::new();
+        }
+        let (before, behind) = self.records().split_at(at.offset);
+        let sum = sum_of::<L>(behind);
+        let tail = Strip::of_records(&[behind], sum);
+        *self = Strip::of_records(&[before], self.sum().without_end::<L::Order>(sum));
+        tail
+    }
+
+    /// Appends the elements of another strip.
+    pub(super) fn append(&mut self, next: &Strip<L>) {
+        let sum = self.sum().join::<L::Order>(next.sum());
+        *self = Strip::of_records(&[self.records(), next.records()], sum);
+    }
+
+    /// A strip of records in several pieces.
+    pub(super) fn of_records(pieces: &[&[u8]], sum: Sum) -> Self {
+        let used = pieces.iter().map(|piece| piece.len()).sum();
+        let mut strip = Strip::of_bytes(allocate(used));
+        let bytes = Arc::get_mut(&mut strip.bytes).expect("nobody else has it yet");
+        write_head(bytes, used, sum);
+        let mut place = &mut bytes[HEAD_BYTES..];
+        for piece in pieces {
+            place[..piece.len()].copy_from_slice(piece);
+            place = &mut place[piece.len()..];
+        }
+        strip
+    }
+
+    /// A strip of one element, with room for `record_bytes` of records.
+    pub(super) fn of_element(element: L::Element<'_>, record_bytes: usize) -> Self {
+        let mut strip = Strip::of_bytes(allocate(record_bytes));
+        strip.push(element);
+        strip
+    }
+
+    fn of_bytes(bytes: Arc<[u8]>) -> Self {
+        Strip {
+            bytes,
+            layout: PhantomData,
+        }
+    }
+}
+
+impl<L: Layout> Clone for Strip<L> {
+    fn clone(&self) -> Self {
+        Strip::of_bytes(Arc::clone(&self.bytes))
+    }
+}
+
+impl<L: Layout> Default for Strip<L> {
+    fn default() -> Self {
+        Strip::new()
+    }
+}
+
+impl<L: Layout> fmt::Debug for Strip<L> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "Strip({} elements, {} bytes)",
+            self.len(),
+            self.packed_bytes()
+        )
+    }
+}
+
+impl<'a, L: Layout> IntoIterator for &'a Strip<L> {
+    type Item = L::Element<'a>;
+    type IntoIter = StripIter<'a, L>;
+
+    fn into_iter(self) -> StripIter<'a, L> {
+        self.iter()
+    }
+}
+
+/// The elements of a [`Strip`].
+pub struct StripIter<'a, L> {
+    records: &'a [u8],
+    layout: PhantomData<fn() -> L>,
+}
+
+impl<'a, L: Layout> Iterator for StripIter<'a, L> {
+    type Item = L::Element<'a>;
+
+    fn next(&mut self) -> Option<L::Element<'a>> {
+        let (record, rest) = record::split_first(self.records)?;
+        self.records = rest;
+        Some(L::read(record))
+    }
+}
+
+/// The sum of some records.
+fn sum_of<L: Layout>(records: &[u8]) -> Sum {
+    let sums = record::each(records).map(Sum::of_record);
+    sums.fold(Sum::default(), Sum::join::<L::Order>)
+}
+
+fn write_head(bytes: &mut [u8], used: usize, sum: Sum) {
+    let used = u32::try_from(used).expect("a strip has less than 4 GiB");
+    bytes[..4].copy_from_slice(&used.to_le_bytes());
+    // Each element takes a byte at least, so there are no more than bytes.
+    bytes[4..8].copy_from_slice(&(sum.count as u32).to_le_bytes());
+    bytes[8..HEAD_BYTES].copy_from_slice(&sum.hash.to_le_bytes());
+}
+
+/// Zeroed bytes for a head and `record_bytes` of records, or some more.
+fn allocate(record_bytes: usize) -> Arc<[u8]> {
+    static ZEROS: [u8; 4096] = [0; 4096];
+    let length = size_class(COUNTS_BYTES + HEAD_BYTES + record_bytes) - COUNTS_BYTES;
+    match ZEROS.get(..length) {
+        // Copying zeros is the fastest way to an `Arc` of many.
+        Some(zeros) => zeros.into(),
+        None => vec![0; length].into(),
+    }
+}
+
+/// Rounds up to the allocator's block size. There are four sizes for each power of two, and the
+/// slack is room to grow.
+fn size_class(bytes: usize) -> usize {
+    const EXACT_FROM: usize = 1 << 14;
+    let step = match bytes {
+        0..=64 => 16,
+        EXACT_FROM.. => 16,
+        _ => bytes.next_power_of_two() / 8,
+    };
+    bytes.next_multiple_of(step)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_those_of_allocators() {
+        let classes = [
+            (33, 48),
+            (65, 80),
+            (81, 96),
+            (128, 128),
+            (129, 160),
+            (320, 320),
+        ];
+        for (bytes, class) in classes {
+            assert_eq!(size_class(bytes), class, "{bytes}");
+        }
+        assert_eq!(size_class(1_000), 1_024);
+        assert_eq!(size_class(1_025), 1_280);
+        assert_eq!(size_class(100_001), 100_016);
+    }
+}

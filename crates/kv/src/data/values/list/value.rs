@@ -1,0 +1,405 @@
+//! The list type.
+//!
+//! A small list is a strip, a large one a tree. Nothing shows which: Redis 7.0 calls both `quicklist`.
+//! Replicas may differ in that, so a list makes its own charges, and mutes those of its container.
+
+use std::hash::Hasher;
+use std::ops::Range;
+use std::sync::Arc;
+use std::vec;
+
+use rdb::{Element, Kind, Writer};
+
+use super::encoding::{self, ListDecoder};
+use crate::data::count::COLLECTION_BYTES;
+use crate::data::tree::{Builder, Items, Strip, Tree, TreeIter};
+use crate::data::values::DataType;
+use crate::data::{Garbage, KeyEvent, Pool};
+use crate::work::{Task, meter};
+
+/// The size above which a list of several elements becomes a tree. It bounds the bytes that a
+/// change copies.
+pub(super) const SMALL_BYTES_MAX: usize = 2_000;
+
+/// The number of elements that are always removed one by one, without a rebuild.
+const REMOVED_ALONE_MAX: usize = 64;
+
+/// A rebuild costs as much as removing this fraction of the elements one by one.
+const REBUILT_FROM: usize = 16;
+
+/// The steps of a change, apart from finding its place.
+const CHANGE_STEPS: usize = 6;
+
+/// A list of byte strings.
+#[derive(Clone, Debug)]
+pub(crate) enum List {
+    Small(Strip<Items>),
+    Large(Arc<Tree<Items>>),
+}
+
+/// An end of a list.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum End {
+    Left,
+    Right,
+}
+
+impl End {
+    /// The end that a client names.
+    pub(crate) fn parse(text: &[u8]) -> Option<End> {
+        match () {
+            () if text.eq_ignore_ascii_case(b"left") => Some(End::Left),
+            () if text.eq_ignore_ascii_case(b"right") => Some(End::Right),
+            () => None,
+        }
+    }
+
+    /// The event of elements that were added here.
+    pub(crate) fn pushed(self) -> KeyEvent {
+        KeyEvent::List(match self {
+            End::Left => "lpush",
+            End::Right => "rpush",
+        })
+    }
+
+    /// The event of elements that were removed here.
+    pub(crate) fn popped(self) -> KeyEvent {
+        KeyEvent::List(match self {
+            End::Left => "lpop",
+            End::Right => "rpop",
+        })
+    }
+}
+
+impl List {
+    /// Adds an element at an end.
+    pub(crate) fn push(&mut self, end: End, element: &[u8]) {
+        let index = match end {
+            End::Left => 0,
+            End::Right => self.len(),
+        };
+        self.insert(index, element);
+    }
+
+    /// Inserts an element so that `index` others are before it.
+    pub(crate) fn insert(&mut self, index: usize, element: &[u8]) {
+        self.change(element.len(), |list| {
+            list.prepare(element, list.len());
+            match list {
+                List::Small(strip) => strip.insert_at(index, element),
+                List::Large(tree) => Arc::make_mut(tree).insert_at(index, element),
+            }
+        });
+    }
+
+    /// Puts an element in the place of another.
+    pub(crate) fn replace(&mut self, index: usize, element: &[u8]) {
+        self.change(element.len(), |list| {
+            list.prepare(element, list.len() - 1);
+            match list {
+                List::Small(strip) => strip.replace_at(index, element),
+                List::Large(tree) => Arc::make_mut(tree).replace_at(index, element),
+            }
+        });
+    }
+
+    /// Passes the element at an end to `visit`, then removes it. The list must not be empty.
+    pub(crate) fn pop(&mut self, end: End, visit: impl FnOnce(&[u8])) {
+        let index = match end {
+            End::Left => 0,
+            End::Right => self.len() - 1,
+        };
+        let bytes = self.data_bytes();
+        self.change(0, |list| match list {
+            List::Small(strip) => strip.take_at(index, visit),
+            List::Large(tree) => Arc::make_mut(tree).take_at(index, visit),
+        });
+        meter::charge_read(2 * (bytes - self.data_bytes()));
+    }
+
+    /// Removes a range of elements.
+    pub(crate) fn remove(&mut self, range: Range<usize>) -> Garbage {
+        self.change(0, |list| match list {
+            List::Small(strip) => {
+                strip.remove_range(range);
+                Garbage::default()
+            }
+            List::Large(tree) => Arc::make_mut(tree).remove_range(range),
+        })
+    }
+
+    /// Removes the elements at some indexes, which are in ascending order.
+    pub(crate) fn remove_each(&mut self, indexes: &[usize]) -> Garbage {
+        if indexes.len() <= REMOVED_ALONE_MAX.max(self.len() / REBUILT_FROM) {
+            for index in indexes.iter().rev() {
+                // One element leaves no garbage worth a queue.
+                drop(self.remove(*index..*index + 1));
+            }
+            return Garbage::default();
+        }
+        let mut removed = indexes.iter().peekable();
+        let mut kept = Builder::<Items>::new();
+        for (index, element) in self.range(0..self.len()).enumerate() {
+            if removed.next_if(|removed| **removed == index).is_none() {
+                kept.push_back(element);
+            }
+        }
+        let kept = List::Large(Arc::new(kept.finish()));
+        std::mem::replace(self, kept).into_garbage()
+    }
+
+    /// Returns the element at `index`.
+    pub(crate) fn at(&self, index: usize) -> Option<&[u8]> {
+        meter::charge_search(self.len());
+        let element = meter::free(|| match self {
+            List::Small(strip) => strip.at(index),
+            List::Large(tree) => tree.at(index),
+        });
+        element.inspect(|element| meter::charge_read(element.len()))
+    }
+
+    /// The elements in a range of indexes, which is within the list.
+    pub(crate) fn range(&self, range: Range<usize>) -> Elements<'_> {
+        meter::charge_search(self.len());
+        meter::free(|| match self {
+            List::Small(strip) => {
+                let elements = strip.iter().skip(range.start).take(range.len());
+                Elements::Small(elements.collect::<Vec<_>>().into_iter())
+            }
+            List::Large(tree) => Elements::Large(tree.range(range)),
+        })
+    }
+
+    /// The number of elements.
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            List::Small(strip) => strip.len(),
+            List::Large(tree) => tree.len(),
+        }
+    }
+
+    /// Charges for a change that stores `added_bytes`, and makes it.
+    #[inline]
+    fn change<T>(&mut self, added_bytes: usize, change: impl FnOnce(&mut List) -> T) -> T {
+        meter::charge_search(self.len());
+        meter::charge(CHANGE_STEPS);
+        meter::charge_stored(added_bytes + 1);
+        meter::free(|| change(self))
+    }
+
+    /// Makes a small list large if it has no room for an element beside `other_count` others.
+    fn prepare(&mut self, element: &[u8], other_count: usize) {
+        if let List::Small(strip) = self
+            && other_count > 0
+            && strip.packed_bytes() + element.len() > SMALL_BYTES_MAX
+        {
+            *self = List::Large(Arc::new(Tree::from(&*strip)));
+        }
+    }
+}
+
+impl DataType for List {
+    const NAME: &'static str = "list";
+    const NUMBER: u8 = 1;
+
+    fn encoding(&self) -> &'static str {
+        "quicklist"
+    }
+
+    fn is_absent(&self) -> bool {
+        self.len() == 0
+    }
+
+    fn length(&self) -> usize {
+        match self {
+            List::Small(strip) => strip.packed_bytes(),
+            List::Large(tree) => tree.heap_bytes(),
+        }
+    }
+
+    fn steps(&self) -> usize {
+        self.len()
+    }
+
+    fn data_bytes(&self) -> usize {
+        let elements = match self {
+            List::Small(strip) => strip.packed_bytes(),
+            List::Large(tree) => tree.packed_bytes(),
+        };
+        COLLECTION_BYTES + elements
+    }
+
+    fn heap_bytes(&self) -> usize {
+        match self {
+            List::Small(strip) => strip.heap_bytes(),
+            List::Large(tree) => size_of::<([usize; 2], Tree<Items>)>() + tree.heap_bytes(),
+        }
+    }
+
+    fn rolling_hash(&self) -> u64 {
+        match self {
+            List::Small(strip) => strip.hash(),
+            List::Large(tree) => tree.hash(),
+        }
+    }
+
+    fn digest(&self, hasher: &mut impl Hasher) {
+        hasher.write_u64(self.len() as u64);
+        for element in self.range(0..self.len()) {
+            hasher.write_u64(element.len() as u64);
+            hasher.write(element);
+        }
+    }
+
+    fn share(&mut self, pool: &mut Pool) {
+        match self {
+            List::Small(strip) => strip.share(pool),
+            List::Large(tree) => Arc::make_mut(tree).share(pool),
+        }
+    }
+
+    fn into_garbage(self) -> Garbage {
+        match self {
+            List::Small(_) => Garbage::default(),
+            // The last owner frees shared contents.
+            List::Large(tree) => {
+                Arc::into_inner(tree).map_or_else(Garbage::default, Tree::into_garbage)
+            }
+        }
+    }
+
+    type Decoder = ListDecoder;
+
+    fn form(&self) -> u8 {
+        0
+    }
+
+    fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+        encoding::encode(self, mark, bytes_max, out)
+    }
+
+    fn element_count(&self) -> usize {
+        self.len()
+    }
+
+    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+        task.once(|| *writer = Writer::new(Kind::List));
+        task.walk(
+            0..self.len(),
+            false,
+            |part| self.range(part),
+            |element| writer.push(Element::Item(element)),
+        );
+    }
+
+    fn restore(&mut self, element: Element<'_>) -> bool {
+        let Element::Item(element) = element else {
+            return false;
+        };
+        self.push(End::Right, element);
+        true
+    }
+}
+
+impl Default for List {
+    fn default() -> Self {
+        List::Small(Strip::new())
+    }
+}
+
+impl PartialEq for List {
+    fn eq(&self, other: &Self) -> bool {
+        self.len() == other.len() && self.range(0..self.len()).eq(other.range(0..other.len()))
+    }
+}
+
+impl Eq for List {}
+
+/// Elements of a list, from both ends.
+pub(crate) enum Elements<'a> {
+    Small(vec::IntoIter<&'a [u8]>),
+    Large(TreeIter<'a, Items>),
+}
+
+impl<'a> Iterator for Elements<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        match self {
+            Elements::Small(elements) => elements.next().inspect(charge_as_tree),
+            Elements::Large(elements) => elements.next(),
+        }
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        match self {
+            Elements::Small(elements) => elements.size_hint(),
+            Elements::Large(elements) => elements.size_hint(),
+        }
+    }
+}
+
+impl DoubleEndedIterator for Elements<'_> {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        match self {
+            Elements::Small(elements) => elements.next_back().inspect(charge_as_tree),
+            Elements::Large(elements) => elements.next_back(),
+        }
+    }
+}
+
+impl ExactSizeIterator for Elements<'_> {}
+
+/// Charges for an element of a small list as [`TreeIter`] does.
+fn charge_as_tree(element: &&[u8]) {
+    meter::charge_read(element.len());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn numbered(count: usize) -> List {
+        let mut list = List::default();
+        (0..count).for_each(|number| list.push(End::Right, number.to_string().as_bytes()));
+        list
+    }
+
+    #[test]
+    fn a_list_is_the_same_however_it_is_kept() {
+        let small = numbered(100);
+        let mut large = numbered(5_000);
+        drop(large.remove(100..5_000));
+        assert!(matches!((&small, &large), (List::Small(_), List::Large(_))));
+        assert_eq!(small, large);
+        assert_eq!(small.rolling_hash(), large.rolling_hash());
+        assert_eq!(small.at(99), large.at(99));
+    }
+
+    #[test]
+    fn a_large_element_alone_makes_no_tree() {
+        let mut list = List::default();
+        list.push(End::Left, &[0; 100_000]);
+        assert!(matches!(list, List::Small(_)));
+        list.replace(0, b"a");
+        list.push(End::Left, b"b");
+        assert!(matches!(list, List::Small(_)));
+        list.push(End::Left, &[0; 100_000]);
+        assert!(matches!(list, List::Large(_)));
+    }
+
+    #[test]
+    fn few_and_many_elements_are_removed_alike() {
+        for step in [2, 1_000] {
+            for count in [100, 5_000] {
+                let mut list = numbered(count);
+                let removed: Vec<usize> = (0..count).step_by(step).collect();
+                drop(list.remove_each(&removed));
+                let kept = (0..count).filter(|number| number % step != 0);
+                let kept: Vec<String> = kept.map(|number| number.to_string()).collect();
+                let kept = kept.iter().map(String::as_bytes);
+                assert!(list.range(0..list.len()).eq(kept));
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! A new value of a key.
+
+use super::Value;
+use super::string::StringValue;
+use crate::data::garbage::GarbageQueue;
+
+/// A new value of a key.
+#[derive(Debug)]
+pub(crate) enum NewValue<'a> {
+    /// A string of these bytes, in the smallest representation.
+    Bytes(&'a [u8]),
+    /// A value that is already built.
+    Value(Value),
+}
+
+impl NewValue<'_> {
+    /// The value, for a key that was not there.
+    pub(crate) fn into_value(self) -> Value {
+        match self {
+            NewValue::Bytes(bytes) => StringValue::from_bytes(bytes).into(),
+            NewValue::Value(value) => value,
+        }
+    }
+
+    /// See [`DataType::data_bytes`](crate::data::values::data_type::DataType::data_bytes).
+    pub(crate) fn data_bytes(&self) -> usize {
+        match self {
+            NewValue::Bytes(bytes) => bytes.len(),
+            NewValue::Value(value) => value.data_bytes(),
+        }
+    }
+
+    /// Replaces `old`, which goes to `garbage`. Bytes of the same length overwrite it in place, because
+    /// most values keep their length when they are written again.
+    pub(crate) fn replace(self, old: &mut Value, garbage: &mut GarbageQueue) {
+        if let NewValue::Bytes(bytes) = self
+            && let Value::String(string) = old
+            && string.overwrite(bytes)
+        {
+            return;
+        }
+        garbage.add_value(std::mem::replace(old, self.into_value()));
+    }
+}
+
+impl<'a> From<&'a [u8]> for NewValue<'a> {
+    fn from(bytes: &'a [u8]) -> Self {
+        NewValue::Bytes(bytes)
+    }
+}
+
+impl<V: Into<Value>> From<V> for NewValue<'_> {
+    fn from(value: V) -> Self {
+        NewValue::Value(value.into())
+    }
+}

@@ -1,0 +1,91 @@
+//! Parts of the pieces in which collections are written to snapshots.
+//!
+//! A number takes seven bits of each byte, the lowest first; the highest bit says that more follow.
+
+use super::data_type::MalformedPiece;
+
+/// Appends a number.
+pub(crate) fn put_number(mut number: u64, out: &mut Vec<u8>) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+/// Appends length-prefixed bytes.
+pub(crate) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+    put_number(bytes.len() as u64, out);
+    out.extend_from_slice(bytes);
+}
+
+/// Appends elements, the first of which has the index `mark`, until they have `bytes_max` bytes. Returns the index of
+/// the next, if any are left.
+pub(crate) fn put_elements<T>(
+    elements: impl Iterator<Item = T>,
+    mark: u64,
+    bytes_max: usize,
+    out: &mut Vec<u8>,
+    put: impl Fn(T, &mut Vec<u8>),
+) -> Option<u64> {
+    let (start, mut next) = (out.len(), mark);
+    let mut elements = elements.peekable();
+    for element in elements.by_ref() {
+        put(element, out);
+        next += 1;
+        if out.len() - start >= bytes_max {
+            break;
+        }
+    }
+    elements.peek().is_some().then_some(next)
+}
+
+/// Takes a number from the front of a piece.
+pub(crate) fn take_number(piece: &mut &[u8]) -> Result<u64, MalformedPiece> {
+    let mut number = 0;
+    for shift in (0..u64::BITS).step_by(7) {
+        let (first, rest) = piece.split_first().ok_or(MalformedPiece)?;
+        *piece = rest;
+        let bits = u64::from(first & 0x7f);
+        if bits << shift >> shift != bits {
+            return Err(MalformedPiece);
+        }
+        number |= bits << shift;
+        if first & 0x80 == 0 {
+            return Ok(number);
+        }
+    }
+    Err(MalformedPiece)
+}
+
+/// Takes length-prefixed bytes from the front of a piece.
+pub(crate) fn take_bytes<'a>(piece: &mut &'a [u8]) -> Result<&'a [u8], MalformedPiece> {
+    let length = usize::try_from(take_number(piece)?).map_err(|_| MalformedPiece)?;
+    let (bytes, rest) = piece.split_at_checked(length).ok_or(MalformedPiece)?;
+    *piece = rest;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_and_bytes_are_read_back() {
+        let mut written = Vec::new();
+        let numbers = [0, 1, 127, 128, 16_383, 16_384, u64::MAX / 2, u64::MAX];
+        numbers
+            .iter()
+            .for_each(|number| put_number(*number, &mut written));
+        put_bytes(&[7; 300], &mut written);
+        let mut rest = &written[..];
+        for number in numbers {
+            assert_eq!(take_number(&mut rest), Ok(number));
+        }
+        assert_eq!(take_bytes(&mut rest), Ok(&[7; 300][..]));
+        assert_eq!(take_bytes(&mut rest), Err(MalformedPiece));
+        for wrong in [&[0x80][..], &[5, 1], &[0xff; 10], &[0xff; 11]] {
+            assert_eq!(take_bytes(&mut &*wrong), Err(MalformedPiece), "{wrong:?}");
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Streams as DUMP writes them and RESTORE reads them.
+
+use rdb::{Element, Kind, StreamState, Writer};
+
+use super::groups::{Consumer, Delivery, Group, Groups};
+use super::id::StreamId;
+use super::value::{Counters, Stream};
+use crate::work::{Task, steps};
+
+/// Writes a stream.
+pub(super) fn dump(stream: &Stream, task: &mut Task, writer: &mut Writer) {
+    task.once(|| *writer = Writer::new(Kind::Stream));
+    task.repeat(0..stream.len(), steps::LOOKUP, |part| {
+        for (id, fields) in stream.range(part) {
+            let fields: Vec<&[u8]> = fields
+                .iter()
+                .flat_map(|(name, value)| [name, value])
+                .collect();
+            writer.push(Element::Entry {
+                id: to_rdb(id),
+                fields: &fields,
+            });
+        }
+    });
+    dump_groups(stream, task, writer);
+}
+
+/// Writes the counters and the groups, which follow the entries.
+fn dump_groups(stream: &Stream, task: &mut Task, writer: &mut Writer) {
+    let counters = stream.counters();
+    task.once(|| {
+        writer.push(Element::Stream(StreamState {
+            last_id: to_rdb(counters.last_id),
+            max_deleted_id: to_rdb(counters.last_deleted),
+            entries_added: counters.entries_added,
+        }));
+    });
+    let groups = stream.groups();
+    for (name, group) in groups.iter_from(0) {
+        task.once(|| {
+            writer.push(Element::Group {
+                name,
+                last_id: to_rdb(group.last_id),
+                entries_read: group.entries_read,
+            });
+        });
+        dump_consumers(groups, name, group.number, task, writer);
+    }
+}
+
+/// Writes a group's consumers and their pending entries.
+fn dump_consumers(
+    groups: &Groups,
+    group: &[u8],
+    number: u64,
+    task: &mut Task,
+    writer: &mut Writer,
+) {
+    for (_, name, consumer) in groups.consumers(groups.consumer_places(number)) {
+        if task.has_paused() {
+            return;
+        }
+        task.once(|| {
+            writer.push(Element::Consumer {
+                group,
+                name,
+                seen_ms: consumer.seen_ms,
+                active_ms: consumer.active_ms,
+            });
+        });
+        let owned = groups.owned_places(number, consumer.number, StreamId::MIN);
+        task.each(
+            owned,
+            steps::LOOKUP,
+            |part| groups.owned(part),
+            |id| {
+                if let Some(delivery) = groups.delivery(number, id) {
+                    writer.push(Element::Pending {
+                        group,
+                        consumer: name,
+                        id: to_rdb(id),
+                        delivered_ms: delivery.time_ms,
+                        deliveries: delivery.count,
+                    });
+                }
+            },
+        );
+    }
+}
+
+/// Adds an element. Returns false if it is invalid or a duplicate.
+pub(super) fn restore(stream: &mut Stream, element: Element<'_>) -> bool {
+    match element {
+        Element::Entry { id, fields } => {
+            let id = from_rdb(id);
+            let is_next = id > stream.counters().last_id && !fields.is_empty();
+            if is_next {
+                stream.push(id, fields);
+            }
+            is_next
+        }
+        Element::Stream(state) => {
+            stream.set_counters(Counters {
+                last_id: from_rdb(state.last_id),
+                entries_added: state.entries_added,
+                last_deleted: from_rdb(state.max_deleted_id),
+            });
+            true
+        }
+        Element::Group {
+            name,
+            last_id,
+            entries_read,
+        } => {
+            let is_new = stream.groups().get(name).is_none();
+            if is_new {
+                let groups = stream.groups_mut();
+                let group = Group {
+                    number: groups.new_number(),
+                    last_id: from_rdb(last_id),
+                    entries_read,
+                };
+                groups.set(name, group);
+            }
+            is_new
+        }
+        Element::Consumer { group, .. } | Element::Pending { group, .. } => {
+            let group = stream.groups().get(group).map(|group| group.number);
+            group.is_some_and(|group| restore_into(stream.groups_mut(), group, element))
+        }
+        _ => false,
+    }
+}
+
+/// Adds a consumer, or an entry that is pending for one.
+fn restore_into(groups: &mut Groups, group: u64, element: Element<'_>) -> bool {
+    match element {
+        Element::Consumer {
+            name,
+            seen_ms,
+            active_ms,
+            ..
+        } if groups.consumer(group, name).is_none() => {
+            let consumer = Consumer {
+                number: groups.new_number(),
+                seen_ms,
+                active_ms,
+            };
+            groups.set_consumer(group, name, consumer);
+            true
+        }
+        Element::Pending {
+            consumer,
+            id,
+            delivered_ms,
+            deliveries,
+            ..
+        } => {
+            let id = from_rdb(id);
+            let consumer = groups.consumer(group, consumer);
+            let consumer = consumer.filter(|_| groups.delivery(group, id).is_none());
+            if let Some(consumer) = consumer {
+                let delivery = Delivery {
+                    consumer: consumer.number,
+                    time_ms: delivered_ms,
+                    count: deliveries,
+                };
+                groups.set_delivery(group, id, delivery);
+            }
+            consumer.is_some()
+        }
+        _ => false,
+    }
+}
+
+fn to_rdb(id: StreamId) -> rdb::StreamId {
+    rdb::StreamId {
+        ms: id.time_ms(),
+        sequence: id.sequence(),
+    }
+}
+
+fn from_rdb(id: rdb::StreamId) -> StreamId {
+    StreamId::new(id.ms, id.sequence)
+}

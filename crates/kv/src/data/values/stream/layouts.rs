@@ -1,0 +1,150 @@
+//! The tree layouts of a stream. Numbers take seven bits a byte, so small ones are short.
+
+use std::cmp::Ordering;
+
+use crate::data::tree::{ByKey, Layout, Write};
+use crate::data::values::piece;
+
+/// Byte strings with ids of 128 bits, ordered by id: the entries.
+#[derive(Debug)]
+pub(super) enum Entries {}
+
+/// Elements whose key is a number and a name, such as the consumers of all groups.
+#[derive(Debug)]
+pub(super) enum Named<const VALUE: usize> {}
+
+/// Elements whose key is some numbers, such as the pending entries of all groups.
+#[derive(Debug)]
+pub(super) enum Numbered<const KEY: usize, const VALUE: usize> {}
+
+impl Layout for Entries {
+    type Order = ByKey;
+    type Element<'a> = (u128, &'a [u8]);
+    type Key<'a> = u128;
+    type Mark = (u64, u64);
+
+    fn write((id, fields): (u128, &[u8]), record: &mut impl Write) {
+        put_words([(id >> 64) as u64, id as u64], record);
+        record.put(fields);
+    }
+
+    fn read(record: &[u8]) -> (u128, &[u8]) {
+        let ([high, low], fields) = split_words(record);
+        (u128::from(high) << 64 | u128::from(low), fields)
+    }
+
+    fn key((id, _): Self::Element<'_>) -> Self::Key<'_> {
+        id
+    }
+
+    fn mark(id: u128) -> (u64, u64) {
+        ((id >> 64) as u64, id as u64)
+    }
+
+    fn compare(record: &[u8], id: u128) -> Ordering {
+        compare_words(record, [(id >> 64) as u64, id as u64])
+    }
+}
+
+impl<const VALUE: usize> Layout for Named<VALUE> {
+    type Order = ByKey;
+    type Element<'a> = ((u64, &'a [u8]), [u64; VALUE]);
+    type Key<'a> = (u64, &'a [u8]);
+    type Mark = (u64, u64);
+
+    fn write(((number, name), value): Self::Element<'_>, record: &mut impl Write) {
+        put_words([number], record);
+        put_words(value, record);
+        record.put(name);
+    }
+
+    fn read(record: &[u8]) -> Self::Element<'_> {
+        let ([number], rest) = split_words(record);
+        let (value, name) = split_words(rest);
+        ((number, name), value)
+    }
+
+    fn key((key, _): Self::Element<'_>) -> Self::Key<'_> {
+        key
+    }
+
+    /// The number, and the beginning of the name.
+    fn mark((number, name): (u64, &[u8])) -> (u64, u64) {
+        let mut beginning = [0; 8];
+        let length = name.len().min(8);
+        beginning[..length].copy_from_slice(&name[..length]);
+        (number, u64::from_be_bytes(beginning))
+    }
+
+    fn compare(record: &[u8], key: (u64, &[u8])) -> Ordering {
+        Self::read(record).0.cmp(&key)
+    }
+}
+
+impl<const KEY: usize, const VALUE: usize> Layout for Numbered<KEY, VALUE> {
+    type Order = ByKey;
+    type Element<'a> = ([u64; KEY], [u64; VALUE]);
+    type Key<'a> = [u64; KEY];
+    type Mark = Words<KEY>;
+
+    fn write((key, value): Self::Element<'_>, record: &mut impl Write) {
+        put_words(key, record);
+        put_words(value, record);
+    }
+
+    fn read(record: &[u8]) -> Self::Element<'_> {
+        let (key, rest) = split_words(record);
+        (key, split_words(rest).0)
+    }
+
+    fn key((key, _): Self::Element<'_>) -> Self::Key<'_> {
+        key
+    }
+
+    fn mark(key: [u64; KEY]) -> Words<KEY> {
+        Words(key)
+    }
+
+    fn compare(record: &[u8], key: [u64; KEY]) -> Ordering {
+        compare_words(record, key)
+    }
+}
+
+/// A key of a [`Numbered`] element.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Words<const COUNT: usize>([u64; COUNT]);
+
+impl<const COUNT: usize> Default for Words<COUNT> {
+    fn default() -> Self {
+        Words([0; COUNT])
+    }
+}
+
+fn put_words<const COUNT: usize>(words: [u64; COUNT], record: &mut impl Write) {
+    for mut word in words {
+        let (mut bytes, mut length) = ([0; 10], 0);
+        while word >= 0x80 {
+            bytes[length] = word as u8 | 0x80;
+            word >>= 7;
+            length += 1;
+        }
+        bytes[length] = word as u8;
+        record.put(&bytes[..=length]);
+    }
+}
+
+fn take_word(record: &mut &[u8]) -> u64 {
+    piece::take_number(record).expect("a record is what its layout wrote")
+}
+
+fn split_words<const COUNT: usize>(mut record: &[u8]) -> ([u64; COUNT], &[u8]) {
+    let words = std::array::from_fn(|_| take_word(&mut record));
+    (words, record)
+}
+
+/// Compares the words at the beginning of a record with others.
+fn compare_words<const COUNT: usize>(mut record: &[u8], key: [u64; COUNT]) -> Ordering {
+    let orders = key.iter().map(|word| take_word(&mut record).cmp(word));
+    let mut different = orders.filter(|order| order.is_ne());
+    different.next().unwrap_or(Ordering::Equal)
+}

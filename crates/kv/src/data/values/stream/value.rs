@@ -1,0 +1,335 @@
+//! The value of a stream.
+
+use std::hash::Hasher;
+use std::ops::Range;
+use std::sync::{Arc, LazyLock};
+
+use super::dump;
+use super::encoding::{self, StreamDecoder};
+use super::fields::{Fields, NameLists};
+use super::groups::Groups;
+use super::id::StreamId;
+use super::layouts::Entries;
+use crate::data::count::COLLECTION_BYTES;
+use crate::data::tree::{Tree, TreeIter};
+use crate::data::values::DataType;
+use crate::data::{Garbage, Pool, rolling};
+use crate::work::Task;
+
+/// Entries in the order of their ids. A stream stays when its last entry goes.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Stream(Option<Arc<Parts>>);
+
+#[derive(Clone, Default, Debug)]
+struct Parts {
+    /// The packed fields of each entry.
+    entries: Tree<Entries>,
+    names: NameLists,
+    counters: Counters,
+    /// `None` if there was never one.
+    groups: Option<Arc<Groups>>,
+}
+
+/// The parts of a new stream.
+static EMPTY: LazyLock<Parts> = LazyLock::new(Parts::default);
+
+/// The groups of a stream that never had one.
+static NO_GROUPS: LazyLock<Groups> = LazyLock::new(Groups::default);
+
+/// The numbers of a stream that outlive its entries.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(crate) struct Counters {
+    /// The greatest id so far, or the id set by XSETID. New entries get greater ids.
+    pub(crate) last_id: StreamId,
+    /// The number of entries that were ever added.
+    pub(crate) entries_added: u64,
+    /// The greatest id that XDEL has removed.
+    pub(crate) last_deleted: StreamId,
+}
+
+impl Stream {
+    pub(super) fn new(
+        entries: Tree<Entries>,
+        names: NameLists,
+        counters: Counters,
+        groups: Groups,
+    ) -> Self {
+        let has_groups = groups.last_number > 0;
+        Stream(Some(Arc::new(Parts {
+            entries,
+            names,
+            counters,
+            groups: has_groups.then(|| Arc::new(groups)),
+        })))
+    }
+
+    /// Adds an entry with these fields, each followed by its value. Its id must be greater than the last one.
+    pub(crate) fn push(&mut self, id: StreamId, fields: &[&[u8]]) {
+        let parts = self.parts_mut();
+        assert!(id > parts.counters.last_id, "{id:?} is not a new id");
+        let packed = parts.names.pack(fields);
+        parts.entries.push_greatest((id.0, &packed));
+        parts.counters.last_id = id;
+        parts.counters.entries_added += 1;
+    }
+
+    /// Removes an entry. Returns true if it existed.
+    pub(crate) fn remove(&mut self, id: StreamId) -> bool {
+        if self.get(id).is_none() {
+            return false;
+        }
+        let parts = self.parts_mut();
+        parts.entries.remove(id.0);
+        parts.counters.last_deleted = parts.counters.last_deleted.max(id);
+        true
+    }
+
+    /// Removes the first entries.
+    pub(crate) fn remove_first(&mut self, count: usize) -> Garbage {
+        self.parts_mut().entries.remove_range(0..count)
+    }
+
+    pub(crate) fn set_counters(&mut self, counters: Counters) {
+        self.parts_mut().counters = counters;
+    }
+
+    pub(crate) fn groups_mut(&mut self) -> &mut Groups {
+        Arc::make_mut(self.parts_mut().groups.get_or_insert_default())
+    }
+
+    pub(crate) fn groups(&self) -> &Groups {
+        self.parts().groups.as_deref().unwrap_or(&NO_GROUPS)
+    }
+
+    pub(crate) fn counters(&self) -> Counters {
+        self.parts().counters
+    }
+
+    /// The number of entries.
+    pub(crate) fn len(&self) -> usize {
+        self.parts().entries.len()
+    }
+
+    /// The bytes of the groups with their consumers and pending entries, or `None` if the stream
+    /// never had a group.
+    pub(crate) fn group_bytes(&self) -> Option<usize> {
+        let groups = self.groups();
+        (groups.last_number > 0).then(|| groups.packed_bytes())
+    }
+
+    pub(crate) fn name_list_count(&self) -> usize {
+        self.names().len()
+    }
+
+    /// The fields of an entry.
+    pub(crate) fn get(&self, id: StreamId) -> Option<Fields<'_>> {
+        let (entry, lists) = (self.parts().entries.get(id.0), self.names());
+        entry.map(|(_, packed)| Fields { lists, packed })
+    }
+
+    pub(super) fn names(&self) -> &NameLists {
+        &self.parts().names
+    }
+
+    /// The places of the entries from one id to another, both included.
+    pub(crate) fn places(&self, first: StreamId, last: StreamId) -> Range<usize> {
+        let rank = |id: StreamId| self.parts().entries.rank(id.0);
+        let start = rank(first).unwrap_or_else(|place| place);
+        let end = rank(last).map_or_else(|place| place, |place| place + 1);
+        start..end.max(start)
+    }
+
+    /// The entries at some places.
+    pub(crate) fn range(&self, places: Range<usize>) -> EntryIter<'_> {
+        EntryIter {
+            lists: self.names(),
+            entries: self.parts().entries.range(places),
+        }
+    }
+
+    /// The id of the first entry.
+    pub(crate) fn first_id(&self) -> Option<StreamId> {
+        self.range(0..1).next().map(|(id, _)| id)
+    }
+
+    /// The id of the last entry that is still there.
+    pub(crate) fn last_entry_id(&self) -> Option<StreamId> {
+        let length = self.len();
+        self.range(length.saturating_sub(1)..length)
+            .next()
+            .map(|(id, _)| id)
+    }
+
+    fn parts(&self) -> &Parts {
+        self.0.as_deref().unwrap_or(&EMPTY)
+    }
+
+    fn parts_mut(&mut self) -> &mut Parts {
+        Arc::make_mut(self.0.get_or_insert_default())
+    }
+}
+
+impl Counters {
+    fn words(self) -> [u64; 5] {
+        [
+            self.last_id.time_ms(),
+            self.last_id.sequence(),
+            self.entries_added,
+            self.last_deleted.time_ms(),
+            self.last_deleted.sequence(),
+        ]
+    }
+}
+
+impl DataType for Stream {
+    const NAME: &'static str = "stream";
+    const NUMBER: u8 = 6;
+
+    fn encoding(&self) -> &'static str {
+        "stream"
+    }
+
+    fn is_absent(&self) -> bool {
+        false
+    }
+
+    fn length(&self) -> usize {
+        self.heap_bytes()
+    }
+
+    fn steps(&self) -> usize {
+        self.len()
+    }
+
+    fn data_bytes(&self) -> usize {
+        let names: usize = self.names().iter_from(0).map(<[u8]>::len).sum();
+        // A stream has six trees: one for the entries and five for the groups.
+        6 * COLLECTION_BYTES
+            + self.parts().entries.packed_bytes()
+            + names
+            + self.groups().packed_bytes()
+    }
+
+    fn heap_bytes(&self) -> usize {
+        let groups = self.parts().groups.as_ref();
+        let groups = groups.map_or(0, |it| size_of::<([usize; 2], Groups)>() + it.heap_bytes());
+        size_of::<([usize; 2], Parts)>()
+            + self.parts().entries.heap_bytes()
+            + self.names().heap_bytes()
+            + groups
+    }
+
+    fn rolling_hash(&self) -> u64 {
+        let words = self.counters().words().map(u64::to_le_bytes);
+        let entries = rolling::of_bytes(self.parts().entries.hash(), words.as_flattened());
+        entries ^ self.names().hash() ^ self.groups().hash()
+    }
+
+    fn digest(&self, hasher: &mut impl Hasher) {
+        for word in self.parts().counters.words() {
+            hasher.write_u64(word);
+        }
+        hasher.write_u64(self.len() as u64);
+        for (id, fields) in self.range(0..self.len()) {
+            hasher.write_u128(id.0);
+            for text in fields.iter().flat_map(|(name, value)| [name, value]) {
+                hasher.write_u64(text.len() as u64);
+                hasher.write(text);
+            }
+            hasher.write_u64(u64::MAX);
+        }
+        self.groups().digest(hasher);
+    }
+
+    fn share(&mut self, pool: &mut Pool) {
+        if let Some(parts) = self.0.as_mut().map(Arc::make_mut) {
+            parts.entries.share(pool);
+            parts.names.share(pool);
+            if let Some(groups) = &mut parts.groups {
+                Arc::make_mut(groups).share(pool);
+            }
+        }
+    }
+
+    fn into_garbage(self) -> Garbage {
+        // The last owner frees shared contents.
+        let parts = self.0.and_then(Arc::into_inner);
+        let Some(parts) = parts else {
+            return Garbage::default();
+        };
+        let mut garbage = parts.entries.into_garbage();
+        if let Some(groups) = parts.groups.and_then(Arc::into_inner) {
+            garbage.append(groups.into_garbage());
+        }
+        garbage
+    }
+
+    type Decoder = StreamDecoder;
+
+    fn form(&self) -> u8 {
+        0
+    }
+
+    fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+        encoding::encode(self, mark, bytes_max, out)
+    }
+
+    fn element_count(&self) -> usize {
+        self.len()
+    }
+
+    fn dump(&self, task: &mut Task, writer: &mut rdb::Writer) {
+        dump::dump(self, task, writer);
+    }
+
+    fn restore(&mut self, element: rdb::Element<'_>) -> bool {
+        dump::restore(self, element)
+    }
+}
+
+impl PartialEq for Stream {
+    fn eq(&self, other: &Self) -> bool {
+        self.counters() == other.counters()
+            && self.names() == other.names()
+            && self.len() == other.len()
+            && self.range(0..self.len()).eq(other.range(0..other.len()))
+            && self.groups() == other.groups()
+    }
+}
+
+impl Eq for Stream {}
+
+/// Entries with their fields, from both ends.
+pub(crate) struct EntryIter<'a> {
+    lists: &'a NameLists,
+    entries: TreeIter<'a, Entries>,
+}
+
+impl<'a> EntryIter<'a> {
+    fn entry(&self, (id, packed): (u128, &'a [u8])) -> (StreamId, Fields<'a>) {
+        let lists = self.lists;
+        (StreamId(id), Fields { lists, packed })
+    }
+}
+
+impl<'a> Iterator for EntryIter<'a> {
+    type Item = (StreamId, Fields<'a>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let next = self.entries.next()?;
+        Some(self.entry(next))
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.entries.size_hint()
+    }
+}
+
+impl DoubleEndedIterator for EntryIter<'_> {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        let next = self.entries.next_back()?;
+        Some(self.entry(next))
+    }
+}
+
+impl ExactSizeIterator for EntryIter<'_> {}

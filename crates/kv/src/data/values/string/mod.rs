@@ -1,0 +1,7 @@
+//! Strings: integers, bytes, and ropes of shared chunks for large ones.
+
+mod encoding;
+mod rope;
+mod value;
+
+pub(crate) use self::value::StringValue;

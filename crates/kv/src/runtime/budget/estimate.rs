@@ -1,0 +1,126 @@
+//! Finds the writes that cannot reach their limits.
+//!
+//! A write that may be stopped needs a journal, and that makes its first change of a value copy
+//! kilobytes. Most writes are too small for any limit. If their rows declare a [`Bound`], they run
+//! without a journal and always to their end. `tests/budget` checks each declaration.
+
+use crate::runtime::command::possible_keys;
+use crate::runtime::{Bound, CommandSpec, State, command_keys};
+use crate::system::DATABASE_COUNT;
+use crate::work::meter;
+
+/// The steps of a command that does next to nothing.
+const COMMAND_STEPS: usize = 8;
+
+/// More than a command does for one argument or element, apart from its bytes.
+const ELEMENT_STEPS: u64 = 64;
+
+/// More than a command stores for one argument, apart from its bytes.
+const ARGUMENT_BYTES: u64 = 128;
+
+/// A command stores at most this multiple of a value that it reads. Pending entries need the most.
+const VALUE_BYTES_FACTOR: u64 = 8;
+
+/// An upper bound on the work of a command or transaction.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Estimate {
+    pub(super) steps: u64,
+    pub(super) bytes: u64,
+    pub(super) has_script: bool,
+}
+
+impl Estimate {
+    /// The estimate of a write that may do anything.
+    pub const UNKNOWN: Estimate = Estimate {
+        steps: u64::MAX,
+        bytes: u64::MAX,
+        has_script: false,
+    };
+
+    /// Estimates a single write.
+    #[inline(always)]
+    pub(crate) fn of(state: &State, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Estimate {
+        match spec.bound {
+            Bound::Arguments => Estimate::of_arguments(args),
+            _ => Estimate::by_bound(spec, args, || {
+                Estimate::of_values(state, spec, database, args)
+            }),
+        }
+    }
+
+    /// Adds a write of a transaction. The earlier writes may change its values, so they bound nothing.
+    pub fn add(&mut self, spec: &CommandSpec, args: &[&[u8]]) {
+        let other = Estimate::by_bound(spec, args, || Estimate::UNKNOWN);
+        self.steps = self.steps.saturating_add(other.steps);
+        self.bytes = self.bytes.saturating_add(other.bytes);
+        self.has_script |= other.has_script;
+    }
+
+    #[inline(never)]
+    fn by_bound(
+        spec: &CommandSpec,
+        args: &[&[u8]],
+        of_values: impl FnOnce() -> Estimate,
+    ) -> Estimate {
+        match spec.bound {
+            Bound::Unknown => Estimate::UNKNOWN,
+            Bound::Script => Estimate {
+                has_script: true,
+                ..Estimate::UNKNOWN
+            },
+            Bound::Exempt => Estimate::default(),
+            Bound::Arguments => Estimate::of_arguments(args),
+            Bound::Count if args.len() <= 2 => Estimate::of_arguments(args),
+            Bound::Count | Bound::Values => of_values(),
+            Bound::Length(length_of) => {
+                let (mut estimate, length) = (Estimate::of_arguments(args), length_of(args));
+                estimate.steps += length / meter::READ_BYTES_PER_STEP as u64;
+                estimate.bytes += length;
+                estimate
+            }
+        }
+    }
+
+    #[inline]
+    fn of_arguments(args: &[&[u8]]) -> Estimate {
+        let (count, bytes) = (args.len() as u64, length(args) as u64);
+        Estimate {
+            // A search compares a long name with many others.
+            steps: count * ELEMENT_STEPS + 2 * bytes,
+            // Sorted sets and the index of expiries hold a name twice.
+            bytes: count * ARGUMENT_BYTES + 2 * bytes,
+            has_script: false,
+        }
+    }
+
+    fn of_values(state: &State, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Estimate {
+        debug_assert!(database < DATABASE_COUNT);
+        let mut estimate = Estimate::of_arguments(args);
+        let mut add = |key: &[u8]| {
+            if let Some(entry) = state.database(database).raw(key) {
+                let bytes = entry.value.data_bytes() as u64;
+                estimate.steps += entry.value.element_count() as u64 * ELEMENT_STEPS + bytes;
+                estimate.bytes += bytes * VALUE_BYTES_FACTOR;
+            }
+        };
+        match spec.key_specs {
+            [_] if spec.first_key > 0 => possible_keys(spec, args).for_each(add),
+            _ => {
+                let places = command_keys(spec, args).unwrap_or_default();
+                places.into_iter().for_each(|place| add(args[place]));
+            }
+        }
+        estimate
+    }
+}
+
+/// Returns the steps of decoding a command and of one pass over its arguments.
+#[inline]
+pub(crate) fn argument_steps(args: &[&[u8]]) -> usize {
+    COMMAND_STEPS + args.len() + length(args) / meter::STORED_BYTES_PER_STEP
+}
+
+#[inline]
+fn length(args: &[&[u8]]) -> usize {
+    args.iter().map(|arg| arg.len()).sum()
+}

@@ -1,0 +1,377 @@
+//! The limits on one *unit*: a command, a transaction or a script.
+//!
+//! A unit has a number of steps and a number of bytes. [`crate::work::meter`] counts them while a command
+//! runs, and a [`Budget`] carries them from one command of the unit to the next.
+//!
+//! The structures that do the work charge the meter, so a new command is bounded without code of
+//! its own.
+//!
+//! Between commands, a write holds its net growth of the data and its [journal](crate::runtime::journal).
+//! Within a command it also holds all that the command has allocated. It may hold
+//! `command-bytes-max` plus the size of the distinct keys that it reads. `maxmemory` lowers that limit.
+//! Its real memory must also fit into the members' room.
+
+mod estimate;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+
+use smallvec::SmallVec;
+
+use super::journal::Journal;
+use super::state::State;
+use crate::data::{Entry, rolling};
+use crate::system::{
+    BUDGET_LEVEL, COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, MAXMEMORY, SCRIPT_STEPS_MAX,
+};
+use crate::work::{Meter, Resource, meter};
+
+pub use self::estimate::Estimate;
+pub(crate) use self::estimate::argument_steps;
+
+/// The bytes that a unit may use however low `maxmemory` is.
+const BYTES_UNDER_MAXMEMORY_MIN: u64 = 64 << 20;
+
+/// The bytes that a unit may use however little memory is free, and by which the data may exceed
+/// `maxmemory`. The largest default request fits.
+const SLACK_BYTES_MIN: u64 = 16 << 20;
+
+/// One write may take the data beyond `maxmemory` by this fraction of it.
+const SLACK_PARTS: u64 = 4;
+
+/// Reading a smaller value does not enlarge the budget.
+const CREDITED_BYTES_MIN: usize = 1 << 10;
+
+/// The limits of a unit, and the part that its finished commands have used.
+#[derive(Debug)]
+pub(crate) struct Budget {
+    steps: Limit,
+    /// The bytes without credit.
+    bytes: Limit,
+    /// The bytes with any credit, by the members' free memory.
+    room_bytes: u64,
+    /// The size of the data at the start of a write.
+    start_bytes: u64,
+    /// The size that a write may give the data.
+    ceiling_bytes: u64,
+    /// Keys of this version or later were made by the unit itself, and earn no credit.
+    first_version: u64,
+    steps_taken: Cell<u64>,
+    /// The bytes that were charged to its finished commands.
+    charged_bytes: Cell<u64>,
+    /// The bytes that the unit held after its last command.
+    held: Cell<Held>,
+    /// The meter with which the current command began.
+    command_start: Cell<Meter>,
+    /// The bytes that credit has added to that meter.
+    command_credit: Cell<u64>,
+    credit: RefCell<Credit>,
+}
+
+/// The bytes that a write holds between two commands.
+#[derive(Clone, Copy, Debug, Default)]
+struct Held {
+    /// Its journal and its growth of the data, as `maxmemory` counts it.
+    counted_bytes: u64,
+    /// At least its real memory. Zeros and copies take none, and a replaced value stays until the end.
+    resident_bytes: u64,
+}
+
+/// A limit, with the setting that sets it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Limit {
+    CommandSteps(u64),
+    ScriptSteps(u64),
+    CommandBytes(u64),
+    /// The bytes that `maxmemory` allows a unit.
+    BytesUnderMaxmemory(u64),
+    /// The size of the data that `maxmemory` tolerates.
+    Ceiling(u64),
+    /// The free memory of the tightest member.
+    Room(u64),
+    /// The fixed size of a script's heap.
+    ScriptHeap(u64),
+    /// The bytes that a script may write below [`BUDGET_LEVEL`].
+    ScriptWrites(u64),
+}
+
+/// The distinct large keys that a unit has read.
+#[derive(Debug, Default)]
+struct Credit {
+    bytes: u64,
+    /// Hashes of the first keys, which need no allocation, and of the others.
+    first: SmallVec<[u64; 4]>,
+    others: BTreeSet<u64>,
+}
+
+impl Budget {
+    /// Returns the budget of a read, or `None` below [`BUDGET_LEVEL`].
+    #[inline]
+    pub(crate) fn of_read(state: &State, has_script: bool) -> Option<Budget> {
+        let room = state.measured_room().map(|room| room.bytes);
+        (state.feature_level() >= BUDGET_LEVEL).then(|| Budget::new(state, has_script, room))
+    }
+
+    /// Returns the budget of a write, or `None` if the write needs none: the estimate shows that it
+    /// stays within its limits, or the level is below [`BUDGET_LEVEL`].
+    #[inline(always)]
+    pub(crate) fn of_write(
+        state: &State,
+        estimate: &Estimate,
+        first_version: u64,
+    ) -> Option<Budget> {
+        let is_small = estimate.steps <= state.setting(&COMMAND_STEPS_MAX)
+            && estimate.bytes <= state.setting(&COMMAND_BYTES_MAX).min(SLACK_BYTES_MIN);
+        match is_small || state.feature_level() < BUDGET_LEVEL {
+            true => None,
+            false => Budget::of_large_write(state, estimate, first_version),
+        }
+    }
+
+    #[inline(never)]
+    fn of_large_write(state: &State, estimate: &Estimate, first_version: u64) -> Option<Budget> {
+        let start_bytes = state.data_bytes();
+        let room = state.measured_room().map(|room| room.left(start_bytes));
+        let budget = Budget {
+            start_bytes,
+            ceiling_bytes: match state.setting(&MAXMEMORY) {
+                0 => u64::MAX,
+                limit => limit.saturating_add((limit / SLACK_PARTS).max(SLACK_BYTES_MIN)),
+            },
+            first_version,
+            ..Budget::new(state, estimate.has_script, room)
+        };
+        let fits = estimate.steps <= budget.steps.amount()
+            && estimate.bytes <= budget.bytes_left()
+            && estimate.bytes <= budget.ceiling_bytes.saturating_sub(start_bytes);
+        (!fits).then_some(budget)
+    }
+
+    #[inline]
+    fn new(state: &State, has_script: bool, room: Option<u64>) -> Budget {
+        let steps = state.setting(&COMMAND_STEPS_MAX);
+        let script_steps = state.setting(&SCRIPT_STEPS_MAX);
+        let bytes = state.setting(&COMMAND_BYTES_MAX);
+        let under_maxmemory = match state.setting(&MAXMEMORY) {
+            0 => u64::MAX,
+            limit => limit.max(BYTES_UNDER_MAXMEMORY_MIN),
+        };
+        Budget {
+            steps: match has_script && script_steps > steps {
+                true => Limit::ScriptSteps(script_steps),
+                false => Limit::CommandSteps(steps),
+            },
+            bytes: match under_maxmemory < bytes {
+                true => Limit::BytesUnderMaxmemory(under_maxmemory),
+                false => Limit::CommandBytes(bytes),
+            },
+            room_bytes: room.map_or(u64::MAX, |bytes| bytes.max(SLACK_BYTES_MIN)),
+            start_bytes: 0,
+            ceiling_bytes: u64::MAX,
+            first_version: u64::MAX,
+            steps_taken: Cell::new(0),
+            charged_bytes: Cell::new(0),
+            held: Cell::default(),
+            command_start: Cell::new(Meter::UNLIMITED),
+            command_credit: Cell::new(0),
+            credit: RefCell::default(),
+        }
+    }
+
+    /// Counts the steps of a finished command.
+    pub(crate) fn spend(&self, steps: u64) {
+        self.steps_taken.update(|sum| sum.saturating_add(steps));
+    }
+
+    /// Returns the bytes that were charged to a command that has ended with this meter.
+    pub(crate) fn command_bytes(&self, end: Meter) -> u64 {
+        let net_bytes = end.bytes_since(self.command_start());
+        self.command_credit.get().saturating_add_signed(net_bytes)
+    }
+
+    /// Counts the bytes of a finished write.
+    pub(crate) fn spend_bytes(&self, end: Meter) {
+        self.charged_bytes
+            .update(|sum| sum.saturating_add(self.command_bytes(end)));
+    }
+
+    /// Allows the running command more bytes for a key that it reads, unless it has read it before.
+    #[inline]
+    pub(crate) fn credit(&self, database: u8, entry: &Entry) {
+        let bytes = entry.value.data_bytes();
+        if bytes >= CREDITED_BYTES_MIN && entry.version < self.first_version && meter::is_limited()
+        {
+            self.credit_large(rolling::of_bytes(database.into(), &entry.key), bytes as u64);
+        }
+    }
+
+    fn credit_large(&self, hash: u64, bytes: u64) {
+        let before = self.bytes_left();
+        let mut credit = self.credit.borrow_mut();
+        if credit.first.contains(&hash) {
+            return;
+        } else if credit.first.len() < credit.first.inline_size() {
+            credit.first.push(hash);
+        } else if !credit.others.insert(hash) {
+            return;
+        }
+        credit.bytes += bytes;
+        drop(credit);
+        let allowed = self.bytes_left() - before;
+        self.command_credit.update(|sum| sum + allowed);
+        meter::allow_bytes(allowed);
+    }
+
+    /// Returns the meter for the next command.
+    #[inline]
+    pub(crate) fn begin_command(&self) -> Meter {
+        self.command_start
+            .set(Meter::new(self.steps_left(), self.bytes_left()));
+        self.command_credit.set(0);
+        self.command_start()
+    }
+
+    /// Returns the meter with which the current command began.
+    pub(crate) fn command_start(&self) -> Meter {
+        self.command_start.get()
+    }
+
+    /// Checks a write after one of its commands. A single command that adds no data always passes,
+    /// so that deletions work in any state.
+    pub(crate) fn check(
+        &self,
+        data_bytes: u64,
+        journal: &Journal,
+        is_single: bool,
+    ) -> Result<(), Limit> {
+        let has_grown = data_bytes > self.start_bytes;
+        let counted_bytes = (data_bytes + journal.bytes()).saturating_sub(self.start_bytes);
+        let resident_bytes = self
+            .charged_bytes
+            .get()
+            .min(counted_bytes + journal.old_value_bytes());
+        self.held.set(Held {
+            counted_bytes,
+            resident_bytes,
+        });
+        if has_grown && data_bytes > self.ceiling_bytes {
+            Err(Limit::Ceiling(self.ceiling_bytes))
+        } else if is_single && !has_grown {
+            Ok(())
+        } else if counted_bytes > self.counted_limit().amount() {
+            Err(self.counted_limit())
+        } else if resident_bytes > self.room_bytes {
+            Err(Limit::Room(self.room_bytes))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn steps_taken(&self) -> u64 {
+        self.steps_taken.get()
+    }
+
+    pub(crate) fn steps_left(&self) -> u64 {
+        self.steps.amount().saturating_sub(self.steps_taken.get())
+    }
+
+    /// Returns the limit behind a resource.
+    pub(crate) fn limit(&self, resource: Resource) -> Limit {
+        match resource {
+            Resource::Steps => self.steps,
+            Resource::Bytes if self.room_left() == self.bytes_left() => {
+                Limit::Room(self.room_bytes)
+            }
+            Resource::Bytes => self.counted_limit(),
+        }
+    }
+
+    #[inline]
+    fn bytes_left(&self) -> u64 {
+        let counted_left = self
+            .counted_limit()
+            .amount()
+            .saturating_sub(self.held.get().counted_bytes);
+        counted_left.min(self.room_left())
+    }
+
+    #[inline]
+    fn room_left(&self) -> u64 {
+        self.room_bytes
+            .saturating_sub(self.held.get().resident_bytes)
+    }
+
+    #[inline]
+    fn counted_limit(&self) -> Limit {
+        let credit = self.credit.borrow().bytes;
+        match self.bytes {
+            Limit::BytesUnderMaxmemory(bytes) => Limit::BytesUnderMaxmemory(bytes + credit),
+            limit => Limit::CommandBytes(limit.amount().saturating_add(credit)),
+        }
+    }
+}
+
+impl Limit {
+    #[inline]
+    pub(crate) fn amount(self) -> u64 {
+        let (Limit::CommandSteps(amount)
+        | Limit::ScriptSteps(amount)
+        | Limit::CommandBytes(amount)
+        | Limit::BytesUnderMaxmemory(amount)
+        | Limit::Ceiling(amount)
+        | Limit::Room(amount)
+        | Limit::ScriptHeap(amount)
+        | Limit::ScriptWrites(amount)) = self;
+        amount
+    }
+
+    /// Returns the error for `subject`, such as "the command", which this limit has stopped.
+    pub(crate) fn error(self, subject: &str) -> String {
+        const RAISE: &str = "do less at a time, or raise that setting";
+        let (code, reason, advice) = match self {
+            Limit::CommandSteps(steps) => (
+                "ERR",
+                format!("took more than {steps} steps (command-steps-max)"),
+                RAISE,
+            ),
+            Limit::ScriptSteps(steps) => (
+                "ERR",
+                format!("took more than {steps} steps (script-steps-max)"),
+                RAISE,
+            ),
+            Limit::CommandBytes(bytes) => (
+                "ERR",
+                format!("needed more than {bytes} bytes (command-bytes-max)"),
+                RAISE,
+            ),
+            Limit::BytesUnderMaxmemory(bytes) => (
+                "OOM",
+                format!("needed more than {bytes} bytes (maxmemory)"),
+                RAISE,
+            ),
+            Limit::Ceiling(bytes) => (
+                "OOM",
+                format!("would take the data beyond {bytes} bytes (maxmemory)"),
+                RAISE,
+            ),
+            Limit::Room(bytes) => (
+                "OOM",
+                format!("needed more than {bytes} bytes (the free memory of a node)"),
+                "do less at a time, or add memory",
+            ),
+            Limit::ScriptHeap(bytes) => (
+                "ERR",
+                format!("allocated more than {bytes} bytes"),
+                "do less at a time",
+            ),
+            Limit::ScriptWrites(bytes) => (
+                "ERR",
+                format!("wrote more than {bytes} bytes"),
+                "do less at a time",
+            ),
+        };
+        format!(
+            "{code} {subject} {reason} and was stopped: nothing that it did took effect; {advice}"
+        )
+    }
+}

@@ -1,0 +1,17 @@
+//! The description of commands: a row for each, and the table that indexes the rows.
+
+pub mod error_text;
+mod footprint;
+mod request_keys;
+pub(crate) mod row;
+mod spec;
+mod table;
+
+pub use self::footprint::Footprint;
+pub(crate) use self::footprint::possible_keys;
+pub use self::request_keys::{KeysError, command_keys, command_keys_and_flags};
+pub use self::spec::{
+    AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
+    Handler, ReadHandler, WriteHandler,
+};
+pub use self::table::CommandTable;

@@ -1,0 +1,670 @@
+//! The contexts through which handlers reach the data.
+//!
+//! A handler depends only on the state, its arguments and the log time. Its context resolves expiry,
+//! stamps versions and collects effects, so no handler can forget these.
+
+use std::any::Any;
+use std::cell::Cell;
+use std::ops::Range;
+
+use resp::Encoder;
+
+use super::budget::Budget;
+use super::state::State;
+use super::waits::{Pop, ReadWait, Request, WaitEvent, WaitingClient};
+use crate::data::{DataType, Database, Entry, Expiry, Garbage, KeyEvent, NewValue, Updated, Value};
+use crate::syntax::errors;
+use crate::system::{Parcel, WaitId};
+use crate::work::{Task, Work, meter, steps};
+
+/// The steps of finding a key.
+const KEY_STEPS: usize = 4;
+
+/// The effects of a command other than changed keys.
+pub trait Effects {
+    /// Delivers a published message. Returns the number of receivers on this node.
+    fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) -> i64;
+
+    /// Returns the number of receivers that a message would have on this node.
+    fn receivers(&self, sharded: bool, channel: &[u8]) -> i64 {
+        let _ = (sharded, channel);
+        0
+    }
+
+    /// Reports that a key was changed, created or expired.
+    fn key_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
+        let _ = (event, database, key);
+    }
+
+    /// The command has made its own changes. Further events come from eviction or waiting clients.
+    fn command_done(&mut self) {}
+
+    /// Looks for the client of a wait.
+    fn waiting_client(&self, gateway: u64, wait: WaitId) -> WaitingClient {
+        let _ = (gateway, wait);
+        WaitingClient::Elsewhere
+    }
+
+    /// Reports a change in the state of a wait.
+    fn wait_event(&mut self, gateway: u64, wait: WaitId, event: WaitEvent) {
+        let _ = (gateway, wait, event);
+    }
+
+    /// Reports that a blocking pop or a claim hands out elements.
+    fn popped(&mut self, pop: &Pop<'_>) {
+        let _ = pop;
+    }
+}
+
+/// The result of a read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[must_use]
+pub enum ReadOutcome {
+    /// The reply is valid.
+    Done,
+    /// The read found a key that has expired by the node's clock but not by log time. Discard the
+    /// reply, and repeat the read after an entry has advanced the log time.
+    DueByClock,
+    /// The reply is not complete: see [`WriteOutcome::Paused`].
+    Paused,
+    /// The read has exceeded its budget. [`Store::take_stop_error`](crate::Store::take_stop_error) replaces its reply.
+    Stopped,
+}
+
+/// The result of a write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WriteOutcome {
+    /// The write took effect, and the reply is valid.
+    Done,
+    /// The write needs more turns. Keep the partial reply and execute the same command again in the
+    /// next turn. Execute nothing else until it is done.
+    Paused,
+    /// The write has exceeded its budget and is undone, with its whole transaction. Skip the rest of
+    /// that transaction. [`Store::take_stop_error`](crate::Store::take_stop_error) replaces the reply.
+    Stopped,
+}
+
+/// The node-local inputs of a read.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadEnv {
+    /// The serving node's estimate of the current log time, in milliseconds since the epoch.
+    pub wall_ms: u64,
+    /// A seed that differs for each read, for commands such as RANDOMKEY.
+    pub seed: u64,
+}
+
+/// The context of a read command.
+///
+/// Keys expire by log time, the time of the last applied entry. A key may be past its expiry by the
+/// node's clock only. Showing it would extend its life, and hiding it would contradict other nodes.
+/// Such a read is therefore stopped and sent through the log.
+pub struct ReadContext<'a> {
+    state: &'a State,
+    database: u8,
+    env: ReadEnv,
+    budget: Option<&'a Budget>,
+    due: Cell<bool>,
+    may_pause: bool,
+}
+
+impl<'a> ReadContext<'a> {
+    pub(crate) fn new(
+        state: &'a State,
+        database: u8,
+        env: ReadEnv,
+        budget: Option<&'a Budget>,
+        may_pause: bool,
+    ) -> Self {
+        ReadContext {
+            state,
+            database,
+            env,
+            budget,
+            due: Cell::new(false),
+            may_pause,
+        }
+    }
+
+    /// Begins or continues the command's loops. `S` holds the variables that outlive a turn.
+    pub(crate) fn task<S: Any + Default>(&self) -> (Task, S) {
+        Task::resume(self.work(), self.may_pause)
+    }
+
+    pub(crate) fn work(&self) -> &Work {
+        self.state.work()
+    }
+
+    /// Replies with an array that holds the result of one lookup for each name. May pause.
+    pub(crate) fn reply_each(
+        &self,
+        names: &[&[u8]],
+        out: &mut Encoder<'_>,
+        reply: impl Fn(&[u8], &mut Encoder<'_>),
+    ) {
+        let (mut task, ()) = self.task();
+        task.once(|| out.array(names.len()));
+        task.repeat(0..names.len(), steps::LOOKUP, |part| {
+            names[part].iter().for_each(|name| reply(name, out));
+        });
+        task.finish(self.work(), ());
+    }
+
+    pub(crate) fn budget(&self) -> Option<&'a Budget> {
+        self.budget
+    }
+
+    /// Returns true if the reply will be thrown away: see [`ReadOutcome::DueByClock`].
+    pub(crate) fn is_due(&self) -> bool {
+        self.due.get()
+    }
+
+    /// The value of a key. Counts as a hit or a miss.
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&'a Value> {
+        self.entry(key).map(|entry| &entry.value)
+    }
+
+    /// Returns the key's value as a `T`, or `None` if the key is absent. Replies WRONGTYPE for
+    /// another type. Counts as a hit or a miss.
+    pub(crate) fn lookup<T: DataType>(
+        &self,
+        key: &[u8],
+        out: &mut Encoder<'_>,
+    ) -> Result<Option<&'a T>, Replied> {
+        typed(self.get(key), out)
+    }
+
+    /// The entry of a key. Counts as a hit or a miss.
+    pub(crate) fn entry(&self, key: &[u8]) -> Option<&'a Entry> {
+        charge_key(key);
+        let entry = self.database().raw(key).filter(|entry| self.shows(entry));
+        if let (Some(entry), Some(budget)) = (entry, self.budget) {
+            budget.credit(self.database, entry);
+        }
+        // A paused read looks its keys up again in each turn.
+        if !self.work().has_task() {
+            self.state.counters().count_lookup(entry.is_some());
+            if entry.is_none() {
+                self.state.trace_miss(self.database, key);
+            }
+        }
+        entry
+    }
+
+    /// Returns true if an entry is visible, which means that it has not expired.
+    pub(crate) fn shows(&self, entry: &Entry) -> bool {
+        if entry.is_expired(self.state.time_ms()) {
+            return false;
+        }
+        let next_expiry = entry.value.next_expiry(self.state.time_ms());
+        let has_due = next_expiry.is_some_and(|expiry| expiry <= self.env.wall_ms);
+        if has_due || entry.is_expired(self.env.wall_ms) {
+            self.due.set(true);
+        }
+        true
+    }
+
+    /// Returns the time from which TTLs are measured: the later of log time and the node's clock.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.state.time_ms().max(self.env.wall_ms)
+    }
+
+    /// Notes whether the read wants to wait.
+    pub(crate) fn set_wait(&self, wait: Option<ReadWait>) {
+        self.state.waits.read.replace(wait);
+    }
+
+    pub(crate) fn seed(&self) -> u64 {
+        self.env.seed
+    }
+
+    /// Runs a read in the database that a script has selected.
+    pub(crate) fn read_in(
+        &self,
+        database: u8,
+        may_pause: bool,
+        read: impl FnOnce(&ReadContext<'_>),
+    ) {
+        let context = ReadContext::new(self.state, database, self.env, self.budget, may_pause);
+        read(&context);
+        self.due.set(self.due.get() || context.due.get());
+    }
+
+    pub(crate) fn database_number(&self) -> u8 {
+        self.database
+    }
+
+    pub(crate) fn database(&self) -> &'a Database {
+        self.state.database(self.database)
+    }
+
+    /// Returns the whole state, for commands that span databases.
+    pub(crate) fn state(&self) -> &'a State {
+        self.state
+    }
+}
+
+/// The context of a command that is being applied.
+pub struct WriteContext<'a> {
+    state: &'a mut State,
+    database: u8,
+    version: u64,
+    effects: &'a mut dyn Effects,
+    may_pause: bool,
+}
+
+impl<'a> WriteContext<'a> {
+    pub(crate) fn new(
+        state: &'a mut State,
+        database: u8,
+        version: u64,
+        effects: &'a mut dyn Effects,
+    ) -> Self {
+        WriteContext {
+            state,
+            database,
+            version,
+            effects,
+            may_pause: false,
+        }
+    }
+
+    /// Allows or forbids pauses. By default they are forbidden, as for serving a waiting client.
+    pub(crate) fn pausable(mut self, may_pause: bool) -> Self {
+        self.may_pause = may_pause;
+        self
+    }
+
+    /// Begins or continues the command's loops. `S` holds the variables that outlive a turn.
+    pub(crate) fn task<S: Any + Default>(&self) -> (Task, S) {
+        Task::resume(self.work(), self.may_pause)
+    }
+
+    pub(crate) fn work(&self) -> &Work {
+        self.state.work()
+    }
+
+    pub(crate) fn in_database(&mut self, database: u8) -> WriteContext<'_> {
+        WriteContext {
+            state: self.state,
+            database,
+            version: self.version,
+            effects: self.effects,
+            may_pause: false,
+        }
+    }
+
+    /// Sets the value of a key, replacing an existing value of any type.
+    pub(crate) fn set<'v>(
+        &mut self,
+        event: KeyEvent,
+        key: &[u8],
+        value: impl Into<NewValue<'v>>,
+        expiry: Expiry,
+    ) {
+        let (value, version, time_ms) = (value.into(), self.version, self.now_ms());
+        if let NewValue::Bytes(bytes) = value {
+            meter::charge_stored(bytes.len());
+        }
+        let is_new = self.changing(key).set(key, value, expiry, version, time_ms);
+        self.notify_expired();
+        if is_new {
+            self.notify(KeyEvent::New, key);
+        }
+        self.notify(event, key);
+    }
+
+    /// Calls `change` on the key's value, or on an empty value if the key is absent. `change`
+    /// returns its result and an event, or no event if it changed nothing.
+    ///
+    /// After a change the key gets a new version for WATCH. It is created if it was absent, and
+    /// removed if its value is now empty. For a value of another type this replies WRONGTYPE.
+    pub(crate) fn update<T: DataType, R>(
+        &mut self,
+        key: &[u8],
+        out: &mut Encoder<'_>,
+        change: impl FnOnce(&mut T) -> (R, Option<KeyEvent>),
+    ) -> Result<R, Replied> {
+        self.try_update(key, change).ok_or_else(|| {
+            out.error(errors::WRONG_TYPE);
+            Replied
+        })
+    }
+
+    /// Like [`WriteContext::update`], but returns `None` for a value of another type.
+    pub(crate) fn try_update<T: DataType, R>(
+        &mut self,
+        key: &[u8],
+        change: impl FnOnce(&mut T) -> (R, Option<KeyEvent>),
+    ) -> Option<R> {
+        let (version, time_ms) = (self.version, self.now_ms());
+        let updated = self.changing(key).update(key, version, time_ms, change);
+        self.notify_expired();
+        let Updated {
+            result,
+            event,
+            is_created,
+            is_removed,
+        } = updated?;
+        if let Some(event) = event {
+            if is_created {
+                self.notify(KeyEvent::New, key);
+            }
+            self.notify(event, key);
+            if is_removed {
+                self.notify(KeyEvent::DEL, key);
+            }
+        }
+        Some(result)
+    }
+
+    /// Runs [`WriteContext::update`] as a loop of a task. `change` handles a part of `range`, and
+    /// returns true if the command has changed the value so far. The event is raised once, at the end.
+    pub(crate) fn update_in_parts<T: DataType>(
+        &mut self,
+        task: &mut Task,
+        key: &[u8],
+        range: Range<usize>,
+        event: KeyEvent,
+        out: &mut Encoder<'_>,
+        mut change: impl FnMut(&mut T, Range<usize>) -> bool,
+    ) -> Result<(), Replied> {
+        let (end, time_ms) = (range.end, self.now_ms());
+        let mut is_gone = Ok(false);
+        task.repeat_until(range, steps::CHANGE, |part| {
+            is_gone = self.update(key, out, |value: &mut T| {
+                let is_last = part.end == end;
+                let is_changed = change(value, part);
+                let is_gone = is_changed && (value.is_absent() || value.is_expired(time_ms));
+                let event = if is_last || is_gone {
+                    event
+                } else {
+                    KeyEvent::Hidden
+                };
+                (is_gone, is_changed.then_some(event))
+            });
+            is_gone.unwrap_or(true)
+        });
+        is_gone.map(|_| ())
+    }
+
+    /// Runs a whole command of the form `NAME key element...`. Replies the number of elements for which `change`
+    /// returns true.
+    pub(crate) fn update_each<T: DataType>(
+        &mut self,
+        args: &[&[u8]],
+        event: KeyEvent,
+        out: &mut Encoder<'_>,
+        change: impl Fn(&mut T, &[u8]) -> bool,
+    ) {
+        let (mut task, mut count) = self.task::<i64>();
+        let change_part = |value: &mut T, part: Range<usize>| {
+            for element in &args[part] {
+                count += i64::from(change(value, element));
+            }
+            count > 0
+        };
+        let updated =
+            self.update_in_parts(&mut task, args[1], 2..args.len(), event, out, change_part);
+        if let (Ok(()), Some(count)) = (updated, task.finish(self.work(), count)) {
+            out.integer(count);
+        }
+    }
+
+    /// Removes a key. Returns true if it existed.
+    pub(crate) fn remove(&mut self, event: KeyEvent, key: &[u8]) -> bool {
+        let time_ms = self.now_ms();
+        let is_removed = self.changing(key).remove(key, time_ms);
+        self.notify_expired();
+        if is_removed {
+            self.notify(event, key);
+        }
+        is_removed
+    }
+
+    /// Removes a key and returns its entry.
+    pub(crate) fn take(&mut self, event: KeyEvent, key: &[u8]) -> Option<Entry> {
+        let time_ms = self.now_ms();
+        let taken = self.changing(key).take(key, time_ms);
+        self.notify_expired();
+        if taken.is_some() {
+            self.notify(event, key);
+        }
+        taken
+    }
+
+    /// Queues a removed part of a collection to be freed in small steps.
+    pub fn discard(&mut self, garbage: Garbage) {
+        self.state.database_mut(self.database).discard(garbage);
+    }
+
+    /// Sets or clears the expiry of a key. Returns true if the key exists. The caller must handle a
+    /// time in the past: EXPIRE deletes the key instead.
+    pub(crate) fn set_expire_at(&mut self, key: &[u8], expire_at: Option<u64>) -> bool {
+        let (version, time_ms) = (self.version, self.now_ms());
+        let database = self.changing(key);
+        let is_there = database.set_expire_at(key, expire_at, version, time_ms);
+        self.notify_expired();
+        if is_there {
+            let is_set = expire_at.is_some();
+            self.notify(
+                if is_set {
+                    KeyEvent::EXPIRE
+                } else {
+                    KeyEvent::PERSIST
+                },
+                key,
+            );
+        }
+        is_there
+    }
+
+    /// Raises events for the expired keys that the last change removed.
+    #[inline]
+    fn notify_expired(&mut self) {
+        if self.state.database(self.database).has_expired() {
+            self.notify_each_expired();
+        }
+    }
+
+    #[cold]
+    fn notify_each_expired(&mut self) {
+        for key in self.state.database_mut(self.database).take_expired() {
+            self.notify(KeyEvent::Expired, &key);
+        }
+    }
+
+    /// Blocks the command until one of the keys is ready, then executes it again. `keys` is a range
+    /// of arguments. `until_ms` is a deadline in log time, or 0 for none.
+    ///
+    /// Returns false in transactions and scripts, which never block. The handler must then reply.
+    pub(crate) fn wait(&mut self, keys: Range<usize>, until_ms: u64) -> bool {
+        self.request_wait(Request {
+            keys,
+            until_ms,
+            hears_of_loss: false,
+        })
+    }
+
+    /// Like [`WriteContext::wait`], but also wakes the command when one of the keys is deleted.
+    pub(crate) fn wait_for_group(&mut self, keys: Range<usize>, until_ms: u64) -> bool {
+        self.request_wait(Request {
+            keys,
+            until_ms,
+            hears_of_loss: true,
+        })
+    }
+
+    fn request_wait(&mut self, request: Request) -> bool {
+        let may_wait = !self.state.is_in_transaction() && !self.state.is_in_script();
+        if may_wait {
+            self.state.waits.request = Some(request);
+        }
+        may_wait
+    }
+
+    /// Returns true if the command is being executed again for a waiting client.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.state.waits.is_serving
+    }
+
+    /// Replies with elements taken from a key. For a waiting client they are set aside until its
+    /// node confirms that the client is still connected.
+    pub(crate) fn hand_out(&mut self, parcel: Parcel, out: &mut Encoder<'_>) {
+        match self.is_serving() {
+            true => self.state.waits.parcel = Some(parcel),
+            false => {
+                parcel.reply(out);
+                if let Some(pop) = self.state.pop_of(self.database, None, &parcel) {
+                    self.effects.popped(&pop);
+                }
+            }
+        }
+    }
+
+    /// Raises an additional event for a changed key.
+    pub(crate) fn notify(&mut self, event: KeyEvent, key: &[u8]) {
+        if event != KeyEvent::Hidden {
+            self.state.waits.note_change(self.database, key);
+            self.raise(event, key);
+        }
+    }
+
+    /// Reports that whole databases have changed.
+    pub(crate) fn notify_databases(&mut self) {
+        self.in_database(0).raise(KeyEvent::Databases, b"");
+    }
+
+    /// Delivers an event, or holds it while the write can still be undone.
+    #[inline]
+    fn raise(&mut self, event: KeyEvent, key: &[u8]) {
+        match self.state.unit.journal() {
+            Some(journal) => journal.hold_event(event, self.database, key),
+            None => self.effects.key_event(event, self.database, key),
+        }
+    }
+
+    /// Publishes a message. Returns the number of receivers on this node.
+    pub(crate) fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) -> i64 {
+        let Some(journal) = self.state.unit.journal() else {
+            return self.effects.publish(sharded, channel, message);
+        };
+        journal.hold_message(sharded, channel, message);
+        // The number of receivers differs between nodes, so a script sees none.
+        match self.state.is_in_script() {
+            true => 0,
+            false => meter::free(|| self.effects.receivers(sharded, channel)),
+        }
+    }
+
+    /// Returns the key's value as a `T`, or `None` if the key is absent. Replies WRONGTYPE for
+    /// another type.
+    pub(crate) fn lookup<T: DataType>(
+        &self,
+        key: &[u8],
+        out: &mut Encoder<'_>,
+    ) -> Result<Option<&T>, Replied> {
+        typed(self.get(key), out)
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&Value> {
+        self.entry(key).map(|entry| &entry.value)
+    }
+
+    pub(crate) fn entry(&self, key: &[u8]) -> Option<&Entry> {
+        self.entry_in(self.database, key)
+    }
+
+    #[inline]
+    pub(super) fn entry_in(&self, database: u8, key: &[u8]) -> Option<&Entry> {
+        charge_key(key);
+        let entry = self.state.database(database).live(key, self.now_ms());
+        if let (Some(entry), Some(budget)) = (entry, self.budget()) {
+            budget.credit(database, entry);
+        }
+        entry
+    }
+
+    /// Returns true if a key exists.
+    pub(crate) fn exists(&self, key: &[u8]) -> bool {
+        self.entry(key).is_some()
+    }
+
+    pub(crate) fn budget(&self) -> Option<&Budget> {
+        self.state.budget()
+    }
+
+    /// Returns the log time. Writes must use no other clock.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.state.time_ms()
+    }
+
+    /// Returns the cluster's feature level at this entry. Behaviour that differs between releases
+    /// must depend on it, because members of the previous release apply the same entry.
+    pub fn feature_level(&self) -> u32 {
+        self.state.feature_level()
+    }
+
+    /// Returns the version that this command gives to the keys it changes.
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(crate) fn database_number(&self) -> u8 {
+        self.database
+    }
+
+    /// Returns the whole state, for commands that affect entire databases.
+    pub(crate) fn state_mut(&mut self) -> &mut State {
+        self.state
+    }
+
+    pub(crate) fn state(&self) -> &State {
+        self.state
+    }
+
+    /// See [`State::end_script`].
+    pub(crate) fn end_script(&mut self, keeps: bool) {
+        self.state.end_script(keeps, self.effects);
+    }
+
+    /// Returns a random number that is equal on all replicas. `draw` distinguishes the numbers of
+    /// one command.
+    pub(crate) fn seed(&self, draw: u64) -> u64 {
+        self.state.seed(self.version, draw)
+    }
+
+    /// Records that `key` is about to change, and returns its database.
+    #[inline]
+    fn changing(&mut self, key: &[u8]) -> &mut Database {
+        // A change also hashes the key, and may copy it.
+        meter::charge(2 * KEY_STEPS + key.len() / 4);
+        self.state.note_change(self.database, key);
+        self.state.database_mut(self.database)
+    }
+}
+
+#[inline]
+fn charge_key(key: &[u8]) {
+    meter::charge(KEY_STEPS + key.len() / 16);
+}
+
+/// Returns a value as a `T`, or `None` if its key is absent. Replies WRONGTYPE for another type.
+pub(crate) fn typed<'v, T: DataType>(
+    value: Option<&'v Value>,
+    out: &mut Encoder<'_>,
+) -> Result<Option<&'v T>, Replied> {
+    let Some(value) = value else {
+        return Ok(None);
+    };
+    match T::of(value) {
+        Some(value) => Ok(Some(value)),
+        None => {
+            out.error(errors::WRONG_TYPE);
+            Err(Replied)
+        }
+    }
+}
+
+/// The mark that an error was replied, so the handler must return.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Replied;

@@ -1,0 +1,195 @@
+//! Records what a write has changed, so that it can be undone, and holds its effects until its end.
+//!
+//! Before a key changes for the first time, the journal keeps its entry: a clone shares the value.
+//! A flushed database is kept whole. So the journal never holds more than one old version of anything.
+//! Events and messages wait in the journal, because no client may see a write that is undone.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::context::Effects;
+use crate::data::{Database, Entry, Key, KeyEvent};
+use crate::system::SYSTEM_DATABASE;
+
+const DATABASES: usize = SYSTEM_DATABASE as usize + 1;
+
+/// The bytes counted for a key's old entry, apart from its name.
+const KEY_BYTES: u64 = 160;
+
+/// The bytes counted for a held event or message, apart from its text.
+const EFFECT_BYTES: u64 = 96;
+
+/// The changes of one command, transaction or script.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    /// For each database, the number that it had at the start. SWAPDB changes it.
+    origins: [u8; DATABASES],
+    /// The old contents, by that first number.
+    old: Vec<OldDatabase>,
+    held: VecDeque<Held>,
+    /// The number of changes so far, including repeated changes of a key.
+    change_count: u64,
+    /// The memory that the journal holds, apart from the old values of single keys.
+    bytes: u64,
+    /// The size of those old values. They share all that the write has not changed.
+    old_value_bytes: u64,
+}
+
+#[derive(Debug, Default)]
+struct OldDatabase {
+    /// The entries at the start. `None` is an absent key.
+    keys: BTreeMap<Key, Option<Entry>>,
+    /// The database at its first flush. Later changes need no record.
+    flushed: Option<Box<Database>>,
+}
+
+/// An effect that clients must not see before the write is certain.
+#[derive(Debug)]
+enum Held {
+    Event(KeyEvent, u8, Key),
+    Message(bool, Box<[u8]>, Box<[u8]>),
+}
+
+impl Journal {
+    pub(crate) fn new() -> Self {
+        Journal {
+            origins: std::array::from_fn(|number| number as u8),
+            old: Vec::new(),
+            held: VecDeque::new(),
+            change_count: 0,
+            bytes: 0,
+            old_value_bytes: 0,
+        }
+    }
+
+    /// Notes a key that is about to change. Returns its entry if this is its first change.
+    pub(crate) fn note<'a>(
+        &mut self,
+        number: u8,
+        database: &'a Database,
+        key: &[u8],
+    ) -> Option<&'a Entry> {
+        let old = self.change(number);
+        if old.flushed.is_some() || old.keys.contains_key(key) {
+            return None;
+        }
+        let entry = database.raw(key);
+        old.keys.insert(Key::new(key), entry.cloned());
+        self.bytes += KEY_BYTES + 2 * key.len() as u64;
+        self.old_value_bytes += entry.map_or(0, |entry| entry.value.data_bytes() as u64);
+        entry
+    }
+
+    /// Empties a database. `bytes` is the size of its contents.
+    pub(crate) fn flush(&mut self, number: u8, database: &mut Database, bytes: u64) {
+        let old = self.change(number);
+        if old.flushed.is_some() {
+            return database.clear();
+        }
+        old.flushed = Some(Box::new(database.take_contents()));
+        self.bytes += bytes;
+    }
+
+    pub(crate) fn swapped(&mut self, first: u8, second: u8) {
+        self.change_count += 1;
+        self.origins.swap(usize::from(first), usize::from(second));
+    }
+
+    pub(crate) fn hold_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
+        self.bytes += EFFECT_BYTES + key.len() as u64;
+        self.held
+            .push_back(Held::Event(event, database, Key::new(key)));
+    }
+
+    pub(crate) fn hold_message(&mut self, sharded: bool, channel: &[u8], message: &[u8]) {
+        self.bytes += EFFECT_BYTES + (channel.len() + message.len()) as u64;
+        self.held
+            .push_back(Held::Message(sharded, channel.into(), message.into()));
+    }
+
+    /// Delivers up to `count` effects or frees as many old entries. Returns true when none remain.
+    pub(crate) fn commit(
+        &mut self,
+        databases: &mut [Database],
+        effects: &mut dyn Effects,
+        count: usize,
+    ) -> bool {
+        for _ in 0..count {
+            match self.held.pop_front() {
+                Some(Held::Event(event, database, key)) => effects.key_event(event, database, &key),
+                Some(Held::Message(sharded, channel, message)) => {
+                    effects.publish(sharded, &channel, &message);
+                }
+                None => {
+                    let Some(old) = self.old.last_mut() else {
+                        return true;
+                    };
+                    // The garbage of any database is freed alike.
+                    if let Some(flushed) = old.flushed.take() {
+                        databases[0].discard_database(*flushed);
+                    }
+                    match old.keys.pop_first() {
+                        Some((_, Some(entry))) => databases[0].discard_value(entry.value),
+                        Some((_, None)) => {}
+                        None => drop(self.old.pop()),
+                    }
+                }
+            }
+        }
+        false
+    }
+
+    /// Drops up to `count` effects or puts back as many old entries. Returns true when none remain.
+    pub(crate) fn undo(&mut self, databases: &mut [Database], count: usize) -> bool {
+        for number in 0..DATABASES {
+            while usize::from(self.origins[number]) != number {
+                let origin = usize::from(self.origins[number]);
+                databases.swap(number, origin);
+                self.origins.swap(number, origin);
+            }
+        }
+        for _ in 0..count {
+            if self.held.pop_back().is_some() {
+                continue;
+            }
+            let Some(number) = self.old.len().checked_sub(1) else {
+                return true;
+            };
+            let (old, database) = (&mut self.old[number], &mut databases[number]);
+            if let Some(flushed) = old.flushed.take() {
+                database.put_contents(*flushed);
+            }
+            match old.keys.pop_first() {
+                Some((key, entry)) => database.restore(&key, entry),
+                None => drop(self.old.pop()),
+            }
+        }
+        false
+    }
+
+    pub(crate) fn change_count(&self) -> u64 {
+        self.change_count
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(crate) fn old_value_bytes(&self) -> u64 {
+        self.old_value_bytes
+    }
+
+    /// Returns true if users, settings, scripts or functions may have changed.
+    pub(crate) fn has_system_changes(&self) -> bool {
+        self.old.len() == DATABASES
+    }
+
+    /// Counts a change of a database, and returns its old contents.
+    fn change(&mut self, number: u8) -> &mut OldDatabase {
+        self.change_count += 1;
+        let origin = usize::from(self.origins[usize::from(number)]);
+        if self.old.len() <= origin {
+            self.old.resize_with(origin + 1, OldDatabase::default);
+        }
+        &mut self.old[origin]
+    }
+}

@@ -1,0 +1,307 @@
+//! The memory limit: counts the data, refuses writes when the store is full, and evicts keys.
+//!
+//! The store is *full* while the data exceeds `maxmemory`, or has used up the room that the members'
+//! memory leaves. Only `maxmemory` evicts.
+//!
+//! Every replica must refuse the same writes and evict the same keys. So the count depends only on
+//! the data, never on allocations, and a replica that loads a snapshot arrives at the same number.
+//! The formula and the choice of victims are part of the log's meaning. Changing either needs a
+//! new feature level.
+//!
+//! A command, a script and a transaction are each one *unit*. The limit is checked when a unit
+//! begins, and keys are evicted when it ends. No unit is cut off halfway or sees a key vanish.
+
+mod groups;
+mod reserve;
+
+use std::cell::Cell;
+
+use script::Flags;
+
+use super::command::{CommandFlags, CommandId, CommandSpec};
+use super::context::Effects;
+use super::state::State;
+use crate::data::{Database, Entry, KEY_BYTES, Key, KeyEvent, Keyspace, Position, Random};
+use crate::system::{
+    DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, System, tables,
+};
+
+/// The reply to a write that is refused because the data exceeds `maxmemory`.
+pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+
+/// The reply to a write that is refused because the data has used up the room.
+pub const OUT_OF_ROOM: &str = "OOM a node of the cluster has too little free memory, nothing was written; \
+    try again, delete keys, or add memory to the node that `quorate status` names";
+
+const SET: CommandId = CommandId(101);
+
+/// Keys that an entry may evict, beyond those that make room for its own arguments.
+pub const EVICT_PER_ENTRY_MAX: usize = 1_000;
+
+/// Random keys that `volatile-random` tries before it uses the index of expiries.
+const SAMPLES_MAX: usize = 4;
+
+/// The stored values of `maxmemory-policy`.
+const VOLATILE_TTL: u64 = 1;
+const VOLATILE_RANDOM: u64 = 2;
+const ALLKEYS_RANDOM: u64 = 3;
+
+/// The limit's bookkeeping. Snapshots are taken between entries, and keep only the system database.
+#[derive(Debug, Default)]
+pub(crate) struct MemoryLimit {
+    /// A copy of the room in the system database.
+    room: Option<MemoryRoom>,
+    /// A copy of the ceiling in the system database: see [`reserve`].
+    ceiling: Option<u64>,
+    /// The room was not used up at the last check in this entry, and only SETs have run since.
+    has_room: bool,
+    /// A unit has begun and not ended.
+    is_in_unit: bool,
+    /// The store was full when that unit began.
+    was_full: bool,
+    /// The running script declares `allow-oom`.
+    script_allows_oom: Cell<bool>,
+    /// Keys that the current entry may still evict.
+    evictions_left: usize,
+    /// Keys evicted by this process. Only a statistic.
+    evicted_count: Cell<u64>,
+}
+
+impl MemoryLimit {
+    pub(crate) fn of(system: System<'_>) -> Self {
+        MemoryLimit {
+            room: tables::MEMORY_ROOM.get(system, &()),
+            ceiling: tables::MEMORY_CEILING.get(system, &()),
+            ..MemoryLimit::default()
+        }
+    }
+}
+
+impl State {
+    /// Returns the number of keys that hold the limit's state. Counts of keys omit them, because no client
+    /// has made them.
+    pub(crate) fn bookkeeping_key_count(&self) -> usize {
+        usize::from(self.memory.room.is_some()) + usize::from(self.memory.ceiling.is_some())
+    }
+
+    pub(crate) fn evicted_count(&self) -> &Cell<u64> {
+        &self.memory.evicted_count
+    }
+
+    pub(crate) fn measured_room(&self) -> Option<MemoryRoom> {
+        self.memory.room
+    }
+
+    pub(crate) fn memory_room(&self) -> Option<u64> {
+        Some(self.memory.room?.left(self.data_bytes()))
+    }
+
+    /// Stores the room of [`MemoryRoom::to_args`]. Returns false for any other QUORATE SET.
+    pub(crate) fn set_room(&mut self, args: &[&[u8]]) -> bool {
+        let room = MemoryRoom::of_args(args);
+        if room.is_none() || self.feature_level() < MEMORY_ROOM_LEVEL {
+            return false;
+        }
+        let room = room.filter(|room| room.bytes != MemoryRoom::UNLIMITED_BYTES);
+        self.memory.room = room;
+        self.set_record(&tables::MEMORY_ROOM, &(), room.as_ref());
+        true
+    }
+
+    /// Ends a unit that was undone. It evicts nothing.
+    pub(crate) fn skip_eviction(&mut self) {
+        self.memory.is_in_unit = false;
+    }
+
+    pub(crate) fn data_bytes(&self) -> u64 {
+        let databases = self.databases().iter();
+        let counts = databases.map(|database| database.keys().count());
+        let bytes: u64 = counts.map(|it| it.at_level(self.feature_level())).sum();
+        // The parts of a bulk write do not count, or a DEL could exceed `maxmemory`.
+        bytes - self.system().expiring_bytes()
+    }
+
+    pub(crate) fn memory_error(&self) -> &'static str {
+        let limit = self.setting(&MAXMEMORY);
+        match limit == 0 || (self.memory_room() == Some(0) && self.data_bytes() <= limit) {
+            true => OUT_OF_ROOM,
+            false => OUT_OF_MEMORY,
+        }
+    }
+
+    pub(crate) fn needs_eviction(&self) -> bool {
+        self.exceeds_maxmemory()
+            && (0..DATABASE_COUNT).any(|number| self.candidate_count(number) > 0)
+    }
+
+    /// Begins a unit, unless one is under way. Returns false if the write must be refused. The
+    /// caller of a transaction has checked the flags of all its commands before the first one runs.
+    #[inline]
+    pub(crate) fn admit_write(&mut self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
+        if !self.memory.is_in_unit {
+            let is_full = self.exceeds_maxmemory() || !self.check_room(spec);
+            self.memory.was_full = is_full;
+            if is_full != self.is_rationed() {
+                self.set_rationed(is_full);
+            }
+            if is_full && spec.flags.contains(CommandFlags::DENYOOM) {
+                return false;
+            }
+        }
+        // A paused command was checked when it began.
+        if self.is_rationed() && !self.is_paused() && self.refuses_consumer(spec, number, args) {
+            return false;
+        }
+        self.memory.is_in_unit = true;
+        true
+    }
+
+    /// Returns true if there is room for a new unit. Consecutive SETs of an entry share one check:
+    /// they add little more than the entry's bytes, and the count would slow each of them down.
+    #[inline]
+    fn check_room(&mut self, spec: &CommandSpec) -> bool {
+        let is_plain = spec.id == SET && !self.is_in_transaction();
+        if is_plain && self.memory.has_room {
+            return true;
+        }
+        let has_room = self.memory_room() != Some(0);
+        self.memory.has_room = has_room && is_plain;
+        has_room
+    }
+
+    #[inline]
+    pub(crate) fn exceeds_maxmemory(&self) -> bool {
+        let limit = self.setting(&MAXMEMORY);
+        limit != 0 && self.data_bytes() > limit
+    }
+
+    /// Returns the error for a script that may not start. A script without a `#!` line has no
+    /// flags. It always starts, and [`State::refuses_script_write`] checks its commands.
+    pub(crate) fn script_refusal(&self, flags: Option<Flags>) -> Option<&'static str> {
+        let has = |flag| flags.is_some_and(|flags| flags.contains(flag));
+        self.memory.script_allows_oom.set(has(Flags::ALLOW_OOM));
+        let may_start = flags.is_none() || has(Flags::ALLOW_OOM) || has(Flags::NO_WRITES);
+        (self.memory.was_full && !may_start).then(|| self.memory_error())
+    }
+
+    /// Returns true if the running script may not call a command. As in Redis, a script that has
+    /// written already runs to its end.
+    pub(crate) fn refuses_script_write(
+        &self,
+        spec: &CommandSpec,
+        number: u8,
+        args: &[&[u8]],
+    ) -> bool {
+        self.memory.was_full
+            && !self.memory.script_allows_oom.get()
+            && !self.has_changes()
+            && (spec.flags.contains(CommandFlags::DENYOOM)
+                || self.refuses_consumer(spec, number, args))
+    }
+
+    /// Ends a write. The write pays for the evictions that its arguments can cause, so that a large
+    /// batch does not exhaust the entry's allowance.
+    #[inline]
+    pub(crate) fn allow_evictions(&mut self, args: &[&[u8]]) {
+        if self.setting(&MAXMEMORY) != 0 {
+            let keys: usize = args.iter().map(|arg| 1 + arg.len() / KEY_BYTES).sum();
+            self.memory.evictions_left += keys.min(EVICT_PER_ENTRY_MAX);
+        }
+    }
+
+    /// Ends the unit that is under way, if there is one.
+    #[inline]
+    pub(crate) fn evict_after_unit(&mut self, effects: &mut dyn Effects) {
+        if std::mem::take(&mut self.memory.is_in_unit) && self.exceeds_maxmemory() {
+            while let Some((database, key)) = self.evict_one() {
+                effects.key_event(KeyEvent::Evicted, database, &key);
+            }
+        }
+    }
+
+    /// Begins an entry by evicting keys that earlier entries had to leave. Returns their events.
+    pub(crate) fn evict_before_entry(&mut self) -> Vec<(KeyEvent, u8, Key)> {
+        (self.memory.is_in_unit, self.memory.has_room) = (false, false);
+        self.memory.evictions_left = EVICT_PER_ENTRY_MAX;
+        let evicted = std::iter::from_fn(|| self.evict_one());
+        evicted
+            .map(|(database, key)| (KeyEvent::Evicted, database, key))
+            .collect()
+    }
+
+    fn evict_one(&mut self) -> Option<(u8, Key)> {
+        if self.memory.evictions_left == 0 || !self.exceeds_maxmemory() {
+            return None;
+        }
+        let (number, key) = self.choose_victim()?;
+        self.database_mut(number).restore(&key, None);
+        self.waits.note_change(number, &key);
+        self.memory.evictions_left -= 1;
+        *self.memory.evicted_count.get_mut() += 1;
+        Some((number, key))
+    }
+
+    fn choose_victim(&self) -> Option<(u8, Key)> {
+        let policy = self.setting(&MAXMEMORY_POLICY);
+        if policy == VOLATILE_TTL {
+            let first = |number| Some((self.database(number).volatile().first()?, number));
+            let ((_, key), number) = (0..DATABASE_COUNT).filter_map(first).min()?;
+            return Some((number, key.clone()));
+        }
+        let draw = !(self.memory.evictions_left as u64);
+        let random = &mut Random(self.seed(self.current_version(), draw));
+        let number = self.random_database(random)?;
+        let database = self.database(number);
+        let key = match policy {
+            VOLATILE_RANDOM => random_volatile_key(database, random)?,
+            _ => &random_entry(database.keys(), random)?.key,
+        };
+        Some((number, key.clone()))
+    }
+
+    /// Picks a database, with a chance in proportion to its number of candidates.
+    fn random_database(&self, random: &mut Random) -> Option<u8> {
+        let (mut chosen, mut total) = (None, 0);
+        for number in 0..DATABASE_COUNT {
+            let count = self.candidate_count(number);
+            total += count;
+            if count > 0 && random.below(total) < count {
+                chosen = Some(number);
+            }
+        }
+        chosen
+    }
+
+    /// Returns the number of keys that the policy may evict from a database.
+    fn candidate_count(&self, number: u8) -> usize {
+        match self.setting(&MAXMEMORY_POLICY) {
+            VOLATILE_TTL | VOLATILE_RANDOM => self.database(number).volatile().len(),
+            ALLKEYS_RANDOM => self.database(number).keys().key_count(),
+            _ => 0,
+        }
+    }
+}
+
+/// Picks a slot that has keys, and then a key in it. RANDOMKEY's method does not work here: it
+/// picks by segments, and segments differ between replicas.
+fn random_entry<'a>(keys: &'a Keyspace, random: &mut Random) -> Option<&'a Entry> {
+    let next = |position| keys.entries_from(position).next();
+    let start = Position(random.next_u64()).with_hash(0);
+    let (position, first) = next(start).or_else(|| next(Position::FIRST))?;
+    let other = next(position.with_hash(random.next_u64()));
+    let in_slot = other.filter(|(other, _)| other.with_hash(0) == position.with_hash(0));
+    Some(in_slot.map_or(first, |(_, entry)| entry))
+}
+
+/// Picks a key with a time to live. If such keys are rare, picks the first after a random time.
+fn random_volatile_key<'a>(database: &'a Database, random: &mut Random) -> Option<&'a Key> {
+    let mut samples = (0..SAMPLES_MAX).filter_map(|_| random_entry(database.keys(), random));
+    if let Some(entry) = samples.find(|entry| entry.expire_at.is_some()) {
+        return Some(&entry.key);
+    }
+    let volatile = database.volatile();
+    let (first_ms, last_ms) = (volatile.first()?.0, volatile.last()?.0);
+    let time_ms = first_ms + random.next_u64() % (last_ms - first_ms).saturating_add(1);
+    let (_, key) = volatile.range((time_ms, Key::new(b""))..).next()?;
+    Some(key)
+}

@@ -1,0 +1,74 @@
+//! The growth that a full store still allows, from feature level 5.
+//!
+//! Workers must be able to drain a queue, although that creates consumers and pending entries, and
+//! may load a script. So these may grow by [`RESERVE_BYTES`] from their size at the moment when the
+//! store became full. An acknowledgement gives its bytes back.
+
+use super::groups::enlarges_group;
+use crate::runtime::{CommandSpec, State};
+use crate::system::tables;
+
+const RESERVE_LEVEL: u32 = 5;
+
+/// Room for about 25,000 pending entries.
+const RESERVE_BYTES: u64 = 1 << 20;
+
+/// The most entries of one stream that one XREADGROUP makes pending in a full store.
+const DELIVERIES_MAX: usize = 1_000;
+
+/// The size up to which an existing user may grow in a full store. A password takes 66 bytes.
+const USER_BYTES_MAX: usize = 1 << 10;
+
+impl State {
+    /// Returns true if the store was full when the latest write began, and growth is rationed.
+    #[inline]
+    pub(crate) fn is_rationed(&self) -> bool {
+        self.memory.ceiling.is_some()
+    }
+
+    /// Returns the number of entries of one stream that a command may make pending.
+    pub(crate) fn deliveries_max(&self) -> usize {
+        match self.is_rationed() {
+            true => DELIVERIES_MAX,
+            false => usize::MAX,
+        }
+    }
+
+    /// Returns the error for a new script that does not fit into the reserve.
+    pub(crate) fn script_load_refusal(&self, source_bytes: usize) -> Option<&'static str> {
+        self.exceeds_reserve(source_bytes)
+            .then(|| self.memory_error())
+    }
+
+    /// Returns the error for a change of a user's size. `before` is `None` for a new user.
+    pub(crate) fn user_refusal(&self, before: Option<usize>, after: usize) -> Option<&'static str> {
+        let fits = before.is_some_and(|before| after <= before.max(USER_BYTES_MAX));
+        (self.is_rationed() && !fits).then(|| self.memory_error())
+    }
+
+    /// Returns true if the reserve is used up, and the command would add consumers or pending entries.
+    pub(super) fn refuses_consumer(&self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
+        enlarges_group(spec, args, self.database(number), self.time_ms()) && self.exceeds_reserve(0)
+    }
+
+    /// Sets the ceiling when the store has become full, and removes it when that is over.
+    #[cold]
+    pub(super) fn set_rationed(&mut self, is_full: bool) {
+        if self.feature_level() < RESERVE_LEVEL {
+            return;
+        }
+        self.memory.ceiling = is_full.then(|| self.reserve_bytes() + RESERVE_BYTES);
+        let ceiling = self.memory.ceiling;
+        self.set_record(&tables::MEMORY_CEILING, &(), ceiling.as_ref());
+    }
+
+    fn exceeds_reserve(&self, added_bytes: usize) -> bool {
+        let ceiling = self.memory.ceiling;
+        ceiling.is_some_and(|ceiling| self.reserve_bytes() + added_bytes as u64 > ceiling)
+    }
+
+    fn reserve_bytes(&self) -> u64 {
+        let databases = self.databases().iter();
+        databases.map(|it| it.keys().count().reserve_bytes).sum()
+    }
+}

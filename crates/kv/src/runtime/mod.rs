@@ -1,0 +1,46 @@
+//! The environment in which a handler runs.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `command` | the type of a row, its builder, and the index of rows |
+//! | `context`, `tables` | a handler's access to keys and to system tables |
+//! | `state` | the databases, and the caches of system tables |
+//! | `unit`, `budget`, `journal` | the limits of a command, transaction or script, and its undo |
+//! | `memory` | the memory limit and eviction |
+//! | `scripts`, `users` | running scripts and access rules, which can name any row |
+//! | `waits`, `trace` | the queues of waiting clients; the inner steps of a command |
+//!
+//! These parts form one layer because they name each other. A row holds a handler, a handler gets
+//! the state, and the state's scripts and users look up rows.
+
+mod budget;
+mod command;
+mod context;
+mod journal;
+mod memory;
+mod scripts;
+mod state;
+mod tables;
+mod trace;
+mod unit;
+pub mod users;
+mod waits;
+
+pub use self::budget::Estimate;
+pub(crate) use self::budget::{Budget, argument_steps};
+pub(crate) use self::command::row;
+pub use self::command::{
+    AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, CommandTable,
+    Deprecation, Footprint, Group, Handler, KeysError, ReadHandler, WriteHandler, command_keys,
+    command_keys_and_flags, error_text,
+};
+pub use self::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
+pub(crate) use self::context::{Replied, typed};
+pub use self::memory::{EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY, OUT_OF_ROOM};
+pub use self::scripts::{Kill, KillableScript, PausedCommand, Verdict};
+pub(crate) use self::scripts::{Limits, Run, Runner};
+pub use self::state::{EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL};
+pub(crate) use self::state::{State, VERSION_OPERATION_BITS, empty_databases};
+pub use self::trace::Trace;
+pub(crate) use self::waits::{Cursor, Lane};
+pub use self::waits::{Pop, PopId, ReadWait, WAIT_NOTE, WaitEvent, WaitingClient};

@@ -1,0 +1,381 @@
+//! The databases at one position of the log, with everything that handlers need beside them.
+
+use std::cell::{Cell, RefCell, RefMut};
+use std::hash::Hasher;
+use std::sync::Arc;
+
+use siphasher::sip::SipHasher13;
+
+use super::command::CommandTable;
+use super::memory::MemoryLimit;
+use super::scripts::PausedScript;
+use super::trace::Trace;
+use super::unit::Unit;
+use super::users::{Acting, Users};
+use super::waits::Waits;
+use crate::data::{Database, Garbage, Key, KeyEvent, Keyspace, Placement, Position};
+use crate::system::{
+    Catalogue, DATABASE_COUNT, SYSTEM_DATABASE, Scripts, Setting, SettingValues, System, counter_of,
+};
+use crate::work::{Work, meter};
+
+/// The maximum number of collection nodes, about 1 KB each, that one [`Store::tidy`] frees.
+const FREED_NODES_MAX: usize = 2_000;
+
+/// The maximum number of segments whose patches one [`Store::tidy`] merges.
+const SETTLED_SEGMENTS_MAX: usize = 4;
+
+/// The bits of a version that count commands within an entry.
+pub(crate) const VERSION_OPERATION_BITS: u32 = 20;
+
+/// The maximum number of expired keys and hash fields that one entry removes. This bounds the
+/// pause. The rest stay invisible until later entries remove them.
+pub const EXPIRE_PER_ENTRY_MAX: usize = 1_000;
+
+/// The highest feature level that this release supports. One level covers both commands and other
+/// kinds of entries.
+pub const FEATURE_LEVEL: u32 = 5;
+
+/// The part of a [`Store`](crate::Store) that handlers reach through their contexts.
+///
+/// The databases, the time and the index are replicated. All other fields are caches of the system
+/// tables, describe the current command, or belong to this node alone.
+#[derive(Debug)]
+pub(crate) struct State {
+    /// The numbered databases, followed by the system database.
+    pub(super) databases: Vec<Database>,
+    secret: [u8; 16],
+    /// The log time: the largest time of an applied entry.
+    time_ms: u64,
+    /// The index of the last entry begun.
+    applied: u64,
+    /// The number of commands executed in the current entry.
+    operation: u64,
+    feature_level: u32,
+    commands: &'static CommandTable,
+    /// Cloned by each frozen view, so the reference count shows whether any exists.
+    views: Arc<()>,
+    /// The first database and position that may still have patches left by a frozen view.
+    unsettled: Option<(u8, Position)>,
+    counters: Counters,
+    settings: SettingValues,
+    scripts: RefCell<Scripts>,
+    functions: RefCell<Catalogue>,
+    /// Intermediate results of reads that are not freed yet.
+    scratch: RefCell<Garbage>,
+    pub(super) work: Work,
+    pub(super) unit: Unit,
+    pub(super) memory: MemoryLimit,
+    pub(super) users: Users,
+    pub(super) acting: Acting,
+    /// The time that the last read-only script saw at this node.
+    pub(super) served_time_us: Cell<u64>,
+    pub(crate) paused_script: PausedScript,
+    pub(crate) waits: Waits,
+    /// The inner steps of the current command, if a client watches.
+    pub(crate) trace: RefCell<Option<Trace>>,
+}
+
+impl State {
+    /// Creates the state at log index `applied` and log time `time_ms`, and fills its caches.
+    pub(crate) fn new(
+        databases: Vec<Database>,
+        secret: [u8; 16],
+        commands: &'static CommandTable,
+        (applied, time_ms): (u64, u64),
+    ) -> Self {
+        let system = System::of(&databases);
+        State {
+            users: Users::of(commands, system),
+            settings: SettingValues::of(system),
+            memory: MemoryLimit::of(system),
+            databases,
+            secret,
+            time_ms,
+            applied,
+            operation: 0,
+            feature_level: FEATURE_LEVEL,
+            commands,
+            views: Arc::default(),
+            unsettled: None,
+            counters: Counters::default(),
+            scripts: RefCell::default(),
+            functions: RefCell::default(),
+            work: Work::default(),
+            scratch: RefCell::default(),
+            unit: Unit::default(),
+            acting: Acting::default(),
+            served_time_us: Cell::new(0),
+            paused_script: PausedScript::default(),
+            waits: Waits::default(),
+            trace: RefCell::default(),
+        }
+    }
+
+    /// Sets the secret that orders keys. This drops all keys.
+    pub(crate) fn set_secret(&mut self, secret: [u8; 16]) {
+        (self.databases, self.secret) = (empty_databases(secret), secret);
+    }
+
+    pub(crate) fn set_commands(&mut self, commands: &'static CommandTable) {
+        self.commands = commands;
+        self.users = Users::of(commands, self.system());
+    }
+
+    pub(crate) fn set_feature_level(&mut self, level: u32) {
+        self.feature_level = level;
+    }
+
+    /// Moves on to an entry. The log time never goes back.
+    pub(crate) fn advance(&mut self, index: u64, time_ms: u64) {
+        assert!(
+            index > self.applied,
+            "entry {index} begun after entry {}",
+            self.applied
+        );
+        self.applied = index;
+        self.operation = 0;
+        self.time_ms = self.time_ms.max(time_ms);
+    }
+
+    /// Counts operations of the current entry, or takes one back. They number its versions.
+    #[inline]
+    pub(crate) fn count_operations(&mut self, count: i64) {
+        self.operation = self.operation.wrapping_add_signed(count);
+    }
+
+    /// Removes up to [`EXPIRE_PER_ENTRY_MAX`] expired keys and fields, and reports their events.
+    pub(crate) fn expire_due(&mut self, expired: &mut Vec<(KeyEvent, u8, Key)>) {
+        let version = self.current_version();
+        let mut left = EXPIRE_PER_ENTRY_MAX;
+        while left > 0 {
+            let due =
+                |(_, database): &(u8, &mut Database)| database.next_expiry().unwrap_or(u64::MAX);
+            // On a tie, the lower database number wins.
+            let databases = (0..).zip(&mut self.databases);
+            let Some((number, database)) = databases.min_by_key(due) else {
+                return;
+            };
+            let Some(removed) = database.remove_first_expired(version, self.time_ms, left) else {
+                return;
+            };
+            self.waits.note_change(number, &removed.key);
+            left = left.saturating_sub(removed.count);
+            let events = removed.events.iter();
+            let events = events.map(|event| (*event, number, removed.key.clone()));
+            expired.extend(events);
+        }
+    }
+
+    /// See [`Store::tidy`](crate::Store::tidy).
+    pub(crate) fn tidy(&mut self) -> bool {
+        let is_settled = self.settle_patches();
+        let mut nodes_max = FREED_NODES_MAX;
+        let mut databases = self.databases.iter_mut();
+        let has_garbage = databases.any(|database| database.free_garbage(&mut nodes_max));
+        self.scratch.get_mut().free(&mut nodes_max) || has_garbage || !is_settled
+    }
+
+    /// Merges some patches, starting at [`State::unsettled`]. Returns true if none remain.
+    fn settle_patches(&mut self) -> bool {
+        if Arc::strong_count(&self.views) > 1 {
+            self.unsettled = Some((0, Position::FIRST));
+            return true;
+        }
+        for _ in 0..SETTLED_SEGMENTS_MAX {
+            let Some((number, position)) = self.unsettled else {
+                return true;
+            };
+            let next = self.databases[usize::from(number)].settle_patches(position);
+            self.unsettled = match next {
+                Some(next) => Some((number, next)),
+                None if number < SYSTEM_DATABASE => Some((number + 1, Position::FIRST)),
+                None => None,
+            };
+        }
+        self.unsettled.is_none()
+    }
+
+    /// Removes all keys of some databases. A small data set is freed at once.
+    pub(crate) fn flush(&mut self, databases: impl IntoIterator<Item = u8>) {
+        for number in databases {
+            self.waits.note_changes(number);
+            let database = &mut self.databases[usize::from(number)];
+            // The first keys are freed at once.
+            let key_count = database.keys().key_count();
+            meter::charge(key_count.min(2_000) / 2 + key_count / 128);
+            let bytes = database.keys().count().at_level(self.feature_level);
+            match self.unit.journal() {
+                Some(journal) => journal.flush(number, database, bytes),
+                None => database.clear(),
+            }
+        }
+        meter::free(|| self.tidy());
+    }
+
+    pub(crate) fn swap_databases(&mut self, first: u8, second: u8) {
+        if let Some(journal) = self.unit.journal() {
+            journal.swapped(first, second);
+        }
+        self.databases.swap(usize::from(first), usize::from(second));
+        self.waits.note_changes(first);
+        self.waits.note_changes(second);
+    }
+
+    pub(crate) fn reload_settings(&mut self) {
+        self.settings = SettingValues::of(self.system());
+    }
+
+    /// Refills the caches of the system tables that a command can change.
+    pub(super) fn reload_caches(&mut self) {
+        self.users = Users::of(self.commands, self.system());
+        self.reload_settings();
+        *self.functions.get_mut() = Catalogue::default();
+    }
+
+    /// Returns a token for a frozen view. Shared data stays patched while a token lives.
+    pub(crate) fn view_token(&self) -> Arc<()> {
+        Arc::clone(&self.views)
+    }
+
+    /// Keeps an intermediate result of a read until [`State::tidy`] has freed it.
+    pub(crate) fn discard(&self, garbage: Garbage) {
+        self.scratch.borrow_mut().append(garbage);
+    }
+
+    /// Returns true if a script or a native command has paused.
+    #[inline]
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused_script.exists() || self.work.has_task()
+    }
+
+    #[inline]
+    pub(crate) fn setting(&self, setting: &Setting) -> u64 {
+        self.settings.get(setting)
+    }
+
+    /// Takes the script engine. Returns a new one if it is already taken.
+    pub(crate) fn take_scripts(&self) -> Scripts {
+        self.scripts.take()
+    }
+
+    pub(crate) fn put_scripts(&self, mut scripts: Scripts) {
+        scripts.release();
+        self.scripts.replace(scripts);
+    }
+
+    pub(crate) fn functions(&self) -> RefMut<'_, Catalogue> {
+        let mut catalogue = self.functions.borrow_mut();
+        meter::free(|| catalogue.read(self.system()));
+        catalogue
+    }
+
+    pub(crate) fn count_keys_in_slot(&self, slot: u16) -> usize {
+        let Some(first) = Position::of_slot(slot) else {
+            return 0;
+        };
+        let end = Position::of_slot(slot + 1);
+        self.numbered()
+            .iter()
+            .map(|database| database.keys().count_between(first, end))
+            .sum()
+    }
+
+    pub(crate) fn keys_in_slot(&self, slot: u16, count_max: usize) -> Vec<Key> {
+        let Some(first) = Position::of_slot(slot) else {
+            return Vec::new();
+        };
+        let end = Position::of_slot(slot + 1);
+        let in_slot = |position: Position| end.is_none_or(|end| position < end);
+        let keys = self.numbered().iter().flat_map(|database| {
+            let entries = database.keys().entries_from(first);
+            entries.take_while(move |(position, _)| in_slot(*position))
+        });
+        keys.take(count_max)
+            .map(|(_, entry)| entry.key.clone())
+            .collect()
+    }
+
+    pub(crate) fn commands(&self) -> &'static CommandTable {
+        self.commands
+    }
+
+    pub(crate) fn feature_level(&self) -> u32 {
+        self.feature_level
+    }
+
+    pub(crate) fn time_ms(&self) -> u64 {
+        self.time_ms
+    }
+
+    pub(crate) fn applied(&self) -> u64 {
+        self.applied
+    }
+
+    pub(crate) fn work(&self) -> &Work {
+        &self.work
+    }
+
+    /// A random number that is the same on every replica, for a version and a draw.
+    pub(crate) fn seed(&self, version: u64, draw: u64) -> u64 {
+        let mut hasher = SipHasher13::new_with_key(&self.secret);
+        hasher.write_u64(version);
+        hasher.write_u64(draw);
+        hasher.finish()
+    }
+
+    /// Returns the databases that clients can select.
+    pub(crate) fn numbered(&self) -> &[Database] {
+        &self.databases[..usize::from(DATABASE_COUNT)]
+    }
+
+    pub(crate) fn database_mut(&mut self, number: u8) -> &mut Database {
+        &mut self.databases[usize::from(number)]
+    }
+
+    pub(crate) fn database(&self, number: u8) -> &Database {
+        &self.databases[usize::from(number)]
+    }
+
+    pub(crate) fn counters(&self) -> &Counters {
+        &self.counters
+    }
+
+    /// Returns the version for keys that the current command changes. It saturates after about a
+    /// million commands in one entry. Only an EXEC in that same entry could notice.
+    pub(crate) fn current_version(&self) -> u64 {
+        let operation_max = (1 << VERSION_OPERATION_BITS) - 1;
+        self.applied << VERSION_OPERATION_BITS | self.operation.min(operation_max)
+    }
+
+    /// Returns all databases, with the system database last.
+    pub(crate) fn databases(&self) -> &[Database] {
+        &self.databases
+    }
+
+    pub(crate) fn system(&self) -> System<'_> {
+        System::of(&self.databases)
+    }
+}
+
+/// The lookups of reads. Not replicated, because reads change them on one node only.
+#[derive(Default, Debug)]
+pub(crate) struct Counters {
+    pub(crate) hits: Cell<u64>,
+    pub(crate) misses: Cell<u64>,
+}
+
+impl Counters {
+    pub(crate) fn count_lookup(&self, hit: bool) {
+        let counter = if hit { &self.hits } else { &self.misses };
+        counter.set(counter.get() + 1);
+    }
+}
+
+pub(crate) fn empty_databases(secret: [u8; 16]) -> Vec<Database> {
+    let placement = Placement::new(secret);
+    (0..=SYSTEM_DATABASE)
+        .map(|number| Keyspace::of_kind(placement.clone(), counter_of(number)))
+        .map(|keys| Database::from_parts(keys, Vec::new()))
+        .collect()
+}

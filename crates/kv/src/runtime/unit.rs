@@ -1,0 +1,144 @@
+//! The *unit* that is being applied: a command, a transaction or a script. It is kept or undone whole.
+
+use super::budget::{Budget, Estimate, Limit};
+use super::context::Effects;
+use super::journal::Journal;
+use super::state::State;
+use crate::work::steps;
+
+/// The command, transaction or script that is being applied. Not part of the state.
+#[derive(Debug, Default)]
+pub(crate) struct Unit {
+    /// `None` if no limit can stop the unit.
+    budget: Option<Budget>,
+    /// Invariant: a unit with a budget has a journal. Below the budget's feature level, only a
+    /// script has one.
+    journal: Option<Box<Journal>>,
+    /// The journal's count of changes when the running script began.
+    script_start: Option<u64>,
+    /// The number of keys that already waited to be served when the unit began.
+    changed_count: usize,
+    /// True during a transaction. Nothing waits, and nobody is served before its end.
+    is_transaction: bool,
+}
+
+impl Unit {
+    /// Returns the journal, if the unit can be undone.
+    #[inline]
+    pub(super) fn journal(&mut self) -> Option<&mut Journal> {
+        self.journal.as_deref_mut()
+    }
+}
+
+impl State {
+    /// Gives a write its budget and its journal, unless it cannot reach any limit.
+    #[inline(always)]
+    pub(crate) fn begin_unit(&mut self, estimate: &Estimate, first_version: u64) {
+        if let Some(budget) = Budget::of_write(self, estimate, first_version) {
+            self.unit.budget = Some(budget);
+            self.begin_journal();
+        }
+    }
+
+    /// Begins a script. Below the budget's feature level, it needs a journal of its own.
+    pub(crate) fn begin_script(&mut self) {
+        if self.unit.journal.is_none() {
+            self.begin_journal();
+        }
+        self.unit.script_start = self.unit.journal.as_ref().map(|it| it.change_count());
+    }
+
+    /// Ends a script. Without a budget, the journal is the script's own, and `keeps` decides its changes.
+    pub(super) fn end_script(&mut self, keeps: bool, effects: &mut dyn Effects) {
+        self.unit.script_start = None;
+        if self.unit.budget.is_none() {
+            match keeps {
+                true => self.commit(effects, false),
+                false => self.undo(false),
+            };
+        }
+    }
+
+    pub(crate) fn set_transaction(&mut self, is_transaction: bool) {
+        self.unit.is_transaction = is_transaction;
+    }
+
+    /// Keeps the unit's changes and delivers its effects. Returns false if that takes another turn.
+    #[inline(always)]
+    pub(crate) fn commit(&mut self, effects: &mut dyn Effects, may_pause: bool) -> bool {
+        let Some(journal) = &mut self.unit.journal else {
+            return true;
+        };
+        let count = self.work.elements_left(steps::LOOKUP, may_pause);
+        let is_done = journal.commit(&mut self.databases, effects, count);
+        if is_done {
+            (self.unit.budget, self.unit.journal) = (None, None);
+        }
+        is_done
+    }
+
+    /// Puts back what the unit has changed. Returns false if that takes another turn.
+    pub(crate) fn undo(&mut self, may_pause: bool) -> bool {
+        let Some(journal) = &mut self.unit.journal else {
+            return true;
+        };
+        let count = self.work.elements_left(steps::CHANGE, may_pause);
+        if !journal.undo(&mut self.databases, count) {
+            return false;
+        }
+        if journal.has_system_changes() {
+            self.reload_caches();
+        }
+        // Without a budget, a stopped script wakes the clients that wait for its keys.
+        if self.unit.budget.take().is_some() {
+            self.waits.forget_command(self.unit.changed_count);
+        }
+        self.unit.journal = None;
+        true
+    }
+
+    /// Checks the bytes of the unit after one of its commands: see [`Budget::check`].
+    pub(crate) fn check_bytes(&self, is_single: bool) -> Result<(), Limit> {
+        match (&self.unit.budget, &self.unit.journal) {
+            (Some(budget), Some(journal)) => budget.check(self.data_bytes(), journal, is_single),
+            _ => Ok(()),
+        }
+    }
+
+    /// Notes a key that is about to change, if the write can be undone.
+    #[inline]
+    pub(crate) fn note_change(&mut self, number: u8, key: &[u8]) {
+        if let Some(journal) = &mut self.unit.journal
+            && let Some(entry) = journal.note(number, &self.databases[usize::from(number)], key)
+            && let Some(budget) = &self.unit.budget
+        {
+            budget.credit(number, entry);
+        }
+    }
+
+    /// Returns true if the running script has changed anything.
+    pub(crate) fn has_changes(&self) -> bool {
+        let counts = self.unit.journal.as_ref().zip(self.unit.script_start);
+        counts.is_some_and(|(journal, start)| journal.change_count() > start)
+    }
+
+    pub(crate) fn is_in_script(&self) -> bool {
+        self.unit.script_start.is_some()
+    }
+
+    #[inline]
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.unit.is_transaction
+    }
+
+    #[inline]
+    pub(crate) fn budget(&self) -> Option<&Budget> {
+        self.unit.budget.as_ref()
+    }
+
+    #[inline(never)]
+    fn begin_journal(&mut self) {
+        self.unit.journal = Some(Box::new(Journal::new()));
+        self.unit.changed_count = self.waits.changed_count();
+    }
+}

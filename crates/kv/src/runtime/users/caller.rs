@@ -1,0 +1,171 @@
+//! The caller of the command that is being executed, and the check of its rights at that position of the log.
+
+use std::cell::{Cell, RefCell};
+
+use smallvec::SmallVec;
+
+use super::change::CHANGE;
+use super::denial::{Context, Denial, Reason};
+use super::password::Sha256;
+use super::{UserId, Users};
+use crate::runtime::{CommandSpec, State};
+
+/// The most refusals of one script that are kept for ACL LOG.
+const SCRIPT_DENIALS_MAX: usize = 16;
+
+/// The sender of a write, as the log names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Caller {
+    /// The user.
+    pub user: UserId,
+    /// The grounds on which the gateway let the client in.
+    pub proof: Proof,
+}
+
+/// The grounds of a login.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// The gateway knows that its users were current at the login. A later change of passwords does not end it.
+    Confirmed,
+    /// The gateway's users may have been old. The password, or the lack of one, must still be accepted.
+    Password(Option<Sha256>),
+}
+
+impl Caller {
+    /// The caller of a write that names none.
+    pub const DEFAULT: Caller = Caller {
+        user: UserId::DEFAULT,
+        proof: Proof::Confirmed,
+    };
+
+    /// `u64 user | u8 0` if confirmed, else `u64 user | u8 1 | digest of the password, if any`; little-endian.
+    pub fn encode(&self) -> SmallVec<[u8; 64]> {
+        let mut bytes = SmallVec::from_slice(&self.user.0.to_le_bytes());
+        bytes.push(u8::from(self.proof != Proof::Confirmed));
+        if let Proof::Password(Some(password)) = &self.proof {
+            bytes.extend_from_slice(password.as_bytes());
+        }
+        bytes
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Caller> {
+        if bytes.is_empty() {
+            return Some(Caller::DEFAULT);
+        }
+        let (user, proof) = bytes.split_first_chunk()?;
+        let proof = match proof.split_first()? {
+            (0, []) => Proof::Confirmed,
+            (1, digest) => Proof::Password(Sha256::from_bytes(digest)),
+            _ => return None,
+        };
+        Some(Caller {
+            user: UserId(u64::from_le_bytes(*user)),
+            proof,
+        })
+    }
+
+    fn is_accepted(&self, users: &Users) -> bool {
+        match (self.proof, users.by_id(self.user)) {
+            (Proof::Confirmed, _) => true,
+            (Proof::Password(password), Some(user)) => user.accepts(password),
+            // The gateway has compared the password with its own `requirepass`, which may differ from the log's.
+            (Proof::Password(password), None) => {
+                password.is_some() || users.requirepass().is_none()
+            }
+        }
+    }
+}
+
+/// The user of the command that runs. Not part of the state: it is set before each command.
+#[derive(Debug, Default)]
+pub(crate) struct Acting {
+    /// The caller of the record that is being applied; `None` if its login is not valid.
+    writer: Option<UserId>,
+    /// The user by which the commands of a script are checked.
+    user: Cell<UserId>,
+    script_denials: RefCell<Vec<Denial>>,
+}
+
+impl State {
+    #[inline]
+    pub(crate) fn users(&self) -> &Users {
+        &self.users
+    }
+
+    #[inline]
+    pub(crate) fn begin_record(&mut self, caller: &[u8]) {
+        let caller = Caller::decode(caller).filter(|caller| caller.is_accepted(&self.users));
+        self.acting.writer = caller.map(|caller| caller.user);
+    }
+
+    #[inline]
+    pub(crate) fn authorize_write(&self, spec: &CommandSpec, args: &[&[u8]]) -> Result<(), Denial> {
+        let writer = self.acting.writer;
+        if spec.id == CHANGE.id {
+            // The arguments name the client's command. A node's own change names none, and needs no right.
+            return self
+                .commands()
+                .lookup_request(args)
+                .map_or(Ok(()), |sent| self.authorize(writer, sent, args));
+        }
+        self.authorize(writer, spec, args)
+            .or_else(|denial| match &*spec.full_name() {
+                // The leader writes its configuration under an empty name, which no client can send.
+                "quorate|set" if matches!(args, [b"", ..]) => Ok(()),
+                // A gateway turns CONFIG SET of a cluster's setting into this command.
+                "quorate|set" => self
+                    .commands()
+                    .lookup_full_name(b"config|set")
+                    .map_or(Err(denial), |sent| self.authorize(writer, sent, args)),
+                _ => Err(denial),
+            })
+    }
+
+    #[inline]
+    pub(crate) fn authorize(
+        &self,
+        user: Option<UserId>,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Result<(), Denial> {
+        let Some(user) = user else {
+            return Err(Denial::new(Reason::Login, spec.full_name().as_bytes()));
+        };
+        self.acting.user.set(user);
+        self.acting.script_denials.borrow_mut().clear();
+        self.check_acting(spec, args)
+    }
+
+    #[inline]
+    pub(crate) fn take_script_denials(&self) -> Vec<Denial> {
+        self.acting.script_denials.take()
+    }
+
+    /// Checks a command that a script calls. The error is the reply.
+    pub(crate) fn authorize_in_script(
+        &self,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Result<(), String> {
+        self.check_acting(spec, args).map_err(|denial| {
+            let error = denial.error(Context::Script);
+            let mut denials = self.acting.script_denials.borrow_mut();
+            if denials.len() < SCRIPT_DENIALS_MAX {
+                denials.push(denial);
+            }
+            error
+        })
+    }
+
+    /// Checks a command by the rights of the user that was authorized last.
+    #[inline]
+    pub(crate) fn check_acting(&self, spec: &CommandSpec, args: &[&[u8]]) -> Result<(), Denial> {
+        let id = self.acting.user.get();
+        match self.users.by_id(id) {
+            None if id == UserId::DEFAULT => Ok(()),
+            None => Err(Denial::new(Reason::Login, spec.full_name().as_bytes())),
+            Some(user) if user.is_unrestricted() => Ok(()),
+            Some(user) => user.check_to_run(spec, args),
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! Changes of users, as they stand in the log.
+//!
+//! | arguments | sent by |
+//! | --- | --- |
+//! | `ACL SETUSER name rule…`, without clear passwords | a client |
+//! | `ACL DELUSER name…` | a client |
+//! | `ACL LOAD file…` | a client |
+//! | `CONFIG SET requirepass digest`, in hexadecimal digits or empty | a client |
+//! | `node requirepass digest` | a node |
+//! | `node file previous-digest file…` | a node |
+//! | `node reset token digest` | a node |
+
+use resp::Encoder;
+
+use super::file::UsersFile;
+use super::password::Sha256;
+use super::user::{RuleError, User, join_selectors};
+use super::{DEFAULT_NAME, UserId, Users, digests_of, is_one_word};
+use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
+use crate::runtime::row::subcommand;
+use crate::runtime::{Bound, CommandSpec, CommandTable, State, WriteContext};
+use crate::syntax::errors;
+use crate::system::{Table, TableValue, tables};
+
+/// The command that carries every change of users. It is found by its number alone, so only a gateway can send it.
+pub static CHANGE: CommandSpec = subcommand(780, "acl", "setuser", -3)
+    .flags(&[WRITE, ADMIN, NOSCRIPT, SKIP_MONITOR])
+    .level(2)
+    .bound(Bound::Exempt)
+    .writes(apply);
+
+/// The number of files, and of resets, that the log remembers.
+const REMEMBERED_MAX: usize = 256;
+
+/// A change that a node makes because of its own files. Sending it twice does no harm.
+#[derive(Clone, Copy, Debug)]
+pub enum NodeChange<'a> {
+    /// The node's `requirepass`.
+    Requirepass(Sha256),
+    /// The node's `acl-file`, and the digest of the contents that it replaced while the node ran.
+    File(&'a UsersFile, Option<Sha256>),
+    /// Gives the default user all rights and one password.
+    Reset {
+        /// Tells this reset from all others.
+        token: Sha256,
+        /// The new password.
+        password: Sha256,
+    },
+}
+
+impl NodeChange<'_> {
+    /// Returns true if these are the arguments of a [`NodeChange::Reset`].
+    pub fn is_reset(args: &[&[u8]]) -> bool {
+        matches!(args, [b"node", b"reset", ..])
+    }
+
+    /// The arguments of [`CHANGE`].
+    pub fn to_args(&self) -> Vec<Vec<u8>> {
+        let bytes = |digest: &Sha256| digest.as_bytes().to_vec();
+        let mut args = vec![b"node".to_vec()];
+        match self {
+            NodeChange::Requirepass(password) => {
+                args.extend([b"requirepass".into(), bytes(password)])
+            }
+            NodeChange::File(file, previous) => {
+                args.extend([
+                    b"file".into(),
+                    previous.as_ref().map(bytes).unwrap_or_default(),
+                ]);
+                args.extend(file.to_args());
+            }
+            NodeChange::Reset { token, password } => {
+                args.extend([b"reset".into(), bytes(token), bytes(password)])
+            }
+        }
+        args
+    }
+}
+
+impl Users {
+    /// Returns true if a node's file would be applied. Contents that were applied before count as an old copy, unless
+    /// the node saw them replace the newest.
+    pub fn takes_file(&self, digest: Sha256, previous: Option<Sha256>) -> bool {
+        !self.files.contains(&digest) || self.files.last() == previous.as_ref()
+    }
+}
+
+impl State {
+    /// See [`Store::remove_users`](crate::Store::remove_users).
+    pub(crate) fn remove_users(&mut self) {
+        for name in std::mem::take(&mut self.users).by_name.keys() {
+            self.set_record(&tables::USERS, name, None);
+        }
+        self.set_record(&tables::LAST_USER_ID, &(), None);
+        for table in [
+            tables::REQUIREPASS,
+            tables::USER_FILES,
+            tables::USER_FILE_NAMES,
+            tables::USER_RESETS,
+        ] {
+            self.set_record(&table, &(), None);
+        }
+    }
+}
+
+/// Turns `ACL SETUSER name rule…` into the arguments of [`CHANGE`], with digests for passwords.
+///
+/// # Errors
+/// Returns the error reply if a rule is invalid for every user. The rule stays out of the log,
+/// because it may be a mistyped password.
+pub fn hide_passwords(table: &CommandTable, args: &[&[u8]]) -> Result<Vec<Vec<u8>>, Vec<u8>> {
+    let (head, words) = args.split_at(3);
+    if !is_one_word(head[2]) {
+        return Err(b"ERR Usernames can't contain spaces or null characters".into());
+    }
+    let mut hidden: Vec<Vec<u8>> = head.iter().map(|word| word.to_vec()).collect();
+    let mut scratch = User::default();
+    for rule in join_selectors(words) {
+        match scratch.apply(table, &rule) {
+            Ok(()) | Err(RuleError::NoSuchPassword) => {}
+            Err(error) => return Err(rule_reply(&rule, error)),
+        }
+        hidden.push(match rule.split_first() {
+            Some((b'>', password)) => format!("#{}", Sha256::of(password)).into(),
+            Some((b'<', password)) => format!("!{}", Sha256::of(password)).into(),
+            _ => rule,
+        });
+    }
+    Ok(hidden)
+}
+
+fn rule_reply(rule: &[u8], error: RuleError) -> Vec<u8> {
+    let (before, after) = match error {
+        RuleError::OpenSelector => (format!("ERR {error} starting at '"), "'.".into()),
+        _ => (
+            "ERR Error in ACL SETUSER modifier '".into(),
+            format!("': {error}"),
+        ),
+    };
+    [before.as_bytes(), rule, after.as_bytes()].concat()
+}
+
+fn apply(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let table = context.state().commands();
+    let mut editor = Editor(context);
+    match (&args[1].to_ascii_lowercase()[..], &args[2..]) {
+        (b"setuser", [name, rules @ ..]) => {
+            let mut user = editor.user(name);
+            let exists = *name == DEFAULT_NAME || editor.users().named(name).is_some();
+            let before = exists.then(|| user.encode().len());
+            for rule in rules {
+                if let Err(error) = user.apply(table, rule) {
+                    return out.error(rule_reply(rule, error));
+                }
+            }
+            if let Some(error) = editor.0.state().user_refusal(before, user.encode().len()) {
+                return out.error(error);
+            }
+            editor.save(user);
+        }
+        (b"deluser", names) if names.contains(&DEFAULT_NAME) => {
+            return out.error("ERR The 'default' user cannot be removed");
+        }
+        (b"deluser", names) => {
+            return out.integer(
+                names
+                    .iter()
+                    .map(|name| i64::from(editor.delete(name)))
+                    .sum(),
+            );
+        }
+        (b"load", [digest, users @ ..]) => editor.load(digest, users),
+        (b"set", [_, password]) => {
+            let mut user = editor.user(DEFAULT_NAME);
+            user.set_password(Sha256::from_hex(password));
+            editor.save(user);
+        }
+        (b"requirepass", [password]) => {
+            editor.0.put(&tables::REQUIREPASS, &(), password);
+            editor.users_mut().requirepass = digests_of(password).first().copied();
+        }
+        (b"file", [previous, digest, users @ ..]) => {
+            let is_taken = |digest| {
+                editor
+                    .users()
+                    .takes_file(digest, Sha256::from_bytes(previous))
+            };
+            if Sha256::from_bytes(digest).is_some_and(is_taken) {
+                editor.load(digest, users);
+            }
+        }
+        (b"reset", [token, password]) => {
+            if !editor
+                .users()
+                .resets
+                .iter()
+                .any(|known| known.as_bytes() == *token)
+            {
+                editor.save(User::initial(Sha256::from_bytes(password)));
+                editor.users_mut().resets = editor.remember(&tables::USER_RESETS, token);
+            }
+        }
+        _ => return out.error(errors::SYNTAX),
+    }
+    out.ok();
+}
+
+/// Changes the system database and [`Users`] together. Users are parsed from the stored bytes, so a replica that loads
+/// a snapshot has the same ones.
+struct Editor<'a, 'b>(&'a mut WriteContext<'b>);
+
+impl Editor<'_, '_> {
+    /// Replaces the users that a file names, and deletes those that only the file before named.
+    fn load(&mut self, digest: &[u8], users: &[&[u8]]) {
+        let names: Vec<&[u8]> = users.iter().step_by(2).copied().collect();
+        for name in self
+            .value(&tables::USER_FILE_NAMES)
+            .unwrap_or_default()
+            .split(|&byte| byte == b' ')
+        {
+            if !name.is_empty() && name != DEFAULT_NAME && !names.contains(&name) {
+                self.delete(name);
+            }
+        }
+        for pair in users.chunks_exact(2) {
+            self.save(User::decode(self.0.state().commands(), pair[0], pair[1]));
+        }
+        self.0
+            .put(&tables::USER_FILE_NAMES, &(), &names.join(&b' '));
+        self.users_mut().files = self.remember(&tables::USER_FILES, digest);
+    }
+
+    fn save(&mut self, mut user: User) {
+        user.id = match self.users().named(user.name()) {
+            Some(known) => known.id(),
+            None if user.name() == DEFAULT_NAME => UserId::DEFAULT,
+            None => {
+                let last = self.value(&tables::LAST_USER_ID);
+                let id = last.unwrap_or(0).saturating_add(1);
+                self.0.put(&tables::LAST_USER_ID, &(), &id);
+                UserId(id)
+            }
+        };
+        let (table, record) = (self.0.state().commands(), user.encode());
+        self.0.put(&tables::USERS, user.name(), &record);
+        self.users_mut().insert(table, user.name(), &record);
+    }
+
+    /// Returns true if the user existed.
+    fn delete(&mut self, name: &[u8]) -> bool {
+        self.users_mut().forget(name);
+        self.0.delete(&tables::USERS, name)
+    }
+
+    /// Moves a digest to the end of a list of bounded length. Returns the new list.
+    fn remember<S>(&mut self, table: &Table<S, (), [u8]>, digest: &[u8]) -> Vec<Sha256> {
+        let before = self.value(table).unwrap_or_default();
+        let others = before
+            .chunks(Sha256::BYTES)
+            .filter(|other| *other != digest);
+        let list: Vec<&[u8]> = others.chain([digest]).collect();
+        let record = list[list.len().saturating_sub(REMEMBERED_MAX)..].concat();
+        self.0.put(table, &(), &record);
+        digests_of(&record)
+    }
+
+    fn users_mut(&mut self) -> &mut Users {
+        &mut self.0.state_mut().users
+    }
+
+    /// A copy of the user of a name, or a new user.
+    fn user(&self, name: &[u8]) -> User {
+        match self.users().named(name) {
+            Some(user) => User::clone(user),
+            None if name == DEFAULT_NAME => User::initial(self.users().requirepass),
+            None => User::new(name),
+        }
+    }
+
+    fn value<S, V: TableValue + ?Sized>(&self, table: &Table<S, (), V>) -> Option<V::Owned> {
+        table.decode(self.0.fetch(table, &())?)
+    }
+
+    fn users(&self) -> &Users {
+        self.0.state().users()
+    }
+}

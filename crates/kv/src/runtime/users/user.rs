@@ -1,0 +1,316 @@
+//! One user: its passwords and selectors, and the rules that change them.
+
+use resp::Encoder;
+use thiserror::Error;
+
+use super::denial::{Denial, Reason};
+use super::password::Sha256;
+use super::selector::Selector;
+use super::{DEFAULT_NAME, UserId, request};
+use crate::runtime::{CommandSpec, CommandTable};
+
+/// A user. A new one is off and has no password and no rights.
+#[derive(Clone, Debug, Default)]
+pub struct User {
+    pub(super) id: UserId,
+    name: Vec<u8>,
+    /// New logins are accepted. Turning a user off leaves its connections as they are.
+    is_on: bool,
+    /// `nopass`. Invariant: `passwords` is empty then.
+    takes_any_password: bool,
+    /// `sanitize-payload` or its opposite. It is only shown: RESTORE always checks its payload.
+    payload_flag: Option<&'static str>,
+    passwords: Vec<Sha256>,
+    root: Selector,
+    /// The selectors in parentheses.
+    others: Vec<Selector>,
+}
+
+/// The fault of a rule, in the words of Redis.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum RuleError {
+    /// The text is no rule.
+    #[error("Syntax error")]
+    Syntax,
+    /// The rule names no command or category.
+    #[error("Unknown command or category name in ACL")]
+    UnknownName,
+    /// A key pattern follows `~*`.
+    #[error(
+        "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any \
+         effect. Try 'resetkeys' to start with an empty list of patterns"
+    )]
+    AfterAllKeys,
+    /// A channel pattern follows `&*`.
+    #[error(
+        "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any \
+         effect. Try 'resetchannels' to start with an empty list of channels"
+    )]
+    AfterAllChannels,
+    /// The rule removes a password that the user does not have.
+    #[error("The password you are trying to remove from the user does not exist")]
+    NoSuchPassword,
+    /// The text behind `#` or `!` is no digest.
+    #[error(
+        "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
+    )]
+    BadDigest,
+    /// The rule has the form `+command|subcommand|argument`.
+    #[error("Allowing first-arg of a subcommand is not supported")]
+    ArgumentOfSubcommand,
+    /// A selector has no end.
+    #[error("Unmatched parenthesis in acl selector")]
+    OpenSelector,
+}
+
+impl User {
+    /// The default user before anything has changed it.
+    pub fn initial(password: Option<Sha256>) -> User {
+        let mut user = User {
+            is_on: true,
+            root: Selector::unrestricted(),
+            ..User::new(DEFAULT_NAME)
+        };
+        user.set_password(password);
+        user
+    }
+
+    pub(super) fn new(name: &[u8]) -> User {
+        User {
+            name: name.into(),
+            ..User::default()
+        }
+    }
+
+    /// Reads the bytes of [`User::encode`]. A selector with a rule that cannot be read grants nothing.
+    pub(super) fn decode(table: &CommandTable, name: &[u8], bytes: &[u8]) -> User {
+        fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> {
+            line.split(|&byte| byte == b' ')
+        }
+        let (id, text) = bytes.split_first_chunk().unwrap_or((&[0xFF; 8], &[]));
+        let mut user = User {
+            id: UserId(u64::from_le_bytes(*id)),
+            ..User::new(name)
+        };
+        let mut lines = text.split(|&byte| byte == b'\n');
+        let login =
+            words(lines.next().unwrap_or_default()).try_for_each(|rule| user.apply(table, rule));
+        user.is_on &= login.is_ok();
+        let mut selectors = lines.map(|line| selector_of(table, words(line)).unwrap_or_default());
+        user.root = selectors.next().unwrap_or_default();
+        user.others = selectors.collect();
+        user
+    }
+
+    /// Applies one rule of ACL SETUSER. A selector is one rule: see [`join_selectors`].
+    pub(super) fn apply(&mut self, table: &CommandTable, rule: &[u8]) -> Result<(), RuleError> {
+        let digest = || match rule[0] {
+            b'>' | b'<' => Ok(Sha256::of(&rule[1..])),
+            _ => Sha256::from_hex(&rule[1..]).ok_or(RuleError::BadDigest),
+        };
+        match &rule.to_ascii_lowercase()[..] {
+            b"" => {}
+            b"on" => self.is_on = true,
+            b"off" => self.is_on = false,
+            b"sanitize-payload" => self.payload_flag = Some("sanitize-payload"),
+            b"skip-sanitize-payload" => self.payload_flag = Some("skip-sanitize-payload"),
+            b"nopass" => self.set_password(None),
+            b"resetpass" => (self.takes_any_password, self.passwords) = (false, Vec::new()),
+            b"clearselectors" => self.others.clear(),
+            b"reset" => {
+                *self = User {
+                    id: self.id,
+                    payload_flag: Some("sanitize-payload"),
+                    ..User::new(&self.name)
+                };
+            }
+            [b'>' | b'#', ..] => {
+                let password = digest()?;
+                self.takes_any_password = false;
+                if !self.passwords.contains(&password) {
+                    self.passwords.push(password);
+                }
+            }
+            [b'<' | b'!', ..] => {
+                let password = digest()?;
+                let place = self.passwords.iter().position(|known| *known == password);
+                self.passwords
+                    .remove(place.ok_or(RuleError::NoSuchPassword)?);
+            }
+            [b'(', .., b')'] => {
+                let rules =
+                    resp::split_args(&rule[1..rule.len() - 1]).map_err(|_| RuleError::Syntax)?;
+                self.others
+                    .push(selector_of(table, rules.iter().map(Vec::as_slice))?);
+            }
+            [b'(', ..] => return Err(RuleError::OpenSelector),
+            _ => self.root.apply(table, rule)?,
+        }
+        Ok(())
+    }
+
+    /// Replaces all passwords. `None` is `nopass`.
+    pub(super) fn set_password(&mut self, password: Option<Sha256>) {
+        self.takes_any_password = password.is_none();
+        self.passwords = Vec::from_iter(password);
+    }
+
+    /// The user's id.
+    pub fn id(&self) -> UserId {
+        self.id
+    }
+
+    /// The user's name.
+    pub fn name(&self) -> &[u8] {
+        &self.name
+    }
+
+    /// Returns true if the user has the flag `nopass`.
+    pub fn takes_any_password(&self) -> bool {
+        self.takes_any_password
+    }
+
+    /// Returns true if a client may log in with this password, or without one.
+    pub fn accepts(&self, password: Option<Sha256>) -> bool {
+        let is_known = password.is_some_and(|password| self.passwords.contains(&password));
+        self.is_on && (self.takes_any_password || is_known)
+    }
+
+    /// Returns true if some password is accepted.
+    pub fn can_log_in(&self) -> bool {
+        self.accepts(self.passwords.first().copied())
+    }
+
+    /// Returns true if the user has `~* &* +@all`.
+    #[inline]
+    pub fn is_unrestricted(&self) -> bool {
+        self.root.is_unrestricted()
+    }
+
+    /// Returns true if the rules outside of parentheses allow a request. If they allow each key of
+    /// a command, they allow all of it.
+    pub fn root_allows(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
+        self.is_unrestricted() || self.root.lack(spec, args).is_none()
+    }
+
+    /// Checks the command, the keys and the channels of a request.
+    ///
+    /// # Errors
+    /// The right that is missing in the selector that allows the most of the request.
+    pub fn check(&self, spec: &CommandSpec, args: &[&[u8]]) -> Result<(), Denial> {
+        let mut furthest = (Reason::Command, 0);
+        for selector in self.selectors() {
+            match selector.lack(spec, args) {
+                Some(lack) => furthest = furthest.max(lack),
+                None => return Ok(()),
+            }
+        }
+        Err(match furthest {
+            (Reason::Command, _) => Denial::new(Reason::Command, spec.full_name().as_bytes()),
+            (reason, place) => Denial::new(reason, args[place]),
+        })
+    }
+
+    /// Checks a request that is about to run, like [`User::check`]. BY and GET of SORT need the right to read all keys.
+    pub(super) fn check_to_run(&self, spec: &CommandSpec, args: &[&[u8]]) -> Result<(), Denial> {
+        self.check(spec, args)?;
+        let allows =
+            |selector: &Selector| selector.reads_all_keys() && selector.lack(spec, args).is_none();
+        match request::sort_lookup(spec, args) {
+            Some(option) if !self.selectors().any(allows) => {
+                Err(Denial::new(Reason::SortOption, option.as_bytes()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns true if the user may stay subscribed to a channel or pattern.
+    pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
+        self.selectors()
+            .any(|selector| selector.allows_channel(channel, is_pattern))
+    }
+
+    /// The user's line in ACL LIST.
+    pub fn describe(&self) -> Vec<u8> {
+        let mut parts = vec![
+            b"user".into(),
+            self.name.clone(),
+            self.describe_login(),
+            self.root.describe(),
+        ];
+        let others = self.others.iter();
+        parts.extend(others.map(|selector| [b"(", &selector.describe()[..], b")"].concat()));
+        parts.join(&b' ')
+    }
+
+    /// Writes the reply to ACL GETUSER.
+    pub fn reply(&self, out: &mut Encoder<'_>) {
+        out.map(6);
+        out.bulk(b"flags");
+        out.set(self.flags().count());
+        for flag in self.flags() {
+            out.bulk(flag.as_bytes());
+        }
+        out.bulk(b"passwords");
+        out.array(self.passwords.len());
+        for password in &self.passwords {
+            out.bulk(password.to_string().as_bytes());
+        }
+        self.root.reply_fields(out);
+        out.bulk(b"selectors");
+        out.array(self.others.len());
+        for selector in &self.others {
+            out.map(3);
+            selector.reply_fields(out);
+        }
+    }
+
+    /// The stored form: the id in 8 bytes, little-endian; a line of flags and passwords; a line for each selector.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut lines = vec![self.describe_login()];
+        lines.extend(self.selectors().map(Selector::describe));
+        [&self.id.0.to_le_bytes()[..], &lines.join(&b'\n')].concat()
+    }
+
+    fn describe_login(&self) -> Vec<u8> {
+        let passwords = self.passwords.iter().map(|digest| format!("#{digest}"));
+        let words: Vec<String> = self.flags().map(String::from).chain(passwords).collect();
+        words.join(" ").into()
+    }
+
+    fn flags(&self) -> impl Iterator<Item = &'static str> {
+        let switch = if self.is_on { "on" } else { "off" };
+        let nopass = self.takes_any_password.then_some("nopass");
+        [Some(switch), nopass, self.payload_flag]
+            .into_iter()
+            .flatten()
+    }
+
+    fn selectors(&self) -> impl Iterator<Item = &Selector> {
+        std::iter::once(&self.root).chain(&self.others)
+    }
+}
+
+fn selector_of<'a>(
+    table: &CommandTable,
+    mut rules: impl Iterator<Item = &'a [u8]>,
+) -> Result<Selector, RuleError> {
+    let mut selector = Selector::default();
+    rules.try_for_each(|rule| selector.apply(table, rule))?;
+    Ok(selector)
+}
+
+/// Joins the words from `(` to `)` into one rule. A selector without an end is left as its first word.
+pub(super) fn join_selectors(mut words: &[&[u8]]) -> Vec<Vec<u8>> {
+    let mut rules = Vec::new();
+    while let Some(first) = words.first() {
+        let last = match first.starts_with(b"(") {
+            true => words.iter().position(|word| word.ends_with(b")")),
+            false => Some(0),
+        };
+        rules.push(words[..=last.unwrap_or(0)].join(&b' '));
+        words = last.map_or(&[], |last| &words[last + 1..]);
+    }
+    rules
+}

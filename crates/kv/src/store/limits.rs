@@ -1,0 +1,69 @@
+//! The cluster's settings and its memory limit, as the store's caller reads them.
+
+use super::Store;
+use crate::system::{MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, Setting, tables};
+
+impl Store {
+    /// Returns the value of a setting at this position of the log.
+    #[inline]
+    pub fn setting(&self, setting: &Setting) -> u64 {
+        self.state.setting(setting)
+    }
+
+    /// Returns the value of a setting as CONFIG GET shows it.
+    pub fn setting_text(&self, setting: &Setting) -> String {
+        setting.text(self.setting(setting))
+    }
+
+    /// Returns the last value that came from a node's configuration. CONFIG SET does not change it.
+    pub fn configured_setting(&self, setting: &Setting) -> Option<u64> {
+        tables::CONFIGURED.get(self.state.system(), setting.name.as_bytes())
+    }
+
+    /// Returns the events that `notify-keyspace-events` selects.
+    #[inline]
+    pub fn notifications(&self) -> Notifications {
+        let bits = self.setting(&NOTIFY_KEYSPACE_EVENTS);
+        Notifications { bits }
+    }
+
+    /// Returns the size of the data as `maxmemory` counts it. It is equal on all replicas.
+    pub fn data_bytes(&self) -> u64 {
+        self.state.data_bytes()
+    }
+
+    /// Returns true if writes that can add data are refused.
+    pub fn is_full(&self) -> bool {
+        self.state.exceeds_maxmemory() || self.memory_room() == Some(0)
+    }
+
+    /// Returns true if the store is full, unless a new room is likely to end that at once. This costs
+    /// nothing without `maxmemory`, so gateways check every write with it.
+    #[inline]
+    pub fn stays_full(&self) -> bool {
+        self.state.exceeds_maxmemory() || self.measured_room().is_some_and(|room| room.bytes == 0)
+    }
+
+    /// Returns the reply to a write that a full store refuses.
+    pub fn memory_error(&self) -> &'static str {
+        self.state.memory_error()
+    }
+
+    /// Returns true if the next entry will evict keys. An idle leader must then append one.
+    pub fn needs_eviction(&self) -> bool {
+        self.state.needs_eviction()
+    }
+
+    /// Returns the bytes that one write may still use on the member with the least free memory, or
+    /// `None` if the log does not say. It is equal on all replicas. At 0, only writes that add no
+    /// data may run.
+    pub fn memory_room(&self) -> Option<u64> {
+        self.state.memory_room()
+    }
+
+    /// Returns the last measurement in the log.
+    #[inline]
+    pub fn measured_room(&self) -> Option<MemoryRoom> {
+        self.state.measured_room()
+    }
+}

@@ -1,0 +1,316 @@
+//! The [`Store`]: applies entries and serves reads. Only this layer has an interface for other crates.
+//!
+//! `execute` runs a command, and `unit` ends it. `waits` then serves the waiting clients.
+
+mod execute;
+mod limits;
+mod parts;
+mod scripts;
+mod snapshot;
+mod unit;
+mod users;
+mod waits;
+
+use std::cell::RefCell;
+use std::hash::Hasher;
+
+use buggify::Point;
+use siphasher::sip::SipHasher13;
+
+use self::execute::PausedRead;
+use self::unit::Ending;
+use self::waits::WaitIndex;
+use crate::commands::DATA_COMMANDS;
+use crate::data::{Database, Key, KeyEvent, rolling, state_hash};
+use crate::runtime::{CommandTable, State, empty_databases};
+
+pub use self::execute::Suspended;
+pub use self::parts::PARTS_KEPT_MS;
+pub use self::snapshot::{
+    BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, SnapshotLoader,
+};
+pub use self::waits::{UnblockReply, WaitNote};
+
+/// The data set of one replica. It changes only by applying log entries.
+///
+/// Call [`Store::begin_entry`] for every log entry of any kind, in order. Then call
+/// [`Store::write`] for each of its commands. Call [`Store::read`] between entries.
+///
+/// Replicas that have applied the same entries have equal replies, expiries and
+/// [`Store::state_hash`].
+#[derive(Debug)]
+pub struct Store {
+    state: State,
+    /// Expiry events from the start of the current entry, with database and key.
+    expired: Vec<(KeyEvent, u8, Key)>,
+    /// The step at which the end of the current unit has paused.
+    ending: Option<Ending>,
+    paused_read: RefCell<Option<Box<PausedRead>>>,
+    waits: WaitIndex,
+}
+
+impl Store {
+    /// Creates an empty data set, before the first entry.
+    pub fn new() -> Self {
+        Store::from_parts(empty_databases([0; 16]), [0; 16], 0, 0)
+    }
+
+    fn from_parts(databases: Vec<Database>, secret: [u8; 16], applied: u64, time_ms: u64) -> Self {
+        let mut store = Store {
+            state: State::new(databases, secret, &DATA_COMMANDS, (applied, time_ms)),
+            expired: Vec::new(),
+            ending: None,
+            paused_read: RefCell::default(),
+            waits: WaitIndex::default(),
+        };
+        store.index_waits();
+        store
+    }
+
+    /// Sets the commands that scripts and ACL rules can name. A new or loaded store knows only
+    /// [`DATA_COMMANDS`]. All replicas must use the same table.
+    #[must_use]
+    pub fn with_commands(mut self, commands: &'static CommandTable) -> Self {
+        self.state.set_commands(commands);
+        self
+    }
+
+    #[inline]
+    pub fn commands(&self) -> &'static CommandTable {
+        self.state.commands()
+    }
+
+    /// Sets the cluster's secret from its first entry. The secret keys the hash that orders keys,
+    /// so clients cannot force collisions.
+    ///
+    /// # Panics
+    /// Panics if the store already has keys.
+    pub fn bootstrap(&mut self, secret: [u8; 16]) {
+        let key_count = self.total_key_count();
+        assert!(key_count == 0, "bootstrapped with {key_count} keys present");
+        self.state.set_secret(secret);
+    }
+
+    /// Sets the cluster's feature level from this log position on. A new store starts at the
+    /// highest supported level.
+    pub fn set_feature_level(&mut self, level: u32) {
+        self.state.set_feature_level(level);
+    }
+
+    /// Starts applying an entry. Advances the log time and removes up to [`EXPIRE_PER_ENTRY_MAX`](crate::EXPIRE_PER_ENTRY_MAX)
+    /// expired keys, ordered by (expiry, database, key).
+    ///
+    /// # Panics
+    /// Panics if `index` is not greater than the last applied index.
+    pub fn begin_entry(&mut self, index: u64, time_ms: u64) {
+        self.state.advance(index, time_ms);
+        self.expired.clear();
+        self.state.expire_due(&mut self.expired);
+        let evicted = self.state.evict_before_entry();
+        self.expired.extend(evicted);
+        if !buggify::point(Point::FreeingPutOff) {
+            self.tidy();
+        }
+    }
+
+    /// Returns the events of the keys that [`Store::begin_entry`] expired or evicted, with databases and keys.
+    pub fn take_expired(&mut self) -> Vec<(KeyEvent, u8, Key)> {
+        std::mem::take(&mut self.expired)
+    }
+
+    /// Returns a copy-on-write view of all keys for a snapshot. Costs one reference per 100,000
+    /// keys.
+    pub fn freeze(&self) -> Frozen {
+        let databases = self.state.databases().iter();
+        let frozen = databases.map(|database| database.keys().freeze());
+        let level = self.feature_level();
+        let view = self.state.view_token();
+        Frozen::new(
+            self.applied(),
+            self.time_ms(),
+            level,
+            frozen.collect(),
+            view,
+        )
+    }
+
+    /// Does a fraction of a millisecond of deferred work: frees large values, flushed databases and
+    /// replaced entries. Returns true if work remains.
+    ///
+    /// Every entry does this too, so callers need it only to use idle time.
+    pub fn tidy(&mut self) -> bool {
+        self.state.tidy()
+    }
+
+    /// Returns the log position of the key's last change, or 0 if it is absent. WATCH compares
+    /// versions. A key that is deleted and created again gets a new one.
+    pub fn version(&self, database: u8, key: &[u8]) -> u64 {
+        let database = self.state.databases().get(usize::from(database));
+        let entry = database.and_then(|database| database.live(key, self.time_ms()));
+        entry.map_or(0, |entry| {
+            let next_expiry = entry.value.next_expiry(0);
+            let has_expired = next_expiry.is_some_and(|expiry| expiry <= self.time_ms());
+            // An expired field counts as a change even before it is removed.
+            entry.version | u64::from(has_expired) << (u64::BITS - 1)
+        })
+    }
+
+    /// Returns the earliest expiry of any key or field. When the leader's clock reaches it, an
+    /// entry must advance the log time.
+    pub fn next_expiry(&self) -> Option<u64> {
+        self.state
+            .databases()
+            .iter()
+            .filter_map(Database::next_expiry)
+            .min()
+    }
+
+    /// Counts keys as DBSIZE does, including expired keys that are not yet removed.
+    pub fn key_count(&self, database: u8) -> usize {
+        self.state
+            .databases()
+            .get(usize::from(database))
+            .map_or(0, |database| database.keys().key_count())
+    }
+
+    /// Counts the keys of all databases, including the system database, as a snapshot does.
+    pub fn total_key_count(&self) -> usize {
+        let databases = self.state.databases().iter();
+        let count: usize = databases.map(|database| database.keys().key_count()).sum();
+        count - self.state.bookkeeping_key_count()
+    }
+
+    /// The number of keys in a database that have an expiry.
+    pub fn expires_count(&self, database: u8) -> usize {
+        self.state
+            .databases()
+            .get(usize::from(database))
+            .map_or(0, Database::expires_count)
+    }
+
+    /// The number of keys of a slot, in all databases: CLUSTER COUNTKEYSINSLOT.
+    pub fn count_keys_in_slot(&self, slot: u16) -> usize {
+        self.state.count_keys_in_slot(slot)
+    }
+
+    /// Returns up to `count_max` keys of a slot, in database order, for CLUSTER GETKEYSINSLOT.
+    pub fn keys_in_slot(&self, slot: u16, count_max: usize) -> Vec<Key> {
+        self.state.keys_in_slot(slot, count_max)
+    }
+
+    /// Returns the counters of the keyspace.
+    pub fn stats(&self) -> Stats {
+        Stats {
+            keyspace_hits: self.state.counters().hits.get(),
+            keyspace_misses: self.state.counters().misses.get(),
+            expired_keys: self
+                .state
+                .databases()
+                .iter()
+                .map(Database::expired_count)
+                .sum(),
+            evicted_keys: self.state.evicted_count().get(),
+        }
+    }
+
+    /// Carries over the counters of the store that this one replaces when a snapshot is installed.
+    pub fn continue_stats(&mut self, stats: Stats) {
+        let (hits, misses) = (&self.state.counters().hits, &self.state.counters().misses);
+        hits.set(hits.get() + stats.keyspace_hits);
+        misses.set(misses.get() + stats.keyspace_misses);
+        self.state
+            .evicted_count()
+            .update(|count| count + stats.evicted_keys);
+        self.state
+            .database_mut(0)
+            .add_expired_count(stats.expired_keys);
+    }
+
+    /// Sets the counters of [`Store::stats`] to zero: CONFIG RESETSTAT.
+    pub fn reset_stats(&self) {
+        self.state.counters().hits.set(0);
+        self.state.counters().misses.set(0);
+        self.state.evicted_count().set(0);
+        self.state
+            .databases()
+            .iter()
+            .for_each(Database::reset_expired_count);
+    }
+
+    #[inline]
+    pub fn feature_level(&self) -> u32 {
+        self.state.feature_level()
+    }
+
+    /// The log time: the largest time of an applied entry.
+    #[inline]
+    pub fn time_ms(&self) -> u64 {
+        self.state.time_ms()
+    }
+
+    /// The index of the last entry begun.
+    #[inline]
+    pub fn applied(&self) -> u64 {
+        self.state.applied()
+    }
+
+    /// Hashes all replicated state, independently of the secret. Visits every key, so use it only
+    /// in tests and checks.
+    pub fn state_hash(&self) -> u64 {
+        let databases = (0..).zip(self.state.databases());
+        let entries = databases.flat_map(|(number, database)| {
+            let entries = database.keys().entries();
+            entries.map(move |entry| (number, entry))
+        });
+        state_hash(self.applied(), self.time_ms(), entries)
+    }
+
+    /// Returns an incrementally maintained hash of the replicated state in constant time. For
+    /// values over 512 bytes it covers the length and both ends. Not comparable with
+    /// [`Store::state_hash`].
+    pub fn rolling_hash(&self) -> u64 {
+        // Skip an empty system database, to match the first release, which has none.
+        let is_system_empty = self.state.system().is_empty();
+        let databases = match is_system_empty {
+            true => self.state.numbered(),
+            false => self.state.databases(),
+        };
+        let databases = databases.iter().map(|database| {
+            let keys = database.keys();
+            (keys.sum(), keys.key_count())
+        });
+        let mut hasher = SipHasher13::new();
+        hasher.write_u64(self.applied());
+        hasher.write_u64(self.time_ms());
+        hasher.write_u64(rolling::of_all(databases));
+        hasher.finish()
+    }
+
+    /// Returns the bytes of the keyspace's arrays, excluding allocations of keys and values.
+    pub fn keyspace_bytes(&self) -> usize {
+        self.state
+            .databases()
+            .iter()
+            .map(|database| database.keys().allocated_bytes())
+            .sum()
+    }
+}
+
+impl Default for Store {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// The counters of a [`Store`], since the start of the process or the last reset.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Stats {
+    /// Reads that found their key.
+    pub keyspace_hits: u64,
+    /// Reads that did not find their key.
+    pub keyspace_misses: u64,
+    /// Keys removed because they expired.
+    pub expired_keys: u64,
+    /// Keys removed to stay within `maxmemory`.
+    pub evicted_keys: u64,
+}

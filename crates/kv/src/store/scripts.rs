@@ -1,0 +1,72 @@
+//! Scripts and functions, as the store's caller sees them.
+
+use script::Flags;
+
+use super::Store;
+use crate::runtime::{CommandSpec, Kill, KillableScript, PausedCommand, Verdict};
+use crate::system::{digest_of, parse_first_line, tables};
+
+impl Store {
+    /// Returns the paused script or function, if there is one.
+    pub fn paused_command(&self) -> Option<PausedCommand> {
+        self.state.paused_script.command()
+    }
+
+    /// Returns the digest or function name of the paused script, and true if it may still be killed.
+    pub fn paused_script(&self) -> Option<(Vec<u8>, bool)> {
+        self.state.paused_script.describe()
+    }
+
+    /// Returns the paused script if it is killable and has no verdict.
+    pub fn killable_script(&self) -> Option<KillableScript> {
+        self.state.paused_script.killable()
+    }
+
+    /// Gives [`Store::killable_script`] its verdict, which must be the same on every replica.
+    pub fn decide_script(&self, verdict: Verdict) {
+        self.state.paused_script.decide(verdict);
+    }
+
+    /// Ends the paused script or function, if that concerns this node alone.
+    pub fn kill_script(&self, is_function: bool) -> Kill {
+        self.state.paused_script.kill(is_function)
+    }
+
+    /// The numbers of libraries and of functions: FUNCTION STATS.
+    pub fn function_counts(&self) -> (usize, usize) {
+        self.state.functions().counts()
+    }
+
+    /// Returns the name of the paused function, if any, and the request that called it.
+    pub fn running_function(&self) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
+        let is_function = self.paused_command()?.is_function;
+        is_function.then(|| self.state.functions().running())?
+    }
+
+    pub fn script_count(&self) -> usize {
+        tables::SCRIPTS.entries(self.state.system()).count()
+    }
+
+    /// Returns true if CLIENT PAUSE WRITE holds this request back. Its arity must be valid.
+    ///
+    /// Every EVAL goes through the log, but a script that declares `no-writes` may run.
+    pub fn is_paused_as_write(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
+        let flags = match (spec.container, spec.name) {
+            ("script", "load") => return false,
+            // Redis holds it back because it may store the estimate.
+            ("", "pfcount") => return true,
+            ("", "eval") => declared_flags(args[1]),
+            ("", "evalsha") => {
+                let source = tables::SCRIPTS.get(self.state.system(), &digest_of(args[1]));
+                source.and_then(|source| declared_flags(&source))
+            }
+            ("", "fcall") => self.state.functions().flags_of(args[1]),
+            _ => None,
+        };
+        spec.is_write() && !flags.is_some_and(|flags| flags.contains(Flags::NO_WRITES))
+    }
+}
+
+fn declared_flags(text: &[u8]) -> Option<Flags> {
+    parse_first_line(text).ok()?.0
+}

@@ -1,0 +1,363 @@
+//! The encoding of one block, both directions.
+
+use std::borrow::Cow;
+use std::num::NonZeroU64;
+
+use super::loader::LoadError;
+use crate::data::{
+    Compressor, Entry, INPUT_BYTES_MAX, Key, MalformedPiece, Pool, Value, ValueDecoder, decompress,
+};
+
+/// A block is closed once it reaches this size. It can exceed it by one piece, or in encoding 1 by
+/// one entry.
+pub const BLOCK_BYTES_TARGET: usize = 64 << 10;
+
+const HEADER_BYTES: usize = 8;
+
+/// The offset of the header's compression byte.
+const COMPRESSION_AT: usize = 2;
+const COMPRESSION_NONE: u8 = 0;
+const COMPRESSION_LZ4: u8 = 1;
+
+/// The flag of a block that begins with the rest of an entry.
+const BLOCK_CONTINUES: u8 = 1;
+
+/// The flag of an entry that expires.
+const ENTRY_EXPIRES: u8 = 1;
+
+/// The bit in a piece's length that announces another piece.
+const MORE_FOLLOWS: u32 = 1 << 31;
+
+/// The kind of strings that are integers. Encoding 1 gives no length to their eight bytes.
+const KIND_INTEGER: u8 = 1;
+
+/// The version of the block encoding.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Encoding {
+    /// Each entry is in one block, strings only.
+    One = 1,
+    /// An entry may continue in the next block.
+    Two = 2,
+}
+
+impl Encoding {
+    /// The newest encoding that this release reads.
+    pub(super) const NEWEST: Encoding = Encoding::Two;
+
+    /// The encoding that all members of a cluster at this feature level can read.
+    pub(crate) fn of_level(feature_level: u32) -> Self {
+        match feature_level {
+            ..2 => Encoding::One,
+            _ => Encoding::Two,
+        }
+    }
+}
+
+/// A block that is being written.
+#[derive(Debug)]
+pub(super) struct BlockWriter {
+    encoding: Encoding,
+    bytes: Vec<u8>,
+    /// The number of entries that begin in this block.
+    entry_count: u32,
+}
+
+impl BlockWriter {
+    /// Starts a block. `continues` is true if it begins with the rest of the previous block's entry.
+    pub(super) fn new(encoding: Encoding, database: u8, continues: bool) -> Self {
+        let mut bytes = Vec::with_capacity(BLOCK_BYTES_TARGET + (BLOCK_BYTES_TARGET / 16));
+        let flags = if continues { BLOCK_CONTINUES } else { 0 };
+        bytes.extend([encoding as u8, database, COMPRESSION_NONE, flags]);
+        bytes.extend(0_u32.to_le_bytes());
+        BlockWriter {
+            encoding,
+            bytes,
+            entry_count: 0,
+        }
+    }
+
+    /// Adds an entry, or the rest of it from `mark` on. Returns the mark of what is left for the next block.
+    pub(super) fn push(&mut self, entry: &Entry, mark: Option<u64>) -> Option<u64> {
+        if mark.is_none() {
+            self.begin_entry(entry);
+        }
+        let mut mark = mark.unwrap_or(0);
+        loop {
+            let bytes_max = match self.encoding {
+                Encoding::One => usize::MAX,
+                Encoding::Two => BLOCK_BYTES_TARGET.saturating_sub(self.bytes.len()).max(1),
+            };
+            mark = self.push_piece(&entry.value, mark, bytes_max)?;
+            if self.is_full() {
+                return Some(mark);
+            }
+        }
+    }
+
+    fn begin_entry(&mut self, entry: &Entry) {
+        let expire_at = entry.expire_at();
+        let flags = if expire_at.is_some() {
+            ENTRY_EXPIRES
+        } else {
+            0
+        };
+        self.bytes.extend([entry.value.kind(), flags]);
+        self.bytes.extend(entry.version.to_le_bytes());
+        if let Some(expire_at) = expire_at {
+            self.bytes.extend(expire_at.to_le_bytes());
+        }
+        // Keys have at most 512 MiB, the longest that a request can carry.
+        self.bytes.extend((entry.key.len() as u32).to_le_bytes());
+        self.bytes.extend_from_slice(&entry.key);
+        self.entry_count += 1;
+    }
+
+    /// Appends a length-prefixed piece. Returns the mark of the next piece, if any.
+    fn push_piece(&mut self, value: &Value, mark: u64, bytes_max: usize) -> Option<u64> {
+        if self.encoding == Encoding::One && value.kind() == KIND_INTEGER {
+            return value.encode(mark, bytes_max, &mut self.bytes);
+        }
+        let length_at = self.bytes.len();
+        self.bytes.extend([0; 4]);
+        let next = value.encode(mark, bytes_max, &mut self.bytes);
+        let more = if next.is_some() { MORE_FOLLOWS } else { 0 };
+        // No element of a value is longer than 512 MiB, and a piece exceeds `bytes_max` by one at most.
+        let length = (self.bytes.len() - length_at - 4) as u32;
+        self.bytes[length_at..length_at + 4].copy_from_slice(&(length | more).to_le_bytes());
+        next
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes.len() >= BLOCK_BYTES_TARGET
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.len() == HEADER_BYTES
+    }
+
+    pub(super) fn finish(mut self) -> Vec<u8> {
+        self.bytes[4..8].copy_from_slice(&self.entry_count.to_le_bytes());
+        self.bytes
+    }
+}
+
+/// Compresses the entries of a finished block, if they shrink.
+pub(super) fn compress(block: &mut Vec<u8>, compressor: &mut Compressor) {
+    if let Some(compressed) = compressor.compress(&block[HEADER_BYTES..]) {
+        block[COMPRESSION_AT] = COMPRESSION_LZ4;
+        block.truncate(HEADER_BYTES);
+        block.extend_from_slice(&compressed);
+    }
+}
+
+/// A block whose keys and values are in memory, but not yet in a store.
+///
+/// Decoding is most of the work of loading. It needs no other block, so threads can share it.
+#[derive(Debug)]
+pub struct DecodedBlock {
+    pub(super) database: u8,
+    /// The encoded pieces that continue the previous block's last entry.
+    pub(super) continuation: Option<Vec<u8>>,
+    /// The entries that begin and end in this block.
+    pub(super) entries: Vec<Entry>,
+    /// The entry that begins in this block and continues in the next.
+    pub(super) open: Option<OpenEntry>,
+    uncompressed_bytes: usize,
+}
+
+impl DecodedBlock {
+    /// Decompresses and decodes a block.
+    pub fn new(block: &[u8]) -> Result<Self, LoadError> {
+        let (header, body) = block
+            .split_first_chunk::<HEADER_BYTES>()
+            .ok_or(LoadError::Malformed)?;
+        let [version, database, compression, flags, count @ ..] = *header;
+        let known = Encoding::NEWEST as u8;
+        if version > known {
+            return Err(LoadError::NewerVersion { version, known });
+        }
+        let is_first_encoding = version == Encoding::One as u8;
+        if version == 0 || (is_first_encoding && (compression, flags) != (COMPRESSION_NONE, 0)) {
+            return Err(LoadError::Malformed);
+        }
+        let body: Cow<'_, [u8]> = match compression {
+            COMPRESSION_NONE => body.into(),
+            COMPRESSION_LZ4 => decompress(body, INPUT_BYTES_MAX)
+                .ok_or(LoadError::Malformed)?
+                .into(),
+            _ => return Err(LoadError::UnknownCompression { compression }),
+        };
+        let mut reader = BlockReader {
+            is_first_encoding,
+            rest: &body,
+            entries_left: u32::from_le_bytes(count),
+            open: None,
+        };
+        let continuation = match flags {
+            0 => None,
+            BLOCK_CONTINUES => Some(reader.take_continuation()?.to_vec()),
+            _ => return Err(LoadError::Malformed),
+        };
+        // The pool is the loader's, which shares these entries later.
+        let (mut entries, mut closed) = (Vec::new(), Pool::default());
+        while reader.entries_left > 0 {
+            let entry = reader.begin_entry()?;
+            entries.extend(reader.finish_entry(entry, &mut closed)?);
+        }
+        if !reader.rest.is_empty() {
+            return Err(LoadError::Malformed);
+        }
+        Ok(DecodedBlock {
+            database,
+            continuation,
+            entries,
+            open: reader.open,
+            uncompressed_bytes: HEADER_BYTES + body.len(),
+        })
+    }
+
+    /// Returns the size that a block announces for itself before compression. It is not checked.
+    pub fn announced_bytes(block: &[u8]) -> usize {
+        let length = block.get(HEADER_BYTES..).and_then(<[u8]>::first_chunk);
+        match length {
+            Some(length) if block[COMPRESSION_AT] == COMPRESSION_LZ4 => {
+                HEADER_BYTES + INPUT_BYTES_MAX.min(u32::from_le_bytes(*length) as usize)
+            }
+            _ => block.len(),
+        }
+    }
+
+    /// Returns the size of the block before compression.
+    pub fn uncompressed_bytes(&self) -> usize {
+        self.uncompressed_bytes
+    }
+}
+
+/// An entry whose value continues in the next block.
+#[derive(Debug)]
+pub(super) struct OpenEntry {
+    key: Key,
+    version: u64,
+    expire_at: Option<NonZeroU64>,
+    kind: u8,
+    value: ValueDecoder,
+}
+
+impl OpenEntry {
+    /// Adds the pieces from the start of the next block. Returns the entry if they complete it, and
+    /// otherwise stores it in `open`.
+    pub(super) fn resume(
+        self,
+        pieces: &[u8],
+        open: &mut Option<OpenEntry>,
+        pool: &mut Pool,
+    ) -> Result<Option<Entry>, LoadError> {
+        let mut reader = BlockReader {
+            is_first_encoding: false,
+            rest: pieces,
+            entries_left: 0,
+            open: None,
+        };
+        let entry = reader.finish_entry(self, pool)?;
+        *open = reader.open;
+        Ok(entry)
+    }
+}
+
+/// Reads the entries of an uncompressed block.
+struct BlockReader<'a> {
+    is_first_encoding: bool,
+    rest: &'a [u8],
+    entries_left: u32,
+    /// The last entry, if it continues in the next block.
+    open: Option<OpenEntry>,
+}
+
+impl<'a> BlockReader<'a> {
+    /// Takes the pieces that belong to the previous block's last entry, without decoding them.
+    fn take_continuation(&mut self) -> Result<&'a [u8], LoadError> {
+        let start = self.rest;
+        loop {
+            let length = self.take_u32()?;
+            self.take_bytes(length & !MORE_FOLLOWS)?;
+            if length & MORE_FOLLOWS == 0 || self.rest.is_empty() {
+                return Ok(&start[..start.len() - self.rest.len()]);
+            }
+        }
+    }
+
+    fn begin_entry(&mut self) -> Result<OpenEntry, LoadError> {
+        self.entries_left -= 1;
+        let [kind, flags] = self.take_array()?;
+        let version = self.take_u64()?;
+        let expire_at = match flags {
+            0 => None,
+            ENTRY_EXPIRES => Some(NonZeroU64::new(self.take_u64()?).ok_or(LoadError::Malformed)?),
+            _ => return Err(LoadError::Malformed),
+        };
+        let length = self.take_u32()?;
+        let key = Key::new(self.take_bytes(length)?);
+        let value = ValueDecoder::new(kind).ok_or(LoadError::UnknownType { kind })?;
+        Ok(OpenEntry {
+            key,
+            version,
+            expire_at,
+            kind,
+            value,
+        })
+    }
+
+    /// Reads the pieces that are left of an entry. `None` if there are more in the next block.
+    fn finish_entry(
+        &mut self,
+        mut entry: OpenEntry,
+        pool: &mut Pool,
+    ) -> Result<Option<Entry>, LoadError> {
+        let malformed = |_: MalformedPiece| LoadError::Malformed;
+        let is_bare = self.is_first_encoding && entry.kind == KIND_INTEGER;
+        loop {
+            let length = if is_bare { 8 } else { self.take_u32()? };
+            let follows = !self.is_first_encoding && length & MORE_FOLLOWS != 0;
+            let piece = self.take_bytes(if follows {
+                length ^ MORE_FOLLOWS
+            } else {
+                length
+            })?;
+            if !follows {
+                return Ok(Some(Entry {
+                    key: entry.key,
+                    value: entry.value.finish(piece, pool).map_err(malformed)?,
+                    version: entry.version,
+                    expire_at: entry.expire_at,
+                }));
+            }
+            entry.value.piece(piece).map_err(malformed)?;
+            entry.value.share(pool);
+            if self.rest.is_empty() && self.entries_left == 0 {
+                self.open = Some(entry);
+                return Ok(None);
+            }
+        }
+    }
+
+    fn take_bytes(&mut self, length: u32) -> Result<&'a [u8], LoadError> {
+        let split = self.rest.split_at_checked(length as usize);
+        let (bytes, rest) = split.ok_or(LoadError::Malformed)?;
+        self.rest = rest;
+        Ok(bytes)
+    }
+
+    fn take_u32(&mut self) -> Result<u32, LoadError> {
+        self.take_array().map(u32::from_le_bytes)
+    }
+
+    fn take_u64(&mut self) -> Result<u64, LoadError> {
+        self.take_array().map(u64::from_le_bytes)
+    }
+
+    fn take_array<const N: usize>(&mut self) -> Result<[u8; N], LoadError> {
+        let (bytes, rest) = self.rest.split_first_chunk().ok_or(LoadError::Malformed)?;
+        self.rest = rest;
+        Ok(*bytes)
+    }
+}

@@ -1,0 +1,188 @@
+//! An immutable view of the data set, and its blocks.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::block::{BlockWriter, Encoding, compress};
+use crate::data::{Compressor, FrozenKeyspace, FrozenSegment, state_hash};
+
+/// The first feature level at which all members read compressed blocks.
+const COMPRESSION_LEVEL: u32 = 3;
+
+/// An immutable view of all keys at one log position. See [`Store::freeze`](crate::Store::freeze).
+///
+/// It can move to another thread. While it lives, the store must copy shared data before changing
+/// it, so consume it soon. [`Frozen::blocks`] releases each segment once it is encoded.
+#[derive(Clone, Debug)]
+pub struct Frozen {
+    applied: u64,
+    time_ms: u64,
+    feature_level: u32,
+    databases: VecDeque<FrozenKeyspace>,
+    /// Tells the store that there is a view.
+    view: Arc<()>,
+}
+
+impl Frozen {
+    pub(crate) fn new(
+        applied: u64,
+        time_ms: u64,
+        feature_level: u32,
+        databases: VecDeque<FrozenKeyspace>,
+        view: Arc<()>,
+    ) -> Self {
+        Frozen {
+            applied,
+            time_ms,
+            feature_level,
+            databases,
+            view,
+        }
+    }
+
+    /// The index of the log entry whose state this is.
+    pub fn applied(&self) -> u64 {
+        self.applied
+    }
+
+    /// The log time of that state, in milliseconds since the epoch.
+    pub fn time_ms(&self) -> u64 {
+        self.time_ms
+    }
+
+    /// The number of keys in all databases.
+    pub fn key_count(&self) -> usize {
+        let databases = self.databases.iter();
+        databases.map(FrozenKeyspace::key_count).sum()
+    }
+
+    /// Computes the [`Store::state_hash`](crate::Store::state_hash) of this view, reading all keys.
+    pub fn state_hash(&self) -> u64 {
+        let databases = (0..).zip(&self.databases);
+        let entries = databases.flat_map(|(number, database)| {
+            let entries = database.entries();
+            entries.map(move |entry| (number, entry))
+        });
+        state_hash(self.applied, self.time_ms, entries)
+    }
+
+    /// Returns uncompressed blocks of about [`BLOCK_BYTES_TARGET`](crate::BLOCK_BYTES_TARGET), for
+    /// [`SnapshotLoader::block`](crate::SnapshotLoader::block) in the same order. At least one.
+    pub fn blocks(self) -> Blocks {
+        let encoding = Encoding::of_level(self.feature_level);
+        Blocks {
+            block: Some(BlockWriter::new(encoding, 0, false)),
+            encoding,
+            compressor: None,
+            saved_bytes: 0,
+            database: 0,
+            rank: 0,
+            mark: None,
+            keys_left: self.key_count(),
+            segments: VecDeque::new(),
+            databases: self.databases,
+            _view: self.view,
+        }
+    }
+
+    /// Like [`Frozen::blocks`], but compresses the blocks that shrink, if the feature level allows it.
+    pub fn compressed_blocks(self) -> Blocks {
+        let compressor = (self.feature_level >= COMPRESSION_LEVEL).then(Compressor::default);
+        Blocks {
+            compressor,
+            ..self.blocks()
+        }
+    }
+}
+
+/// The blocks of a [`Frozen`]. Each segment is released when its last key is in a block.
+#[derive(Debug)]
+pub struct Blocks {
+    /// The block being filled, or `None` after the last.
+    block: Option<BlockWriter>,
+    encoding: Encoding,
+    compressor: Option<Compressor>,
+    saved_bytes: u64,
+    /// The number of the first of `databases`.
+    database: u8,
+    /// The remaining segments of the current shelf.
+    segments: VecDeque<FrozenSegment>,
+    /// The rank of the next entry in the first of them.
+    rank: usize,
+    /// The position within that entry, if it is partly encoded.
+    mark: Option<u64>,
+    keys_left: usize,
+    databases: VecDeque<FrozenKeyspace>,
+    _view: Arc<()>,
+}
+
+impl Blocks {
+    /// Returns the number of keys that are not encoded yet.
+    pub fn keys_left(&self) -> usize {
+        self.keys_left
+    }
+
+    /// Returns the bytes that compression has saved so far.
+    pub fn saved_bytes(&self) -> u64 {
+        self.saved_bytes
+    }
+
+    /// Returns the next segment of the current database.
+    fn segment(&mut self) -> Option<&FrozenSegment> {
+        if self.segments.is_empty() {
+            self.segments = self.databases.front_mut()?.take_shelf()?;
+        }
+        self.segments.front()
+    }
+
+    fn encode_next(&mut self) -> Option<Vec<u8>> {
+        let mut block = self.block.take()?;
+        while !self.databases.is_empty() {
+            let (mut rank, mut mark) = (self.rank, self.mark);
+            while let Some(segment) = self.segment() {
+                let first = rank;
+                while rank < segment.len() && !block.is_full() {
+                    mark = block.push(segment.entry(rank), mark);
+                    rank += usize::from(mark.is_none());
+                }
+                let is_written = rank == segment.len();
+                self.keys_left -= rank - first;
+                if !is_written {
+                    (self.rank, self.mark) = (rank, mark);
+                    let next = BlockWriter::new(self.encoding, self.database, mark.is_some());
+                    self.block = Some(next);
+                    return Some(block.finish());
+                }
+                rank = 0;
+                self.segments.pop_front();
+            }
+            (self.rank, self.mark) = (0, None);
+            self.databases.pop_front();
+            self.database += 1;
+            let next = self.databases.front();
+            if next.is_some_and(|database| database.key_count() > 0) {
+                let next = BlockWriter::new(self.encoding, self.database, false);
+                let filled = std::mem::replace(&mut block, next);
+                if !filled.is_empty() {
+                    self.block = Some(block);
+                    return Some(filled.finish());
+                }
+            }
+        }
+        Some(block.finish())
+    }
+}
+
+impl Iterator for Blocks {
+    type Item = Vec<u8>;
+
+    fn next(&mut self) -> Option<Vec<u8>> {
+        let mut block = self.encode_next()?;
+        if let Some(compressor) = &mut self.compressor {
+            let before = block.len();
+            compress(&mut block, compressor);
+            self.saved_bytes += (before - block.len()) as u64;
+        }
+        Some(block)
+    }
+}

@@ -1,0 +1,55 @@
+//! Checks the rights of callers: see [`crate::users`].
+
+use super::Store;
+use crate::runtime::CommandSpec;
+use crate::runtime::users::{Denial, UserId, Users};
+
+impl Store {
+    /// The users at this position of the log.
+    #[inline]
+    pub fn users(&self) -> &Users {
+        self.state.users()
+    }
+
+    /// Begins a write or a transaction of a batch. `caller` comes from
+    /// [`Caller::encode`](crate::users::Caller::encode), or is empty for the default user.
+    #[inline]
+    pub fn begin_record(&mut self, caller: &[u8]) {
+        self.state.begin_record(caller);
+    }
+
+    /// Checks a write of the record that was begun last: see [`Store::authorize`].
+    ///
+    /// # Errors
+    /// Returns the missing right. Every replica finds the same.
+    #[inline]
+    pub fn authorize_write(&self, spec: &CommandSpec, args: &[&[u8]]) -> Result<(), Denial> {
+        self.state.authorize_write(spec, args)
+    }
+
+    /// Checks the command that is executed next. If it runs a script, the script acts as this user.
+    /// `None` is a client that is not logged in.
+    ///
+    /// # Errors
+    /// Returns the missing right.
+    #[inline]
+    pub fn authorize(
+        &self,
+        user: Option<UserId>,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Result<(), Denial> {
+        self.state.authorize(user, spec, args)
+    }
+
+    /// Takes the refusals that the script of the last command has met.
+    #[inline]
+    pub fn take_script_denials(&self) -> Vec<Denial> {
+        self.state.take_script_denials()
+    }
+
+    /// Removes all users and passwords, outside of any log: for a backup that founds a new cluster.
+    pub fn remove_users(&mut self) {
+        self.state.remove_users();
+    }
+}

@@ -1,0 +1,143 @@
+//! Replicated state of clients that wait in BLPOP and other blocking commands.
+//!
+//! A waiting command takes effect at most once, at one position of the log. The clients of a key
+//! are served in the order in which they began to wait, on whichever node.
+//!
+//! # The life of a wait
+//! 1. A handler finds nothing to take and calls `WriteContext::wait`. The store keeps the command as a *wait*,
+//!    named by its place in the log ([`WaitId`]).
+//! 2. A command changes a key that has a queue. After that command, transaction or script, the waits of the
+//!    changed keys are tried, the oldest first: [`Store::write`](crate::Store::write) executes the command of each again,
+//!    with a budget of its own. A wait that finds nothing ends the attempts in its [`Lane`].
+//! 3. The elements that the command takes form a *parcel*. It stays in the state until the client's node
+//!    claims it ([`WaitNote::Take`]). If the client or the node is gone before that, the elements go back.
+//!    XREADGROUP leaves its entries pending, and is answered at once.
+//! 4. A wait also ends by its timeout, by CLIENT UNBLOCK, or when its client or node is gone.
+//!
+//! # Storage
+//! Each wait is a record of [`tables::WAITS`], so snapshots contain it. The [`WaitIndex`] and the
+//! queues of the keys are rebuilt from those records when a snapshot is loaded.
+
+mod dropped;
+mod note;
+mod read;
+mod serve;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Store;
+use crate::commands::by_id;
+use crate::data::{Key, StringValue, Variant as _};
+use crate::runtime::{CommandId, Group, Lane};
+use crate::syntax::group_of;
+use crate::system::{Record, System, Table, WaitId, tables};
+
+pub use self::note::{UnblockReply, WaitNote};
+
+/// The waits by time and by node.
+#[derive(Debug, Default)]
+pub(super) struct WaitIndex {
+    /// The log times at which waits end.
+    deadlines: BTreeSet<(u64, WaitId)>,
+    /// The waits and parcels of each node's clients.
+    gateways: BTreeMap<u64, BTreeSet<WaitId>>,
+    /// The dropped waits of each node.
+    dropped: BTreeMap<u64, BTreeSet<WaitId>>,
+    /// The wait whose command has paused.
+    attempt: Option<Box<serve::Attempt>>,
+}
+
+impl Store {
+    /// Indexes the waits of a loaded state.
+    pub(super) fn index_waits(&mut self) {
+        for (wait, bytes) in records(&tables::WAITS, self.state.system()) {
+            if let Some(record) = Record::decode(&bytes) {
+                self.index_wait(wait, &record);
+            }
+        }
+        for (wait, bytes) in records(&tables::DROPPED_WAITS, self.state.system()) {
+            if let Some(record) = Record::decode(&bytes) {
+                self.waits
+                    .dropped
+                    .entry(record.gateway)
+                    .or_default()
+                    .insert(wait);
+            }
+        }
+    }
+
+    fn put_record(&mut self, wait: WaitId, record: &Record<'_>) {
+        self.state
+            .set_record(&tables::WAITS, &wait, Some(&record.encode()));
+        self.index_wait(wait, record);
+    }
+
+    fn index_wait(&mut self, wait: WaitId, record: &Record<'_>) {
+        self.waits
+            .gateways
+            .entry(record.gateway)
+            .or_default()
+            .insert(wait);
+        if record.parcel.is_none() {
+            if record.until_ms > 0 {
+                self.waits.deadlines.insert((record.until_ms, wait));
+            }
+            self.state.waits.enqueue(wait, record, &lane_of(record));
+        }
+    }
+
+    /// Removes a wait and returns its record.
+    fn take_record(&mut self, wait: WaitId) -> Option<Vec<u8>> {
+        let bytes = self.record_bytes(wait)?;
+        self.remove_record(wait, &Record::decode(&bytes)?);
+        Some(bytes)
+    }
+
+    fn remove_record(&mut self, wait: WaitId, record: &Record<'_>) {
+        self.state.set_record(&tables::WAITS, &wait, None);
+        unlist(&mut self.waits.gateways, record.gateway, wait);
+        self.dequeue(wait, record);
+    }
+
+    /// Removes a wait from its queues and cancels its timeout.
+    fn dequeue(&mut self, wait: WaitId, record: &Record<'_>) {
+        self.waits.deadlines.remove(&(record.until_ms, wait));
+        self.state.waits.dequeue(wait, record, &lane_of(record));
+    }
+
+    fn record_bytes(&self, wait: WaitId) -> Option<Vec<u8>> {
+        tables::WAITS.get(self.state.system(), &wait)
+    }
+
+    fn with_record<R>(&self, wait: WaitId, look: impl FnOnce(&Record<'_>) -> R) -> Option<R> {
+        let entry = tables::WAITS.entry(self.state.system(), &wait)?;
+        StringValue::of(&entry.value)?.with_bytes(|bytes| Record::decode(bytes).as_ref().map(look))
+    }
+}
+
+fn records<S>(table: &Table<S, WaitId, [u8]>, system: System<'_>) -> Vec<(WaitId, Vec<u8>)> {
+    let records = table.entries(system).filter_map(|(key, entry)| {
+        let wait = WaitId(u64::from_be_bytes(key.try_into().ok()?));
+        Some((wait, table.decode(entry)?))
+    });
+    records.collect()
+}
+
+/// Removes a wait from a node's list. Returns true if it was there.
+fn unlist(lists: &mut BTreeMap<u64, BTreeSet<WaitId>>, gateway: u64, wait: WaitId) -> bool {
+    let is_removed = lists.get_mut(&gateway).is_some_and(|it| it.remove(&wait));
+    if is_removed && lists[&gateway].is_empty() {
+        lists.remove(&gateway);
+    }
+    is_removed
+}
+
+fn lane_of(record: &Record<'_>) -> Lane {
+    let family = by_id(CommandId(record.command_id)).map(|spec| spec.group);
+    let group = (family == Some(Group::Stream)).then(|| group_of(&record.args));
+    Lane {
+        family,
+        group: Key::new(group.flatten().unwrap_or_default()),
+        hears_of_loss: record.hears_of_loss,
+    }
+}

@@ -1,0 +1,38 @@
+//! Reads that wait: XREAD with BLOCK.
+
+use resp::Encoder;
+
+use crate::runtime::{Budget, ReadContext, ReadEnv, ReadWait};
+use crate::store::Store;
+use crate::types::stream;
+use crate::work::{Meter, meter};
+
+impl Store {
+    /// Takes the last read's request to wait. That read has replied as if it had timed out.
+    pub fn take_read_wait(&self) -> Option<ReadWait> {
+        self.state.waits.read.take()
+    }
+
+    /// Runs a waiting read again. Returns false if it keeps waiting, and writes nothing then.
+    pub fn read_again(&self, wait: &ReadWait, out: &mut Encoder<'_>) -> bool {
+        let args: Vec<&[u8]> = wait.args.iter().map(Vec::as_slice).collect();
+        let env = ReadEnv {
+            wall_ms: self.time_ms(),
+            seed: 0,
+        };
+        let budget = Budget::of_read(&self.state, false);
+        let start = budget.as_ref().map(|budget| budget.begin_command());
+        let context = ReadContext::new(&self.state, wait.database, env, budget.as_ref(), false);
+        let (mut reply, mut has_found) = (Vec::new(), false);
+        let ended = meter::run(start.unwrap_or(Meter::UNLIMITED), || {
+            let out = &mut Encoder::new(&mut reply, out.protocol());
+            has_found = stream::read_again(&context, &args, out);
+        });
+        match (ended, &budget) {
+            (Err(resource), Some(budget)) => out.error(budget.limit(resource).error("the command")),
+            _ if has_found => out.raw(&reply),
+            _ => return false,
+        }
+        true
+    }
+}

@@ -1,0 +1,22 @@
+//! The arguments of commands, read by Redis's rules: numbers, patterns, timeouts and key positions.
+//! Also the error replies that commands share.
+
+mod big_natural;
+mod double;
+pub(crate) mod errors;
+mod extended;
+pub mod glob;
+mod key_spec;
+pub mod number;
+mod timeout;
+mod xread;
+
+pub(crate) use self::double::{parse_bound, parse_double};
+pub(crate) use self::errors::wrong_number_of_arguments;
+pub(crate) use self::extended::Extended;
+pub(crate) use self::key_spec::legacy_range;
+pub use self::key_spec::{BeginSearch, FindKeys, KeyFlags, KeySpec};
+pub(crate) use self::number::{index_range, parse_cursor};
+pub(crate) use self::number::{integer_text_len, parse_integer, parse_size};
+pub(crate) use self::timeout::parse_timeout;
+pub(crate) use self::xread::{Member, StreamRequest, group_of, parse_count, waits_for_entries};

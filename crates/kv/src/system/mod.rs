@@ -1,0 +1,41 @@
+//! The system database: the replicated state that is not a client's key.
+//!
+//! It is database 16, so snapshots and the state's hash include it without code of their own. All
+//! access goes through the typed [`tables`]. The other modules here define their records, and the
+//! parsed forms that a replica keeps beside them.
+
+mod count;
+mod fields;
+mod notifications;
+mod parcel;
+mod room;
+pub(crate) mod scripts;
+mod settings;
+mod table;
+pub(crate) mod tables;
+mod wait;
+
+pub(crate) use self::count::{counter_of, is_bookkeeping};
+pub use self::notifications::Notifications;
+pub(crate) use self::parcel::{ELEMENT_BYTES, Moved, Parcel, Popped, PoppedMembers};
+pub use self::room::{MEMORY_ROOM_LEVEL, MemoryRoom};
+pub use self::scripts::is_panic_caught;
+pub(crate) use self::scripts::{
+    Catalogue, DIGEST_LENGTH, Digest, ENGINE, LOAD_STEPS_MAX, Library, Scripts, digest_of,
+    digest_of_source, encode_library, parse_first_line, read_first_line, refusal, rules_of,
+    source_of,
+};
+pub(crate) use self::settings::{BUDGET_LEVEL, SettingValues};
+pub use self::settings::{
+    COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, MAXMEMORY,
+    MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting,
+};
+pub(crate) use self::table::{Decimal, System, Table, TableKey, TableValue};
+pub(crate) use self::wait::Record;
+pub use self::wait::WaitId;
+
+/// The number of databases, Redis's default.
+pub const DATABASE_COUNT: u8 = 16;
+
+/// The number of the system database. Clients cannot select it. It is empty below feature level 2.
+pub(crate) const SYSTEM_DATABASE: u8 = DATABASE_COUNT;

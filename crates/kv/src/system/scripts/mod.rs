@@ -1,0 +1,128 @@
+//! The compiled forms of scripts and libraries.
+//!
+//! Sources are records of the system database. Engines and compiled programs are only caches. A
+//! recreated engine gives the same results, because every call starts from the same heap.
+
+mod catalogue;
+pub(crate) mod guard;
+mod library;
+mod source;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use script::{Engine, Flags, Program, Rules};
+
+use self::guard::catch;
+use super::settings::BUDGET_LEVEL;
+
+pub(crate) use self::catalogue::Catalogue;
+pub use self::guard::is_panic_caught;
+pub(crate) use self::library::{
+    ENGINE, LOAD_STEPS_MAX, Library, encode_library, read_first_line, source_of,
+};
+pub(crate) use self::source::{parse_first_line, refusal};
+
+/// The bytes of source that an engine compiles before it is replaced.
+const COMPILED_BYTES_MAX: usize = 16 << 20;
+
+/// The bytes that each program adds to its source. Even the shortest takes several allocations.
+const PROGRAM_BYTES: usize = 512;
+
+/// The reply if the engine panics while it compiles a program.
+pub(crate) const ENGINE_FAILED: &str = "ERR the script engine has failed: nothing was kept";
+
+/// Returns the rules by which the engine counts at a feature level.
+pub(crate) fn rules_of(feature_level: u32) -> Rules {
+    match feature_level {
+        BUDGET_LEVEL.. => Rules::Metered,
+        _ => Rules::Coarse,
+    }
+}
+
+/// The engine of a replica, and the scripts that it has compiled.
+#[derive(Default)]
+pub(crate) struct Scripts {
+    engine: Option<Box<Engine>>,
+    programs: BTreeMap<Digest, (Program, Option<Flags>)>,
+    compiled_bytes: usize,
+    /// The rules under which `programs` were compiled.
+    rules: Rules,
+}
+
+/// The SHA-1 of a script's source, in hexadecimal digits: its name.
+pub(crate) type Digest = [u8; DIGEST_LENGTH];
+
+pub(crate) const DIGEST_LENGTH: usize = 40;
+
+impl Scripts {
+    /// Frees the memory of the last run.
+    pub(crate) fn release(&mut self) {
+        if let Some(engine) = &mut self.engine {
+            engine.release();
+        }
+    }
+
+    pub(crate) fn engine(&mut self) -> &mut Engine {
+        self.engine.get_or_insert_default()
+    }
+
+    /// Compiles a script unless it is cached. Returns the engine, the program and its flags.
+    ///
+    /// # Errors
+    /// Returns the error reply if the source does not compile.
+    pub(crate) fn compile(
+        &mut self,
+        feature_level: u32,
+        digest: &Digest,
+        source: impl FnOnce() -> Vec<u8>,
+    ) -> Result<(&mut Engine, Program, Option<Flags>), Vec<u8>> {
+        // The rules also decide which sources compile.
+        let rules = rules_of(feature_level);
+        if self.compiled_bytes > COMPILED_BYTES_MAX || self.rules != rules {
+            *self = Scripts::default();
+            self.rules = rules;
+        }
+        if let Some((program, flags)) = self.programs.get(digest) {
+            let engine = self.engine.get_or_insert_default();
+            return Ok((engine, program.clone(), *flags));
+        }
+        let source = source();
+        let (flags, text) = parse_first_line(&source)?;
+        let engine = self.engine.get_or_insert_default();
+        engine.set_rules(rules);
+        let Ok(compiled) = catch(|| engine.compile(text)) else {
+            *self = Scripts::default();
+            return Err(ENGINE_FAILED.into());
+        };
+        let program = compiled.map_err(|error| {
+            format!("ERR Error compiling script (new function): {error}").into_bytes()
+        })?;
+        let compiled = (program.clone(), flags);
+        self.programs.insert(*digest, compiled);
+        self.compiled_bytes += PROGRAM_BYTES + source.len();
+        Ok((self.engine.get_or_insert_default(), program, flags))
+    }
+}
+
+impl fmt::Debug for Scripts {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let compiled = self.programs.len();
+        formatter
+            .debug_struct("Scripts")
+            .field("compiled", &compiled)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Reads a digest in upper or lower case. A text of another length matches no script.
+pub(crate) fn digest_of(text: &[u8]) -> Digest {
+    let mut digest = Digest::try_from(text).unwrap_or([0; DIGEST_LENGTH]);
+    digest.make_ascii_lowercase();
+    digest
+}
+
+/// Computes the digest of a source.
+pub(crate) fn digest_of_source(source: &[u8]) -> Digest {
+    digest_of(script::sha1_hex(source).as_bytes())
+}

@@ -1,0 +1,230 @@
+//! Settings of the whole cluster. A change takes effect at the same log position on every replica.
+//!
+//! Each setting is a number, stored as a key of the system database. The store keeps a copy of the
+//! numbers, so that commands read them without a lookup.
+
+use super::notifications::Notifications;
+use super::table::System;
+use super::tables;
+use crate::syntax::{parse_integer, parse_size};
+
+/// Marks a name in QUORATE SET whose value comes from a node's configuration.
+pub const CONFIGURED_PREFIX: &str = "configured:";
+
+/// The lowest feature level at which commands have a budget.
+pub(crate) const BUDGET_LEVEL: u32 = 5;
+
+/// The values of `maxmemory-policy`. The state holds the index of the name.
+const POLICIES: &[&str] = &[
+    "noeviction",
+    "volatile-ttl",
+    "volatile-random",
+    "allkeys-random",
+];
+
+/// A setting of the whole cluster.
+#[derive(Debug)]
+pub struct Setting {
+    /// The name, in lower case.
+    pub name: &'static str,
+    /// The value until it is first set.
+    pub default: u64,
+    /// The lowest feature level at which it can be set.
+    pub feature_level: u32,
+    /// The index in [`SETTINGS`].
+    index: usize,
+    syntax: Syntax,
+}
+
+/// The way clients write a setting's value.
+#[derive(Debug)]
+enum Syntax {
+    Count {
+        least: i64,
+    },
+    /// A number of bytes, such as `4gb`.
+    Size {
+        least: i64,
+    },
+    /// One of several words. The value is the word's index, and `note` ends the error message.
+    Choice {
+        words: &'static [&'static str],
+        note: &'static str,
+    },
+    /// The letters of [`Notifications`].
+    EventClasses,
+}
+
+/// Steps that a command or transaction may take. A step takes some thirty nanoseconds, so the default
+/// is about ten seconds.
+pub const COMMAND_STEPS_MAX: Setting = Setting {
+    name: "command-steps-max",
+    default: 300_000_000,
+    feature_level: BUDGET_LEVEL,
+    index: 6,
+    syntax: Syntax::Count { least: 1_000 },
+};
+
+/// Bytes that a command, transaction or script may hold beyond the size of the keys that it reads.
+pub const COMMAND_BYTES_MAX: Setting = Setting {
+    name: "command-bytes-max",
+    default: 1 << 30,
+    feature_level: BUDGET_LEVEL,
+    index: 7,
+    syntax: Syntax::Size { least: 1 << 10 },
+};
+
+/// Steps that a script may take, with its commands. It follows [`COMMAND_STEPS_MAX`] until it is set.
+pub const SCRIPT_STEPS_MAX: Setting = Setting {
+    name: "script-steps-max",
+    default: 300_000_000,
+    feature_level: 2,
+    index: 0,
+    syntax: Syntax::Count { least: 1_000 },
+};
+
+/// The limit for [`Store::data_bytes`](crate::Store::data_bytes); 0 means no limit.
+pub const MAXMEMORY: Setting = Setting {
+    name: "maxmemory",
+    default: 0,
+    feature_level: 2,
+    index: 1,
+    syntax: Syntax::Size { least: 0 },
+};
+
+/// The keys to evict when the data exceeds [`MAXMEMORY`].
+pub const MAXMEMORY_POLICY: Setting = Setting {
+    name: "maxmemory-policy",
+    default: 0,
+    feature_level: 2,
+    index: 2,
+    syntax: Syntax::Choice {
+        words: POLICIES,
+        note: " (no LRU or LFU: reads are not in the log, so replicas cannot agree on which keys are in use)",
+    },
+};
+
+/// The events that are published to subscribers.
+pub const NOTIFY_KEYSPACE_EVENTS: Setting = Setting {
+    name: "notify-keyspace-events",
+    default: 0,
+    feature_level: 2,
+    index: 3,
+    syntax: Syntax::EventClasses,
+};
+
+/// The kind of Redis server that INFO and HELLO describe.
+pub const REDIS_MODE: Setting = Setting {
+    name: "redis-mode",
+    default: 0,
+    feature_level: 2,
+    index: 4,
+    syntax: Syntax::Choice {
+        words: &["cluster", "standalone"],
+        note: "",
+    },
+};
+
+/// Sets elements aside until the waiting client's node confirms that the client is connected.
+pub const CONFIRM_BLOCKING_POPS: Setting = Setting {
+    name: "confirm-blocking-pops",
+    default: 1,
+    feature_level: 3,
+    index: 5,
+    syntax: Syntax::Choice {
+        words: &["no", "yes"],
+        note: "",
+    },
+};
+
+/// All settings.
+pub const SETTINGS: &[Setting] = &[
+    SCRIPT_STEPS_MAX,
+    MAXMEMORY,
+    MAXMEMORY_POLICY,
+    NOTIFY_KEYSPACE_EVENTS,
+    REDIS_MODE,
+    CONFIRM_BLOCKING_POPS,
+    COMMAND_STEPS_MAX,
+    COMMAND_BYTES_MAX,
+];
+
+impl Setting {
+    /// Finds a setting by its name, ignoring case.
+    #[must_use]
+    pub fn named(name: &[u8]) -> Option<&'static Setting> {
+        let mut settings = SETTINGS.iter();
+        settings.find(|setting| setting.name.as_bytes().eq_ignore_ascii_case(name))
+    }
+
+    /// Parses a value as CONFIG SET takes it.
+    ///
+    /// # Errors
+    /// Returns the reason if the text is not a valid value.
+    pub fn parse(&self, text: &[u8]) -> Result<u64, String> {
+        match self.syntax {
+            Syntax::Count { least } => match parse_integer(text) {
+                None => Err("argument couldn't be parsed into an integer".into()),
+                Some(count) if count >= least => Ok(count.cast_unsigned()),
+                Some(_) => Err(format!(
+                    "argument must be between {least} and {} inclusive",
+                    i64::MAX
+                )),
+            },
+            Syntax::Size { least } => match parse_size(text)? {
+                size if size >= least => Ok(size.cast_unsigned()),
+                _ => Err(format!("argument must be at least {least} bytes")),
+            },
+            Syntax::Choice { words, note } => {
+                let is_it = |word: &&str| word.as_bytes().eq_ignore_ascii_case(text);
+                let index = words.iter().position(is_it).ok_or_else(|| {
+                    format!(
+                        "argument(s) must be one of the following: {}{note}",
+                        words.join(", ")
+                    )
+                })?;
+                Ok(index as u64)
+            }
+            Syntax::EventClasses => Ok(Notifications::parse(text)?.bits),
+        }
+    }
+
+    /// Writes a value as CONFIG GET shows it.
+    pub(crate) fn text(&self, value: u64) -> String {
+        match self.syntax {
+            Syntax::Count { .. } | Syntax::Size { .. } => value.to_string(),
+            Syntax::Choice { words, .. } => words.get(value as usize).copied().unwrap_or("").into(),
+            Syntax::EventClasses => Notifications { bits: value }.to_string(),
+        }
+    }
+}
+
+/// A copy of the values in the system database, in the order of [`SETTINGS`].
+#[derive(Debug)]
+pub(crate) struct SettingValues([u64; SETTINGS.len()]);
+
+impl SettingValues {
+    pub(crate) fn of(system: System<'_>) -> Self {
+        let stored = |setting: &Setting| tables::SETTINGS.get(system, setting.name.as_bytes());
+        let mut values = std::array::from_fn(|index| {
+            stored(&SETTINGS[index]).unwrap_or(SETTINGS[index].default)
+        });
+        if stored(&SCRIPT_STEPS_MAX).is_none() {
+            values[SCRIPT_STEPS_MAX.index] = values[COMMAND_STEPS_MAX.index];
+        }
+        SettingValues(values)
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, setting: &Setting) -> u64 {
+        self.0[setting.index]
+    }
+}
+
+const _: () = {
+    let mut index = 0;
+    while index < SETTINGS.len() {
+        assert!(SETTINGS[index].index == index);
+        index += 1;
+    }
+};

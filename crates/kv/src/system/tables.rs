@@ -1,0 +1,56 @@
+//! Every table of the system database. The prefixes are stored, so they never change.
+//!
+//! A table's first type is its *scope*: the part of the cluster to which its records belong.
+
+use super::room::MemoryRoom;
+use super::settings::CONFIGURED_PREFIX;
+use super::table::{Decimal, Table};
+use super::wait::WaitId;
+
+/// The scope of records that apply to the whole cluster.
+pub(crate) enum Cluster {}
+
+/// The scope of records that belong with keys, and so with the slots of those keys.
+pub(crate) enum Slot {}
+
+/// The scope of records that belong to one node and its clients.
+pub(crate) enum Gateway {}
+
+/// The value in force of each setting, by name.
+pub(crate) const SETTINGS: Table<Cluster, [u8], Decimal> = Table::new("setting:");
+/// The last value of each setting that came from a node's configuration.
+pub(crate) const CONFIGURED: Table<Cluster, [u8], Decimal> = Table::new(CONFIGURED_PREFIX);
+
+/// The last measurement of the members' free memory.
+pub(crate) const MEMORY_ROOM: Table<Cluster, (), MemoryRoom> = Table::new("memory:room");
+/// The size that scripts and consumer groups may reach. It exists while the store is full.
+pub(crate) const MEMORY_CEILING: Table<Cluster, (), u64> = Table::new("memory:ceiling");
+
+/// The source of each script, by its digest.
+pub(crate) const SCRIPTS: Table<Cluster, [u8], [u8]> = Table::new("script:");
+/// The digests of the scripts that only EVAL has brought, the least recently used first.
+pub(crate) const EVALUATED: Table<Cluster, (), [u8]> = Table::new("evaluated");
+/// The last time that a script has seen, in microseconds.
+pub(crate) const SCRIPT_TIME: Table<Cluster, (), i64> = Table::new("script-time");
+/// The functions and the source of each library, by name.
+pub(crate) const LIBRARIES: Table<Cluster, [u8], [u8]> = Table::new("library:");
+
+/// The id and the rules of each user, by name.
+pub(crate) const USERS: Table<Cluster, [u8], [u8]> = Table::new("user:");
+/// The last id that a user has got.
+pub(crate) const LAST_USER_ID: Table<Cluster, (), u64> = Table::new("users:last-id");
+/// The digest of the `requirepass` that a node has written to the log.
+pub(crate) const REQUIREPASS: Table<Cluster, (), [u8]> = Table::new("users:requirepass");
+/// The digests of the latest files of users, the newest last.
+pub(crate) const USER_FILES: Table<Cluster, (), [u8]> = Table::new("users:files");
+/// The names in the newest of those files, with spaces between them.
+pub(crate) const USER_FILE_NAMES: Table<Cluster, (), [u8]> = Table::new("users:file-names");
+/// The tokens of the latest resets of the default user, the newest last.
+pub(crate) const USER_RESETS: Table<Cluster, (), [u8]> = Table::new("users:resets");
+
+/// The [`Record`](super::Record) of each waiting command.
+pub(crate) const WAITS: Table<Slot, WaitId, [u8]> = Table::new("wait:");
+/// The records of waits whose node seems dead.
+pub(crate) const DROPPED_WAITS: Table<Gateway, WaitId, [u8]> = Table::new("dropped:");
+/// The parts of each node's unfinished bulk write.
+pub(crate) const PARTS: Table<Gateway, u64, [u8]> = Table::new("parts:");

@@ -1,0 +1,92 @@
+//! The encoding of a wait, in the system database and in notes.
+//!
+//! `u64 gateway | u64 until_ms | u8 hears_of_loss | u8 database | u16 command | u32 first key, u32 count | u32 count of arguments, (u32 length, bytes)* |
+//! parcel`, little-endian. The parcel is missing while the client waits.
+
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
+use super::fields::{Fields, push_bytes};
+use super::parcel::Parcel;
+
+/// The initial capacity for encoding. It holds a command with a small element.
+const USUAL_BYTES: usize = 256;
+
+/// The log position at which a wait began. Lower ids are served first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct WaitId(pub u64);
+
+/// A command that waits, or whose elements are set aside.
+#[derive(Debug)]
+pub(crate) struct Record<'a> {
+    /// The node of the client.
+    pub(crate) gateway: u64,
+    /// The log time at which the wait ends; 0 for never.
+    pub(crate) until_ms: u64,
+    /// True if the command also runs again when one of its keys is deleted or changes its type.
+    pub(crate) hears_of_loss: bool,
+    pub(crate) database: u8,
+    pub(crate) command_id: u16,
+    pub(crate) args: SmallVec<[&'a [u8]; 8]>,
+    /// The arguments that are the keys to wait for.
+    pub(crate) keys: Range<usize>,
+    /// The elements that were taken for the client.
+    pub(crate) parcel: Option<Parcel>,
+}
+
+impl<'a> Record<'a> {
+    pub(crate) fn keys(&self) -> &[&'a [u8]] {
+        &self.args[self.keys.clone()]
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(USUAL_BYTES);
+        out.extend_from_slice(&self.gateway.to_le_bytes());
+        out.extend_from_slice(&self.until_ms.to_le_bytes());
+        out.push(u8::from(self.hears_of_loss));
+        out.push(self.database);
+        out.extend_from_slice(&self.command_id.to_le_bytes());
+        for number in [self.keys.start, self.keys.len(), self.args.len()] {
+            out.extend_from_slice(&(number as u32).to_le_bytes());
+        }
+        for arg in &self.args {
+            push_bytes(&mut out, arg);
+        }
+        if let Some(parcel) = &self.parcel {
+            parcel.encode(&mut out);
+        }
+        out
+    }
+
+    /// Returns `None` if the bytes are malformed.
+    pub(crate) fn decode(bytes: &'a [u8]) -> Option<Record<'a>> {
+        let mut fields = Fields(bytes);
+        let gateway = fields.u64()?;
+        let until_ms = fields.u64()?;
+        let hears_of_loss = fields.u8()? != 0;
+        let database = fields.u8()?;
+        let command_id = fields.u16()?;
+        let first = fields.u32()? as usize;
+        let end = first.checked_add(fields.u32()? as usize)?;
+        let mut args = SmallVec::new();
+        for _ in 0..fields.u32()? {
+            args.push(fields.bytes()?);
+        }
+        let parcel = match fields.0 {
+            [] => None,
+            _ => Some(Parcel::decode(&mut fields)?),
+        };
+        let is_whole = fields.0.is_empty() && end <= args.len();
+        is_whole.then_some(Record {
+            gateway,
+            until_ms,
+            hears_of_loss,
+            database,
+            command_id,
+            args,
+            keys: first..end,
+            parcel,
+        })
+    }
+}
