@@ -6,7 +6,7 @@ use resp::Encoder;
 
 use crate::data::{Expiry, KeyEvent, Value};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::types::string::STRING_BYTES_MAX;
 use crate::work::{meter, steps};
 
@@ -52,16 +52,11 @@ pub(crate) fn dump(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
 /// IDLETIME and FREQ are ignored, because there is no LRU or LFU eviction.
 pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (key, payload) = (args[1], args[3]);
-    let options = match Options::parse(&args[4..]) {
-        Ok(options) => options,
-        Err(error) => return out.error(error),
-    };
+    let options = or_reply!(out, Options::parse(&args[4..]));
     if !options.replace && context.exists(key) {
         return out.error(BUSY_KEY);
     }
-    let Some(ttl) = parse_integer(args[2]) else {
-        return out.error(errors::NOT_AN_INTEGER);
-    };
+    let ttl = or_reply!(out, parse_integer(args[2]).ok_or(errors::NOT_AN_INTEGER));
     if ttl < 0 {
         return out.error(INVALID_TTL);
     }
@@ -93,9 +88,7 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
 pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     const KEPT_MS: u64 = 24 * 60 * 60 * 1_000;
     let (key, payload) = (args[2], args[4]);
-    let Some(count) = parse_integer(args[3]) else {
-        return out.error(errors::NOT_AN_INTEGER);
-    };
+    let count = or_reply!(out, parse_integer(args[3]).ok_or(errors::NOT_AN_INTEGER));
     meter::charge(payload.len() / 16);
     let Some(payload) = payload::open(payload) else {
         return out.error(WRONG_FOOTER);

@@ -4,7 +4,7 @@ use resp::Encoder;
 
 use crate::data::{Entry, KeyEvent};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 
 const INCOMPATIBLE_WITH_NX: &str =
     "ERR NX and XX, GT or LT options at the same time are not compatible";
@@ -81,13 +81,8 @@ fn expire_generic(
     out: &mut Encoder<'_>,
 ) {
     let key = args[1];
-    let condition = match Condition::parse(&args[3..]) {
-        Ok(condition) => condition,
-        Err(error) => return out.error(error),
-    };
-    let Some(time) = parse_integer(args[2]) else {
-        return out.error(errors::NOT_AN_INTEGER);
-    };
+    let condition = or_reply!(out, Condition::parse(&args[3..]));
+    let time = or_reply!(out, parse_integer(args[2]).ok_or(errors::NOT_AN_INTEGER));
     let Some(expire_at) = absolute_ms(time, unit, base_ms) else {
         return out.error(errors::invalid_expire_time(command));
     };

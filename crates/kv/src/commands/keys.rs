@@ -4,7 +4,7 @@ use resp::Encoder;
 
 use crate::data::{Entry, Expiry, KeyEvent, Random};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::system::DATABASE_COUNT;
 use crate::work::steps;
 
@@ -89,10 +89,7 @@ pub(crate) fn copy(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
             replace = true;
         } else if option.eq_ignore_ascii_case(b"db") && options.len() > 0 {
             let number = options.next().copied().unwrap_or_default();
-            database = match database_number(number) {
-                Ok(number) => number,
-                Err(error) => return out.error(error),
-            };
+            database = or_reply!(out, database_number(number));
         } else {
             return out.error(errors::SYNTAX);
         }
@@ -115,10 +112,7 @@ pub(crate) fn copy(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
 /// `MOVE key db`
 pub(crate) fn move_(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let key = args[1];
-    let database = match database_number(args[2]) {
-        Ok(number) => number,
-        Err(error) => return out.error(error),
-    };
+    let database = or_reply!(out, database_number(args[2]));
     if database == context.database_number() {
         return out.error(errors::SAME_OBJECT);
     }

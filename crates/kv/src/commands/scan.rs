@@ -12,7 +12,7 @@ use resp::Encoder;
 
 use crate::data::{Entry, Position};
 use crate::runtime::ReadContext;
-use crate::syntax::{errors, glob, parse_cursor, parse_integer};
+use crate::syntax::{errors, glob, or_reply, parse_cursor, parse_integer};
 use crate::work::{Rows, steps};
 
 /// The bits of a position within a cell.
@@ -32,9 +32,7 @@ pub(crate) fn keys(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 pub(crate) fn scan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(cursor) = parse_cursor(args[1]) else {
-        return out.error("ERR invalid cursor");
-    };
+    let cursor = or_reply!(out, parse_cursor(args[1]).ok_or("ERR invalid cursor"));
     let mut filter = Filter {
         pattern: None,
         type_name: None,
@@ -45,9 +43,7 @@ pub(crate) fn scan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
             return out.error(errors::SYNTAX);
         };
         if name.eq_ignore_ascii_case(b"count") {
-            let Some(count) = parse_integer(value) else {
-                return out.error(errors::NOT_AN_INTEGER);
-            };
+            let count = or_reply!(out, parse_integer(value).ok_or(errors::NOT_AN_INTEGER));
             match usize::try_from(count) {
                 Ok(count) if count > 0 => count_max = count,
                 _ => return out.error(errors::SYNTAX),

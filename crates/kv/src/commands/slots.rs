@@ -4,13 +4,11 @@ use resp::Encoder;
 
 use crate::data::SLOT_COUNT;
 use crate::runtime::ReadContext;
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 
 /// `CLUSTER COUNTKEYSINSLOT slot`
 pub(crate) fn countkeysinslot(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(number) = parse_integer(args[2]) else {
-        return out.error(errors::NOT_AN_INTEGER);
-    };
+    let number = or_reply!(out, parse_integer(args[2]).ok_or(errors::NOT_AN_INTEGER));
     match slot(number) {
         Some(slot) => out.integer(context.state().count_keys_in_slot(slot) as i64),
         None => out.error("ERR Invalid slot"),

@@ -11,7 +11,7 @@ use resp::Encoder;
 use crate::data::values::list::End;
 use crate::data::{Expiry, KeyEvent, List, StringValue, Value};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, parse_double, parse_integer};
+use crate::syntax::{errors, or_reply, parse_double, parse_integer};
 use crate::work::{Row, Rows, Task, steps};
 
 /// Looks up the keys that BY and GET patterns name.
@@ -25,19 +25,14 @@ struct Lookup<'f, 's> {
 /// `SORT key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]
 /// [STORE destination]`
 pub(crate) fn sort(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let sort = match Sort::parse(&args[2..], true) {
-        Ok(sort) => sort,
-        Err(error) => return out.error(error),
-    };
+    let sort = or_reply!(out, Sort::parse(&args[2..], true));
     let lookup = Lookup {
         value_of: &|key| context.get(key),
         time_ms: context.now_ms(),
     };
     let source = context.get(args[1]);
     let (mut task, (mut rows, mut list)) = context.task::<(Rows, List)>();
-    if let Err(error) = sort.order(&mut task, source, lookup, &mut rows) {
-        return out.error(error);
-    }
+    or_reply!(out, sort.order(&mut task, source, lookup, &mut rows));
     match sort.destination {
         Some(_) => sort.visit_results(&mut task, &rows, lookup, |result| {
             list.push(End::Right, result.unwrap_or_default())
@@ -60,19 +55,14 @@ pub(crate) fn sort(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
 
 /// `SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]`
 pub(crate) fn sort_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let sort = match Sort::parse(&args[2..], false) {
-        Ok(sort) => sort,
-        Err(error) => return out.error(error),
-    };
+    let sort = or_reply!(out, Sort::parse(&args[2..], false));
     let lookup = Lookup {
         value_of: &|key| context.get(key),
         time_ms: context.now_ms(),
     };
     let source = context.get(args[1]);
     let (mut task, mut rows) = context.task::<Rows>();
-    if let Err(error) = sort.order(&mut task, source, lookup, &mut rows) {
-        return out.error(error);
-    }
+    or_reply!(out, sort.order(&mut task, source, lookup, &mut rows));
     sort.reply(&mut task, &rows, lookup, out);
     task.finish(context.work(), rows);
 }

@@ -11,7 +11,7 @@ mod unit;
 mod users;
 mod waits;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::hash::Hasher;
 
 use buggify::Point;
@@ -121,7 +121,7 @@ impl Store {
     /// Returns a copy-on-write view of all keys for a snapshot. Costs one reference per 100,000
     /// keys.
     pub fn freeze(&self) -> Frozen {
-        let databases = self.state.databases().iter();
+        let databases = self.databases().iter();
         let frozen = databases.map(|database| database.keys().freeze());
         let level = self.feature_level();
         let view = self.state.view_token();
@@ -145,7 +145,7 @@ impl Store {
     /// Returns the log position of the key's last change, or 0 if it is absent. WATCH compares
     /// versions. A key that is deleted and created again gets a new one.
     pub fn version(&self, database: u8, key: &[u8]) -> u64 {
-        let database = self.state.databases().get(usize::from(database));
+        let database = self.databases().get(usize::from(database));
         let entry = database.and_then(|database| database.live(key, self.time_ms()));
         entry.map_or(0, |entry| {
             let next_expiry = entry.value.next_expiry(0);
@@ -158,8 +158,7 @@ impl Store {
     /// Returns the earliest expiry of any key or field. When the leader's clock reaches it, an
     /// entry must advance the log time.
     pub fn next_expiry(&self) -> Option<u64> {
-        self.state
-            .databases()
+        self.databases()
             .iter()
             .filter_map(Database::next_expiry)
             .min()
@@ -167,23 +166,21 @@ impl Store {
 
     /// Counts keys as DBSIZE does, including expired keys that are not yet removed.
     pub fn key_count(&self, database: u8) -> usize {
-        self.state
-            .databases()
+        self.databases()
             .get(usize::from(database))
             .map_or(0, |database| database.keys().key_count())
     }
 
     /// Counts the keys of all databases, including the system database, as a snapshot does.
     pub fn total_key_count(&self) -> usize {
-        let databases = self.state.databases().iter();
+        let databases = self.databases().iter();
         let count: usize = databases.map(|database| database.keys().key_count()).sum();
         count - self.state.bookkeeping_key_count()
     }
 
     /// The number of keys in a database that have an expiry.
     pub fn expires_count(&self, database: u8) -> usize {
-        self.state
-            .databases()
+        self.databases()
             .get(usize::from(database))
             .map_or(0, Database::expires_count)
     }
@@ -203,27 +200,19 @@ impl Store {
         Stats {
             keyspace_hits: self.state.counters().hits.get(),
             keyspace_misses: self.state.counters().misses.get(),
-            expired_keys: self
-                .state
-                .databases()
-                .iter()
-                .map(Database::expired_count)
-                .sum(),
+            expired_keys: self.databases().iter().map(Database::expired_count).sum(),
             evicted_keys: self.state.evicted_count().get(),
         }
     }
 
     /// Carries over the counters of the store that this one replaces when a snapshot is installed.
     pub fn continue_stats(&mut self, stats: Stats) {
-        let (hits, misses) = (&self.state.counters().hits, &self.state.counters().misses);
-        hits.set(hits.get() + stats.keyspace_hits);
-        misses.set(misses.get() + stats.keyspace_misses);
-        self.state
-            .evicted_count()
-            .update(|count| count + stats.evicted_keys);
-        self.state
-            .database_mut(0)
-            .add_expired_count(stats.expired_keys);
+        let add = |counter: &Cell<u64>, count| counter.update(|sum| sum + count);
+        add(&self.state.counters().hits, stats.keyspace_hits);
+        add(&self.state.counters().misses, stats.keyspace_misses);
+        add(self.state.evicted_count(), stats.evicted_keys);
+        let first = self.state.database_mut(0);
+        first.add_expired_count(stats.expired_keys);
     }
 
     /// Sets the counters of [`Store::stats`] to zero: CONFIG RESETSTAT.
@@ -231,8 +220,7 @@ impl Store {
         self.state.counters().hits.set(0);
         self.state.counters().misses.set(0);
         self.state.evicted_count().set(0);
-        self.state
-            .databases()
+        self.databases()
             .iter()
             .for_each(Database::reset_expired_count);
     }
@@ -257,7 +245,7 @@ impl Store {
     /// Hashes all replicated state, independently of the secret. Visits every key, so use it only
     /// in tests and checks.
     pub fn state_hash(&self) -> u64 {
-        let databases = (0..).zip(self.state.databases());
+        let databases = (0..).zip(self.databases());
         let entries = databases.flat_map(|(number, database)| {
             let entries = database.keys().entries();
             entries.map(move |entry| (number, entry))
@@ -273,7 +261,7 @@ impl Store {
         let is_system_empty = self.state.system().is_empty();
         let databases = match is_system_empty {
             true => self.state.numbered(),
-            false => self.state.databases(),
+            false => self.databases(),
         };
         let databases = databases.iter().map(|database| {
             let keys = database.keys();
@@ -288,11 +276,14 @@ impl Store {
 
     /// Returns the bytes of the keyspace's arrays, excluding allocations of keys and values.
     pub fn keyspace_bytes(&self) -> usize {
-        self.state
-            .databases()
+        self.databases()
             .iter()
             .map(|database| database.keys().allocated_bytes())
             .sum()
+    }
+
+    fn databases(&self) -> &[Database] {
+        self.state.databases()
     }
 }
 

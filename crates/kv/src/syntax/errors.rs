@@ -34,3 +34,15 @@ pub(crate) fn wrong_number_of_arguments(full_name: &str) -> String {
 pub(crate) fn invalid_expire_time(command: &str) -> String {
     format!("ERR invalid expire time in '{command}' command")
 }
+
+/// Unwraps a `Result`. For an error, replies it and returns from the handler.
+macro_rules! or_reply {
+    ($out:expr, $result:expr) => {
+        match $result {
+            Ok(value) => value,
+            Err(error) => return $out.error(error),
+        }
+    };
+}
+
+pub(crate) use or_reply;

@@ -12,6 +12,7 @@ mod timeout;
 mod xread;
 
 pub(crate) use self::double::{parse_bound, parse_double};
+pub(crate) use self::errors::or_reply;
 pub(crate) use self::errors::wrong_number_of_arguments;
 pub(crate) use self::extended::Extended;
 pub(crate) use self::key_spec::legacy_range;

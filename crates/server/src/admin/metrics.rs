@@ -85,293 +85,151 @@ impl Collector for SnapshotCollector {
 
 type Figure = (&'static str, &'static str, u64);
 
+/// Lists figures as `name: value`. The doc comment of each is its help text.
+macro_rules! figures {
+    ($(#[doc = $help:literal] $name:ident: $value:expr,)*) => {
+        vec![$((stringify!($name), $help.trim_start(), $value)),*]
+    };
+}
+
 fn gauges(snapshot: &Snapshot) -> Vec<Figure> {
     let (replica, host) = (&snapshot.replica, &snapshot.host);
-    vec![
-        ("raft_term", "Current Raft term", replica.term),
-        (
-            "raft_leader_id",
-            "Id of the leader, 0 if none is known",
-            replica.leader,
-        ),
-        (
-            "feature_level",
-            "Feature level of the cluster, 0 before it is known",
-            replica.feature_level,
-        ),
-        (
-            "feature_level_known",
-            "Highest feature level that this node knows",
-            replica.feature_level_known,
-        ),
-        (
-            "raft_commit_index",
-            "Last committed position of the log",
-            replica.commit_index,
-        ),
-        (
-            "raft_applied_index",
-            "Last applied position of the log",
-            replica.applied_index,
-        ),
-        (
-            "raft_last_index",
-            "Last position of the log",
-            replica.last_index,
-        ),
-        ("members", "Members of the cluster", replica.members),
-        (
-            "members_connected",
-            "Members connected, this node included",
-            replica.members_connected,
-        ),
-        ("connected_clients", "Clients connected", replica.clients),
-        (
-            "batches_unapplied",
-            "Batches of this node not yet applied",
-            replica.batches_unapplied,
-        ),
-        (
-            "unapplied_bytes",
-            "Bytes in batches of this node not yet applied",
-            replica.unapplied_bytes,
-        ),
-        (
-            "reads_waiting",
-            "Groups of reads that wait for a quorum",
-            replica.reads_waiting,
-        ),
-        ("keys", "Keys in all databases", replica.keys),
-        (
-            "data_bytes",
-            "Size of the data, as maxmemory counts it",
-            replica.data_bytes,
-        ),
-        (
-            "max_memory_bytes",
-            "The limit for the data; 0 means none",
-            replica.max_memory_bytes,
-        ),
-        (
-            "keys_with_expiry",
-            "Keys that will expire",
-            replica.keys_with_expiry,
-        ),
-        (
-            "disk_full",
-            "1 while writes are refused for lack of space",
-            replica.disk_full.into(),
-        ),
-        (
-            "memory_full",
-            "1 while the cluster refuses new data because this node's memory is nearly full",
-            replica.memory_full.into(),
-        ),
-        (
-            "clocks_off",
-            "Members whose wall clocks are more than a second off the median",
-            replica.clocks_off,
-        ),
-        (
-            "ready",
-            "1 while this node can serve reads",
-            replica.ready.into(),
-        ),
-        (
-            "resident_memory_bytes",
-            "Deprecated: use process_resident_memory_bytes",
-            host.rss_bytes,
-        ),
-        (
-            "resident_memory_peak_bytes",
-            "Peak of the resident memory",
-            host.rss_peak_bytes,
-        ),
-    ]
+    figures! {
+        /// Current Raft term
+        raft_term: replica.term,
+        /// Id of the leader, 0 if none is known
+        raft_leader_id: replica.leader,
+        /// Feature level of the cluster, 0 before it is known
+        feature_level: replica.feature_level,
+        /// Highest feature level that this node knows
+        feature_level_known: replica.feature_level_known,
+        /// Last committed position of the log
+        raft_commit_index: replica.commit_index,
+        /// Last applied position of the log
+        raft_applied_index: replica.applied_index,
+        /// Last position of the log
+        raft_last_index: replica.last_index,
+        /// Members of the cluster
+        members: replica.members,
+        /// Members connected, this node included
+        members_connected: replica.members_connected,
+        /// Clients connected
+        connected_clients: replica.clients,
+        /// Batches of this node not yet applied
+        batches_unapplied: replica.batches_unapplied,
+        /// Bytes in batches of this node not yet applied
+        unapplied_bytes: replica.unapplied_bytes,
+        /// Groups of reads that wait for a quorum
+        reads_waiting: replica.reads_waiting,
+        /// Keys in all databases
+        keys: replica.keys,
+        /// Size of the data, as maxmemory counts it
+        data_bytes: replica.data_bytes,
+        /// The limit for the data; 0 means none
+        max_memory_bytes: replica.max_memory_bytes,
+        /// Keys that will expire
+        keys_with_expiry: replica.keys_with_expiry,
+        /// 1 while writes are refused for lack of space
+        disk_full: replica.disk_full.into(),
+        /// 1 while the cluster refuses new data because this node's memory is nearly full
+        memory_full: replica.memory_full.into(),
+        /// Members whose wall clocks are more than a second off the median
+        clocks_off: replica.clocks_off,
+        /// 1 while this node can serve reads
+        ready: replica.ready.into(),
+        /// Deprecated: use process_resident_memory_bytes
+        resident_memory_bytes: host.rss_bytes,
+        /// Peak of the resident memory
+        resident_memory_peak_bytes: host.rss_peak_bytes,
+    }
 }
 
-fn snapshot_gauges(snapshots: &SnapshotStatistics) -> [Figure; 7] {
-    [
-        (
-            "snapshot_writing",
-            "1 while a snapshot is being written",
-            snapshots.is_writing.into(),
-        ),
-        (
-            "snapshot_last_bytes",
-            "Size of the last snapshot written",
-            snapshots.last_bytes,
-        ),
-        (
-            "snapshot_uncompressed_bytes",
-            "Size of the newest snapshot before compression",
-            snapshots.uncompressed_bytes,
-        ),
-        (
-            "snapshot_last_milliseconds",
-            "Deprecated: use quorate_snapshot_write_duration_seconds",
-            snapshots.last_millis,
-        ),
-        (
-            "snapshot_last_index",
-            "Last entry of the newest snapshot",
-            snapshots.last_index,
-        ),
-        (
-            "snapshot_disk_bytes",
-            "Bytes that snapshots take on disk",
-            snapshots.disk_bytes,
-        ),
-        (
-            "snapshots_sending",
-            "Peers that are being sent a snapshot",
-            snapshots.sending,
-        ),
-    ]
+fn snapshot_gauges(snapshots: &SnapshotStatistics) -> Vec<Figure> {
+    figures! {
+        /// 1 while a snapshot is being written
+        snapshot_writing: snapshots.is_writing.into(),
+        /// Size of the last snapshot written
+        snapshot_last_bytes: snapshots.last_bytes,
+        /// Size of the newest snapshot before compression
+        snapshot_uncompressed_bytes: snapshots.uncompressed_bytes,
+        /// Deprecated: use quorate_snapshot_write_duration_seconds
+        snapshot_last_milliseconds: snapshots.last_millis,
+        /// Last entry of the newest snapshot
+        snapshot_last_index: snapshots.last_index,
+        /// Bytes that snapshots take on disk
+        snapshot_disk_bytes: snapshots.disk_bytes,
+        /// Peers that are being sent a snapshot
+        snapshots_sending: snapshots.sending,
+    }
 }
 
-fn snapshot_counters(snapshots: &SnapshotStatistics) -> [Figure; 9] {
-    [
-        ("snapshots_written", "Snapshots written", snapshots.written),
-        (
-            "snapshot_write_failures",
-            "Snapshots that could not be written",
-            snapshots.write_failures,
-        ),
-        (
-            "snapshot_damage_found",
-            "Damaged snapshot files that were found and rewritten; check the disk",
-            snapshots.damage_found,
-        ),
-        (
-            "snapshot_scrubbed_bytes",
-            "Bytes of snapshots read again to find damage",
-            snapshots.scrubbed_bytes,
-        ),
-        (
-            "snapshots_sent",
-            "Snapshots that a peer has installed",
-            snapshots.sent,
-        ),
-        (
-            "snapshot_send_failures",
-            "Abandoned snapshot transfers to peers",
-            snapshots.send_failures,
-        ),
-        (
-            "snapshot_sent_bytes",
-            "Bytes of snapshots sent",
-            snapshots.sent_bytes,
-        ),
-        (
-            "snapshots_received",
-            "Snapshots received and loaded",
-            snapshots.received,
-        ),
-        (
-            "snapshot_received_bytes",
-            "Bytes of snapshots received",
-            snapshots.received_bytes,
-        ),
-    ]
+fn snapshot_counters(snapshots: &SnapshotStatistics) -> Vec<Figure> {
+    figures! {
+        /// Snapshots written
+        snapshots_written: snapshots.written,
+        /// Snapshots that could not be written
+        snapshot_write_failures: snapshots.write_failures,
+        /// Damaged snapshot files that were found and rewritten; check the disk
+        snapshot_damage_found: snapshots.damage_found,
+        /// Bytes of snapshots read again to find damage
+        snapshot_scrubbed_bytes: snapshots.scrubbed_bytes,
+        /// Snapshots that a peer has installed
+        snapshots_sent: snapshots.sent,
+        /// Abandoned snapshot transfers to peers
+        snapshot_send_failures: snapshots.send_failures,
+        /// Bytes of snapshots sent
+        snapshot_sent_bytes: snapshots.sent_bytes,
+        /// Snapshots received and loaded
+        snapshots_received: snapshots.received,
+        /// Bytes of snapshots received
+        snapshot_received_bytes: snapshots.received_bytes,
+    }
 }
 
 fn counters(snapshot: &Snapshot) -> Vec<Figure> {
     let (replica, host) = (&snapshot.replica, &snapshot.host);
-    vec![
-        (
-            "raft_leader_changes",
-            "Changes of leader seen",
-            replica.leader_changes,
-        ),
-        (
-            "raft_entries_applied",
-            "Entries applied",
-            replica.entries_applied,
-        ),
-        (
-            "clients",
-            "Clients connected since the start",
-            replica.clients_total,
-        ),
-        (
-            "clients_rejected",
-            "Clients refused for lack of room",
-            replica.clients_rejected,
-        ),
-        (
-            "commands",
-            "Commands run for clients of this node",
-            replica.commands,
-        ),
-        (
-            "batches_applied",
-            "Batches of this node applied",
-            replica.batches_applied,
-        ),
-        (
-            "batches_resent",
-            "Batches resent to a leader",
-            replica.batches_resent,
-        ),
-        (
-            "read_rounds",
-            "Groups of reads that a quorum confirmed",
-            replica.read_rounds,
-        ),
-        (
-            "no_quorum",
-            "Commands answered with NOQUORUM",
-            replica.no_quorum,
-        ),
-        (
-            "uncertain",
-            "Commands answered with UNCERTAIN",
-            replica.uncertain,
-        ),
-        (
-            "state_mismatches",
-            "Differences found between this node's data and that of other nodes",
-            replica.state_mismatches,
-        ),
-        ("keys_expired", "Keys that expired", replica.keys_expired),
-        (
-            "evicted_keys",
-            "Keys evicted to stay within maxmemory",
-            replica.keys_evicted,
-        ),
-        (
-            "keyspace_hits",
-            "Reads that found their key",
-            replica.keyspace_hits,
-        ),
-        (
-            "keyspace_misses",
-            "Reads that did not find their key",
-            replica.keyspace_misses,
-        ),
-        (
-            "client_received_bytes",
-            "Bytes read from clients",
-            host.net_input_bytes,
-        ),
-        (
-            "client_sent_bytes",
-            "Bytes written to clients",
-            host.net_output_bytes,
-        ),
-        (
-            "cpu_user_microseconds",
-            "Deprecated: use process_cpu_seconds_total",
-            host.cpu_user_us,
-        ),
-        (
-            "cpu_system_microseconds",
-            "Deprecated: use process_cpu_seconds_total",
-            host.cpu_sys_us,
-        ),
-        ("reactor_turns", "Turns of the reactor", snapshot.turns),
-    ]
+    figures! {
+        /// Changes of leader seen
+        raft_leader_changes: replica.leader_changes,
+        /// Entries applied
+        raft_entries_applied: replica.entries_applied,
+        /// Clients connected since the start
+        clients: replica.clients_total,
+        /// Clients refused for lack of room
+        clients_rejected: replica.clients_rejected,
+        /// Commands run for clients of this node
+        commands: replica.commands,
+        /// Batches of this node applied
+        batches_applied: replica.batches_applied,
+        /// Batches resent to a leader
+        batches_resent: replica.batches_resent,
+        /// Groups of reads that a quorum confirmed
+        read_rounds: replica.read_rounds,
+        /// Commands answered with NOQUORUM
+        no_quorum: replica.no_quorum,
+        /// Commands answered with UNCERTAIN
+        uncertain: replica.uncertain,
+        /// Differences found between this node's data and that of other nodes
+        state_mismatches: replica.state_mismatches,
+        /// Keys that expired
+        keys_expired: replica.keys_expired,
+        /// Keys evicted to stay within maxmemory
+        evicted_keys: replica.keys_evicted,
+        /// Reads that found their key
+        keyspace_hits: replica.keyspace_hits,
+        /// Reads that did not find their key
+        keyspace_misses: replica.keyspace_misses,
+        /// Bytes read from clients
+        client_received_bytes: host.net_input_bytes,
+        /// Bytes written to clients
+        client_sent_bytes: host.net_output_bytes,
+        /// Deprecated: use process_cpu_seconds_total
+        cpu_user_microseconds: host.cpu_user_us,
+        /// Deprecated: use process_cpu_seconds_total
+        cpu_system_microseconds: host.cpu_sys_us,
+        /// Turns of the reactor
+        reactor_turns: snapshot.turns,
+    }
 }
 
 fn seconds(microseconds: u64) -> f64 {

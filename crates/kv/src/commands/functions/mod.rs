@@ -177,14 +177,8 @@ pub(crate) fn call(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         return run.apply(context, out);
     }
     let (database, seed) = (context.database_number(), context.seed(0));
-    match prepare(
-        context.state(),
-        context.budget(),
-        args,
-        false,
-        database,
-        seed,
-    ) {
+    let (state, budget) = (context.state(), context.budget());
+    match prepare(state, budget, args, false, database, seed) {
         Ok(run) => run.begin(context, out),
         Err(error) => out.error(error),
     }
@@ -197,14 +191,8 @@ pub(crate) fn call_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
         return run.serve(context, out);
     }
     let (database, seed) = (context.database_number(), context.seed());
-    match prepare(
-        context.state(),
-        context.budget(),
-        args,
-        true,
-        database,
-        seed,
-    ) {
+    let (state, budget) = (context.state(), context.budget());
+    match prepare(state, budget, args, true, database, seed) {
         Ok(run) => run.serve(context, out),
         Err(error) => out.error(error),
     }

@@ -8,12 +8,17 @@ use crate::runtime::row::{
 use crate::runtime::{AclCategories, Bound, CommandSpec, Group};
 use crate::syntax::KeySpec;
 
+/// Begins the row of a command on keys of any type.
+const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    command(id, name, arity)
+        .in_group(Group::Generic, since)
+        .categories(&[category::KEYSPACE])
+}
+
 /// The rows of this family, numbers 200 to 299.
 pub(crate) static ROWS: &[CommandSpec] = &[
-    command(200, "del", -2)
-        .in_group(Group::Generic, "1.0.0")
+    row(200, "del", -2, "1.0.0")
         .flags(&[WRITE])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, -1, 1, access::REMOVE)])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
@@ -23,10 +28,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(keys::del),
-    command(201, "unlink", -2)
-        .in_group(Group::Generic, "4.0.0")
+    row(201, "unlink", -2, "4.0.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, -1, 1, access::REMOVE)])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
@@ -36,10 +39,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(keys::unlink),
-    command(202, "exists", -2)
-        .in_group(Group::Generic, "1.0.0")
+    row(202, "exists", -2, "1.0.0")
         .flags(&[READONLY, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, -1, 1, access::INSPECT)])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
@@ -48,17 +49,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [key ...]",
         )
         .reads(keys::exists),
-    command(203, "type", 2)
-        .in_group(Group::Generic, "1.0.0")
+    row(203, "type", 2, "1.0.0")
         .flags(&[READONLY, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::INSPECT)])
         .docs("Returns the type of the value at a key.", "O(1)", "key")
         .reads(keys::type_),
-    command(204, "rename", 3)
-        .in_group(Group::Generic, "1.0.0")
+    row(204, "rename", 3, "1.0.0")
         .flags(&[WRITE])
-        .categories(&[category::KEYSPACE])
         .keys(&[
             keys(1, 0, 1, access::TAKE),
             keys(2, 0, 1, access::OVERWRITE),
@@ -70,10 +67,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(keys::rename),
-    command(205, "renamenx", 3)
-        .in_group(Group::Generic, "1.0.0")
+    row(205, "renamenx", 3, "1.0.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::TAKE), keys(2, 0, 1, access::CREATE)])
         .docs(
             "Gives a key another name unless that name is taken.",
@@ -82,10 +77,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(keys::renamenx),
-    command(206, "copy", -3)
-        .in_group(Group::Generic, "6.2.0")
+    row(206, "copy", -3, "6.2.0")
         .flags(&[WRITE, DENYOOM])
-        .categories(&[category::KEYSPACE])
         .keys(&[
             keys(1, 0, 1, access::READ),
             keys(2, 0, 1, access::OVERWRITE),
@@ -96,10 +89,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "source destination [DB destination-db] [REPLACE]",
         )
         .writes(keys::copy),
-    command(207, "move", 3)
-        .in_group(Group::Generic, "1.0.0")
+    row(207, "move", 3, "1.0.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs(
             "Moves a key to another database unless it exists there.",
@@ -108,10 +99,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(keys::move_),
-    command(208, "touch", -2)
-        .in_group(Group::Generic, "3.2.1")
+    row(208, "touch", -2, "3.2.1")
         .flags(&[READONLY, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, -1, 1, access::INSPECT)])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
@@ -131,10 +120,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "pattern",
         )
         .reads(scan::keys),
-    command(210, "scan", -2)
-        .in_group(Group::Generic, "2.8.0")
+    row(210, "scan", -2, "2.8.0")
         .flags(&[READONLY])
-        .categories(&[category::KEYSPACE])
         .tips(&["nondeterministic_output", "request_policy:special"])
         .docs(
             "Iterates over the keys, a few at a call; the cursor is valid on every \
@@ -143,17 +130,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "cursor [MATCH pattern] [COUNT count] [TYPE type]",
         )
         .reads(scan::scan),
-    command(211, "randomkey", 1)
-        .in_group(Group::Generic, "1.0.0")
+    row(211, "randomkey", 1, "1.0.0")
         .flags(&[READONLY])
-        .categories(&[category::KEYSPACE])
         .tips(&["request_policy:all_shards", "nondeterministic_output"])
         .docs("Returns a key picked at random.", "O(1)", "")
         .reads(keys::randomkey),
-    command(212, "expire", -3)
-        .in_group(Group::Generic, "1.0.0")
+    row(212, "expire", -3, "1.0.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Makes a key expire after some seconds.",
@@ -162,10 +145,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(expire::expire),
-    command(213, "pexpire", -3)
-        .in_group(Group::Generic, "2.6.0")
+    row(213, "pexpire", -3, "2.6.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Makes a key expire after some milliseconds.",
@@ -174,10 +155,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(expire::pexpire),
-    command(214, "expireat", -3)
-        .in_group(Group::Generic, "1.2.0")
+    row(214, "expireat", -3, "1.2.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Makes a key expire at a Unix time in seconds.",
@@ -186,10 +165,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(expire::expireat),
-    command(215, "pexpireat", -3)
-        .in_group(Group::Generic, "2.6.0")
+    row(215, "pexpireat", -3, "2.6.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Makes a key expire at a Unix time in milliseconds.",
@@ -198,18 +175,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(expire::pexpireat),
-    command(216, "ttl", 2)
-        .in_group(Group::Generic, "1.0.0")
+    row(216, "ttl", 2, "1.0.0")
         .flags(&[READONLY, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::READ)])
         .tips(&["nondeterministic_output"])
         .docs("Returns how many seconds a key has left.", "O(1)", "key")
         .reads(expire::ttl),
-    command(217, "pttl", 2)
-        .in_group(Group::Generic, "2.6.0")
+    row(217, "pttl", 2, "2.6.0")
         .flags(&[READONLY, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::READ)])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -218,10 +191,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key",
         )
         .reads(expire::pttl),
-    command(218, "expiretime", 2)
-        .in_group(Group::Generic, "7.0.0")
+    row(218, "expiretime", 2, "7.0.0")
         .flags(&[READONLY, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Returns the Unix time in seconds at which a key expires.",
@@ -229,10 +200,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key",
         )
         .reads(expire::expiretime),
-    command(219, "pexpiretime", 2)
-        .in_group(Group::Generic, "7.0.0")
+    row(219, "pexpiretime", 2, "7.0.0")
         .flags(&[READONLY, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Returns the Unix time in milliseconds at which a key expires.",
@@ -240,10 +209,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key",
         )
         .reads(expire::pexpiretime),
-    command(220, "persist", 2)
-        .in_group(Group::Generic, "2.2.0")
+    row(220, "persist", 2, "2.2.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs("Takes the expiry off a key.", "O(1)", "key")
         .bound(Bound::Arguments)
@@ -330,11 +297,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "keys cannot be sent to another server from here; read them with SCAN \
              and DUMP",
         ),
-    command(230, "dump", 2)
+    row(230, "dump", 2, "2.6.0")
         .level(2)
-        .in_group(Group::Generic, "2.6.0")
         .flags(&[READONLY])
-        .categories(&[category::KEYSPACE])
         .keys(&[keys(1, 0, 1, access::READ)])
         .tips(&["nondeterministic_output"])
         .docs(

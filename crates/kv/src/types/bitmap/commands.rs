@@ -7,7 +7,7 @@ use resp::Encoder;
 use super::bits::{self, byte_of};
 use crate::data::{Expiry, KeyEvent, StringValue};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::types::string::STRING_BYTES_MAX;
 
 const OFFSET: &str = "ERR bit offset is not an integer or out of range";
@@ -36,10 +36,7 @@ pub(super) fn parse_offset(text: &[u8], width: Option<u32>) -> Result<u64, &'sta
 
 /// `SETBIT key offset value`
 pub(crate) fn setbit(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let offset = match parse_offset(args[2], None) {
-        Ok(offset) => offset,
-        Err(error) => return out.error(error),
-    };
+    let offset = or_reply!(out, parse_offset(args[2], None));
     let Some(new @ (0 | 1)) = parse_integer(args[3]) else {
         return out.error(BIT);
     };
@@ -64,10 +61,7 @@ pub(super) fn setbit_length(args: &[&[u8]]) -> u64 {
 
 /// `GETBIT key offset`
 pub(crate) fn getbit(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let offset = match parse_offset(args[2], None) {
-        Ok(offset) => offset,
-        Err(error) => return out.error(error),
-    };
+    let offset = or_reply!(out, parse_offset(args[2], None));
     if let Ok(string) = context.lookup::<StringValue>(args[1], out) {
         let read = |string: &StringValue| bits::load(string, offset, 1);
         out.integer(string.map_or(0, read) as i64);
@@ -149,10 +143,7 @@ pub(crate) fn bitpos(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
         Ok(None) => return out.integer(if value { -1 } else { 0 }),
         Err(Replied) => return,
     };
-    let range = match parse_search(&args[3..]) {
-        Ok(range) => range,
-        Err(error) => return out.error(error),
-    };
+    let range = or_reply!(out, parse_search(&args[3..]));
     let Some((first, last)) = range.bits_of(string) else {
         return out.integer(-1);
     };

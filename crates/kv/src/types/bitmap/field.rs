@@ -6,17 +6,14 @@ use super::bits;
 use super::commands::{SETBIT, parse_offset};
 use crate::data::StringValue;
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 
 const TYPE: &str = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
 
 /// `BITFIELD key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | INCRBY
 /// encoding offset increment> ...]`
 pub(crate) fn bitfield(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let operations = match parse(&args[2..]) {
-        Ok(operations) => operations,
-        Err(error) => return out.error(error),
-    };
+    let operations = or_reply!(out, parse(&args[2..]));
     let Some(last_bit) = operations
         .iter()
         .filter_map(Operation::last_bit_written)
@@ -55,10 +52,7 @@ pub(super) fn length(args: &[&[u8]]) -> u64 {
 
 /// `BITFIELD_RO key [GET encoding offset [GET encoding offset ...]]`
 pub(crate) fn bitfield_ro(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let operations = match parse(&args[2..]) {
-        Ok(operations) => operations,
-        Err(error) => return out.error(error),
-    };
+    let operations = or_reply!(out, parse(&args[2..]));
     if operations
         .iter()
         .any(|operation| operation.last_bit_written().is_some())

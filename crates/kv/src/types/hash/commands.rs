@@ -7,7 +7,7 @@ use resp::Encoder;
 use crate::data::values::hash::LiveHash;
 use crate::data::{HashValue, KeyEvent};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, parse_cursor, parse_integer};
+use crate::syntax::{errors, or_reply, parse_cursor, parse_integer};
 use crate::types::collection::{Scan, reply_page};
 use crate::work::steps;
 
@@ -77,10 +77,7 @@ pub(crate) fn hdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
 
 /// `HGETDEL key FIELDS numfields field [field ...]`, of Redis 8.
 pub(crate) fn hgetdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let fields = match named_fields(&args[2..]) {
-        Ok(fields) => fields,
-        Err(error) => return out.error(error),
-    };
+    let fields = or_reply!(out, named_fields(&args[2..]));
     let now_ms = context.now_ms();
     update_fields(context, args[1], fields, HDEL, out, |hash, field, out| {
         reply(hash.at(now_ms).get(field), out);
@@ -248,9 +245,7 @@ fn reply_all(context: &ReadContext<'_>, key: &[u8], shown: Shown, out: &mut Enco
 
 /// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`
 pub(crate) fn hscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(cursor) = parse_cursor(args[2]) else {
-        return out.error("ERR invalid cursor");
-    };
+    let cursor = or_reply!(out, parse_cursor(args[2]).ok_or("ERR invalid cursor"));
     let Ok(hash) = look_up(context, args[1], out) else {
         return;
     };
@@ -258,10 +253,7 @@ pub(crate) fn hscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
     let Some(hash) = hash else {
         return reply_page(out, 0, 0);
     };
-    let scan = match Scan::parse(&args[3..], true) {
-        Ok(scan) => scan,
-        Err(error) => return out.error(error),
-    };
+    let scan = or_reply!(out, Scan::parse(&args[3..], true));
     let Ok(cursor) = u32::try_from(cursor) else {
         return reply_page(out, 0, 0);
     };

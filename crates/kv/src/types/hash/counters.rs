@@ -4,13 +4,11 @@ use resp::Encoder;
 
 use crate::data::{HashValue, KeyEvent};
 use crate::runtime::WriteContext;
-use crate::syntax::{Extended, errors, parse_integer};
+use crate::syntax::{Extended, errors, or_reply, parse_integer};
 
 /// `HINCRBY key field increment`
 pub(crate) fn hincrby(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(increment) = parse_integer(args[3]) else {
-        return out.error(errors::NOT_AN_INTEGER);
-    };
+    let increment = or_reply!(out, parse_integer(args[3]).ok_or(errors::NOT_AN_INTEGER));
     let now_ms = context.now_ms();
     let updated = context.update(args[1], out, |hash: &mut HashValue| {
         let before = hash.at(now_ms).get(args[2]);

@@ -6,7 +6,7 @@ use super::commands::{HDEL, NOT_A_FIELD_COUNT, look_up, named_fields, update_fie
 use crate::data::values::hash::TIME_MAX;
 use crate::data::{HashValue, KeyEvent};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 
 pub(super) const HEXPIRE: KeyEvent = KeyEvent::Hash("hexpire");
 pub(super) const HPERSIST: KeyEvent = KeyEvent::Hash("hpersist");
@@ -96,10 +96,7 @@ pub(crate) fn hpersist(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
     if let Err(Replied) = context.lookup::<HashValue>(args[1], out) {
         return;
     }
-    let fields = match named_fields(&args[2..]) {
-        Ok(fields) => fields,
-        Err(error) => return out.error(error),
-    };
+    let fields = or_reply!(out, named_fields(&args[2..]));
     let now_ms = context.now_ms();
     update_fields(
         context,
@@ -134,10 +131,7 @@ fn expire(
     if let Err(Replied) = context.lookup::<HashValue>(args[1], out) {
         return;
     }
-    let time = match parse_time(command, args[2], unit, base_ms) {
-        Ok(time) => time,
-        Err(error) => return out.error(error),
-    };
+    let time = or_reply!(out, parse_time(command, args[2], unit, base_ms));
     let condition = Condition::parse(args[3]);
     let first = if condition.is_some() { 4 } else { 3 };
     let fields = match named_fields(&args[first..]) {
@@ -186,10 +180,7 @@ fn reply_times(
     let Ok(live) = look_up(context, args[1], out) else {
         return;
     };
-    let fields = match named_fields(&args[2..]) {
-        Ok(fields) => fields,
-        Err(error) => return out.error(error),
-    };
+    let fields = or_reply!(out, named_fields(&args[2..]));
     context.reply_each(fields, out, |field, out| {
         let time = match live.filter(|live| live.get(field).is_some()) {
             None => NO_FIELD,

@@ -8,7 +8,7 @@ use super::commands::{HDEL, HSET, named_fields, reply, update_fields};
 use super::expire::{HEXPIRE, HPERSIST, Unit, expire_field, parse_time};
 use crate::data::HashValue;
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::work::steps;
 
 /// The change that a command makes to its fields' expiries.
@@ -49,10 +49,7 @@ pub(crate) fn hgetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         None if args[2].eq_ignore_ascii_case(b"persist") => (Expiry::End, 3),
         None => (Expiry::Default, 2),
     };
-    let fields = match named_fields(&args[first..]) {
-        Ok(fields) => fields,
-        Err(error) => return out.error(error),
-    };
+    let fields = or_reply!(out, named_fields(&args[first..]));
     let event = match expiry {
         Expiry::At(time) if time > now_ms => HEXPIRE,
         Expiry::At(_) => HDEL,
@@ -142,10 +139,7 @@ fn parse_pairs<'a>(args: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], String> {
 /// KEEPTTL] FIELDS numfields field value [field value ...]`
 pub(crate) fn hsetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let now_ms = context.now_ms();
-    let setting = match Setting::parse(&args[2..], now_ms) {
-        Ok(setting) => setting,
-        Err(error) => return out.error(error),
-    };
+    let setting = or_reply!(out, Setting::parse(&args[2..], now_ms));
     let (pairs, _) = setting.pairs.as_chunks::<2>();
     let (mut task, ()) = context.task();
     let mut is_refused = Ok(false);

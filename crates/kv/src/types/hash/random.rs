@@ -5,7 +5,7 @@ use resp::{Encoder, Protocol};
 use super::commands::look_up;
 use crate::data::Random;
 use crate::runtime::ReadContext;
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::types::collection::Picks;
 use crate::work::steps;
 
@@ -25,9 +25,7 @@ pub(crate) fn hrandfield(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
             None => out.null(),
         };
     };
-    let Some(count) = parse_integer(count) else {
-        return out.error(errors::NOT_AN_INTEGER);
-    };
+    let count = or_reply!(out, parse_integer(count).ok_or(errors::NOT_AN_INTEGER));
     if count == i64::MIN {
         return out.error(errors::NOT_A_COUNT);
     }
@@ -46,9 +44,7 @@ pub(crate) fn hrandfield(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
     let Some(hash) = hash.filter(|_| count != 0) else {
         return out.array(0);
     };
-    if let Err(error) = Picks::check_count(count) {
-        return out.error(error);
-    }
+    or_reply!(out, Picks::check_count(count));
     let (mut task, mut picks) = context.task::<Picks>();
     picks.draw(&mut task, context.seed(), count, hash.len());
     let places = &picks.places;

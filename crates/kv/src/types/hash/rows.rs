@@ -3,7 +3,7 @@
 use super::{commands, counters, expire, get_set_expire, random};
 use crate::runtime::row::flag::{DENYOOM, FAST, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, keys};
-use crate::runtime::{Bound, CommandSpec, Group, ReadHandler, WriteHandler};
+use crate::runtime::{Bound, CommandSpec, Group};
 
 /// A command on the hash at the first argument.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -13,408 +13,265 @@ const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> Co
         .level(2)
 }
 
-/// A row of a command that reads.
-macro_rules! reads {
-    ($id:expr, $name:expr, $arity:expr, $since:expr, [$($flag:expr),*], $handler:expr, $docs:expr) => {
-        row($id, $name, $arity, $since)
-            .flags(&[READONLY, $($flag),*])
-            .keys(&[keys(1, 0, 1, access::READ)])
-            .docs($docs.0, $docs.1, $docs.2)
-            .reads($handler as ReadHandler)
-    };
-}
-
-/// Returns the row of a write command with these key flags.
-macro_rules! writes {
-    ($id:expr, $name:expr, $arity:expr, $since:expr, [$($flag:expr),*], $access:expr, $bound:ident, $handler:expr, $docs:expr) => {
-        row($id, $name, $arity, $since)
-            .flags(&[WRITE, $($flag),*])
-            .keys(&[keys(1, 0, 1, $access)])
-            .docs($docs.0, $docs.1, $docs.2)
-            .bound(Bound::$bound)
-            .writes($handler as WriteHandler)
-    };
-}
-
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
-    writes!(
-        1000,
-        "hset",
-        -4,
-        "2.0.0",
-        [DENYOOM, FAST],
-        access::ALTER,
-        Arguments,
-        commands::hset,
-        (
+    row(1000, "hset", -4, "2.0.0")
+        .flags(&[WRITE, DENYOOM, FAST])
+        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .docs(
             "Sets fields of a hash.",
             "O(log N) for each field",
-            "key field value [field value ...]"
+            "key field value [field value ...]",
         )
-    ),
-    writes!(
-        1001,
-        "hsetnx",
-        4,
-        "2.0.0",
-        [DENYOOM, FAST],
-        access::EXTEND,
-        Arguments,
-        commands::hsetnx,
-        (
+        .bound(Bound::Arguments)
+        .writes(commands::hset),
+    row(1001, "hsetnx", 4, "2.0.0")
+        .flags(&[WRITE, DENYOOM, FAST])
+        .keys(&[keys(1, 0, 1, access::EXTEND)])
+        .docs(
             "Sets a field of a hash unless it exists.",
             "O(log N)",
-            "key field value"
+            "key field value",
         )
-    ),
-    writes!(
-        1002,
-        "hmset",
-        -4,
-        "2.0.0",
-        [DENYOOM, FAST],
-        access::ALTER,
-        Arguments,
-        commands::hmset,
-        (
+        .bound(Bound::Arguments)
+        .writes(commands::hsetnx),
+    row(1002, "hmset", -4, "2.0.0")
+        .flags(&[WRITE, DENYOOM, FAST])
+        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .docs(
             "Sets fields of a hash.",
             "O(log N) for each field",
-            "key field value [field value ...]"
+            "key field value [field value ...]",
         )
-    )
+        .bound(Bound::Arguments)
+        .writes(commands::hmset)
     .deprecated("4.0.0", "`HSET` with multiple field-value pairs"),
-    reads!(
-        1003,
-        "hget",
-        3,
-        "2.0.0",
-        [FAST],
-        commands::hget,
-        ("Replies a field of a hash.", "O(log N)", "key field")
-    ),
-    reads!(
-        1004,
-        "hmget",
-        -3,
-        "2.0.0",
-        [FAST],
-        commands::hmget,
-        (
+    row(1003, "hget", 3, "2.0.0")
+        .flags(&[READONLY, FAST])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs("Replies a field of a hash.", "O(log N)", "key field"
+        )
+        .reads(commands::hget),
+    row(1004, "hmget", -3, "2.0.0")
+        .flags(&[READONLY, FAST])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs(
             "Replies fields of a hash.",
             "O(log N) for each field",
-            "key field [field ...]"
+            "key field [field ...]",
         )
-    ),
-    reads!(
-        1005,
-        "hgetall",
-        2,
-        "2.0.0",
-        [],
-        commands::hgetall,
-        ("Replies all fields and values of a hash.", "O(N)", "key")
-    )
+        .reads(commands::hmget),
+    row(1005, "hgetall", 2, "2.0.0")
+        .flags(&[READONLY])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs("Replies all fields and values of a hash.", "O(N)", "key"
+        )
+        .reads(commands::hgetall)
     .tips(&["nondeterministic_output_order"]),
-    writes!(
-        1006,
-        "hdel",
-        -3,
-        "2.0.0",
-        [FAST],
-        access::REDUCE,
-        Arguments,
-        commands::hdel,
-        (
+    row(1006, "hdel", -3, "2.0.0")
+        .flags(&[WRITE, FAST])
+        .keys(&[keys(1, 0, 1, access::REDUCE)])
+        .docs(
             "Deletes fields of a hash.",
             "O(log N) for each field",
-            "key field [field ...]"
+            "key field [field ...]",
         )
-    ),
-    reads!(
-        1007,
-        "hlen",
-        2,
-        "2.0.0",
-        [FAST],
-        commands::hlen,
-        ("Counts the fields of a hash.", "O(1)", "key")
-    )
+        .bound(Bound::Arguments)
+        .writes(commands::hdel),
+    row(1007, "hlen", 2, "2.0.0")
+        .flags(&[READONLY, FAST])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs("Counts the fields of a hash.", "O(1)", "key"
+        )
+        .reads(commands::hlen)
     .keys(&[keys(1, 0, 1, access::INSPECT)]),
-    reads!(
-        1008,
-        "hstrlen",
-        3,
-        "3.2.0",
-        [FAST],
-        commands::hstrlen,
-        (
+    row(1008, "hstrlen", 3, "3.2.0")
+        .flags(&[READONLY, FAST])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs(
             "Replies the length of a field's value.",
             "O(log N)",
-            "key field"
+            "key field",
         )
-    )
+        .reads(commands::hstrlen)
     .keys(&[keys(1, 0, 1, access::INSPECT)]),
-    reads!(
-        1009,
-        "hexists",
-        3,
-        "2.0.0",
-        [FAST],
-        commands::hexists,
-        ("Tells whether a hash has a field.", "O(log N)", "key field")
-    )
+    row(1009, "hexists", 3, "2.0.0")
+        .flags(&[READONLY, FAST])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs("Tells whether a hash has a field.", "O(log N)", "key field"
+        )
+        .reads(commands::hexists)
     .keys(&[keys(1, 0, 1, access::INSPECT)]),
-    reads!(
-        1010,
-        "hkeys",
-        2,
-        "2.0.0",
-        [],
-        commands::hkeys,
-        ("Replies all fields of a hash.", "O(N)", "key")
-    )
+    row(1010, "hkeys", 2, "2.0.0")
+        .flags(&[READONLY])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs("Replies all fields of a hash.", "O(N)", "key"
+        )
+        .reads(commands::hkeys)
     .tips(&["nondeterministic_output_order"]),
-    reads!(
-        1011,
-        "hvals",
-        2,
-        "2.0.0",
-        [],
-        commands::hvals,
-        ("Replies all values of a hash.", "O(N)", "key")
-    )
+    row(1011, "hvals", 2, "2.0.0")
+        .flags(&[READONLY])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs("Replies all values of a hash.", "O(N)", "key"
+        )
+        .reads(commands::hvals)
     .tips(&["nondeterministic_output_order"]),
-    writes!(
-        1012,
-        "hincrby",
-        4,
-        "2.0.0",
-        [DENYOOM, FAST],
-        access::MODIFY,
-        Arguments,
-        counters::hincrby,
-        (
+    row(1012, "hincrby", 4, "2.0.0")
+        .flags(&[WRITE, DENYOOM, FAST])
+        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .docs(
             "Adds to an integer in a field.",
             "O(log N)",
-            "key field increment"
+            "key field increment",
         )
-    ),
-    writes!(
-        1013,
-        "hincrbyfloat",
-        4,
-        "2.6.0",
-        [DENYOOM, FAST],
-        access::MODIFY,
-        Values,
-        counters::hincrbyfloat,
-        (
+        .bound(Bound::Arguments)
+        .writes(counters::hincrby),
+    row(1013, "hincrbyfloat", 4, "2.6.0")
+        .flags(&[WRITE, DENYOOM, FAST])
+        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .docs(
             "Adds to a number in a field.",
             "O(log N)",
-            "key field increment"
+            "key field increment",
         )
-    ),
-    reads!(
-        1014,
-        "hrandfield",
-        -2,
-        "6.2.0",
-        [],
-        random::hrandfield,
-        (
+        .bound(Bound::Values)
+        .writes(counters::hincrbyfloat),
+    row(1014, "hrandfield", -2, "6.2.0")
+        .flags(&[READONLY])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs(
             "Replies random fields of a hash.",
             "O(log N) for each field",
-            "key [count [WITHVALUES]]"
+            "key [count [WITHVALUES]]",
         )
-    )
+        .reads(random::hrandfield)
     .tips(&["nondeterministic_output"]),
-    reads!(
-        1015,
-        "hscan",
-        -3,
-        "2.8.0",
-        [],
-        commands::hscan,
-        (
+    row(1015, "hscan", -3, "2.8.0")
+        .flags(&[READONLY])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs(
             "Walks the fields of a hash.",
             "O(log N) for each call",
-            "key cursor [MATCH pattern] [COUNT count] [NOVALUES]"
+            "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
         )
-    )
+        .reads(commands::hscan)
     .tips(&["nondeterministic_output"]),
-    writes!(
-        1016,
-        "hgetdel",
-        -5,
-        "8.0.0",
-        [FAST],
-        access::TAKE,
-        Arguments,
-        commands::hgetdel,
-        (
+    row(1016, "hgetdel", -5, "8.0.0")
+        .flags(&[WRITE, FAST])
+        .keys(&[keys(1, 0, 1, access::TAKE)])
+        .docs(
             "Replies fields of a hash and deletes them.",
             "O(log N) for each field",
-            "key FIELDS numfields field [field ...]"
+            "key FIELDS numfields field [field ...]",
         )
-    ),
-    writes!(
-        1017,
-        "hexpire",
-        -6,
-        "7.4.0",
-        [DENYOOM, FAST],
-        access::ALTER,
-        Arguments,
-        expire::hexpire,
-        (
+        .bound(Bound::Arguments)
+        .writes(commands::hgetdel),
+    row(1017, "hexpire", -6, "7.4.0")
+        .flags(&[WRITE, DENYOOM, FAST])
+        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .docs(
             "Makes fields of a hash expire in seconds from now.",
             "O(log N) for each field",
-            "key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]"
+            "key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
-    ),
-    writes!(
-        1018,
-        "hpexpire",
-        -6,
-        "7.4.0",
-        [DENYOOM, FAST],
-        access::ALTER,
-        Arguments,
-        expire::hpexpire,
-        (
+        .bound(Bound::Arguments)
+        .writes(expire::hexpire),
+    row(1018, "hpexpire", -6, "7.4.0")
+        .flags(&[WRITE, DENYOOM, FAST])
+        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .docs(
             "Makes fields of a hash expire in milliseconds from now.",
             "O(log N) for each field",
-            "key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]"
+            "key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
-    ),
-    writes!(
-        1019,
-        "hexpireat",
-        -6,
-        "7.4.0",
-        [DENYOOM, FAST],
-        access::ALTER,
-        Arguments,
-        expire::hexpireat,
-        (
+        .bound(Bound::Arguments)
+        .writes(expire::hpexpire),
+    row(1019, "hexpireat", -6, "7.4.0")
+        .flags(&[WRITE, DENYOOM, FAST])
+        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .docs(
             "Makes fields of a hash expire at a Unix time in seconds.",
             "O(log N) for each field",
-            "key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]"
+            "key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
-    ),
-    writes!(
-        1020,
-        "hpexpireat",
-        -6,
-        "7.4.0",
-        [DENYOOM, FAST],
-        access::ALTER,
-        Arguments,
-        expire::hpexpireat,
-        (
+        .bound(Bound::Arguments)
+        .writes(expire::hexpireat),
+    row(1020, "hpexpireat", -6, "7.4.0")
+        .flags(&[WRITE, DENYOOM, FAST])
+        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .docs(
             "Makes fields of a hash expire at a Unix time in milliseconds.",
             "O(log N) for each field",
-            "key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]"
+            "key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
-    ),
-    reads!(
-        1021,
-        "httl",
-        -5,
-        "7.4.0",
-        [FAST],
-        expire::httl,
-        (
+        .bound(Bound::Arguments)
+        .writes(expire::hpexpireat),
+    row(1021, "httl", -5, "7.4.0")
+        .flags(&[READONLY, FAST])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs(
             "Replies in how many seconds fields of a hash expire.",
             "O(log N) for each field",
-            "key FIELDS numfields field [field ...]"
+            "key FIELDS numfields field [field ...]",
         )
-    )
+        .reads(expire::httl)
     .tips(&["nondeterministic_output"]),
-    reads!(
-        1022,
-        "hpttl",
-        -5,
-        "7.4.0",
-        [FAST],
-        expire::hpttl,
-        (
+    row(1022, "hpttl", -5, "7.4.0")
+        .flags(&[READONLY, FAST])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs(
             "Replies in how many milliseconds fields of a hash expire.",
             "O(log N) for each field",
-            "key FIELDS numfields field [field ...]"
+            "key FIELDS numfields field [field ...]",
         )
-    )
+        .reads(expire::hpttl)
     .tips(&["nondeterministic_output"]),
-    reads!(
-        1023,
-        "hexpiretime",
-        -5,
-        "7.4.0",
-        [FAST],
-        expire::hexpiretime,
-        (
+    row(1023, "hexpiretime", -5, "7.4.0")
+        .flags(&[READONLY, FAST])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs(
             "Replies the Unix times in seconds at which fields of a hash expire.",
             "O(log N) for each field",
-            "key FIELDS numfields field [field ...]"
+            "key FIELDS numfields field [field ...]",
         )
-    ),
-    reads!(
-        1024,
-        "hpexpiretime",
-        -5,
-        "7.4.0",
-        [FAST],
-        expire::hpexpiretime,
-        (
+        .reads(expire::hexpiretime),
+    row(1024, "hpexpiretime", -5, "7.4.0")
+        .flags(&[READONLY, FAST])
+        .keys(&[keys(1, 0, 1, access::READ)])
+        .docs(
             "Replies the Unix times in milliseconds at which fields of a hash expire.",
             "O(log N) for each field",
-            "key FIELDS numfields field [field ...]"
+            "key FIELDS numfields field [field ...]",
         )
-    ),
-    writes!(
-        1025,
-        "hpersist",
-        -5,
-        "7.4.0",
-        [FAST],
-        access::ALTER,
-        Arguments,
-        expire::hpersist,
-        (
+        .reads(expire::hpexpiretime),
+    row(1025, "hpersist", -5, "7.4.0")
+        .flags(&[WRITE, FAST])
+        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .docs(
             "Keeps fields of a hash from expiring.",
             "O(log N) for each field",
-            "key FIELDS numfields field [field ...]"
+            "key FIELDS numfields field [field ...]",
         )
-    ),
-    writes!(
-        1026,
-        "hgetex",
-        -5,
-        "8.0.0",
-        [FAST],
-        access::MODIFY,
-        Values,
-        get_set_expire::hgetex,
-        (
+        .bound(Bound::Arguments)
+        .writes(expire::hpersist),
+    row(1026, "hgetex", -5, "8.0.0")
+        .flags(&[WRITE, FAST])
+        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .docs(
             "Replies fields of a hash, and may change when they expire.",
             "O(log N) for each field",
-            "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] FIELDS numfields field [field ...]"
+            "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] FIELDS numfields field [field ...]",
         )
-    ),
-    writes!(
-        1027,
-        "hsetex",
-        -6,
-        "8.0.0",
-        [DENYOOM, FAST],
-        access::ALTER,
-        Arguments,
-        get_set_expire::hsetex,
-        (
+        .bound(Bound::Values)
+        .writes(get_set_expire::hgetex),
+    row(1027, "hsetex", -6, "8.0.0")
+        .flags(&[WRITE, DENYOOM, FAST])
+        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .docs(
             "Sets fields of a hash, and may make them expire.",
             "O(log N) for each field",
-            "key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]"
+            "key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
         )
-    ),
+        .bound(Bound::Arguments)
+        .writes(get_set_expire::hsetex),
 ];

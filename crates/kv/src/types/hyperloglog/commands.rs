@@ -6,7 +6,7 @@ use super::estimate::estimate;
 use super::sketch::{self, PASS_STEPS, REGISTER_COUNT, Registers};
 use crate::data::{Expiry, KeyEvent, StringValue, Value, Variant};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::errors;
+use crate::syntax::{errors, or_reply};
 use crate::work::{meter, steps};
 
 /// The event of every change.
@@ -15,16 +15,13 @@ pub(super) const PFADD: KeyEvent = KeyEvent::String("pfadd");
 /// `PFADD key [element [element ...]]`
 pub(crate) fn pfadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (key, elements) = (args[1], &args[2..]);
-    let found = match context.lookup::<StringValue>(key, out) {
-        Ok(found) => found,
-        Err(Replied) => return,
+    let Ok(found) = context.lookup::<StringValue>(key, out) else {
+        return;
     };
     let Some(string) = found else {
         return create(context, key, elements, out);
     };
-    if let Err(error) = string.with_head(sketch::encoding) {
-        return out.error(error);
-    }
+    or_reply!(out, string.with_head(sketch::encoding));
     let (mut task, (mut known, mut is_changed)) = context.task::<(usize, bool)>();
     // Most elements were added before. Skipping them avoids copying a string that a snapshot shares.
     task.repeat_until(0..elements.len(), steps::REPLY, |part| {
@@ -54,9 +51,7 @@ pub(crate) fn pfadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         });
         added.is_err()
     });
-    if let Err(error) = added {
-        return out.error(error);
-    }
+    or_reply!(out, added);
     if task.finish(context.work(), (known, is_changed)).is_some() {
         out.integer(i64::from(is_changed));
     }
@@ -105,9 +100,7 @@ pub(crate) fn pfcount(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encod
         }
         _ => task.try_each(keys, PASS_STEPS as u64, |key| union.add(context.get(key))),
     };
-    if let Err(error) = merged {
-        return out.error(error);
-    }
+    or_reply!(out, merged);
     if let Some(union) = task.finish(context.work(), union) {
         out.integer(estimate(&union.registers));
     }

@@ -10,6 +10,7 @@ use super::sketch::{self, Encoding, HEADER_BYTES, REGISTER_COUNT};
 use super::sparse;
 use crate::data::StringValue;
 use crate::runtime::{ReadContext, Replied, WriteContext};
+use crate::syntax::or_reply;
 use crate::work::meter;
 
 /// `PFDEBUG <GETREG | DECODE | ENCODING | TODENSE> key`
@@ -22,10 +23,7 @@ pub(crate) fn pfdebug(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         Ok(None) => return out.error("ERR The specified key does not exist"),
         Err(Replied) => return,
     };
-    let encoding = match string.with_head(sketch::encoding) {
-        Ok(encoding) => encoding,
-        Err(error) => return out.error(error),
-    };
+    let encoding = or_reply!(out, string.with_head(sketch::encoding));
     let is = |name: &str| subcommand.eq_ignore_ascii_case(name.as_bytes());
     let is_sparse = encoding == Encoding::Sparse;
     if is("getreg") {

@@ -10,7 +10,7 @@ use super::moves::{move_element, parse_lmpop};
 use crate::data::values::list::End;
 use crate::data::{List, Variant as _};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, parse_timeout};
+use crate::syntax::{errors, or_reply, parse_timeout};
 use crate::system::{ELEMENT_BYTES, Parcel, Popped};
 use crate::work::meter;
 
@@ -34,10 +34,7 @@ fn pop(context: &mut WriteContext<'_>, args: &[&[u8]], end: End, out: &mut Encod
 
 /// `BLMPOP timeout numkeys key [key ...] LEFT | RIGHT [COUNT count]`
 pub(super) fn blmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (keys, end, count) = match parse_lmpop(&args[1..]) {
-        Ok(parsed) => parsed,
-        Err(error) => return out.error(error),
-    };
+    let (keys, end, count) = or_reply!(out, parse_lmpop(&args[1..]));
     let keys = 3..3 + keys.len();
     match parse_timeout(args[1], context.now_ms()) {
         Ok(until_ms) => take(context, args, keys, (end, Some(count)), until_ms, out),
@@ -120,10 +117,7 @@ fn move_or_wait(
     timeout: &[u8],
     out: &mut Encoder<'_>,
 ) {
-    let until_ms = match parse_timeout(timeout, context.now_ms()) {
-        Ok(until_ms) => until_ms,
-        Err(error) => return out.error(error),
-    };
+    let until_ms = or_reply!(out, parse_timeout(timeout, context.now_ms()));
     match lookup(context, args[1], out).map(|list| list.is_some()) {
         Ok(true) if context.is_serving() => {
             move_and_hand_out(context, (args[1], from), (args[2], to), out)

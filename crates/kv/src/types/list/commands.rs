@@ -7,7 +7,7 @@ use resp::Encoder;
 use crate::data::values::list::End;
 use crate::data::{KeyEvent, List};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, index_range, parse_integer};
+use crate::syntax::{errors, index_range, or_reply, parse_integer};
 use crate::work::Task;
 
 const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
@@ -165,9 +165,7 @@ pub(super) fn lindex(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
         Ok(None) => return out.null(),
         Err(Replied) => return,
     };
-    let Some(index) = parse_integer(args[2]) else {
-        return out.error(errors::NOT_AN_INTEGER);
-    };
+    let index = or_reply!(out, parse_integer(args[2]).ok_or(errors::NOT_AN_INTEGER));
     match index_of(index, list).and_then(|index| list.at(index)) {
         Some(element) => out.bulk(element),
         None => out.null(),
@@ -181,9 +179,7 @@ pub(super) fn lset(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         Ok(None) => return out.error(errors::NO_SUCH_KEY),
         Err(Replied) => return,
     };
-    let Some(index) = parse_integer(args[2]) else {
-        return out.error(errors::NOT_AN_INTEGER);
-    };
+    let index = or_reply!(out, parse_integer(args[2]).ok_or(errors::NOT_AN_INTEGER));
     let Some(index) = index_of(index, list) else {
         return out.error(INDEX_OUT_OF_RANGE);
     };

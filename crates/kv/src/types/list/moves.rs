@@ -6,7 +6,7 @@ use super::commands::{at_end, remove, reply_popped};
 use crate::data::List;
 use crate::data::values::list::End;
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 
 /// `LMOVE source destination LEFT | RIGHT LEFT | RIGHT`
 pub(super) fn lmove(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -68,10 +68,7 @@ pub(super) fn move_element(
 
 /// `LMPOP numkeys key [key ...] LEFT | RIGHT [COUNT count]`: from the first list that is there.
 pub(super) fn lmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (keys, end, count) = match parse_lmpop(args) {
-        Ok(parsed) => parsed,
-        Err(error) => return out.error(error),
-    };
+    let (keys, end, count) = or_reply!(out, parse_lmpop(args));
     for key in keys {
         match context.lookup::<List>(key, out) {
             Ok(Some(list)) => {

@@ -5,13 +5,18 @@ use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, NOSCRIPT, 
 use crate::runtime::row::{access, category, command, counted_keys, keys};
 use crate::runtime::{Bound, CommandSpec, Group};
 
+/// Begins the row of a command on lists.
+const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    command(id, name, arity)
+        .in_group(Group::List, since)
+        .categories(&[category::LIST])
+        .level(2)
+}
+
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
-    command(900, "lpush", -3)
-        .level(2)
-        .in_group(Group::List, "1.0.0")
+    row(900, "lpush", -3, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::EXTEND)])
         .docs(
             "Adds elements to the left end of a list, creating it if need be.",
@@ -20,11 +25,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::lpush),
-    command(901, "rpush", -3)
-        .level(2)
-        .in_group(Group::List, "1.0.0")
+    row(901, "rpush", -3, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::EXTEND)])
         .docs(
             "Adds elements to the right end of a list, creating it if need be.",
@@ -33,11 +35,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::rpush),
-    command(902, "lpushx", -3)
-        .level(2)
-        .in_group(Group::List, "2.2.0")
+    row(902, "lpushx", -3, "2.2.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::EXTEND)])
         .docs(
             "Adds elements to the left end of a list if the list exists.",
@@ -46,11 +45,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::lpushx),
-    command(903, "rpushx", -3)
-        .level(2)
-        .in_group(Group::List, "2.2.0")
+    row(903, "rpushx", -3, "2.2.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::EXTEND)])
         .docs(
             "Adds elements to the right end of a list if the list exists.",
@@ -59,11 +55,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::rpushx),
-    command(904, "lpop", -2)
-        .level(2)
-        .in_group(Group::List, "1.0.0")
+    row(904, "lpop", -2, "1.0.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::TAKE)])
         .docs(
             "Removes and replies the first elements of a list.",
@@ -72,11 +65,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Count)
         .writes(commands::lpop),
-    command(905, "rpop", -2)
-        .level(2)
-        .in_group(Group::List, "1.0.0")
+    row(905, "rpop", -2, "1.0.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::TAKE)])
         .docs(
             "Removes and replies the last elements of a list.",
@@ -85,27 +75,18 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Count)
         .writes(commands::rpop),
-    command(906, "llen", 2)
-        .level(2)
-        .in_group(Group::List, "1.0.0")
+    row(906, "llen", 2, "1.0.0")
         .flags(&[READONLY, FAST])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::INSPECT)])
         .docs("Replies the length of a list.", "O(1)", "key")
         .reads(commands::llen),
-    command(907, "lindex", 3)
-        .level(2)
-        .in_group(Group::List, "1.0.0")
+    row(907, "lindex", 3, "1.0.0")
         .flags(&[READONLY])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::READ)])
         .docs("Replies the element at an index.", "O(log N)", "key index")
         .reads(commands::lindex),
-    command(908, "lset", 4)
-        .level(2)
-        .in_group(Group::List, "1.0.0")
+    row(908, "lset", 4, "1.0.0")
         .flags(&[WRITE, DENYOOM])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Replaces the element at an index.",
@@ -114,11 +95,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::lset),
-    command(909, "lrange", 4)
-        .level(2)
-        .in_group(Group::List, "1.0.0")
+    row(909, "lrange", 4, "1.0.0")
         .flags(&[READONLY])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies a range of elements.",
@@ -126,11 +104,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key start stop",
         )
         .reads(commands::lrange),
-    command(910, "ltrim", 4)
-        .level(2)
-        .in_group(Group::List, "1.0.0")
+    row(910, "ltrim", 4, "1.0.0")
         .flags(&[WRITE])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::CUT)])
         .docs(
             "Removes all elements outside of a range.",
@@ -139,11 +114,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::ltrim),
-    command(911, "lrem", 4)
-        .level(2)
-        .in_group(Group::List, "1.0.0")
+    row(911, "lrem", 4, "1.0.0")
         .flags(&[WRITE])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::CUT)])
         .docs(
             "Removes elements that are equal to one.",
@@ -152,11 +124,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .writes(search::lrem),
-    command(912, "linsert", 5)
-        .level(2)
-        .in_group(Group::List, "2.2.0")
+    row(912, "linsert", 5, "2.2.0")
         .flags(&[WRITE, DENYOOM])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::EXTEND)])
         .docs(
             "Inserts an element before or after another.",
@@ -165,11 +134,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .writes(search::linsert),
-    command(913, "lpos", -3)
-        .level(2)
-        .in_group(Group::List, "6.0.6")
+    row(913, "lpos", -3, "6.0.6")
         .flags(&[READONLY])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies the indexes of elements that are equal to one.",
@@ -177,11 +143,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
         )
         .reads(search::lpos),
-    command(914, "lmove", 5)
-        .level(2)
-        .in_group(Group::List, "6.2.0")
+    row(914, "lmove", 5, "6.2.0")
         .flags(&[WRITE, DENYOOM])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::TAKE), keys(2, 0, 1, access::EXTEND)])
         .docs(
             "Moves an element from an end of a list to an end of another, and replies it.",
@@ -190,11 +153,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .writes(moves::lmove),
-    command(915, "rpoplpush", 3)
-        .level(2)
-        .in_group(Group::List, "1.2.0")
+    row(915, "rpoplpush", 3, "1.2.0")
         .flags(&[WRITE, DENYOOM])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::TAKE), keys(2, 0, 1, access::EXTEND)])
         .deprecated("6.2.0", "LMOVE with the RIGHT and LEFT arguments")
         .docs(
@@ -204,11 +164,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .writes(moves::rpoplpush),
-    command(916, "lmpop", -4)
-        .level(2)
-        .in_group(Group::List, "7.0.0")
+    row(916, "lmpop", -4, "7.0.0")
         .flags(&[WRITE, MOVABLEKEYS])
-        .categories(&[category::LIST])
         .keys(&[counted_keys(1, 1, access::TAKE)])
         .docs(
             "Removes and replies elements of the first of several lists that exists.",
@@ -217,11 +174,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .writes(moves::lmpop),
-    command(917, "blpop", -3)
-        .level(2)
-        .in_group(Group::List, "2.0.0")
+    row(917, "blpop", -3, "2.0.0")
         .flags(&[WRITE, NOSCRIPT, BLOCKING])
-        .categories(&[category::LIST])
         .keys(&[keys(1, -2, 1, access::TAKE)])
         .docs(
             "Removes and replies the first element of the first of several lists that exists, or waits for one.",
@@ -230,11 +184,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(blocking::blpop),
-    command(918, "brpop", -3)
-        .level(2)
-        .in_group(Group::List, "2.0.0")
+    row(918, "brpop", -3, "2.0.0")
         .flags(&[WRITE, NOSCRIPT, BLOCKING])
-        .categories(&[category::LIST])
         .keys(&[keys(1, -2, 1, access::TAKE)])
         .docs(
             "Removes and replies the last element of the first of several lists that exists, or waits for one.",
@@ -243,11 +194,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(blocking::brpop),
-    command(919, "blmove", 6)
-        .level(2)
-        .in_group(Group::List, "6.2.0")
+    row(919, "blmove", 6, "6.2.0")
         .flags(&[WRITE, DENYOOM, NOSCRIPT, BLOCKING])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::TAKE), keys(2, 0, 1, access::EXTEND)])
         .docs(
             "Moves an element from an end of a list to an end of another, and replies it. Waits for one if need be.",
@@ -256,11 +204,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .writes(blocking::blmove),
-    command(920, "brpoplpush", 4)
-        .level(2)
-        .in_group(Group::List, "2.2.0")
+    row(920, "brpoplpush", 4, "2.2.0")
         .flags(&[WRITE, DENYOOM, NOSCRIPT, BLOCKING])
-        .categories(&[category::LIST])
         .keys(&[keys(1, 0, 1, access::TAKE), keys(2, 0, 1, access::EXTEND)])
         .deprecated("6.2.0", "BLMOVE with the RIGHT and LEFT arguments")
         .docs(
@@ -270,11 +215,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .writes(blocking::brpoplpush),
-    command(921, "blmpop", -5)
-        .level(2)
-        .in_group(Group::List, "7.0.0")
+    row(921, "blmpop", -5, "7.0.0")
         .flags(&[WRITE, BLOCKING, MOVABLEKEYS])
-        .categories(&[category::LIST])
         .keys(&[counted_keys(2, 1, access::TAKE)])
         .docs(
             "Removes and replies elements of the first of several lists that exists, or waits for one.",

@@ -6,7 +6,7 @@ use resp::Encoder;
 
 use crate::data::{Garbage, KeyEvent, List};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::work::{Task, meter, mirror, steps};
 
 const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
@@ -43,9 +43,7 @@ pub(super) fn linsert(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
 
 /// `LREM key count element`: the first ones that are equal, the last ones if `count` is negative, all if it is 0.
 pub(super) fn lrem(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(count) = parse_integer(args[2]) else {
-        return out.error(errors::NOT_AN_INTEGER);
-    };
+    let count = or_reply!(out, parse_integer(args[2]).ok_or(errors::NOT_AN_INTEGER));
     let list = match context.lookup::<List>(args[1], out) {
         Ok(Some(list)) => list,
         Ok(None) => return out.integer(0),
@@ -165,10 +163,7 @@ impl PositionOptions {
 
 /// `LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]`
 pub(super) fn lpos(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let options = match PositionOptions::parse(&args[3..]) {
-        Ok(options) => options,
-        Err(error) => return out.error(error),
-    };
+    let options = or_reply!(out, PositionOptions::parse(&args[3..]));
     let Ok(list) = context.lookup::<List>(args[1], out) else {
         return;
     };

@@ -4,7 +4,7 @@ use resp::Encoder;
 
 use crate::data::{KeyEvent, SetValue};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::parse_cursor;
+use crate::syntax::{or_reply, parse_cursor};
 use crate::types::collection::{Scan, reply_page};
 
 /// `SADD key member [member ...]`
@@ -69,19 +69,14 @@ pub(crate) fn smismember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
 
 /// `SSCAN key cursor [MATCH pattern] [COUNT count]`
 pub(crate) fn sscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(cursor) = parse_cursor(args[2]) else {
-        return out.error("ERR invalid cursor");
-    };
+    let cursor = or_reply!(out, parse_cursor(args[2]).ok_or("ERR invalid cursor"));
     let set = match context.lookup::<SetValue>(args[1], out) {
         Ok(Some(set)) => set,
         // Redis does not look at the options if there is no such key.
         Ok(None) => return reply_page(out, 0, 0),
         Err(_) => return,
     };
-    let scan = match Scan::parse(&args[3..], false) {
-        Ok(scan) => scan,
-        Err(error) => return out.error(error),
-    };
+    let scan = or_reply!(out, Scan::parse(&args[3..], false));
     let Some(tree) = set.tree() else {
         // A small set is one page.
         let shown: Vec<_> = set.iter().filter(|member| scan.matches(member)).collect();

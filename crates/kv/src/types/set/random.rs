@@ -6,7 +6,7 @@ use resp::Encoder;
 
 use crate::data::{KeyEvent, Random, SetValue};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::types::collection::Picks;
 use crate::work::{Task, mirror, steps};
 
@@ -81,9 +81,7 @@ pub(crate) fn srandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
     let Some(set) = set.filter(|_| count != 0) else {
         return out.array(0);
     };
-    if let Err(error) = Picks::check_count(count) {
-        return out.error(error);
-    }
+    or_reply!(out, Picks::check_count(count));
     let (mut task, mut picks) = context.task::<Picks>();
     picks.draw(&mut task, context.seed(), count, set.len());
     let places = &picks.places;

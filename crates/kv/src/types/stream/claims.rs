@@ -6,7 +6,7 @@ use super::xgroup::CONSUMER_CREATED;
 use crate::data::values::stream::{Consumer, Delivery, Group, StreamId, reply_entry};
 use crate::data::{KeyEvent, Stream};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::work::{Task, steps};
 
 /// The number of pending entries that XAUTOCLAIM examines for each one that it may claim.
@@ -257,9 +257,7 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let (mut task, (mut ids, mut claimed)) = context.task::<(Vec<StreamId>, Vec<StreamId>)>();
     task.once(|| ids.extend(args[5..].iter().map_while(|id| StreamId::parse(id, 0).ok())));
     let mut claim = Claim::new(idle_ms_min, now_ms);
-    if let Err(error) = claim.parse_options(&args[5 + ids.len()..], now_ms) {
-        return out.error(error);
-    }
+    or_reply!(out, claim.parse_options(&args[5 + ids.len()..], now_ms));
     // The consumer is created even if there are no ids.
     task.repeat(0..ids.len().max(1), 3 * steps::CHANGE, |part| {
         update_as_consumer(context, args, group.number, |stream, consumer| {
@@ -282,10 +280,7 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 /// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`
 pub(super) fn xautoclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let now_ms = context.now_ms();
-    let (claim, first, count) = match parse_autoclaim(args, now_ms) {
-        Ok(parsed) => parsed,
-        Err(error) => return out.error(error),
-    };
+    let (claim, first, count) = or_reply!(out, parse_autoclaim(args, now_ms));
     let Ok(Group { number: group, .. }) = find(context, args, out) else {
         return;
     };

@@ -8,7 +8,7 @@ use super::trim::{NewId, Options};
 use crate::data::values::stream::{Counters, StreamId};
 use crate::data::{KeyEvent, Stream};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::work::steps;
 
 /// The most bytes of an entry's fields and values.
@@ -19,10 +19,7 @@ const TOO_SMALL: &str =
 
 /// `XADD key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]`
 pub(super) fn xadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let options = match Options::parse(&args[2..], true) {
-        Ok(options) => options,
-        Err(error) => return out.error(error),
-    };
+    let options = or_reply!(out, Options::parse(&args[2..], true));
     let fields = &args[2 + options.length..];
     if fields.is_empty() || fields.len() % 2 == 1 {
         return out.error(errors::wrong_number_of_arguments("xadd"));
@@ -36,10 +33,7 @@ pub(super) fn xadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         Ok(None) => StreamId::MIN,
         Err(Replied) => return,
     };
-    let id = match new_id(options.id, last_id, context.now_ms()) {
-        Ok(id) => id,
-        Err(error) => return out.error(error),
-    };
+    let id = or_reply!(out, new_id(options.id, last_id, context.now_ms()));
     if fields.iter().map(|text| text.len()).sum::<usize>() > ENTRY_BYTES_MAX {
         return out.error("ERR Elements are too large to be stored");
     }
@@ -82,9 +76,7 @@ pub(super) fn xdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     }
     let (mut task, (mut ids, mut removed)) = context.task::<(Vec<StreamId>, i64)>();
     let parse = |id: &&[u8]| StreamId::parse(id, 0).map(|id| ids.push(id));
-    if let Err(error) = task.try_each(&args[2..], steps::VISIT, parse) {
-        return out.error(error);
-    }
+    or_reply!(out, task.try_each(&args[2..], steps::VISIT, parse));
     let remove = |stream: &mut Stream, part: Range<usize>| {
         removed += ids[part].iter().filter(|id| stream.remove(**id)).count() as i64;
         removed > 0
@@ -98,10 +90,7 @@ pub(super) fn xdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
 
 /// `XTRIM key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]`
 pub(super) fn xtrim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let options = match Options::parse(&args[2..], false) {
-        Ok(options) => options,
-        Err(error) => return out.error(error),
-    };
+    let options = or_reply!(out, Options::parse(&args[2..], false));
     let count = match (context.lookup::<Stream>(args[1], out), options.trim) {
         (Ok(Some(stream)), Some(trim)) => trim.count(stream),
         (Ok(_), _) => 0,
@@ -120,10 +109,7 @@ pub(super) fn xtrim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
 
 /// `XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]`
 pub(super) fn xsetid(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let asked = match parse_counters(&args[2..]) {
-        Ok(asked) => asked,
-        Err(error) => return out.error(error),
-    };
+    let asked = or_reply!(out, parse_counters(&args[2..]));
     let stream = match context.lookup::<Stream>(args[1], out) {
         Ok(Some(stream)) => stream,
         Ok(None) => return out.error(errors::NO_SUCH_KEY),

@@ -7,7 +7,7 @@ use resp::Encoder;
 use crate::data::Stream;
 use crate::data::values::stream::{StreamId, reply_entry};
 use crate::runtime::{ReadContext, Replied};
-use crate::syntax::{errors, parse_count};
+use crate::syntax::{errors, or_reply, parse_count};
 use crate::work::Task;
 
 /// `XLEN key`
@@ -34,10 +34,7 @@ fn range(
     is_reversed: bool,
     out: &mut Encoder<'_>,
 ) {
-    let (first, last, count) = match parse(ends, &args[4..]) {
-        Ok(parsed) => parsed,
-        Err(error) => return out.error(error),
-    };
+    let (first, last, count) = or_reply!(out, parse(ends, &args[4..]));
     let stream = match context.lookup::<Stream>(args[1], out) {
         Ok(Some(stream)) => stream,
         Ok(None) => return out.array(0),

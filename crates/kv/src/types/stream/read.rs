@@ -6,17 +6,14 @@ use super::ranges::reply_in_parts;
 use crate::data::values::stream::StreamId;
 use crate::data::{Stream, Variant};
 use crate::runtime::{ReadContext, ReadWait, Replied};
-use crate::syntax::StreamRequest;
+use crate::syntax::{StreamRequest, or_reply};
 
 /// `XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]`
 ///
 /// This handles the case in which the client does not wait.
 pub(super) fn xread(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     context.set_wait(None);
-    let request = match StreamRequest::parse(args) {
-        Ok(request) => request,
-        Err(error) => return out.error(error),
-    };
+    let request = or_reply!(out, StreamRequest::parse(args));
     if let Ok(after) = positions(context, &request, out)
         && !read(context, &request, &after, out)
     {

@@ -11,7 +11,7 @@ use super::xgroup::CONSUMER_CREATED;
 use crate::data::values::stream::{Delivery, Group, Progress, StreamId};
 use crate::data::{KeyEvent, Stream, Variant as _};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{Member, StreamRequest};
+use crate::syntax::{Member, StreamRequest, or_reply};
 use crate::work::steps;
 
 /// The entries that a consumer asks for.
@@ -42,10 +42,7 @@ impl Found {
 
 /// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]`
 pub(super) fn xreadgroup(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (request, member) = match StreamRequest::parse_of_group(args) {
-        Ok(parsed) => parsed,
-        Err(error) => return out.error(error),
-    };
+    let (request, member) = or_reply!(out, StreamRequest::parse_of_group(args));
     if context.is_serving()
         && let Some(error) = loss(context, &request, &member)
     {

@@ -8,13 +8,18 @@ use crate::runtime::row::{GeneratedHelp, access, category, command, keys, noted,
 use crate::runtime::{Bound, CommandSpec, Group};
 use crate::syntax::{BeginSearch, FindKeys, KeySpec};
 
+/// Begins the row of a command on streams.
+const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    command(id, name, arity)
+        .in_group(Group::Stream, since)
+        .categories(&[category::STREAM])
+        .level(2)
+}
+
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
-    command(1300, "xadd", -5)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
+    row(1300, "xadd", -5, "5.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::STREAM])
         .tips(&["nondeterministic_output"])
         .keys(&[noted(
             keys(1, 0, 1, access::ALTER),
@@ -27,19 +32,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::xadd),
-    command(1301, "xlen", 2)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
+    row(1301, "xlen", 2, "5.0.0")
         .flags(&[READONLY, FAST])
-        .categories(&[category::STREAM])
         .keys(&[keys(1, 0, 1, access::INSPECT)])
         .docs("Replies the number of entries in a stream.", "O(1)", "key")
         .reads(ranges::xlen),
-    command(1302, "xrange", -4)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
+    row(1302, "xrange", -4, "5.0.0")
         .flags(&[READONLY])
-        .categories(&[category::STREAM])
         .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies the entries with ids in a range.",
@@ -47,11 +46,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key start end [COUNT count]",
         )
         .reads(ranges::xrange),
-    command(1303, "xrevrange", -4)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
+    row(1303, "xrevrange", -4, "5.0.0")
         .flags(&[READONLY])
-        .categories(&[category::STREAM])
         .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies the entries with ids in a range, the last one first.",
@@ -59,11 +55,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key end start [COUNT count]",
         )
         .reads(ranges::xrevrange),
-    command(1304, "xdel", -3)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
+    row(1304, "xdel", -3, "5.0.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::STREAM])
         .keys(&[keys(1, 0, 1, access::CUT)])
         .docs(
             "Removes entries from a stream.",
@@ -72,11 +65,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::xdel),
-    command(1305, "xtrim", -4)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
+    row(1305, "xtrim", -4, "5.0.0")
         .flags(&[WRITE])
-        .categories(&[category::STREAM])
         .tips(&["nondeterministic_output"])
         .keys(&[keys(1, 0, 1, access::CUT)])
         .docs(
@@ -86,11 +76,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::xtrim),
-    command(1306, "xsetid", -3)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
+    row(1306, "xsetid", -3, "5.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::STREAM])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Sets the last id of a stream. For tools that copy streams.",
@@ -98,11 +85,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]",
         )
         .writes(commands::xsetid),
-    command(1307, "xread", -4)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
+    row(1307, "xread", -4, "5.0.0")
         .flags(&[READONLY, BLOCKING, MOVABLEKEYS])
-        .categories(&[category::STREAM])
         .keys(&[streams(1)])
         .docs(
             "Replies the entries behind given ids, of one or more streams.",
@@ -179,11 +163,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .writes(xgroup::setid),
         ]),
-    command(1315, "xreadgroup", -7)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
+    row(1315, "xreadgroup", -7, "5.0.0")
         .flags(&[WRITE, BLOCKING, MOVABLEKEYS])
-        .categories(&[category::STREAM])
         .keys(&[streams(4)])
         .docs(
             "Delivers entries that no other consumer of the group has got, or replies those that are pending.",
@@ -192,11 +173,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .writes(read_group::xreadgroup),
-    command(1316, "xack", -4)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
+    row(1316, "xack", -4, "5.0.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::STREAM])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Acknowledges entries, so that they are not pending any more.",
@@ -205,11 +183,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(pending::xack),
-    command(1317, "xpending", -3)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
+    row(1317, "xpending", -3, "5.0.0")
         .flags(&[READONLY])
-        .categories(&[category::STREAM])
         .tips(&["nondeterministic_output"])
         .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
@@ -218,11 +193,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key group [[IDLE min-idle-time] start end count [consumer]]",
         )
         .reads(pending::xpending),
-    command(1318, "xclaim", -6)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
+    row(1318, "xclaim", -6, "5.0.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::STREAM])
         .tips(&["nondeterministic_output"])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
@@ -231,11 +203,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
         )
         .writes(claims::xclaim),
-    command(1319, "xautoclaim", -6)
-        .level(2)
-        .in_group(Group::Stream, "6.2.0")
+    row(1319, "xautoclaim", -6, "6.2.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::STREAM])
         .tips(&["nondeterministic_output"])
         .keys(&[keys(1, 0, 1, access::CUT)])
         .docs(

@@ -5,7 +5,7 @@ use resp::Encoder;
 use crate::data::values::stream::{Consumer, Group, StreamId};
 use crate::data::{KeyEvent, Stream};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::work::steps;
 
 const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.";
@@ -67,10 +67,7 @@ impl Options {
 /// `XGROUP CREATE key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]`
 pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (key, name) = (args[2], args[3]);
-    let options = match Options::parse(args, true) {
-        Ok(options) => options,
-        Err(error) => return out.error(error),
-    };
+    let options = or_reply!(out, Options::parse(args, true));
     let stream = match context.lookup::<Stream>(key, out) {
         Ok(None) if !options.makes_stream => return out.error(NO_KEY),
         Ok(stream) => stream,
@@ -83,10 +80,7 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         b"$" => Ok(stream.map_or(StreamId::MIN, |stream| stream.counters().last_id)),
         id => StreamId::parse(id, 0),
     };
-    let last_id = match last_id {
-        Ok(id) => id,
-        Err(error) => return out.error(error),
-    };
+    let last_id = or_reply!(out, last_id);
     if stream.is_some_and(|stream| stream.groups().get(name).is_some()) {
         return out.error("BUSYGROUP Consumer Group name already exists");
     }
@@ -125,10 +119,7 @@ fn find<'c>(
 
 /// `XGROUP SETID key group <id | $> [ENTRIESREAD entries-read]`
 pub(super) fn setid(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let options = match Options::parse(args, false) {
-        Ok(options) => options,
-        Err(error) => return out.error(error),
-    };
+    let options = or_reply!(out, Options::parse(args, false));
     let Ok((stream, group)) = find(context, args, out) else {
         return;
     };
@@ -139,10 +130,7 @@ pub(super) fn setid(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         b"$" => Ok(stream.counters().last_id),
         id => StreamId::parse_or_end(id, 0),
     };
-    let last_id = match last_id {
-        Ok(id) => id,
-        Err(error) => return out.error(error),
-    };
+    let last_id = or_reply!(out, last_id);
     let updated = context.update(args[2], out, |stream: &mut Stream| {
         let group = Group {
             last_id,

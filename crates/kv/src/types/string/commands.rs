@@ -6,7 +6,7 @@ use super::ranges::{UNPAUSED_BYTES_MAX, reply_range};
 use super::set_options::{Condition, ExpiryOption, SetOptions, TimeUnit, parse_getex_options};
 use crate::data::{Expiry, KeyEvent, StringValue, Value, Variant};
 use crate::runtime::{ReadContext, Replied, WriteContext, typed};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::work::steps;
 
 /// `GET key`
@@ -53,10 +53,7 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
     let Some(options) = SetOptions::parse(&args[3..]) else {
         return out.error(errors::SYNTAX);
     };
-    let expiry = match options.expiry.resolve(context.now_ms(), "set") {
-        Ok(expiry) => expiry,
-        Err(error) => return out.error(error),
-    };
+    let expiry = or_reply!(out, options.expiry.resolve(context.now_ms(), "set"));
     // A plain SET ignores the old value, and a lookup would double its cost.
     let old = match options.replies_old || !matches!(options.condition, Condition::None) {
         true => context.get(key),
@@ -237,10 +234,7 @@ pub(crate) fn msetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         Condition::Present => Some(true),
         Condition::Equal(_) | Condition::NotEqual(_) => return out.error(errors::SYNTAX),
     };
-    let expiry = match options.expiry.resolve(context.now_ms(), "msetex") {
-        Ok(expiry) => expiry,
-        Err(error) => return out.error(error),
-    };
+    let expiry = or_reply!(out, options.expiry.resolve(context.now_ms(), "msetex"));
     if let Some(is_set) = set_all(context, pairs, wanted, expiry) {
         out.integer(i64::from(is_set));
     }

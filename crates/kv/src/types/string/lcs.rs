@@ -11,7 +11,7 @@ use resp::Encoder;
 use super::ranges::STRING_BYTES_MAX;
 use crate::data::{StringValue, Variant};
 use crate::runtime::ReadContext;
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::work::meter;
 
 const NOT_STRINGS: &str = "ERR The specified keys must contain string values";
@@ -31,18 +31,13 @@ pub(crate) fn lcs(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'
     {
         return out.error(NOT_STRINGS);
     }
-    let options = match Options::parse(&args[3..]) {
-        Ok(options) => options,
-        Err(error) => return out.error(error),
-    };
+    let options = or_reply!(out, Options::parse(&args[3..]));
     let empty = StringValue::default();
     let [left, right] = values.map(|value| value.and_then(StringValue::of).unwrap_or(&empty));
     let (mut task, mut table) = context.task::<Table>();
     let mut created = Ok(());
     task.once(|| created = Table::new(left, right).map(|new| table = new));
-    if let Err(error) = created {
-        return out.error(error);
-    }
+    or_reply!(out, created);
     let cell_count = (left.length() + 1) * (right.length() + 1);
     task.repeat_bytes(0..cell_count, size_of::<u32>() as u64, |part| {
         table.fill(part.end);

@@ -6,7 +6,7 @@ use resp::Encoder;
 
 use crate::data::{Expiry, KeyEvent, StringValue};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 
 /// The longest string there may be: Redis' `proto-max-bulk-len`, 512 MiB.
 pub(crate) const STRING_BYTES_MAX: u64 = 512 * 1024 * 1024;
@@ -44,9 +44,7 @@ pub(crate) fn append(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 /// `SETRANGE key offset value`: an empty value changes nothing, not even an absent key.
 pub(crate) fn setrange(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (key, patch) = (args[1], args[3]);
-    let Some(offset) = parse_integer(args[2]) else {
-        return out.error(errors::NOT_AN_INTEGER);
-    };
+    let offset = or_reply!(out, parse_integer(args[2]).ok_or(errors::NOT_AN_INTEGER));
     let Ok(offset) = u64::try_from(offset) else {
         return out.error(OFFSET_OUT_OF_RANGE);
     };

@@ -5,19 +5,22 @@ use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, keys, noted};
 use crate::runtime::{Bound, CommandSpec, Group};
 
+/// Begins the row of a command on strings.
+const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    command(id, name, arity)
+        .in_group(Group::String, since)
+        .categories(&[category::STRING])
+}
+
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
-    command(100, "get", 2)
-        .in_group(Group::String, "1.0.0")
+    row(100, "get", 2, "1.0.0")
         .flags(&[READONLY, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::READ)])
         .docs("Replies the string at a key.", "O(1)", "key")
         .reads(commands::get),
-    command(101, "set", -3)
-        .in_group(Group::String, "1.0.0")
+    row(101, "set", -3, "1.0.0")
         .flags(&[WRITE, DENYOOM])
-        .categories(&[category::STRING])
         .keys(&[noted(
             keys(1, 0, 1, access::SET),
             "RW and ACCESS due to the optional `GET` argument",
@@ -33,10 +36,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .newer_arguments(commands::set_level)
         .bound(Bound::Arguments)
         .writes(commands::set),
-    command(102, "setnx", 3)
-        .in_group(Group::String, "1.0.0")
+    row(102, "setnx", 3, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::CREATE)])
         .docs(
             "Sets a key to a string unless the key exists.",
@@ -45,10 +46,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::setnx),
-    command(103, "setex", 4)
-        .in_group(Group::String, "2.0.0")
+    row(103, "setex", 4, "2.0.0")
         .flags(&[WRITE, DENYOOM])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::OVERWRITE)])
         .docs(
             "Sets a key to a string that expires after some seconds.",
@@ -57,10 +56,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::setex),
-    command(104, "psetex", 4)
-        .in_group(Group::String, "2.6.0")
+    row(104, "psetex", 4, "2.6.0")
         .flags(&[WRITE, DENYOOM])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::OVERWRITE)])
         .docs(
             "Sets a key to a string that expires after some milliseconds.",
@@ -69,10 +66,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::psetex),
-    command(105, "getset", 3)
-        .in_group(Group::String, "1.0.0")
+    row(105, "getset", 3, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::MODIFY)])
         .deprecated("6.2.0", "SET with the GET argument")
         .docs(
@@ -82,10 +77,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::getset),
-    command(106, "getdel", 2)
-        .in_group(Group::String, "6.2.0")
+    row(106, "getdel", 2, "6.2.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::TAKE)])
         .docs(
             "Replies the string at a key and deletes the key.",
@@ -94,10 +87,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::getdel),
-    command(107, "getex", -2)
-        .in_group(Group::String, "6.2.0")
+    row(107, "getex", -2, "6.2.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::STRING])
         .keys(&[noted(
             keys(1, 0, 1, access::MODIFY),
             "RW and UPDATE because it changes the TTL",
@@ -110,10 +101,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .writes(commands::getex),
-    command(108, "mget", -2)
-        .in_group(Group::String, "1.0.0")
+    row(108, "mget", -2, "1.0.0")
         .flags(&[READONLY, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, -1, 1, access::READ)])
         .tips(&["request_policy:multi_shard"])
         .docs(
@@ -122,10 +111,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [key ...]",
         )
         .reads(commands::mget),
-    command(109, "mset", -3)
-        .in_group(Group::String, "1.0.1")
+    row(109, "mset", -3, "1.0.1")
         .flags(&[WRITE, DENYOOM])
-        .categories(&[category::STRING])
         .keys(&[keys(1, -1, 2, access::OVERWRITE)])
         .tips(&[
             "request_policy:multi_shard",
@@ -138,10 +125,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::mset),
-    command(110, "msetnx", -3)
-        .in_group(Group::String, "1.0.1")
+    row(110, "msetnx", -3, "1.0.1")
         .flags(&[WRITE, DENYOOM])
-        .categories(&[category::STRING])
         .keys(&[keys(1, -1, 2, access::CREATE)])
         .tips(&["request_policy:multi_shard", "response_policy:agg_min"])
         .docs(
@@ -151,10 +136,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::msetnx),
-    command(111, "append", 3)
-        .in_group(Group::String, "2.0.0")
+    row(111, "append", 3, "2.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::EXTEND)])
         .docs(
             "Adds bytes to the end of the string at a key, creating it if need be.",
@@ -163,17 +146,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(ranges::append),
-    command(112, "strlen", 2)
-        .in_group(Group::String, "2.2.0")
+    row(112, "strlen", 2, "2.2.0")
         .flags(&[READONLY, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::INSPECT)])
         .docs("Replies the length of the string at a key.", "O(1)", "key")
         .reads(commands::strlen),
-    command(113, "getrange", 4)
-        .in_group(Group::String, "2.4.0")
+    row(113, "getrange", 4, "2.4.0")
         .flags(&[READONLY])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies a part of the string at a key.",
@@ -181,10 +160,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key start end",
         )
         .reads(ranges::getrange),
-    command(114, "substr", 4)
-        .in_group(Group::String, "1.0.0")
+    row(114, "substr", 4, "1.0.0")
         .flags(&[READONLY])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::READ)])
         .deprecated("2.0.0", "GETRANGE")
         .docs(
@@ -193,10 +170,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key start end",
         )
         .reads(ranges::substr),
-    command(115, "setrange", 4)
-        .in_group(Group::String, "2.2.0")
+    row(115, "setrange", 4, "2.2.0")
         .flags(&[WRITE, DENYOOM])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Overwrites a part of the string at a key, padding with zero bytes up \
@@ -206,26 +181,20 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Length(ranges::setrange_length))
         .writes(ranges::setrange),
-    command(116, "incr", 2)
-        .in_group(Group::String, "1.0.0")
+    row(116, "incr", 2, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs("Adds one to the integer at a key.", "O(1)", "key")
         .bound(Bound::Arguments)
         .writes(counters::incr),
-    command(117, "decr", 2)
-        .in_group(Group::String, "1.0.0")
+    row(117, "decr", 2, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs("Takes one from the integer at a key.", "O(1)", "key")
         .bound(Bound::Arguments)
         .writes(counters::decr),
-    command(118, "incrby", 3)
-        .in_group(Group::String, "1.0.0")
+    row(118, "incrby", 3, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs(
             "Adds a number to the integer at a key.",
@@ -234,10 +203,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(counters::incrby),
-    command(119, "decrby", 3)
-        .in_group(Group::String, "1.0.0")
+    row(119, "decrby", 3, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs(
             "Takes a number from the integer at a key.",
@@ -246,10 +213,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(counters::decrby),
-    command(120, "incrbyfloat", 3)
-        .in_group(Group::String, "2.6.0")
+    row(120, "incrbyfloat", 3, "2.6.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs(
             "Adds a decimal fraction to the number at a key.",
@@ -258,10 +223,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .writes(counters::incrbyfloat),
-    command(121, "lcs", -3)
-        .in_group(Group::String, "7.0.0")
+    row(121, "lcs", -3, "7.0.0")
         .flags(&[READONLY])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 1, 1, access::READ)])
         .docs(
             "Finds the longest common subsequence of the strings at two keys.",
@@ -269,10 +232,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]",
         )
         .reads(lcs::lcs),
-    command(122, "delifeq", 3)
-        .in_group(Group::String, "9.0.0")
+    row(122, "delifeq", 3, "9.0.0")
         .flags(&[WRITE, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::REMOVE)])
         .docs(
             "Deletes a key if it holds exactly this string: the safe release of a \
@@ -282,11 +243,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::delifeq),
-    command(123, "msetex", -4)
+    row(123, "msetex", -4, "8.4.0")
         .level(2)
-        .in_group(Group::String, "8.4.0")
         .flags(&[WRITE, DENYOOM, MOVABLEKEYS])
-        .categories(&[category::STRING])
         .keys(&[counted_keys(1, 2, access::OVERWRITE)])
         .tips(&[
             "request_policy:multi_shard",
@@ -301,11 +260,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .writes(commands::msetex),
-    command(124, "increx", -2)
+    row(124, "increx", -2, "8.8.0")
         .level(2)
-        .in_group(Group::String, "8.8.0")
         .flags(&[WRITE, DENYOOM, FAST])
-        .categories(&[category::STRING])
         .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs(
             "Adds to the number at a key within bounds, and may make the key expire.",

@@ -9,7 +9,7 @@ use super::range::Removal;
 use crate::data::values::zset::End;
 use crate::data::{KeyEvent, Variant as _, ZSetValue};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::parse_timeout;
+use crate::syntax::{or_reply, parse_timeout};
 use crate::system::{ELEMENT_BYTES, Parcel, PoppedMembers};
 use crate::work::meter;
 
@@ -33,10 +33,7 @@ fn pop(context: &mut WriteContext<'_>, args: &[&[u8]], end: End, out: &mut Encod
 
 /// `BZMPOP timeout numkeys key [key ...] MIN | MAX [COUNT count]`
 pub(super) fn bzmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (keys, end, count) = match parse_zmpop(&args[2..]) {
-        Ok(parsed) => parsed,
-        Err(error) => return out.error(error),
-    };
+    let (keys, end, count) = or_reply!(out, parse_zmpop(&args[2..]));
     let keys = 3..3 + keys.len();
     match parse_timeout(args[1], context.now_ms()) {
         Ok(until_ms) => take(context, args, keys, (end, Some(count)), until_ms, out),

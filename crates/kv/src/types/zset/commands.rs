@@ -8,15 +8,12 @@ use smallvec::SmallVec;
 use super::add_options::AddOptions;
 use crate::data::{KeyEvent, ZSetValue};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, parse_double};
+use crate::syntax::{errors, or_reply, parse_double};
 use crate::work::steps;
 
 /// `ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]`
 pub(crate) fn zadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (options, pairs) = match AddOptions::parse(&args[2..]) {
-        Ok(parsed) => parsed,
-        Err(error) => return out.error(error),
-    };
+    let (options, pairs) = or_reply!(out, AddOptions::parse(&args[2..]));
     add_pairs(context, args[1], options, pairs, out);
 }
 
@@ -54,9 +51,7 @@ pub(crate) fn add<const WIDTH: usize, E: AsRef<[u8]>>(
     let parsed = task.try_each(items, steps::VISIT, |item| {
         parse(item).map(|score| scores.push(score))
     });
-    if let Err(error) = parsed {
-        return out.error(error);
-    }
+    or_reply!(out, parsed);
     let add = |zset: &mut ZSetValue, part: Range<usize>| {
         tally.add(
             zset,

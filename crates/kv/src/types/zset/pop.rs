@@ -8,7 +8,7 @@ use super::range::Removal;
 use crate::data::values::zset::End;
 use crate::data::{KeyEvent, ZSetValue};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::work::Task;
 
 impl End {
@@ -91,10 +91,7 @@ fn pop_one(context: &mut WriteContext<'_>, key: &[u8], end: End, out: &mut Encod
 
 /// `ZMPOP numkeys key [key ...] MIN|MAX [COUNT count]`
 pub(crate) fn zmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (keys, end, count) = match parse_zmpop(&args[1..]) {
-        Ok(parsed) => parsed,
-        Err(error) => return out.error(error),
-    };
+    let (keys, end, count) = or_reply!(out, parse_zmpop(&args[1..]));
     for key in keys {
         let zset = match context.lookup::<ZSetValue>(key, out) {
             Ok(Some(zset)) => zset,

@@ -8,7 +8,7 @@ use super::bounds::{Bounds, RangeKind};
 use crate::data::values::zset::ZSetBuilder;
 use crate::data::{Expiry, Garbage, KeyEvent, ZSetValue};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_reply, parse_integer};
 use crate::work::Task;
 
 /// The request of a command that replies or stores a range.
@@ -95,10 +95,7 @@ fn reply(
     fixed: Option<(RangeKind, bool)>,
     out: &mut Encoder<'_>,
 ) {
-    let request = match Request::parse(&args[2..], fixed, false) {
-        Ok(request) => request,
-        Err(error) => return out.error(error),
-    };
+    let request = or_reply!(out, Request::parse(&args[2..], fixed, false));
     let zset = match context.lookup::<ZSetValue>(args[1], out) {
         Ok(Some(zset)) => zset,
         Ok(None) => return out.array(0),
@@ -168,10 +165,7 @@ pub(crate) fn zrevrangebylex(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
 
 /// `ZRANGESTORE destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]`
 pub(crate) fn zrangestore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let request = match Request::parse(&args[3..], None, true) {
-        Ok(request) => request,
-        Err(error) => return out.error(error),
-    };
+    let request = or_reply!(out, Request::parse(&args[3..], None, true));
     let Ok(zset) = context.lookup::<ZSetValue>(args[2], out) else {
         return;
     };
@@ -218,10 +212,7 @@ pub(crate) fn zlexcount(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Enc
 }
 
 fn count(context: &ReadContext<'_>, args: &[&[u8]], kind: RangeKind, out: &mut Encoder<'_>) {
-    let bounds = match Bounds::parse(kind, args[2], args[3]) {
-        Ok(bounds) => bounds,
-        Err(error) => return out.error(error),
-    };
+    let bounds = or_reply!(out, Bounds::parse(kind, args[2], args[3]));
     if let Ok(zset) = context.lookup::<ZSetValue>(args[1], out) {
         out.integer(zset.map_or(0, |zset| bounds.places(zset).len()) as i64);
     }
@@ -261,10 +252,7 @@ fn remove(
     event: &'static str,
     out: &mut Encoder<'_>,
 ) {
-    let bounds = match Bounds::parse(kind, args[2], args[3]) {
-        Ok(bounds) => bounds,
-        Err(error) => return out.error(error),
-    };
+    let bounds = or_reply!(out, Bounds::parse(kind, args[2], args[3]));
     let zset = match context.lookup::<ZSetValue>(args[1], out) {
         Ok(Some(zset)) => zset,
         Ok(None) => return out.integer(0),

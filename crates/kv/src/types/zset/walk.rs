@@ -5,24 +5,19 @@ use resp::Encoder;
 use super::range::{begin_members, reply_member};
 use crate::data::{Random, ZSetValue};
 use crate::runtime::ReadContext;
-use crate::syntax::{errors, parse_cursor, parse_integer};
+use crate::syntax::{errors, or_reply, parse_cursor, parse_integer};
 use crate::types::collection::{Picks, Scan, reply_page};
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
 pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(cursor) = parse_cursor(args[2]) else {
-        return out.error("ERR invalid cursor");
-    };
+    let cursor = or_reply!(out, parse_cursor(args[2]).ok_or("ERR invalid cursor"));
     let zset = match context.lookup::<ZSetValue>(args[1], out) {
         Ok(Some(zset)) => zset,
         // Redis does not look at the options if there is no such key.
         Ok(None) => return reply_page(out, 0, 0),
         Err(_) => return,
     };
-    let scan = match Scan::parse(&args[3..], false) {
-        Ok(scan) => scan,
-        Err(error) => return out.error(error),
-    };
+    let scan = or_reply!(out, Scan::parse(&args[3..], false));
     let reply = |member: &[u8], score: f64, out: &mut Encoder<'_>| {
         out.bulk(member);
         // ZSCAN replies with scores as text in both protocols.
@@ -58,9 +53,7 @@ pub(crate) fn zrandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
             None => out.null(),
         };
     };
-    let Some(count) = parse_integer(count) else {
-        return out.error(errors::NOT_AN_INTEGER);
-    };
+    let count = or_reply!(out, parse_integer(count).ok_or(errors::NOT_AN_INTEGER));
     if count == i64::MIN {
         return out.error(errors::NOT_A_COUNT);
     }
@@ -79,9 +72,7 @@ pub(crate) fn zrandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
     let Some(zset) = zset.filter(|_| count != 0) else {
         return out.array(0);
     };
-    if let Err(error) = Picks::check_count(count) {
-        return out.error(error);
-    }
+    or_reply!(out, Picks::check_count(count));
     let (mut task, mut picks) = context.task::<Picks>();
     picks.draw(&mut task, context.seed(), count, zset.len());
     let places = &picks.places;
