@@ -4,7 +4,7 @@
 //! detects a replica that applies an entry differently, or memory that fails during a write. It is
 //! not cryptographic.
 //!
-//! Each type defines its [`DataType::rolling_hash`](crate::data::values::data_type::DataType::rolling_hash).
+//! Each type defines its [`DataType::rolling_hash`](crate::data::DataType::rolling_hash).
 //! [`Store::state_hash`](crate::Store::state_hash) reads all data and finds the remaining
 //! differences.
 

@@ -19,10 +19,10 @@ use crate::system::{
 };
 use crate::work::{Work, meter};
 
-/// The maximum number of collection nodes, about 1 KB each, that one [`Store::tidy`] frees.
+/// The maximum number of collection nodes, about 1 KB each, that one [`State::tidy`] frees.
 const FREED_NODES_MAX: usize = 2_000;
 
-/// The maximum number of segments whose patches one [`Store::tidy`] merges.
+/// The maximum number of segments whose patches one [`State::tidy`] merges.
 const SETTLED_SEGMENTS_MAX: usize = 4;
 
 /// The bits of a version that count commands within an entry.

@@ -1,4 +1,4 @@
-//! The [`Store`]: applies entries and serves reads. Only this layer has an interface for other crates.
+//! The [`Store`]: applies entries and serves reads.
 //!
 //! `execute` runs a command, and `unit` ends it. `waits` then serves the waiting clients.
 
@@ -97,8 +97,8 @@ impl Store {
         self.state.set_feature_level(level);
     }
 
-    /// Starts applying an entry. Advances the log time and removes up to [`EXPIRE_PER_ENTRY_MAX`](crate::EXPIRE_PER_ENTRY_MAX)
-    /// expired keys, ordered by (expiry, database, key).
+    /// Starts applying an entry. Advances the log time, and removes expired keys in the order of
+    /// (expiry, database, key), up to [`EXPIRE_PER_ENTRY_MAX`](crate::EXPIRE_PER_ENTRY_MAX).
     ///
     /// # Panics
     /// Panics if `index` is not greater than the last applied index.

@@ -180,7 +180,7 @@ fn is_same<L: Layout>(left: &Child<L>, right: &Child<L>) -> bool {
 }
 
 impl<L: Layout> Tree<L> {
-    /// See [`DataType::share`](crate::data::values::data_type::DataType::share).
+    /// See [`DataType::share`](crate::data::DataType::share).
     pub(crate) fn share(&mut self, pool: &mut Pool) {
         match &mut self.root.node {
             Node::Leaf(strip) => {

@@ -148,7 +148,7 @@ impl<L: Layout> Strip<L> {
         self.sum().hash
     }
 
-    /// See [`DataType::share`](crate::data::values::data_type::DataType::share).
+    /// See [`DataType::share`](crate::data::DataType::share).
     pub(crate) fn share(&mut self, pool: &mut Pool) {
         match self.packed_bytes() {
             ..SHARED_BYTES_MIN => pool::unshare(&mut self.bytes),

@@ -11,13 +11,13 @@ use crate::work::Task;
 ///
 /// The default is the empty value that stands for an absent key. It must not allocate.
 ///
-/// Cloning must be cheap: contents are shared by reference count, and copied, a part at a time, when one
-/// of the owners changes them. So the keyspace can change while a snapshot of it is being written.
+/// Cloning must be cheap: clones share their contents, and a change copies one part. So the
+/// keyspace can change while a snapshot is written.
 pub(crate) trait DataType: Variant + Default {
     /// The name of the type, as TYPE replies it and SCAN's TYPE option takes it.
     const NAME: &'static str;
 
-    /// The number of the type in snapshots and hashes, 0 to 31. Never changed, never used again.
+    /// The type's number in snapshots and hashes, 0 to 31. Never change or reuse one.
     const NUMBER: u8;
 
     /// The name of the representation, as OBJECT ENCODING replies it. Equal on all replicas, so it must
@@ -31,7 +31,8 @@ pub(crate) trait DataType: Variant + Default {
     /// Returns the approximate bytes of the contents.
     fn length(&self) -> usize;
 
-    /// The steps of a script whose command looks at all of the contents: one for each element. Equal on all replicas.
+    /// Returns the steps of reading all contents in a script: one for each element, on every
+    /// replica.
     fn steps(&self) -> usize;
 
     /// The bytes that count towards `maxmemory`. Must take constant time, and must be the same after
@@ -72,7 +73,7 @@ pub(crate) trait DataType: Variant + Default {
         false
     }
 
-    /// Removes parts that have expired, the first ones first and at most `count_max`. Returns their number.
+    /// Removes up to `count_max` expired parts, the oldest first. Returns their number.
     fn remove_expired(&mut self, time_ms: u64, count_max: usize) -> usize {
         let _ = (time_ms, count_max);
         0
@@ -89,7 +90,7 @@ pub(crate) trait DataType: Variant + Default {
     /// the position to start at, initially 0. Returns the next mark, or `None` at the end.
     fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64>;
 
-    /// The number of elements, or 1 if there are none in such a value.
+    /// Returns the number of elements, or 1 for a type without elements.
     fn element_count(&self) -> usize;
 
     /// Writes the contents for DUMP, into a new `writer`.
@@ -127,10 +128,10 @@ pub(crate) const FORM_BITS: u32 = 3;
 
 /// A type that is a variant of [`Value`].
 pub(crate) trait Variant: Into<Value> {
-    /// The value as one of this type; `None` if it is of another.
+    /// Returns the contents, or `None` for another type.
     fn of(value: &Value) -> Option<&Self>;
 
-    /// The value as one of this type, to be changed; `None` if it is of another.
+    /// Returns the contents mutably, or `None` for another type.
     fn of_mut(value: &mut Value) -> Option<&mut Self>;
 }
 

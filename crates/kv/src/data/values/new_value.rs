@@ -22,7 +22,7 @@ impl NewValue<'_> {
         }
     }
 
-    /// See [`DataType::data_bytes`](crate::data::values::data_type::DataType::data_bytes).
+    /// See [`DataType::data_bytes`](crate::data::DataType::data_bytes).
     pub(crate) fn data_bytes(&self) -> usize {
         match self {
             NewValue::Bytes(bytes) => bytes.len(),

@@ -19,8 +19,8 @@ pub(crate) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-/// Appends elements, the first of which has the index `mark`, until they have `bytes_max` bytes. Returns the index of
-/// the next, if any are left.
+/// Appends elements until they have `bytes_max` bytes. `mark` is the index of the first. Returns
+/// the index of the next, if any are left.
 pub(crate) fn put_elements<T>(
     elements: impl Iterator<Item = T>,
     mark: u64,

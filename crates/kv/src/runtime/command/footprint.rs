@@ -1,4 +1,7 @@
 //! The keys that a sequence of writes may change, found without executing them.
+//!
+//! While a write is paused, any other key already has the value that it will have afterwards. So
+//! reads of those keys need not wait.
 
 use super::spec::{AclCategories, CommandFlags, CommandSpec, Handler};
 

@@ -266,7 +266,7 @@ pub enum Bound {
     Unknown,
     /// Work and growth are in proportion to the arguments, and to the elements that it removes or replaces.
     Arguments,
-    /// They are in proportion to the arguments and to the values of the named keys.
+    /// Work and growth are in proportion to the arguments and to the values of the named keys.
     Values,
     /// [`Bound::Arguments`] for `NAME key`, and [`Bound::Values`] with a count after it.
     Count,
@@ -274,7 +274,8 @@ pub enum Bound {
     Length(fn(&[&[u8]]) -> u64),
     /// It runs a script, which meters its own commands.
     Script,
-    /// It changes settings or users. No budget stops it, or an operator could not raise one.
+    /// The write changes settings or users. It has no budget, so that an operator can always raise
+    /// a limit.
     Exempt,
 }
 
@@ -329,7 +330,7 @@ pub struct CommandSpec {
     /// of its arguments.
     pub arguments_level: Option<ArgumentsLevel>,
     /// The reason why this Redis command is unsupported, and the alternative. See
-    /// [`error_text::refused`](crate::runtime::error_text::refused).
+    /// [`error_text::refused`](crate::error_text::refused).
     pub refusal: Option<&'static str>,
 }
 

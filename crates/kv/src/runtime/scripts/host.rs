@@ -103,7 +103,7 @@ pub(super) struct Commands<'a, T> {
     pub(super) steps_left: u64,
     /// The engine stops a script whose command has a longer reply, without reading it.
     pub(super) reply_bytes_max: usize,
-    /// A command is being executed: if this program fails now, it is not the engine's fault.
+    /// True while a command runs. A panic then is not the engine's fault, and is not caught.
     pub(super) is_executing: bool,
     /// True at the node that holds the client. Only that node writes the lines of `redis.log`.
     pub(super) has_client: bool,
@@ -121,7 +121,8 @@ const LOCAL: [&str; 4] = [
 ];
 
 impl<T: Target> Commands<'_, T> {
-    /// The command that a script asks for, or why it may not be called.
+    /// Finds the command that a script calls. Returns the error reply if the script may not call
+    /// it.
     fn find(&self, args: &[&[u8]]) -> Result<&'static CommandSpec, String> {
         let Some(spec) = self.target.state().commands().lookup_request(args) else {
             return Err("ERR Unknown Redis command called from script".into());

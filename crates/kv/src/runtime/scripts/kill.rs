@@ -1,7 +1,7 @@
 //! SCRIPT KILL for a script that every replica runs.
 //!
-//! As in Redis, a script can be killed until it writes. But replicas run at different speeds: one may reach
-//! the first write while a client of another kills the script. So the log decides.
+//! As in Redis, a script can be killed until it writes. But replicas run at different speeds. One
+//! may reach the first write while a client kills the script on another. So the log decides.
 //!
 //! A script becomes *killable* when it has taken [`KILLABLE_AFTER_STEPS`] without a write. Its first write then
 //! waits for a [`Verdict`]. Until that write the script has no effect, so it does not matter at which step a

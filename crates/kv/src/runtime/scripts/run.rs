@@ -78,7 +78,7 @@ impl Limits {
     }
 }
 
-/// The engine of a run, and its place in the store between two runs.
+/// The engine of a run. The variant says where the state keeps it between runs.
 pub(crate) enum Runner {
     Scripts(Scripts),
     /// The engine of a library of functions, with the library's name.
@@ -140,7 +140,7 @@ enum Ended {
     Completed,
     /// It has reached a limit. Holds the error.
     Stopped(String),
-    /// The engine has failed: a fault of this program. It is not used again.
+    /// The engine has panicked, and is not used again.
     Broken,
 }
 
@@ -390,8 +390,8 @@ pub struct PausedCommand {
     pub is_function: bool,
 }
 
-/// The script that waits for its node's next turn, if there is one. The methods of
-/// [`Store`](crate::Store) describe these.
+/// The script that waits for its node's next turn, if there is one. The [`Store`](crate::Store)
+/// methods that call these methods document them.
 #[derive(Debug, Default)]
 pub(crate) struct PausedScript {
     run: RefCell<Option<Box<Run>>>,

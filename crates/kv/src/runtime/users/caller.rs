@@ -1,4 +1,4 @@
-//! The caller of the command that is being executed, and the check of its rights at that position of the log.
+//! Checks the rights of the current command's caller, at that position of the log.
 
 use std::cell::{Cell, RefCell};
 
@@ -18,11 +18,11 @@ const SCRIPT_DENIALS_MAX: usize = 16;
 pub struct Caller {
     /// The user.
     pub user: UserId,
-    /// The grounds on which the gateway let the client in.
+    /// The gateway's evidence of the login.
     pub proof: Proof,
 }
 
-/// The grounds of a login.
+/// The evidence that a client has logged in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proof {
     /// The gateway knows that its users were current at the login. A later change of passwords does not end it.

@@ -1,7 +1,7 @@
 //! Users and their rights: the access control lists of Redis 7.0.
 //!
-//! Users are keys of the system database, so they are part of snapshots and of the state's hash. [`Users`] holds them
-//! in parsed form. Only the command [`CHANGE`] changes them, and it never contains a clear password.
+//! Users are records of the system database, and [`Users`] holds them in parsed form. Only the
+//! command [`CHANGE`] changes them, and it never contains a clear password.
 //!
 //! A gateway checks a request by the users that it has applied, which may be old. So each write names its [`Caller`]
 //! in the log, and every replica checks it again at apply. A read is checked again at its read index.

@@ -10,7 +10,7 @@ use super::{is_one_word, request};
 use crate::runtime::{CommandFlags, CommandSpec, CommandTable};
 use crate::syntax::{KeyFlags, glob};
 
-/// One set of rights. A request is allowed if one selector of its user allows all of it.
+/// One set of rights. A request is allowed if one of its user's selectors allows all of it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Selector {
     commands: CommandRules,

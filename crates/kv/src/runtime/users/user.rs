@@ -197,7 +197,7 @@ impl User {
     /// Checks the command, the keys and the channels of a request.
     ///
     /// # Errors
-    /// The right that is missing in the selector that allows the most of the request.
+    /// Returns the right that the closest selector lacks.
     pub fn check(&self, spec: &CommandSpec, args: &[&[u8]]) -> Result<(), Denial> {
         let mut furthest = (Reason::Command, 0);
         for selector in self.selectors() {

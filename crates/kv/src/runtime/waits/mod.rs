@@ -35,11 +35,12 @@ pub enum WaitEvent {
     Began(u64),
     /// The wait is over. This is the reply.
     Answered(Vec<u8>),
-    /// There are elements for the client. [`WaitNote::Take`](crate::WaitNote::Take) hands them out, [`WaitNote::Forget`](crate::WaitNote::Forget) gives them back.
+    /// Elements wait for the client. A [`WaitNote`](crate::WaitNote) `Take` hands them out, and
+    /// `Forget` gives them back.
     SetAside,
-    /// The client was gone when its elements were handed out. [`WaitNote::Return`](crate::WaitNote::Return) gives them back.
+    /// The client was gone when its elements were handed out. A note `Return` gives them back.
     Unclaimed(Option<PopId>, Vec<u8>),
-    /// The wait was ended because the node seemed to be dead. [`WaitNote::Renew`](crate::WaitNote::Renew) puts it in its old place again.
+    /// The wait has ended because its node seemed dead. A note `Renew` restores its place.
     Dropped(Vec<u8>),
 }
 

@@ -7,7 +7,7 @@
 //! 1. A handler finds nothing to take and calls `WriteContext::wait`. The store keeps the command as a *wait*,
 //!    named by its place in the log ([`WaitId`]).
 //! 2. A command changes a key that has a queue. After that command, transaction or script, the waits of the
-//!    changed keys are tried, the oldest first: [`Store::write`](crate::Store::write) executes the command of each again,
+//!    changed keys are tried, the oldest first: [`Store::write`] executes the command of each again,
 //!    with a budget of its own. A wait that finds nothing ends the attempts in its [`Lane`].
 //! 3. The elements that the command takes form a *parcel*. It stays in the state until the client's node
 //!    claims it ([`WaitNote::Take`]). If the client or the node is gone before that, the elements go back.

@@ -10,8 +10,8 @@ pub enum WaitNote {
     Take(WaitId),
     /// The client is gone. Elements that were set aside for it go back.
     Forget(WaitId),
-    /// CLIENT UNBLOCK: the client gets the reply to a timeout, or an error. The reply to the note is 1, or 0 if the wait was
-    /// over before.
+    /// Ends a wait for CLIENT UNBLOCK. The note's own reply is 1, or 0 if the wait was already
+    /// over.
     Unblock(WaitId, UnblockReply),
     /// Puts back elements that did not reach their client. Holds the record from [`WaitEvent::Unclaimed`](crate::WaitEvent) or
     /// [`Pop::record`](crate::Pop::record). The id has no effect on the state: it tells later runs of the node that the pop was returned.

@@ -12,7 +12,8 @@ thread_local! {
     static IS_CAUGHT: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Returns true while a panic of this thread would be caught. For a panic hook that ends the process otherwise.
+/// Returns true while a panic of this thread would be caught. A panic hook must not end the process
+/// then.
 #[must_use]
 pub fn is_panic_caught() -> bool {
     IS_CAUGHT.get()

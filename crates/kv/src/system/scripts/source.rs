@@ -5,10 +5,10 @@ use script::Flags;
 const WRITES_REFUSED: &str = "ERR Can not execute a script with write flag using *_ro command.";
 const CLUSTER_REFUSED: &str = "ERR Can not run script on cluster, 'no-cluster' flag is set.";
 
-/// Returns why a script with these flags may not run. `is_read_only`: it is called by a command that only reads.
+/// Returns the error if a script with these flags may not run. `is_read_only` is true for the
+/// commands that end in `_RO`.
 ///
-/// The flag for old data changes nothing here, nor does the one for keys of several slots,
-/// which every script may use.
+/// Flags that allow stale data or keys of several slots have no effect here.
 pub(crate) fn refusal(flags: Flags, is_read_only: bool) -> Option<&'static str> {
     if flags.contains(Flags::NO_CLUSTER) {
         return Some(CLUSTER_REFUSED);

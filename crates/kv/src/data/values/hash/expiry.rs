@@ -21,7 +21,7 @@ pub(super) struct Expiring {
     pub(super) times: Times,
 }
 
-/// A hash as it is at a time: without the fields that have expired.
+/// A view of a hash without the fields that have expired at some time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LiveHash<'a> {
     fields: &'a HashValue,
@@ -51,7 +51,7 @@ impl HashValue {
         fields.map(move |(field, value)| (field, value, times.and_then(|times| times.of(field))))
     }
 
-    /// Sets a field, which then does not expire any more. Returns true if it is new.
+    /// Sets a field and removes its expiry. Returns true if the field is new.
     pub(crate) fn set(&mut self, field: &[u8], value: &[u8], time_ms: u64) -> bool {
         let Some(expiring) = self.expiring_mut() else {
             return self.set_untimed(field, value);
@@ -62,7 +62,7 @@ impl HashValue {
         is_new || expired.is_some_and(|expired| expired <= time_ms)
     }
 
-    /// Sets a field, which still expires when it would have. Returns true if it is new.
+    /// Sets a field and keeps its expiry. Returns true if the field is new.
     pub(crate) fn set_and_keep_time(&mut self, field: &[u8], value: &[u8], time_ms: u64) -> bool {
         match self.at(time_ms).expiry(field) {
             Some(_) => self.set_untimed(field, value),

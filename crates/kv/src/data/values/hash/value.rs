@@ -15,7 +15,7 @@ use crate::data::values::member::{is_same_member, member_hash};
 use crate::data::{Garbage, Pool};
 use crate::work::{Task, meter, steps};
 
-/// A hash with more fields is kept as a tree, and one with a longer field or value: Redis's defaults.
+/// The limits of a small hash, which are Redis's defaults. A larger hash is a tree.
 pub(super) const SMALL_FIELDS_MAX: usize = 512;
 pub(super) const SMALL_BYTES_MAX: usize = 64;
 
@@ -36,7 +36,7 @@ pub(super) enum Large {
     Expiring(Expiring),
 }
 
-/// Fields and values alone, as if no field expired. See [`HashValue::at`] for the others.
+/// These methods ignore expiry. [`HashValue::at`] returns a view without expired fields.
 impl HashValue {
     /// A large hash of these fields.
     pub(super) fn of_tree(tree: Tree<Fields>) -> HashValue {

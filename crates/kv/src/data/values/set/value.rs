@@ -16,12 +16,13 @@ use crate::data::{Garbage, Pool, rolling};
 use crate::syntax::parse_integer;
 use crate::work::{Task, steps};
 
-/// Redis's defaults: how many integers, and how many other members of how many bytes, a small set has at most.
+/// The limits of a small set, which are Redis's defaults.
 pub(super) const INTEGERS_MAX: usize = 512;
 pub(super) const SMALL_MEMBERS_MAX: usize = 128;
 pub(super) const SMALL_BYTES_MAX: usize = 64;
 
-/// Members: integers in their order, a few others in the order of insertion, many in the order of their hashes.
+/// A set. Integers are in numeric order. Other members are in the order of insertion while the set
+/// is small, and of their hashes when it is large.
 #[derive(Clone, Debug)]
 pub(crate) struct SetValue(pub(super) Repr);
 

@@ -117,7 +117,7 @@ fn put_id(id: StreamId, out: &mut Vec<u8>) {
     piece::put_number(id.sequence(), out);
 }
 
-/// Appends a number, or nothing as 0. The greatest number there is counts as nothing.
+/// Appends an optional number. `None` and the greatest number are both written as 0.
 fn put_option(number: Option<u64>, out: &mut Vec<u8>) {
     piece::put_number(number.map_or(0, |number| number.wrapping_add(1)), out);
 }

@@ -13,7 +13,7 @@ use crate::data::values::{MalformedPiece, piece};
 use crate::data::{Pool, rolling};
 use crate::work::meter;
 
-/// The most lists of names that a stream keeps, and the most bytes of one.
+/// The limits on the number of a stream's lists of names, and on the bytes of each.
 const LISTS_MAX: usize = 15;
 const LIST_BYTES_MAX: usize = 1_000;
 

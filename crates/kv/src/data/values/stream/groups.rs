@@ -121,12 +121,12 @@ impl Groups {
         self.last_number
     }
 
-    /// Adds a group, or puts it in the place of the one with this name.
+    /// Adds a group, or replaces the group of that name.
     pub(crate) fn set(&mut self, name: &[u8], group: Group) {
         self.groups.insert(((0, name), group.words()));
     }
 
-    /// Adds a consumer, or puts it in the place of the one with this name.
+    /// Adds a consumer, or replaces the consumer of that name.
     pub(crate) fn set_consumer(&mut self, group: u64, name: &[u8], consumer: Consumer) {
         let key = (group, name);
         if self.consumers.insert((key, consumer.words())) {

@@ -4,7 +4,7 @@ use resp::Encoder;
 
 use crate::syntax::parse_integer;
 
-/// The longest id that is read. A longer text is no id, whatever it says.
+/// The longest text of a valid id.
 const TEXT_BYTES_MAX: usize = 127;
 
 pub(super) const INVALID: &str = "ERR Invalid stream ID specified as stream command argument";

@@ -36,7 +36,7 @@ impl Progress {
         group
     }
 
-    /// The number of entries that are still to be delivered to a group; `None` if it cannot be known.
+    /// Counts the entries that a group has not read yet, if that can be known.
     pub(crate) fn lag(&self, group: &Group) -> Option<i64> {
         let read = match group.entries_read {
             _ if self.counters.entries_added == 0 => return Some(0),
@@ -55,7 +55,7 @@ impl Progress {
             && id <= last_deleted
     }
 
-    /// The number of entries, of all that were ever added, up to an id.
+    /// Counts the entries that were ever added up to an id, if that can be known.
     fn count_up_to(&self, id: StreamId) -> Option<u64> {
         let Counters {
             last_id,

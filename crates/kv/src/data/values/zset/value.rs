@@ -15,7 +15,7 @@ use crate::data::values::member::{is_same_member, member_hash};
 use crate::data::{Garbage, Pool};
 use crate::work::Task;
 
-/// A sorted set with more members is kept in trees, and one with a longer member: Redis's defaults.
+/// The limits of a small sorted set, which are Redis's defaults. A larger one is two trees.
 pub(super) const SMALL_MEMBERS_MAX: usize = 128;
 pub(super) const SMALL_BYTES_MAX: usize = 64;
 
