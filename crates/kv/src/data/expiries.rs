@@ -30,9 +30,9 @@ impl Due {
 #[derive(Debug, Default)]
 pub(crate) struct Expiries {
     /// Keys with a time to live.
-    pub(crate) volatile: BTreeSet<(u64, Key)>,
+    pub(super) volatile: BTreeSet<(u64, Key)>,
     /// Hashes that have no time to live, but have fields that expire.
-    pub(crate) persistent: BTreeSet<(u64, Key)>,
+    pub(super) persistent: BTreeSet<(u64, Key)>,
 }
 
 impl Expiries {

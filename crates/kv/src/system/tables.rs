@@ -54,3 +54,17 @@ pub(crate) const WAITS: Table<Slot, WaitId, [u8]> = Table::new("wait:");
 pub(crate) const DROPPED_WAITS: Table<Gateway, WaitId, [u8]> = Table::new("dropped:");
 /// The parts of each node's unfinished bulk write.
 pub(crate) const PARTS: Table<Gateway, u64, [u8]> = Table::new("parts:");
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_have_their_stored_names() {
+        assert_eq!(*SETTINGS.name(b"maxmemory"), *b"setting:maxmemory");
+        assert_eq!(*CONFIGURED.name(b"maxmemory"), *b"configured:maxmemory");
+        assert_eq!(*EVALUATED.name(&()), *b"evaluated");
+        assert_eq!(*WAITS.name(&WaitId(0x0102)), *b"wait:\0\0\0\0\0\0\x01\x02");
+        assert_eq!(*PARTS.name(&12), *b"parts:12");
+    }
+}

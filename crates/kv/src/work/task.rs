@@ -23,7 +23,7 @@
 //! 3. The result must not depend on how a loop is cut into parts, because each release cuts it differently.
 //!
 //! The parts of a loop depend only on its charges, and a task pauses only between parts. So the
-//! [meter](crate::work::meter) reaches the same total wherever a node pauses. Code that a later turn
+//! [meter] reaches the same total wherever a node pauses. Code that a later turn
 //! repeats runs without a limit, and its charges are dropped.
 
 use std::any::Any;

@@ -3,13 +3,13 @@
 //! Crate `replica` decides what a snapshot holds and when it is due. Crate `snapshot` defines the
 //! file format. This module keeps the slow work off the reactor:
 //!
-//! - The **writer** ([`write`]) writes snapshots at a limited rate and removes old ones. When idle
+//! - The **writer** ([`mod@write`]) writes snapshots at a limited rate and removes old ones. When idle
 //!   it checks files for damage ([`scrub`]).
 //! - The **receiver** ([`receive`]) stores, verifies and loads a leader's snapshot.
 //! - One **sender** ([`send`]) runs for each peer that needs a snapshot.
 //! - The **backup reader** ([`backup`]) reads chunks for clients.
 //!
-//! Each transfer has its own connection ([`channel`]), so it never delays entries or heartbeats.
+//! Each transfer has its own connection ([`mod@channel`]), so it never delays entries or heartbeats.
 //! The reactor checks the greeting, then hands the socket to a thread that uses blocking I/O. The
 //! reactor thus neither waits for the disk nor buffers chunks.
 //!

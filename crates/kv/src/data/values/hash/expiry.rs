@@ -16,7 +16,7 @@ use crate::work::{Task, steps};
 #[derive(Clone, Debug)]
 pub(super) struct Expiring {
     /// All fields, in a hash without times.
-    pub(crate) fields: HashValue,
+    pub(super) fields: HashValue,
     /// At least one time.
     pub(super) times: Times,
 }

@@ -33,8 +33,8 @@ pub(super) enum Repr {
 /// The same members in two orders.
 #[derive(Clone, Debug)]
 pub(super) struct Trees {
-    pub(crate) by_score: Tree<Scores>,
-    pub(crate) by_member: Tree<MemberScores>,
+    pub(super) by_score: Tree<Scores>,
+    pub(super) by_member: Tree<MemberScores>,
 }
 
 /// An end of a sorted set.
