@@ -18,7 +18,7 @@
 //! | `disk`, `snapshots` | the threads that write the log and the snapshots |
 //! | [`peer`] | connections to other nodes, and their protocol |
 //! | `net` | streams over TCP or TLS, and poll tokens |
-//! | [`config`], `os` | settings, their reload, and logging; clocks, signals and memory |
+//! | [`config`], `os`, `release` | settings, their reload, and logging; clocks, signals and memory; the version |
 //!
 //! # Threads
 //! - The **reactor** (`reactor`) owns the replica and all client and peer sockets, so commands
