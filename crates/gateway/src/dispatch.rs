@@ -12,10 +12,10 @@
 //! while that buffer is full.
 
 mod access;
+mod catch_up;
 mod levels;
 mod limits;
 mod local;
-mod memory;
 mod multi;
 mod settings;
 mod unblock;
@@ -26,7 +26,6 @@ use buggify::Point;
 use group::entry::batch::HEADER_LENGTH;
 use group::entry::command::{encoded_length, push_command};
 use kv::{CommandFlags, CommandSpec, error_text};
-use levels::Level;
 use limits::Partial;
 use multi::leaves_queue;
 use resp::{Limits, RequestParser};
@@ -38,6 +37,7 @@ use crate::commands::{self, COMMANDS, Schedule, SessionCommand};
 use crate::errors::{self, Failure};
 use crate::node::Node;
 use crate::outbox::plan::{Mark, Plan};
+use crate::session::CatchUp;
 use crate::settings::QUORATE_SET;
 
 type Request<'a> = SmallVec<[&'a [u8]; 8]>;
@@ -48,8 +48,10 @@ struct Run {
     target: Target,
     /// The start of the run in the plan of reads.
     mark: Mark,
-    /// The node has just applied a read index for this input.
-    has_caught_up: bool,
+    /// The read index that was requested after the current request had arrived.
+    caught_up: Option<CatchUp>,
+    /// The bytes of input from the current request on.
+    input_bytes: usize,
 }
 
 /// The destination of a run.
@@ -155,7 +157,7 @@ impl Node<'_> {
         input: &[u8],
     ) -> Started {
         let mut run = Run {
-            has_caught_up: self.take_caught_up(client),
+            caught_up: self.take_caught_up(client),
             ..Run::default()
         };
         let mut at = 0;
@@ -190,6 +192,8 @@ impl Node<'_> {
                     break true;
                 }
             };
+            run.caught_up.take_if(|it| at + length > it.input_bytes);
+            run.input_bytes = input.len() - at;
             if self.start_parsed(client, &mut run, parser, &input[at..]) == Taken::No {
                 parser.rewind();
                 break true;
@@ -279,13 +283,9 @@ impl Node<'_> {
         };
         let refusal = match self.refusal(client, spec, args) {
             Some(refusal) => Some(refusal),
-            None => match self.check_level(client, run, spec, args) {
-                Level::Suffices if !self.lacks_memory(spec) => None,
-                Level::Suffices if self.confirm_full(client, run) => {
-                    Some(self.group.store().memory_error().to_owned())
-                }
-                Level::Suffices | Level::Unknown => return Taken::No,
-                Level::TooLow(refusal) => Some(refusal),
+            None => match self.check_state(client, run, spec, args) {
+                ControlFlow::Continue(refusal) => refusal,
+                ControlFlow::Break(()) => return Taken::No,
             },
         };
         if let Some(refusal) = refusal {
@@ -403,6 +403,13 @@ impl Node<'_> {
             run.target = Target::Reads;
             run.mark = self.gateway.reads.gathering().mark();
         }
+    }
+
+    /// Returns true if a write must wait until the memory that earlier ones take has been measured.
+    #[inline]
+    fn outruns_samples(&self) -> bool {
+        let window = self.group.write_window_bytes();
+        window.is_some_and(|bytes| self.gateway.outbox.unapplied_bytes() > bytes)
     }
 
     /// Returns true if a request other than a write may join the run.

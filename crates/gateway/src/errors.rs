@@ -45,6 +45,17 @@ impl Failure {
         }
     }
 
+    /// The reply to a request that has waited for a failed read index. `None` if another may succeed at once.
+    pub(crate) fn of_unsent(self) -> Option<String> {
+        match self {
+            Failure::NeverHanded { waited_ms } | Failure::Uncertain { waited_ms } => {
+                Some(Failure::NeverHanded { waited_ms }.of_write())
+            }
+            Failure::Busy(text) => Some(text.to_owned()),
+            _ => None,
+        }
+    }
+
     /// The reply to a read: it never takes effect.
     pub(crate) fn of_read(self) -> String {
         match self {

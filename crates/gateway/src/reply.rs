@@ -315,8 +315,10 @@ impl<'a> Runner<'a> {
             return;
         }
         session.runs_in_flight -= 1;
-        if self.point == Point::Log {
-            session.last_logged = LogIndex(group.store().applied());
+        match (self.point, &mut session.catch_up) {
+            (Point::Log, _) => session.last_logged = LogIndex(group.store().applied()),
+            (Point::Failed(failure), Some(catch_up)) => catch_up.failure = Some(failure),
+            _ => {}
         }
         if session.runs_in_flight == 0 {
             session.solo = false;

@@ -16,6 +16,7 @@ use raft::LogIndex;
 use resp::Protocol;
 
 use crate::client::ClientInfo;
+use crate::errors::Failure;
 use crate::outbox::plan::Plan;
 
 use self::blocked::{Blocked, CopyWait, Deadline};
@@ -73,8 +74,8 @@ pub(crate) struct Session {
     pub(crate) is_monitor: bool,
     /// The client has sent READONLY while this node was a follower.
     pub(crate) is_replica_connection: bool,
-    /// The next request waits for a read index before it is refused for lack of memory.
-    pub(crate) is_catching_up: bool,
+    /// The read index for which the next request waits before it is refused.
+    pub(crate) catch_up: Option<CatchUp>,
     /// The node's own names and values of a CONFIG SET that is on its way through the log.
     pub(crate) local_config: Vec<Vec<u8>>,
     /// True if the client is disconnected once its output is written. Its input is ignored.
@@ -89,9 +90,6 @@ pub(crate) struct Session {
     pub(crate) deadline: Option<Deadline>,
     /// The entry of the last write of this client that was applied.
     pub(crate) last_logged: LogIndex,
-    /// The next request needs a higher feature level, and a read index was requested in case this
-    /// node is lagging.
-    pub(crate) level_asked: bool,
 
     pub(crate) input: InputBuffer,
     pub(crate) output: OutputBuffer,
@@ -109,6 +107,15 @@ pub(crate) struct Session {
     is_runnable: bool,
     /// True if the session is in the list of sessions with output.
     is_flushing: bool,
+}
+
+/// A read index that shows whether this node's state is current.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CatchUp {
+    /// The client's pending input when the index was requested. It says nothing about later requests.
+    pub(crate) input_bytes: usize,
+    /// The reason why the index was not applied.
+    pub(crate) failure: Option<Failure>,
 }
 
 /// CLIENT REPLY ON | OFF | SKIP.

@@ -3,7 +3,7 @@
 use replica::ClusterSetting;
 
 use super::{cluster, received, run};
-use crate::common::World;
+use crate::common::{Fate, World, show};
 
 const OOM: &str = kv::OUT_OF_MEMORY;
 
@@ -45,6 +45,37 @@ fn a_lagging_node_does_not_refuse_after_room_was_made() {
     run(&mut world, admin, "CONFIG SET maxmemory 0");
     world.heal();
     assert_eq!(world.show(client, &["SET", "a", "1"]), "OK");
+}
+
+#[test]
+fn a_node_that_is_cut_off_does_not_claim_that_the_store_is_full() {
+    let (mut world, admin, client) = cluster();
+    run(&mut world, admin, "CONFIG SET maxmemory 1");
+    world.isolate(client.node);
+    run(&mut world, admin, "CONFIG SET maxmemory 0");
+    let reply = world.show(client, &["SET", "a", "1"]);
+    assert!(reply.starts_with("-NOQUORUM"), "{reply}");
+    assert!(reply.ends_with("nothing was written"), "{reply}");
+}
+
+#[test]
+fn a_read_index_refuses_no_write_that_arrived_after_it_was_requested() {
+    let (mut world, admin, client) = cluster();
+    run(&mut world, admin, "CONFIG SET maxmemory 1");
+    world.run_ms(100);
+    world.fate = Box::new(move |_, to, _| match to == client.node {
+        true => Fate::IsLate { ms: 100 },
+        false => Fate::Arrives,
+    });
+    world.send(client, &[&["SET", "before", "1"]]);
+    world.run_ms(30);
+    assert_eq!(
+        world.show(admin, &["CONFIG", "SET", "maxmemory", "0"]),
+        "OK"
+    );
+    world.send(client, &[&["SET", "after", "1"]]);
+    let replies: Vec<String> = world.pipeline_rest(client, 2).iter().map(show).collect();
+    assert_eq!(replies, [&format!("-{OOM}"), "OK"]);
 }
 
 #[test]
