@@ -150,6 +150,7 @@ impl Gateway {
     }
 
     /// Counts a client's command, and shows it to monitors and caches.
+    #[inline(always)]
     pub(crate) fn note_call(
         &mut self,
         client: ClientId,

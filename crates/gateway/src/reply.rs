@@ -141,6 +141,7 @@ impl<'a> Runner<'a> {
 
     /// Runs steps until the plan ends or the log decides the next one. Returns false if that takes
     /// another turn.
+    #[inline(always)]
     fn run_local_steps(&mut self, group: &Group) -> bool {
         let has_batch = self.point == Point::Log;
         while self.is_in_reply || self.begin_reply(group) {
@@ -430,6 +431,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Counts a command in the statistics, if its client is connected here.
+    #[inline(always)]
     fn count(&mut self, group: &Group, command: &Command<'_>, length: usize) {
         let Some(client) = self.client else { return };
         let duration_us = self.gateway.now.since_us(self.arrived_us);

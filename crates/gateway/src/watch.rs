@@ -127,7 +127,7 @@ impl Watchers {
     }
 
     /// Follows [`Self::before_command`]. `client` is `None` if the command made no reply.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn after_command(
         &mut self,
         sessions: &mut Sessions,

@@ -274,6 +274,7 @@ fn write(group: &mut Group, command: &Command<'_>, sink: &mut impl Sink) -> Writ
 }
 
 /// Executes one write. `spec` is `None` for a note, or a command of a newer release.
+#[inline(always)]
 fn execute(
     group: &mut Group,
     observer: &mut impl Observer,

@@ -182,7 +182,7 @@ impl KeyWaits {
 
 impl BlockedClients {
     /// Registers the wait or the pop of the last command, if any. Undoes it if the client has left.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn note_began(
         &mut self,
         sessions: &mut Sessions,

@@ -27,7 +27,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Moves past a write that has its reply.
-    #[inline]
+    #[inline(always)]
     fn end_logged_command(&mut self, group: &Group) {
         if self.transaction.is_none() {
             self.note_executed();

@@ -113,6 +113,7 @@ impl<'a> BatchReader<'a> {
     }
 
     /// Returns the next record, or `None` at the end.
+    #[inline(always)]
     pub fn next_record(&mut self) -> Result<Option<Record<'a>>, MalformedCommand> {
         if self.reader.is_at_end() {
             return Ok(None);

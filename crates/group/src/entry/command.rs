@@ -127,6 +127,7 @@ impl<'a> Reader<'a> {
         Ok((CommandId(self.u16()?), self.u8()?, self.u32()? as usize))
     }
 
+    #[inline(always)]
     pub fn command(&mut self) -> Result<Command<'a>, MalformedCommand> {
         let (id, db, count) = self.head()?;
         let mut rest = &self.bytes[self.at..];

@@ -22,7 +22,7 @@ impl Store {
     ///
     /// # Errors
     /// Returns the missing right. Every replica finds the same.
-    #[inline]
+    #[inline(always)]
     pub fn authorize_write(&self, spec: &CommandSpec, args: &[&[u8]]) -> Result<(), Denial> {
         self.state.authorize_write(spec, args)
     }
