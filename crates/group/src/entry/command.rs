@@ -133,12 +133,13 @@ impl<'a> Reader<'a> {
         let mut rest = &self.bytes[self.at..];
         // Each argument takes at least four bytes, which bounds the allocation.
         let mut args = Args::with_capacity(count.min(rest.len() / 4));
-        args.extend((0..count).map_while(|_| {
-            let (length, tail) = rest.split_first_chunk()?;
-            let (arg, tail) = tail.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        while args.len() < count
+            && let Some((length, tail)) = rest.split_first_chunk()
+            && let Some((arg, tail)) = tail.split_at_checked(u32::from_le_bytes(*length) as usize)
+        {
+            args.push(arg);
             rest = tail;
-            Some(arg)
-        }));
+        }
         self.at = self.bytes.len() - rest.len();
         if args.len() < count {
             return Err(MalformedCommand { at: self.at });
