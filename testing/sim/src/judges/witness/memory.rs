@@ -92,8 +92,9 @@ impl<'a> Memory<'a> {
         // The SETs of an entry may share one check of the room.
         let is_set = record.watches.is_none() && record.calls.iter().all(|it| it.name == "SET");
         let is_spared = is_set && self.had_room && has_run;
-        // Only the first write of a script is checked.
-        let checked = record.script_turns.map_or(usize::MAX, |_| 1);
+        // A script is checked until its first change, which the model learns only from its outcome.
+        let is_past_checks = record.script_turns.is_some() && has_run;
+        let checked = if is_past_checks { 1 } else { usize::MAX };
         let is_full = self.is_exceeded_by(count) || !(has_room || is_spared);
         is_full && record.calls.iter().take(checked).any(can_grow)
     }

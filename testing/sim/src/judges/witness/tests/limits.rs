@@ -3,6 +3,7 @@
 use kv::KeyEvent;
 
 use super::*;
+use crate::clients::script;
 
 pub(super) const STOPPED: &str = "ERR it was long and was stopped: nothing that it did took effect";
 
@@ -135,6 +136,19 @@ fn a_full_store_refuses_growth_and_nothing_else() {
             .then("SET a x", &grown, "?")
             .breaks("maxmemory", "key events");
     }
+}
+
+#[test]
+fn a_full_store_refuses_a_script_that_grows_before_it_has_changed_anything() {
+    let refused = |line| {
+        let mut story = Story::with_settings("memory-room 0/0");
+        let op = story.ask(1, line);
+        let index = story.log_command(1, CommandId(1), &script::encode(&commands(line), 1));
+        story.fail(op, kv::OUT_OF_ROOM, index, &[count(0)]);
+        story
+    };
+    refused("DEL a; SET b x").passes();
+    refused("DEL a; DEL b").breaks("maxmemory", "got OOM");
 }
 
 #[test]

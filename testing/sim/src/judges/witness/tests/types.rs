@@ -21,7 +21,7 @@ impl Story {
         self.log_command(node, WAIT_NOTE, &note.to_args());
     }
 
-    fn log_command(&mut self, node: u64, id: CommandId, args: &[Vec<u8>]) -> u64 {
+    pub(super) fn log_command(&mut self, node: u64, id: CommandId, args: &[Vec<u8>]) -> u64 {
         self.sequences[node as usize] += 1;
         let args = args.iter().map(Vec::as_slice).collect();
         let commands = vec![LoggedCommand { id, db: 0, args }];
