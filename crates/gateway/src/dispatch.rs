@@ -200,6 +200,9 @@ impl Node<'_> {
             }
             at += length;
         };
+        if let Some(caught_up) = run.caught_up {
+            self.keep_caught_up(client, caught_up, at);
+        }
         self.end_run(client, &run);
         Started { bytes: at, stalled }
     }

@@ -66,4 +66,19 @@ impl Node<'_> {
         let session = self.gateway.sessions.find_mut(client)?;
         session.catch_up.take_if(|_| session.runs_in_flight == 0)
     }
+
+    /// Keeps that outcome for the requests that still wait, for example until the users are confirmed.
+    pub(super) fn keep_caught_up(
+        &mut self,
+        client: ClientId,
+        mut outcome: CatchUp,
+        consumed: usize,
+    ) {
+        outcome.input_bytes = outcome.input_bytes.saturating_sub(consumed);
+        if let Some(session) = self.gateway.sessions.find_mut(client)
+            && outcome.input_bytes > 0
+        {
+            session.catch_up.get_or_insert(outcome);
+        }
+    }
 }
