@@ -149,8 +149,7 @@ impl Blocking<'_> {
             session.output.push(reply);
         }
         session.last_logged = index;
-        session.runs_in_flight -= 1;
-        session.solo &= session.runs_in_flight > 0;
+        session.end_run();
         let has_input = !session.input.pending().is_empty();
         if buggify::ENABLED && !is_silent {
             let order = AFTER_ENTRY;

@@ -49,7 +49,7 @@ pub(crate) use admission::{
     NOAUTH, allowed_in_subscriber_mode, allowed_while_busy, allowed_without_authentication,
     subscriber_mode_error,
 };
-pub(crate) use client::{close_idle, resume_paused, unblocked_wait};
+pub(crate) use client::{close_idle, unblocked_wait};
 
 pub(crate) use config::{apply_local_config, check_config};
 
@@ -213,7 +213,7 @@ pub(crate) fn run_session_command(
         }
         Kind::Watch => transaction::watch(node, client, command, out),
         Kind::Unwatch => {
-            node.session(client).watches.clear();
+            node.session(client).unwatch();
             out.ok();
         }
         _ => out.error("ERR this command is not supported here"),

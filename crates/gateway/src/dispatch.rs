@@ -86,7 +86,7 @@ impl Node<'_> {
     /// Starts the requests in a client's bytes. They are parsed in place; only incomplete or stalled ones are copied.
     #[inline]
     pub fn receive(&mut self, client: ClientId, bytes: &[u8]) {
-        if !self.gateway.is_stopping {
+        if !self.gateway.is_stopping() {
             self.advance(client, bytes);
         }
     }
@@ -119,10 +119,10 @@ impl Node<'_> {
             stored.extend_from_slice(&fresh[started.bytes..]);
             self.store_input(client, parser, stored, 0, started.stalled);
         } else if stored.try_reserve(fresh.len()).is_err() {
-            match session.runs_in_flight {
-                0 => self.refuse_connection(client, limits::NO_MEMORY),
+            match session.has_run_in_flight() {
+                false => self.refuse_connection(client, limits::NO_MEMORY),
                 // An error would be taken for the reply to a command in flight.
-                _ => self.gateway.sessions.close(client),
+                true => self.gateway.sessions.close(client),
             }
         } else {
             stored.extend_from_slice(fresh);
@@ -165,7 +165,7 @@ impl Node<'_> {
             if !self.may_start(client) {
                 break true;
             }
-            let limits = match self.session(client).authenticated {
+            let limits = match self.session(client).is_authenticated() {
                 true => Limits::AUTHENTICATED,
                 false => Limits::UNAUTHENTICATED,
             };
@@ -228,7 +228,7 @@ impl Node<'_> {
     /// Lets an empty request use up CLIENT REPLY SKIP, as in Redis.
     fn skip_nothing(&mut self, client: ClientId, run: &Run) {
         let session = self.session(client);
-        if run.target == Target::Undecided && session.runs_in_flight == 0 {
+        if run.target == Target::Undecided && !session.has_run_in_flight() {
             session.reply_mode.begin();
             session.reply_mode.end();
         }
@@ -241,13 +241,13 @@ impl Node<'_> {
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return false;
         };
-        if session.closing || session.solo {
+        if !session.takes_requests() {
             return false;
         }
-        if limits.stops_requests(session.output.pending().len(), session.authenticated) {
+        if limits.stops_requests(session.output.pending().len(), session.is_authenticated()) {
             return false;
         }
-        if session.asleep_until_us > now_us {
+        if session.is_asleep(now_us) {
             self.gateway.sessions.stall(client);
             return false;
         }
@@ -305,7 +305,7 @@ impl Node<'_> {
         let session = self.session(client);
         session.last_command = Some(spec);
         let kind = kind(spec.id);
-        if session.multi.is_some() && !leaves_queue(spec, kind) {
+        if session.multi().is_some() && !leaves_queue(spec, kind) {
             return self.queue(client, run, spec, kind, args);
         }
         if matches!(kind, Kind::Read | Kind::Write | Kind::Exec) && self.gateway.holds_requests() {
@@ -320,8 +320,9 @@ impl Node<'_> {
                 };
                 // A blocking command also holds back the requests after it.
                 let may_wait = spec.flags.contains(CommandFlags::BLOCKING);
-                let is_started = taken == Taken::Yes && run.target != Target::Undecided;
-                self.session(client).solo |= may_wait && is_started;
+                if may_wait && taken == Taken::Yes && run.target != Target::Undecided {
+                    self.session(client).run_alone();
+                }
                 if may_wait && matches!(kind, Kind::Write) {
                     self.gateway.blocked.keys.pops.expect_pop();
                 }
@@ -352,7 +353,7 @@ impl Node<'_> {
         };
         let store = self.group.store();
         let session = self.gateway.session(client);
-        let writes = match &session.multi {
+        let writes = match session.multi() {
             Some(multi) if spec.name == "exec" => {
                 commands::transaction::is_paused_as_write(multi, store)
             }
@@ -365,7 +366,7 @@ impl Node<'_> {
     /// Returns the error reply if the client may not run this command now.
     fn refusal(&mut self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> Option<String> {
         let session = self.session(client);
-        if !session.authenticated && !commands::allowed_without_authentication(spec) {
+        if !session.is_authenticated() && !commands::allowed_without_authentication(spec) {
             return Some(commands::NOAUTH.to_owned());
         }
         if session.in_subscriber_mode() && !commands::allowed_in_subscriber_mode(spec) {
@@ -373,11 +374,11 @@ impl Node<'_> {
         }
         if self.group.is_behind_on_full_disk()
             && matches!(kind(spec.id), Kind::Read | Kind::Write)
-            && self.session(client).multi.is_none()
+            && self.session(client).multi().is_none()
         {
             return Some(limits::BEHIND_ON_FULL_DISK.to_owned());
         }
-        if self.gateway.busy.is_some() && !commands::allowed_while_busy(spec, args) {
+        if self.gateway.busy_script().is_some() && !commands::allowed_while_busy(spec, args) {
             return self.gateway.busy_error().map(str::to_owned);
         }
         None
@@ -417,18 +418,17 @@ impl Node<'_> {
 
     /// Returns true if a request other than a write may join the run.
     fn may_join(&mut self, client: ClientId, run: &Run) -> bool {
-        run.target != Target::Undecided || self.session(client).runs_in_flight == 0
+        run.target != Target::Undecided || !self.session(client).has_run_in_flight()
     }
 
     /// Returns true if the client has no request in flight or in this run.
     fn is_alone(&mut self, client: ClientId, run: &Run) -> bool {
-        run.target == Target::Undecided && self.session(client).runs_in_flight == 0
+        run.target == Target::Undecided && !self.session(client).has_run_in_flight()
     }
 
     /// Returns true if a write may join the run. It may follow writes in flight, but not reads.
     fn may_write(&mut self, client: ClientId, run: &Run) -> bool {
-        let session = self.session(client);
-        session.runs_in_flight == 0 || session.writes_in_flight || run.target == Target::Log
+        self.session(client).may_write() || run.target == Target::Log
     }
 
     fn start_read(
@@ -441,7 +441,7 @@ impl Node<'_> {
         if !self.may_join(client, run) {
             return Taken::No;
         }
-        let db = self.session(client).db;
+        let db = self.session(client).db();
         self.target_reads(run);
         self.plan(run).read(client, spec.id, db, args);
         Taken::Yes
@@ -458,7 +458,7 @@ impl Node<'_> {
         if let Some(taken) = self.refuse_write(client, run, Some(spec), bytes) {
             return taken;
         }
-        let db = self.session(client).db;
+        let db = self.session(client).db();
         self.target_log(run);
         self.gateway.name_caller(client);
         let gathering = self.gateway.outbox.gathering();
@@ -532,9 +532,7 @@ impl Node<'_> {
         let plan = self.plan(run);
         plan.end_run(client);
         plan.arrived_us.get_or_insert(now_us);
-        let session = self.session(client);
-        session.runs_in_flight += 1;
-        session.writes_in_flight = run.target == Target::Log;
+        self.session(client).begin_run(run.target == Target::Log);
     }
 }
 

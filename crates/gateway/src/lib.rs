@@ -59,7 +59,7 @@ pub use client::{
 pub use commands::COMMANDS;
 pub use errors::Failure;
 pub use metrics::Metrics;
-pub use node::{Gateway, GroupRequest, Node};
+pub use node::{Gateway, GroupRequest, Node, TurnOutput};
 pub use outbox::plan::Plan;
 pub use reply::{PausedPlan, Runner};
 pub use session::Orders;
@@ -67,5 +67,4 @@ pub use session::blocked::Deferred;
 pub use session::output_limits::{Backlog, OutputLimits};
 pub use settings::ClusterSetting;
 pub use stats::{ACL_REASONS, Latencies, Traffic};
-pub use turn::TurnOutput;
 pub use users::sources::UserNews;

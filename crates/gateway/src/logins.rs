@@ -32,13 +32,7 @@ impl Node<'_> {
     pub(crate) fn log_in(&mut self, client: ClientId, user: &User, password: Option<Sha256>) {
         let is_accepted = user.accepts(password);
         let round = is_accepted.then(|| self.gateway.access.rounds.next());
-        let session = self.session(client);
-        session.authenticated = is_accepted;
-        session.login.user = user.id();
-        session.login.name =
-            (user.id() != UserId::DEFAULT).then(|| Bytes::copy_from_slice(user.name()));
-        session.login.password = password;
-        session.login.round = round.unwrap_or_default();
+        self.session(client).log_in(user, password, round);
     }
 
     /// Confirms the logins whose read index is at most `applied`, and wakes the requests that wait for that.
@@ -72,32 +66,19 @@ impl Node<'_> {
 
     fn judge(&self, session: &Session, default: &Arc<User>) -> Verdict {
         let login = &session.login;
-        let user = match self.group.store().users().by_id(login.user) {
-            _ if session.closing => return Verdict::Stays,
-            _ if !session.authenticated => return Verdict::StartsOver,
-            None if login.user != UserId::DEFAULT => return Verdict::Closes,
+        let user = match self.group.store().users().by_id(login.user()) {
+            _ if session.is_closing() => return Verdict::Stays,
+            _ if !session.is_authenticated() => return Verdict::StartsOver,
+            None if login.user() != UserId::DEFAULT => return Verdict::Closes,
             user => user.unwrap_or(default),
         };
-        let mut channels = session.channels.iter().chain(&session.shard_channels);
-        if !self.gateway.access.rounds.is_confirmed(login.round) && !user.accepts(login.password) {
-            let is_subscribed = channels.next().is_some() || !session.patterns.is_empty();
-            return match is_subscribed || session.waits_for_data() || login.feed.is_some() {
+        if !self.gateway.access.rounds.is_confirmed(login.round()) && !login.is_accepted_by(user) {
+            return match session.has_lasting_request() {
                 true => Verdict::Closes,
                 false => Verdict::StartsOver,
             };
         }
-        let request = Vec::from_iter(login.blocking_request.iter().map(Vec::as_slice));
-        let waiting = COMMANDS
-            .lookup_request(&request)
-            .filter(|_| session.waits_for_data());
-        let is_allowed = channels.all(|channel| user.allows_channel(channel, false))
-            && session
-                .patterns
-                .iter()
-                .all(|pattern| user.allows_channel(pattern, true))
-            && waiting.is_none_or(|spec| user.check(spec, &request).is_ok())
-            && login.feed.is_none_or(|spec| user.check(spec, &[]).is_ok());
-        match is_allowed {
+        match session.may_continue_as(user, &COMMANDS) {
             true => Verdict::Stays,
             false => Verdict::Closes,
         }
@@ -152,10 +133,9 @@ impl Gateway {
     /// Names a client as the caller of the next record of the batch that is being gathered.
     pub(crate) fn name_caller(&mut self, client: ClientId) {
         if let Some(session) = self.sessions.find(client) {
-            push_caller(
-                self.outbox.gathering().records(),
-                &self.access.caller(&session.login),
-            );
+            let is_confirmed = self.access.rounds.is_confirmed(session.login.round());
+            let caller = session.login.caller(is_confirmed);
+            push_caller(self.outbox.gathering().records(), &caller);
         }
     }
 
@@ -173,7 +153,7 @@ impl Gateway {
     /// Closes a connection, and ends its wait at once so that it is handed nothing more.
     fn force_disconnect(&mut self, client: ClientId) {
         let session = self.session(client);
-        session.authenticated = false;
+        session.log_out();
         if session.waits_for_data() {
             self.blocked.abandon(&mut self.sessions, client);
         }

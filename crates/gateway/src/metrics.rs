@@ -121,7 +121,7 @@ pub struct Metrics {
 impl Metrics {
     /// Collects the figures of a node.
     pub fn of(gateway: &Gateway, group: &Group) -> Self {
-        let ready = !gateway.is_stopping && group.is_current();
+        let ready = !gateway.is_stopping() && group.is_current();
         let (store, stats) = (group.store(), &gateway.stats);
         let keyspace = store.stats();
         let databases = 0..kv::DATABASE_COUNT;

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use group::{Applied, Config, Group, MemberChange, Now, PeerMessage};
-use kv::{CommandId, CommandTable, PausedCommand};
+use kv::{CommandId, CommandTable, MemoryRoom, PausedCommand};
 use raft::{NodeId, Random};
 use resp::Encoder;
 
@@ -17,8 +18,8 @@ use crate::outbox::Outbox;
 use crate::outbox::reads::Reads;
 use crate::session::blocked::Deferred;
 use crate::session::output_limits::{OutputLimits, one_reply_bytes_max};
-use crate::session::{Session, Sessions};
-use crate::settings::{ClusterSetting, Settings};
+use crate::session::{Orders, Session, Sessions};
+use crate::settings::{ClusterSetting, QUORATE_SET, Settings};
 use crate::stats::Stats;
 use crate::stats::slowlog::Slowlog;
 use crate::users::Access;
@@ -32,6 +33,9 @@ const HELD_AFTER_US: u64 = 50_000;
 const AUTHENTICATION_DEADLINE_US: u64 = 10_000_000;
 
 /// This node's clients and their requests. None of it is replicated.
+///
+/// The crate sees plain values, and the components that guard their own fields, so that borrows can
+/// split.
 #[derive(Debug)]
 pub struct Gateway {
     pub(crate) config: Config,
@@ -40,7 +44,7 @@ pub struct Gateway {
     pub(crate) settings: Settings,
     pub(crate) output_limits: OutputLimits,
     /// The size above which one reply is given up. It follows the host's free memory.
-    pub(crate) reply_bytes_max: usize,
+    reply_bytes_max: usize,
     /// The time of the input that is being handled.
     pub(crate) now: Now,
     pub(crate) started: Now,
@@ -48,39 +52,39 @@ pub struct Gateway {
     pub(crate) sessions: Sessions,
     pub(crate) watchers: Watchers,
     /// The values that this node's configuration gives for settings of the cluster.
-    pub(crate) cluster_settings: Vec<ClusterSetting>,
+    cluster_settings: Vec<ClusterSetting>,
     /// The connections to peers, for CLUSTER LINKS.
-    pub(crate) links: BTreeMap<NodeId, Link>,
+    links: BTreeMap<NodeId, Link>,
 
     /// Writes on their way into the log.
     pub(crate) outbox: Outbox,
     /// Reads that wait for a read index.
     pub(crate) reads: Reads,
     /// Other requests for the group.
-    pub(crate) requests: Vec<GroupRequest>,
+    requests: Vec<GroupRequest>,
 
     /// Messages to peers.
-    pub(crate) messages: Vec<(NodeId, PeerMessage)>,
+    messages: Vec<(NodeId, PeerMessage)>,
     pub(crate) blocked: BlockedClients,
     /// Requests for the shell to read a snapshot file.
-    pub(crate) backups: Vec<BackupRequest>,
+    backups: Vec<BackupRequest>,
     /// The number of the last batch that carries the members' free memory.
-    pub(crate) room_sequence: u64,
+    room_sequence: u64,
     /// True while the node stops: it takes no more input from clients.
-    pub(crate) is_stopping: bool,
+    is_stopping: bool,
     /// The paused script, with the time at which it first paused.
-    pub(crate) busy: Option<(PausedCommand, u64)>,
-    pub(crate) pause: Option<Pause>,
+    busy: Option<(PausedCommand, u64)>,
+    pause: Option<Pause>,
 
     /// Set by SHUTDOWN.
-    pub(crate) shutdown: Option<Shutdown>,
+    shutdown: Option<Shutdown>,
     /// The steps that this turn has applied, for the simulator.
     pub(crate) applied: Vec<Applied>,
 
     /// Counters for INFO and metrics.
     pub(crate) stats: Stats,
     pub(crate) slowlog: Slowlog,
-    pub(crate) host: HostStats,
+    host: HostStats,
     /// Random numbers that may differ between replicas.
     pub(crate) random: Random,
 }
@@ -94,11 +98,22 @@ pub enum GroupRequest {
     Members(MemberChange, Deferred),
 }
 
+/// The output of a turn, apart from replies. The caller must empty the lists.
+#[derive(Debug)]
+pub struct TurnOutput<'a> {
+    pub orders: &'a mut Orders,
+    /// Requests for snapshot files.
+    pub backups: &'a mut Vec<BackupRequest>,
+    /// The steps that this turn has applied, for the simulator.
+    pub applied: &'a mut Vec<Applied>,
+    pub shutdown: Option<Shutdown>,
+}
+
 /// CLIENT PAUSE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pause {
     /// The end of the pause, in [`Now::mono_us`].
-    pub(crate) until_us: u64,
+    until_us: u64,
     /// True if only writes wait (CLIENT PAUSE … WRITE).
     pub(crate) writes_only: bool,
 }
@@ -141,6 +156,120 @@ impl Gateway {
         }
     }
 
+    /// Queues a request for the group.
+    pub(crate) fn ask_group(&mut self, request: GroupRequest) {
+        self.requests.push(request);
+    }
+
+    /// Queues a message to a peer.
+    pub(crate) fn send_to_peer(&mut self, peer: NodeId, message: PeerMessage) {
+        self.messages.push((peer, message));
+    }
+
+    /// Asks the shell for a step of a backup.
+    pub(crate) fn ask_backup(&mut self, request: BackupRequest) {
+        self.backups.push(request);
+    }
+
+    /// Asks the shell to stop the node at the end of this turn.
+    pub(crate) fn ask_shutdown(&mut self, shutdown: Shutdown) {
+        self.shutdown = Some(shutdown);
+    }
+
+    /// Takes no more input from clients, for good.
+    pub(crate) fn stop_input(&mut self) {
+        self.is_stopping = true;
+    }
+
+    /// Returns the requests for the group that the replica has not taken.
+    pub(crate) fn requests(&self) -> &[GroupRequest] {
+        &self.requests
+    }
+
+    /// Takes the requests that commands have made in this turn.
+    pub fn take_requests(&mut self) -> Vec<GroupRequest> {
+        std::mem::take(&mut self.requests)
+    }
+
+    /// Closes the open batch, and proposes or forwards the unsent ones. `time_ms` is the log's time, if it is known.
+    pub fn send_batches(&mut self, time_ms: Option<u64>, propose: impl FnMut(Bytes, u64) -> bool) {
+        let now_us = self.now.mono_us;
+        self.outbox.close_batch(now_us, self.timeout_us());
+        self.stats.batches_resent +=
+            self.outbox
+                .hand_over(propose, now_us, time_ms, &mut self.messages);
+    }
+
+    /// Returns the messages to peers. The caller must empty the list.
+    #[inline]
+    pub fn messages(&mut self) -> &mut Vec<(NodeId, PeerMessage)> {
+        &mut self.messages
+    }
+
+    /// Returns true if the node is stopping.
+    #[inline]
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
+    /// Ends a turn.
+    pub fn end_turn(&mut self) -> TurnOutput<'_> {
+        TurnOutput {
+            orders: self.sessions.orders(),
+            backups: &mut self.backups,
+            applied: &mut self.applied,
+            shutdown: self.shutdown.take(),
+        }
+    }
+
+    /// Sets the cluster's settings from this node's configuration.
+    pub fn configure_cluster(&mut self, settings: Vec<ClusterSetting>) {
+        self.cluster_settings = settings;
+    }
+
+    /// Returns the configured values that have not reached the log.
+    pub(crate) fn changed_settings(&self, group: &Group) -> impl Iterator<Item = &ClusterSetting> {
+        let settings = self.cluster_settings.iter();
+        settings.filter(|it| group.store().configured_setting(it.setting) != Some(it.value))
+    }
+
+    /// Writes the members' free memory into the log, unless the last such write is still on its way.
+    pub(crate) fn write_memory_room(&mut self, room: MemoryRoom) {
+        let outbox = &mut self.outbox;
+        if outbox.last_applied() >= self.room_sequence || outbox.unapplied_bytes() == 0 {
+            self.room_sequence = outbox.next_sequence();
+            outbox.push_own(QUORATE_SET, room.to_args().iter().map(Vec::as_slice));
+        }
+    }
+
+    /// Notes the bytes that wait to be sent to a peer.
+    #[inline]
+    pub fn set_peer_queue(&mut self, peer: NodeId, bytes: u64) {
+        self.links.entry(peer).or_default().queued_bytes = bytes;
+    }
+
+    /// Notes a new connection to a peer. Batches on the old one may be lost.
+    pub fn peer_connected(&mut self, peer: NodeId) {
+        self.outbox.connection_restored(peer);
+        self.links.entry(peer).or_default().created_ms = self.now.wall_ms;
+    }
+
+    /// Returns the figures of the connection to a peer.
+    pub(crate) fn link(&self, peer: NodeId) -> Link {
+        self.links.get(&peer).copied().unwrap_or_default()
+    }
+
+    /// Returns the shell's last figures about the host.
+    pub(crate) fn host(&self) -> &HostStats {
+        &self.host
+    }
+
+    /// Returns the size above which one reply is given up.
+    #[inline]
+    pub(crate) fn reply_bytes_max(&self) -> usize {
+        self.reply_bytes_max
+    }
+
     /// Returns the session of a connected client. Panics if the client is gone, which the caller
     /// must rule out.
     pub(crate) fn session(&mut self, client: ClientId) -> &mut Session {
@@ -178,6 +307,23 @@ impl Gateway {
         }
     }
 
+    /// Records the paused script. Wakes the clients that a finished one has held back.
+    pub(crate) fn note_busy(&mut self, paused: Option<PausedCommand>) {
+        if self.busy.map(|(command, _)| command) != paused {
+            if self.holds_requests() {
+                self.sessions.wake_stalled();
+            }
+            self.busy = paused.map(|command| (command, self.now.mono_us));
+        }
+    }
+
+    /// Returns the paused script, with the milliseconds since it first paused.
+    #[inline]
+    pub(crate) fn busy_script(&self) -> Option<(PausedCommand, u64)> {
+        let (command, since_us) = self.busy?;
+        Some((command, self.now.since_us(since_us) / 1_000))
+    }
+
     /// Returns true if reads and writes have to wait for a long command at their gateway. There
     /// they can still get BUSY. In the log, queued scripts could not be stopped.
     pub(crate) fn holds_requests(&self) -> bool {
@@ -208,6 +354,35 @@ impl Gateway {
             .send_invalidations(&mut self.sessions, self.now, is_claimed);
     }
 
+    /// Begins CLIENT PAUSE. A new pause never shortens or weakens the current one.
+    pub(crate) fn pause_clients(&mut self, timeout_ms: u64, writes_only: bool) {
+        let until_us = self
+            .now
+            .mono_us
+            .saturating_add(timeout_ms.saturating_mul(1_000));
+        let current = self.pause_in_force();
+        self.pause = Some(Pause {
+            until_us: current.map_or(until_us, |pause| pause.until_us.max(until_us)),
+            writes_only: writes_only && current.is_none_or(|pause| pause.writes_only),
+        });
+    }
+
+    /// Ends CLIENT PAUSE, and wakes the clients.
+    pub(crate) fn unpause_clients(&mut self) {
+        if self.pause.take().is_some() {
+            for client in self.sessions.select(|_| true) {
+                self.sessions.wake(client);
+            }
+        }
+    }
+
+    /// Ends CLIENT PAUSE if its time is over.
+    pub(crate) fn end_overdue_pause(&mut self) {
+        if self.pause_in_force().is_none() {
+            self.unpause_clients();
+        }
+    }
+
     /// Returns the active CLIENT PAUSE, if any.
     pub(crate) fn pause_in_force(&self) -> Option<Pause> {
         self.pause.filter(|pause| pause.until_us > self.now.mono_us)
@@ -216,8 +391,8 @@ impl Gateway {
     pub(crate) fn close_unauthenticated(&mut self) {
         let now_us = self.now.mono_us;
         let late = self.sessions.select(|session| {
-            !session.authenticated
-                && !session.closing
+            !session.is_authenticated()
+                && !session.is_closing()
                 && now_us.saturating_sub(session.connected_us) > AUTHENTICATION_DEADLINE_US
         });
         for client in late {
@@ -252,6 +427,12 @@ impl<'a> Node<'a> {
     #[inline]
     pub fn new(gateway: &'a mut Gateway, group: &'a Group) -> Self {
         Node { gateway, group }
+    }
+
+    /// Takes figures about the host.
+    pub fn set_host_stats(&mut self, host: HostStats) {
+        self.gateway.reply_bytes_max = one_reply_bytes_max(&host, self.group.store().data_bytes());
+        self.gateway.host = host;
     }
 
     /// Returns the session of a connected client: see [`Gateway::session`].

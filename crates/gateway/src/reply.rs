@@ -315,14 +315,11 @@ impl<'a> Runner<'a> {
             // The run ends with its wait.
             return;
         }
-        session.runs_in_flight -= 1;
+        session.end_run();
         match (self.point, &mut session.catch_up) {
             (Point::Log, _) => session.last_logged = LogIndex(group.store().applied()),
             (Point::Failed(failure), Some(catch_up)) => catch_up.failure = Some(failure),
             _ => {}
-        }
-        if session.runs_in_flight == 0 {
-            session.solo = false;
         }
         if !session.input.pending().is_empty() {
             self.gateway.sessions.wake(client);

@@ -6,6 +6,7 @@ pub(crate) mod login;
 pub(crate) mod output_limits;
 mod table;
 pub(crate) mod tracker;
+mod transaction;
 
 use std::collections::BTreeSet;
 
@@ -26,8 +27,11 @@ use self::tracker::Tracker;
 
 pub use self::table::Orders;
 pub(crate) use self::table::Sessions;
+pub(crate) use self::transaction::Multi;
 
 /// The state of one client's connection on its gateway. None of it is replicated.
+///
+/// The crate sees plain values, and the parts that guard their own fields, so that borrows can split.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     /// The id shown by CLIENT ID. It is never reused within a process.
@@ -41,16 +45,16 @@ pub(crate) struct Session {
     pub(crate) last_command: Option<&'static CommandSpec>,
     /// RESP version, by HELLO.
     pub(crate) protocol: Protocol,
-    /// The selected database.
-    pub(crate) db: u8,
+    /// The selected database. Invariant: below [`kv::DATABASE_COUNT`].
+    db: u8,
     /// Set by CLIENT SETNAME or HELLO SETNAME.
-    pub(crate) name: Bytes,
+    pub(crate) name: Label,
     /// Set by CLIENT SETINFO.
-    pub(crate) client_library_name: Bytes,
+    pub(crate) client_library_name: Label,
     /// Set by CLIENT SETINFO.
-    pub(crate) client_library_version: Bytes,
+    pub(crate) client_library_version: Label,
     /// True if the client has authenticated, or needs no password.
-    pub(crate) authenticated: bool,
+    authenticated: bool,
     pub(crate) login: Login,
     /// CLIENT NO-EVICT.
     pub(crate) no_evict: bool,
@@ -59,9 +63,9 @@ pub(crate) struct Session {
     /// CLIENT REPLY.
     pub(crate) reply_mode: ReplyMode,
     /// Open between MULTI and EXEC or DISCARD.
-    pub(crate) multi: Option<Multi>,
+    multi: Option<Multi>,
     /// The watched keys. EXEC, DISCARD and UNWATCH clear them.
-    pub(crate) watches: Vec<Watch>,
+    watches: Vec<Watch>,
     /// Channels of SUBSCRIBE.
     pub(crate) channels: BTreeSet<Bytes>,
     /// Patterns of PSUBSCRIBE.
@@ -79,9 +83,9 @@ pub(crate) struct Session {
     /// The node's own names and values of a CONFIG SET that is on its way through the log.
     pub(crate) local_config: Vec<Vec<u8>>,
     /// True if the client is disconnected once its output is written. Its input is ignored.
-    pub(crate) closing: bool,
+    closing: bool,
     /// The end of a DEBUG SLEEP that ran in a transaction. No request starts before it.
-    pub(crate) asleep_until_us: u64,
+    asleep_until_us: u64,
     /// CLIENT PAUSE holds back the command that comes first in the input.
     pub(crate) is_paused: bool,
     /// The event that the client's command waits for. Only `BlockedClients` sets and clears it.
@@ -95,14 +99,14 @@ pub(crate) struct Session {
     pub(crate) output: OutputBuffer,
     /// The rest of a run of reads, which resumes when the output is written. Invariant: the run is in
     /// flight, and there is output.
-    pub(crate) put_aside: Option<Plan>,
+    put_aside: Option<Plan>,
     /// Runs started and not yet answered.
-    pub(crate) runs_in_flight: u32,
+    runs_in_flight: u32,
     /// True if the runs in flight are in the log, so writes may follow them.
-    pub(crate) writes_in_flight: bool,
+    writes_in_flight: bool,
     /// The run in flight must be answered before another may start. Invariant: a run is in flight
     /// or being cut.
-    pub(crate) solo: bool,
+    solo: bool,
     /// True if the session is in the list of runnable sessions.
     is_runnable: bool,
     /// True if the session is in the list of sessions with output.
@@ -118,9 +122,28 @@ pub(crate) struct CatchUp {
     pub(crate) failure: Option<Failure>,
 }
 
+/// A name that a client gives itself. It has only visible ASCII characters, so CLIENT LIST can show it.
+#[derive(Debug, Default)]
+pub(crate) struct Label(Bytes);
+
+impl Label {
+    /// Returns `None` if `text` has a space or a special character.
+    pub(crate) fn parse(text: &[u8]) -> Option<Label> {
+        let is_visible = text.iter().all(u8::is_ascii_graphic);
+        is_visible.then(|| Label(Bytes::copy_from_slice(text)))
+    }
+
+    pub(crate) fn bytes(&self) -> &Bytes {
+        &self.0
+    }
+}
+
 /// CLIENT REPLY ON | OFF | SKIP.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ReplyMode(Replies);
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ReplyMode {
+enum Replies {
     /// Every command is answered.
     #[default]
     On,
@@ -133,44 +156,37 @@ pub(crate) enum ReplyMode {
 }
 
 impl ReplyMode {
+    /// CLIENT REPLY ON and OFF.
+    pub(crate) fn switch(&mut self, is_on: bool) {
+        self.0 = if is_on { Replies::On } else { Replies::Off };
+    }
+
+    /// CLIENT REPLY SKIP. It changes nothing while replies are off.
+    pub(crate) fn skip_next(&mut self) {
+        if self.0 != Replies::Off {
+            self.0 = Replies::SkipNext;
+        }
+    }
+
     /// A command begins: a transaction counts as one.
     pub(crate) fn begin(&mut self) {
-        if *self == ReplyMode::SkipNext {
-            *self = ReplyMode::Skipping;
+        if self.0 == Replies::SkipNext {
+            self.0 = Replies::Skipping;
         }
     }
 
     /// Returns true if replies are dropped now. CLIENT REPLY takes effect at once, for its own
     /// reply and the rest of its transaction.
     pub(crate) fn is_silent(self) -> bool {
-        matches!(self, ReplyMode::Off | ReplyMode::Skipping)
+        matches!(self.0, Replies::Off | Replies::Skipping)
     }
 
     /// The command has run.
     pub(crate) fn end(&mut self) {
-        if *self == ReplyMode::Skipping {
-            *self = ReplyMode::On;
+        if self.0 == Replies::Skipping {
+            self.0 = Replies::On;
         }
     }
-}
-
-/// Commands queued since MULTI.
-#[derive(Debug, Default)]
-pub(crate) struct Multi {
-    /// The queued commands, encoded one after the other (see [`group::entry::command`]).
-    pub(crate) commands: Vec<u8>,
-    pub(crate) count: u32,
-    /// A command was refused while queueing: EXEC answers EXECABORT.
-    pub(crate) aborted: bool,
-    pub(crate) write_count: u32,
-    /// A queued command reads the keyspace.
-    pub(crate) has_read: bool,
-    /// A queued command concerns the connection, the node or the cluster.
-    pub(crate) has_session: bool,
-    /// A queued command changes the session, so later requests must wait for EXEC.
-    pub(crate) solo: bool,
-    /// The database of the last queued SELECT, if any.
-    pub(crate) db: Option<u8>,
 }
 
 impl Session {
@@ -185,10 +201,94 @@ impl Session {
         }
     }
 
-    /// Drops the queued commands and the watched keys.
-    pub(crate) fn end_transaction(&mut self) {
-        self.multi = None;
-        self.watches.clear();
+    /// Restores the options of a new connection, for RESET.
+    pub(crate) fn reset(&mut self) {
+        self.end_transaction();
+        self.protocol = Protocol::Resp2;
+        self.db = 0;
+        self.name = Label::default();
+        self.login.end_feed();
+        self.no_evict = false;
+        self.no_touch = false;
+        if self.reply_mode.0 != Replies::Skipping {
+            self.reply_mode.switch(true);
+        }
+        self.is_replica_connection = false;
+    }
+
+    /// Selects a database. Returns false if there is no such database.
+    pub(crate) fn select(&mut self, index: i64) -> bool {
+        database(index).map(|db| self.db = db).is_some()
+    }
+
+    /// Counts a run that is now in flight.
+    #[inline]
+    pub(crate) fn begin_run(&mut self, is_logged: bool) {
+        self.runs_in_flight += 1;
+        self.writes_in_flight = is_logged;
+    }
+
+    /// Holds back later requests until the run that is in flight, or being cut, is answered.
+    #[inline]
+    pub(crate) fn run_alone(&mut self) {
+        self.solo = true;
+    }
+
+    /// Counts a run as answered.
+    #[inline]
+    pub(crate) fn end_run(&mut self) {
+        self.runs_in_flight -= 1;
+        self.solo &= self.runs_in_flight > 0;
+    }
+
+    /// Keeps the rest of a run of reads until the output is written.
+    pub(crate) fn put_aside(&mut self, rest: Plan) {
+        self.put_aside = Some(rest);
+    }
+
+    /// Takes the reads that were put aside. Call it when the output is written.
+    #[inline]
+    pub(crate) fn resume_reads(&mut self) -> Option<Plan> {
+        self.put_aside.take()
+    }
+
+    /// Holds back later requests until `until_us`.
+    pub(crate) fn sleep_until(&mut self, until_us: u64) {
+        self.asleep_until_us = until_us;
+    }
+
+    #[inline]
+    pub(crate) fn is_asleep(&self, now_us: u64) -> bool {
+        self.asleep_until_us > now_us
+    }
+
+    /// Returns the selected database.
+    #[inline]
+    pub(crate) fn db(&self) -> u8 {
+        self.db
+    }
+
+    /// Returns true after [`Sessions::close`].
+    #[inline]
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closing
+    }
+
+    /// Returns false if the client is closing, or if a run in flight must be answered first.
+    #[inline]
+    pub(crate) fn takes_requests(&self) -> bool {
+        !self.closing && !self.solo
+    }
+
+    #[inline]
+    pub(crate) fn has_run_in_flight(&self) -> bool {
+        self.runs_in_flight > 0
+    }
+
+    /// Returns true if a write may start: it may follow writes in flight, but not reads.
+    #[inline]
+    pub(crate) fn may_write(&self) -> bool {
+        self.runs_in_flight == 0 || self.writes_in_flight
     }
 
     /// Counts the subscribed channels and patterns, without shard channels, as SUBSCRIBE reports
@@ -242,4 +342,11 @@ impl Session {
             self.runs_in_flight == 0 && !self.input.has_stalled_request() && !self.is_runnable;
         (has_ended || self.waits_for_data()) && self.output.pending().is_empty()
     }
+}
+
+/// Returns the database with this index, if clients may use it.
+fn database(index: i64) -> Option<u8> {
+    u8::try_from(index)
+        .ok()
+        .filter(|db| *db < kv::DATABASE_COUNT)
 }

@@ -3,29 +3,16 @@
 mod settings;
 mod shell;
 
-use bytes::Bytes;
-use group::{Applied, AskCopies, Copies, ForwardRefused, Now, PeerMessage};
+use group::{AskCopies, Copies, ForwardRefused, Now};
 use kv::{MemoryRoom, Store};
 use raft::{LogIndex, NodeId, ReadToken};
 
-use crate::client::{BackupRequest, Shutdown};
 use crate::commands;
 use crate::errors::Failure;
-use crate::node::{Gateway, GroupRequest, Node};
+use crate::node::{Gateway, Node};
 use crate::outbox::plan::Plan;
+use crate::session::Session;
 use crate::session::blocked::{Blocked, WaitEnd};
-use crate::session::{Orders, Session};
-
-/// The output of a turn, apart from replies. The caller must empty the lists.
-#[derive(Debug)]
-pub struct TurnOutput<'a> {
-    pub orders: &'a mut Orders,
-    /// Requests for snapshot files.
-    pub backups: &'a mut Vec<BackupRequest>,
-    /// The steps that this turn has applied, for the simulator.
-    pub applied: &'a mut Vec<Applied>,
-    pub shutdown: Option<Shutdown>,
-}
 
 impl Gateway {
     /// Sets the time of the input that comes next.
@@ -34,31 +21,11 @@ impl Gateway {
         self.now = now;
     }
 
-    /// Takes the requests that commands have made in this turn.
-    pub fn take_requests(&mut self) -> Vec<GroupRequest> {
-        std::mem::take(&mut self.requests)
-    }
-
-    /// Closes the open batch, and proposes or forwards the unsent ones. `time_ms` is the log's time, if it is known.
-    pub fn send_batches(&mut self, time_ms: Option<u64>, propose: impl FnMut(Bytes, u64) -> bool) {
-        let now_us = self.now.mono_us;
-        self.outbox.close_batch(now_us, self.timeout_us());
-        self.stats.batches_resent +=
-            self.outbox
-                .hand_over(propose, now_us, time_ms, &mut self.messages);
-    }
-
     /// Requests the read indexes that logins and reads need.
     pub fn ask_read_indexes(&mut self, mut read_index: impl FnMut(ReadToken) -> bool) {
         self.access.rounds.ask(&mut read_index);
         self.reads
             .ask(read_index, self.now.mono_us, self.timeout_us());
-    }
-
-    /// Returns the messages to peers. The caller must empty the list.
-    #[inline]
-    pub fn messages(&mut self) -> &mut Vec<(NodeId, PeerMessage)> {
-        &mut self.messages
     }
 
     /// Takes the answer to a request for a read index, or `None` for a failure.
@@ -157,24 +124,9 @@ impl Gateway {
         self.settings.feature_level_max
     }
 
-    /// Returns true if the node is stopping.
-    pub fn is_stopping(&self) -> bool {
-        self.is_stopping
-    }
-
     /// Returns true if a client waits for a write, a read or a key.
     pub fn has_waiting_clients(&self) -> bool {
         !self.reads.is_empty() || self.outbox.has_waiting_clients() || self.blocked.keys.is_in_use()
-    }
-
-    /// Ends a turn.
-    pub fn end_turn(&mut self) -> TurnOutput<'_> {
-        TurnOutput {
-            orders: self.sessions.orders(),
-            backups: &mut self.backups,
-            applied: &mut self.applied,
-            shutdown: self.shutdown.take(),
-        }
     }
 }
 
@@ -183,21 +135,24 @@ impl Node<'_> {
     /// that the members' memory calls for.
     pub fn tick(&mut self, is_busy: bool, room: Option<MemoryRoom>) {
         let gateway = &mut *self.gateway;
-        gateway.stats.sample(gateway.now, &gateway.host);
+        let host = *gateway.host();
+        gateway.stats.sample(gateway.now, &host);
         self.end_overdue_waits();
         let gateway = &mut *self.gateway;
-        match gateway.is_stopping {
+        match gateway.is_stopping() {
             // These commands were in flight when the stop began.
             true => gateway.sessions.close_where(Session::waits_for_data),
             false => gateway
                 .watchers
                 .check_freshness(&mut gateway.reads, gateway.now.mono_us),
         }
-        let may_write = !is_busy && !gateway.is_stopping;
+        let may_write = !is_busy && !gateway.is_stopping();
         self.blocking().tick_waits(may_write);
         self.write_configured_settings();
-        self.write_memory_room(room);
-        commands::resume_paused(self);
+        if let Some(room) = room.filter(|_| !self.group.consensus().disk_full) {
+            self.gateway.write_memory_room(room);
+        }
+        self.gateway.end_overdue_pause();
         self.gateway.sessions.wake_stalled();
     }
 
@@ -265,25 +220,19 @@ impl Node<'_> {
             self.group.raft().has_applied_current_term() && gateway.outbox.inherited_applied();
         may_resend
             || gateway.blocked.keys.has_notes()
-            || !gateway.requests.is_empty()
+            || !gateway.requests().is_empty()
             || !gateway.sessions.runnable().is_empty()
             || !gateway.reads.for_log.is_empty()
     }
 
-    /// Records the script that is paused at the end of a turn. Wakes the clients that a finished one has held back.
+    /// Records the script that is paused at the end of a turn.
     pub fn note_busy(&mut self) {
-        let (gateway, paused) = (&mut *self.gateway, self.group.store().paused_command());
-        if gateway.busy.map(|(command, _)| command) != paused {
-            if gateway.holds_requests() {
-                gateway.sessions.wake_stalled();
-            }
-            gateway.busy = paused.map(|command| (command, gateway.now.mono_us));
-        }
+        self.gateway.note_busy(self.group.store().paused_command());
     }
 
     /// Takes no more input, and ends the waits that could last for ever.
     pub fn begin_stop(&mut self) {
-        self.gateway.is_stopping = true;
+        self.gateway.stop_input();
         self.blocking().end_copy_waits();
         self.gateway.sessions.close_where(Session::waits_for_data);
     }

@@ -8,9 +8,6 @@ pub(crate) mod rounds;
 pub(crate) mod sources;
 
 use bytes::Bytes;
-use kv::users::{Caller, Proof};
-
-use crate::session::login::Login;
 
 use self::rounds::Rounds;
 use self::sources::Sources;
@@ -26,18 +23,4 @@ pub(crate) struct Access {
     pub(crate) clear_password: Option<Bytes>,
     /// The users have changed since the last tick.
     pub(crate) has_changed: bool,
-}
-
-impl Access {
-    /// The caller that the writes of a login name in the log.
-    pub(crate) fn caller(&self, login: &Login) -> Caller {
-        let proof = match self.rounds.is_confirmed(login.round) {
-            true => Proof::Confirmed,
-            false => Proof::Password(login.password),
-        };
-        Caller {
-            user: login.user,
-            proof,
-        }
-    }
 }

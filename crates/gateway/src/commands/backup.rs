@@ -13,7 +13,7 @@ pub(super) fn begin(node: &mut Node, deferred: Deferred) {
     match parse(&deferred.args()) {
         Ok(step) => {
             let client = deferred.client;
-            node.gateway.backups.push(BackupRequest { client, step });
+            node.gateway.ask_backup(BackupRequest { client, step });
             node.gateway.wait_for(deferred, Awaited::Backup, None);
         }
         Err(text) => node.gateway.answer(deferred, |out| out.error(text)),

@@ -1,10 +1,8 @@
 //! The CLIENT command. LIST and KILL have their own modules.
 
-use bytes::Bytes;
 use kv::{UnblockReply, WaitId};
 
-use crate::node::Pause;
-use crate::session::ReplyMode;
+use crate::session::Label;
 use crate::session::blocked::{Blocked, WaitEnd};
 
 use super::prelude::*;
@@ -178,11 +176,6 @@ pub(super) static ROWS: &[CommandSpec] = &[
 pub(super) const BAD_NAME: &str =
     "ERR Client names cannot contain spaces, newlines or special characters.";
 
-/// Returns true if `text` has only visible ASCII characters.
-pub(super) fn is_printable(text: &[u8]) -> bool {
-    text.iter().all(u8::is_ascii_graphic)
-}
-
 /// `CLIENT ID`
 fn id(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     out.integer(node.session(client).id as i64);
@@ -190,16 +183,16 @@ fn id(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>)
 
 /// `CLIENT SETNAME connection-name`; an empty name is none.
 fn setname(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if !is_printable(args[2]) {
+    let Some(name) = Label::parse(args[2]) else {
         return out.error(BAD_NAME);
-    }
-    node.session(client).name = Bytes::copy_from_slice(args[2]);
+    };
+    node.session(client).name = name;
     out.ok();
 }
 
 /// `CLIENT GETNAME`
 fn getname(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    match &node.session(client).name[..] {
+    match &node.session(client).name.bytes()[..] {
         b"" => out.null(),
         name => out.bulk(name),
     }
@@ -213,11 +206,11 @@ fn setinfo(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<
         attribute if is(attribute, "lib-ver") => &mut session.client_library_version,
         unknown => return error_about(out, "ERR Unrecognized option '", unknown, "'"),
     };
-    if !is_printable(args[3]) {
+    let Some(label) = Label::parse(args[3]) else {
         let after = " cannot contain spaces, newlines or special characters.";
         return error_about(out, "ERR ", args[2], after);
-    }
-    *field = Bytes::copy_from_slice(args[3]);
+    };
+    *field = label;
     out.ok();
 }
 
@@ -246,20 +239,16 @@ fn reply(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_
     let session = node.session(client);
     match args[2] {
         mode if is(mode, "on") => {
-            session.reply_mode = ReplyMode::On;
+            session.reply_mode.switch(true);
             out.ok();
         }
-        mode if is(mode, "off") => session.reply_mode = ReplyMode::Off,
-        mode if is(mode, "skip") => {
-            if session.reply_mode != ReplyMode::Off {
-                session.reply_mode = ReplyMode::SkipNext;
-            }
-        }
+        mode if is(mode, "off") => session.reply_mode.switch(false),
+        mode if is(mode, "skip") => session.reply_mode.skip_next(),
         _ => out.error(SYNTAX),
     }
 }
 
-/// `CLIENT PAUSE timeout [WRITE | ALL]`. A new pause never shortens or weakens the current one.
+/// `CLIENT PAUSE timeout [WRITE | ALL]`
 ///
 /// It holds only this node's clients. A paused leader also stops active expiry. A read or write can
 /// still expire a key, because all nodes must give the same answer.
@@ -279,36 +268,14 @@ fn pause(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'
     let Ok(timeout_ms) = u64::try_from(timeout_ms) else {
         return out.error("ERR timeout is negative");
     };
-    let now_us = node.gateway.now.mono_us;
-    let until_us = now_us.saturating_add(timeout_ms.saturating_mul(1_000));
-    let current = node.gateway.pause_in_force();
-    node.gateway.pause = Some(Pause {
-        until_us: current.map_or(until_us, |pause| pause.until_us.max(until_us)),
-        writes_only: writes_only && current.is_none_or(|pause| pause.writes_only),
-    });
+    node.gateway.pause_clients(timeout_ms, writes_only);
     out.ok();
 }
 
 /// `CLIENT UNPAUSE`
 fn unpause(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    if node.gateway.pause.take().is_some() {
-        wake_all(node);
-    }
+    node.gateway.unpause_clients();
     out.ok();
-}
-
-/// Ends CLIENT PAUSE when its time is over, and wakes the clients. Called every tick.
-pub(crate) fn resume_paused(node: &mut Node) {
-    if node.gateway.pause.is_some() && node.gateway.pause_in_force().is_none() {
-        node.gateway.pause = None;
-        wake_all(node);
-    }
-}
-
-fn wake_all(node: &mut Node) {
-    for client in node.gateway.sessions.select(|_| true) {
-        node.gateway.sessions.wake(client);
-    }
 }
 
 /// Disconnects clients that have sent nothing for longer than CONFIG's `timeout`. Subscribers are
@@ -321,7 +288,7 @@ pub(crate) fn close_idle(node: &mut Node) {
     let now_us = node.gateway.now.mono_us;
     node.gateway.sessions.close_where(|session| {
         let is_subscriber = session.is_listener();
-        let is_waiting = session.runs_in_flight > 0 || session.is_blocked();
+        let is_waiting = session.has_run_in_flight() || session.is_blocked();
         !is_subscriber && !is_waiting && now_us.saturating_sub(session.active_us) > idle_us_max
     });
 }

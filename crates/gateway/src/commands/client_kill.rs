@@ -20,7 +20,7 @@ struct Filter<'a> {
 impl Filter<'_> {
     fn fits(&self, session: &Session) -> bool {
         self.id.is_none_or(|id| id == session.id)
-            && self.user.is_none_or(|user| user == session.login.user)
+            && self.user.is_none_or(|user| user == session.login.user())
             && self
                 .addr
                 .is_none_or(|addr| addr == session.info.peer_addr.as_bytes())
@@ -57,7 +57,7 @@ fn kill_matching(node: &mut Node, caller: ClientId, filter: &Filter<'_>) -> i64 
         .sessions
         .iter()
         .filter(|(client, session)| {
-            !session.closing && filter.fits(session) && (filter.with_self || *client != caller)
+            !session.is_closing() && filter.fits(session) && (filter.with_self || *client != caller)
         })
         .map(|(client, _)| client)
         .collect();

@@ -96,14 +96,8 @@ pub(super) fn list(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut
 /// A connection in the format of Redis 7.2. `fd` is the shell's and not known here.
 pub(super) fn line(session: &Session, now: Now) -> String {
     let seconds_since = |us: u64| now.mono_us.saturating_sub(us) / 1_000_000;
-    let multi_bytes = session
-        .multi
-        .as_ref()
-        .map_or(0, |multi| multi.commands.len());
-    let queued = session
-        .multi
-        .as_ref()
-        .map_or(-1, |multi| i64::from(multi.count));
+    let multi_bytes = session.queued_bytes();
+    let queued = session.multi().map_or(-1, |multi| i64::from(multi.count));
     let input = session.input.taken_bytes + session.input.pending().len();
     let output = session.output.pending().len();
     let total_bytes = size_of::<Session>()
@@ -123,11 +117,11 @@ pub(super) fn line(session: &Session, now: Now) -> String {
         session.id,
         session.info.peer_addr,
         session.info.local_addr,
-        String::from_utf8_lossy(&session.name),
+        String::from_utf8_lossy(session.name.bytes()),
         seconds_since(session.connected_us),
         seconds_since(session.active_us),
         flags(session),
-        session.db,
+        session.db(),
         session.channels.len(),
         session.patterns.len(),
         session.shard_channels.len(),
@@ -138,8 +132,8 @@ pub(super) fn line(session: &Session, now: Now) -> String {
             Protocol::Resp2 => 2,
             Protocol::Resp3 => 3,
         },
-        String::from_utf8_lossy(&session.client_library_name),
-        String::from_utf8_lossy(&session.client_library_version),
+        String::from_utf8_lossy(session.client_library_name.bytes()),
+        String::from_utf8_lossy(session.client_library_version.bytes()),
     )
 }
 
@@ -149,12 +143,12 @@ fn flags(session: &Session) -> String {
     let facts = [
         (session.is_monitor, 'O'),
         (ClientType::of(session) == ClientType::PubSub, 'P'),
-        (session.multi.is_some(), 'x'),
+        (session.multi().is_some(), 'x'),
         (session.is_blocked(), 'b'),
         (tracker.is_some(), 't'),
         (tracker.is_some_and(|it| it.is_redirect_broken), 'R'),
         (tracker.is_some_and(|it| it.mode == Mode::Broadcast), 'B'),
-        (session.closing, 'c'),
+        (session.is_closing(), 'c'),
         (session.no_evict, 'e'),
         (session.no_touch, 'T'),
     ];

@@ -512,7 +512,7 @@ fn links(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<
     out.array(2 * linked.len());
     for id in linked {
         let name = node_name(node, id);
-        let link = node.gateway.links.get(&id).copied().unwrap_or_default();
+        let link = node.gateway.link(id);
         for (direction, queued_bytes) in [("to", link.queued_bytes), ("from", 0)] {
             out.map(6);
             text_field(out, "direction", direction);

@@ -1,12 +1,10 @@
 //! PING, ECHO, QUIT, RESET, HELLO, AUTH, SELECT.
 
-use bytes::Bytes;
-use kv::DATABASE_COUNT;
 use resp::Protocol;
 
-use crate::session::ReplyMode;
+use crate::session::Label;
 
-use super::client::{BAD_NAME, is_printable};
+use super::client::BAD_NAME;
 use super::cluster::is_standalone;
 use super::password::{WRONGPASS, authenticate};
 use super::prelude::*;
@@ -115,17 +113,7 @@ fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'
         return;
     };
     node.gateway.watchers.pubsub.remove_client(client, session);
-    session.end_transaction();
-    session.protocol = Protocol::Resp2;
-    session.db = 0;
-    session.name = Bytes::new();
-    session.login.feed = None;
-    session.no_evict = false;
-    session.no_touch = false;
-    if session.reply_mode != ReplyMode::Skipping {
-        session.reply_mode = ReplyMode::On;
-    }
-    session.is_replica_connection = false;
+    session.reset();
     node.gateway
         .watchers
         .stop_watching(&mut node.gateway.sessions, client);
@@ -160,12 +148,9 @@ fn select(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'
         return out
             .error("ERR value is out of range, value must between -2147483648 and 2147483647");
     }
-    match u8::try_from(index) {
-        Ok(db) if db < DATABASE_COUNT => {
-            node.session(client).db = db;
-            out.ok();
-        }
-        _ => out.error("ERR DB index is out of range"),
+    match node.session(client).select(index) {
+        true => out.ok(),
+        false => out.error("ERR DB index is out of range"),
     }
 }
 
@@ -174,7 +159,7 @@ fn select(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'
 struct Hello<'a> {
     protocol: Option<Protocol>,
     login: Option<(&'a [u8], &'a [u8])>,
-    name: Option<&'a [u8]>,
+    name: Option<Label>,
 }
 
 /// `HELLO [protover [AUTH username password] [SETNAME clientname]]`. Nothing changes unless all of
@@ -190,11 +175,11 @@ fn hello(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_
     }
     let requires_authentication = !node.default_user().accepts(None);
     let session = node.session(client);
-    if requires_authentication && !session.authenticated {
+    if requires_authentication && !session.is_authenticated() {
         return out.error(HELLO_NOAUTH);
     }
     if let Some(name) = hello.name {
-        session.name = Bytes::copy_from_slice(name);
+        session.name = name;
     }
     if let Some(protocol) = hello.protocol {
         session.protocol = protocol;
@@ -230,10 +215,10 @@ fn parse_hello<'a>(args: &[&'a [u8]], out: &mut Encoder<'_>) -> Option<Hello<'a>
                 rest
             }
             [_, name, rest @ ..] if is(option, "SETNAME") => {
-                if !is_printable(name) {
+                let Some(name) = Label::parse(name) else {
                     out.error(BAD_NAME);
                     return None;
-                }
+                };
                 hello.name = Some(name);
                 rest
             }

@@ -54,7 +54,8 @@ fn sleep_in_transaction(node: &mut Node, client: ClientId, args: &[&[u8]], out: 
     let Some(sleep_us) = sleep_us(args) else {
         return out.error(TOO_LONG);
     };
-    node.session(client).asleep_until_us = node.gateway.now.mono_us + sleep_us;
+    let until_us = node.gateway.now.mono_us + sleep_us;
+    node.session(client).sleep_until(until_us);
     out.ok();
 }
 

@@ -21,9 +21,8 @@ impl Gateway {
     ) -> Deferred {
         let session = self.session(client);
         session.reply_mode.begin();
-        session.runs_in_flight += 1;
-        session.writes_in_flight = false;
-        session.solo = true;
+        session.begin_run(false);
+        session.run_alone();
         Deferred {
             client,
             spec,
@@ -96,8 +95,7 @@ impl Gateway {
         let Some(session) = self.sessions.find_mut(client) else {
             return;
         };
-        session.runs_in_flight -= 1;
-        session.solo = false;
+        session.end_run();
         let mut reply = Vec::new();
         let mut out = Encoder::new(&mut reply, session.protocol);
         let args = deferred.args();

@@ -199,7 +199,7 @@ fn clients(node: &Node, fields: &mut Fields) {
 
 fn memory(node: &Node, fields: &mut Fields) {
     let store = node.group.store();
-    let host = &node.gateway.host;
+    let host = node.gateway.host();
     let peak = host.rss_peak_bytes.max(host.rss_bytes);
     let clients = client_bytes(node);
     let overhead = clients + store.keyspace_bytes() as u64;
@@ -248,7 +248,7 @@ fn memory(node: &Node, fields: &mut Fields) {
 
 fn stats(node: &Node, fields: &mut Fields) {
     let (gateway, stats) = (&node.gateway, &node.gateway.stats);
-    let (host, base, pubsub) = (&gateway.host, &stats.base, &gateway.watchers.pubsub);
+    let (host, base, pubsub) = (gateway.host(), &stats.base, &gateway.watchers.pubsub);
     let connections = gateway.sessions.total().saturating_sub(base.connections);
     let store = node.group.store().stats();
     let rates = &stats.rates;
@@ -367,8 +367,8 @@ fn link_to_leader(node: &Node, fields: &mut Fields) {
 
 fn cpu(node: &Node, fields: &mut Fields) {
     let seconds = |us: u64| format!("{}.{:06}", us / 1_000_000, us % 1_000_000);
-    fields.add("used_cpu_sys", seconds(node.gateway.host.cpu_sys_us));
-    fields.add("used_cpu_user", seconds(node.gateway.host.cpu_user_us));
+    fields.add("used_cpu_sys", seconds(node.gateway.host().cpu_sys_us));
+    fields.add("used_cpu_user", seconds(node.gateway.host().cpu_user_us));
     fields.add("used_cpu_sys_children", "0.000000");
     fields.add("used_cpu_user_children", "0.000000");
 }

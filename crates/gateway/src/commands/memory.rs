@@ -30,10 +30,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "memory").subcommands(&[
 /// Bytes that buffers of clients hold.
 pub(super) fn client_bytes(node: &Node) -> u64 {
     let buffers = node.gateway.sessions.iter().map(|(_, session)| {
-        let queued = session
-            .multi
-            .as_ref()
-            .map_or(0, |multi| multi.commands.capacity());
+        let queued = session.multi().map_or(0, |multi| multi.commands.capacity());
         session.input.buffer.capacity() + session.output.buffer.capacity() + queued
     });
     buffers.sum::<usize>() as u64
@@ -41,7 +38,7 @@ pub(super) fn client_bytes(node: &Node) -> u64 {
 
 /// `MEMORY DOCTOR`
 fn doctor(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let host = node.gateway.host;
+    let host = node.gateway.host();
     let clients = client_bytes(node);
     if host.system_memory_bytes > 0 && host.rss_bytes > host.system_memory_bytes / 4 * 3 {
         return text(
@@ -70,8 +67,8 @@ fn malloc_stats(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut 
 fn stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let store = node.group.store();
     let keys: usize = (0..kv::DATABASE_COUNT).map(|db| store.key_count(db)).sum();
-    let total = node.gateway.host.rss_bytes;
-    let peak = node.gateway.host.rss_peak_bytes.max(total);
+    let total = node.gateway.host().rss_bytes;
+    let peak = node.gateway.host().rss_peak_bytes.max(total);
     let clients = client_bytes(node);
     let overhead = clients + store.keyspace_bytes() as u64;
     let dataset = total.saturating_sub(overhead);

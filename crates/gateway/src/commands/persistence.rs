@@ -47,8 +47,7 @@ const SAVE_IN_PROGRESS: &str = "ERR Background save already in progress";
 /// `SAVE`: replies when the snapshot is durable. Only this connection waits for it.
 fn save(node: &mut Node, deferred: Deferred) {
     node.gateway
-        .requests
-        .push(GroupRequest::Snapshot(Some(deferred)));
+        .ask_group(GroupRequest::Snapshot(Some(deferred)));
 }
 
 impl Gateway {
@@ -77,7 +76,7 @@ pub(super) fn poll_save(node: &Node, name: u64, out: &mut Encoder<'_>) {
 
 /// Returns true if a snapshot is requested or under way.
 fn is_saving(node: &Node) -> bool {
-    let mut requests = node.gateway.requests.iter();
+    let mut requests = node.gateway.requests().iter();
     node.group.compaction().is_running()
         || requests.any(|request| matches!(request, GroupRequest::Snapshot(_)))
 }
@@ -92,7 +91,7 @@ fn bgsave(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<
     if is_saving(node) {
         return out.error(SAVE_IN_PROGRESS);
     }
-    node.gateway.requests.push(GroupRequest::Snapshot(None));
+    node.gateway.ask_group(GroupRequest::Snapshot(None));
     out.simple("Background saving started");
 }
 
@@ -139,11 +138,11 @@ pub(super) fn info(node: &Node, fields: &mut Fields) {
         "aof_last_write_status",
         status(!node.group.consensus().disk_full),
     );
-    fields.add("aof_current_size", node.gateway.host.log_bytes);
+    fields.add("aof_current_size", node.gateway.host().log_bytes);
     fields.add("snapshot_index", last.map_or(0, |last| last.last.index.0));
     fields.add("snapshot_bytes", last.map_or(0, |last| last.bytes));
-    fields.add("snapshot_disk_bytes", node.gateway.host.snapshot_bytes);
-    fields.add("log_disk_bytes", node.gateway.host.log_bytes);
+    fields.add("snapshot_disk_bytes", node.gateway.host().snapshot_bytes);
+    fields.add("log_disk_bytes", node.gateway.host().log_bytes);
     fields.add("log_first_index", node.group.consensus().first.0);
     fields.add("log_bytes_since_snapshot", compaction.log_bytes());
 }

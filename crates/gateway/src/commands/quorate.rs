@@ -109,8 +109,7 @@ fn change_members(node: &mut Node, deferred: Deferred) {
     match parse_change(&deferred.args()) {
         Ok(request) => node
             .gateway
-            .requests
-            .push(GroupRequest::Members(request, deferred)),
+            .ask_group(GroupRequest::Members(request, deferred)),
         Err(text) => node.gateway.answer(deferred, |out| out.error(text)),
     }
 }

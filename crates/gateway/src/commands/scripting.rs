@@ -54,7 +54,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
 fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let (libraries, functions) = node.group.store().function_counts();
     let running = node.group.store().running_function();
-    if running.is_none() && node.gateway.busy.is_some() {
+    if running.is_none() && node.gateway.busy_script().is_some() {
         return out.error(BUSY_SCRIPT);
     }
     out.map(2);
@@ -62,10 +62,7 @@ fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut
     match running {
         None => out.null(),
         Some((name, request)) => {
-            let since_us = node
-                .gateway
-                .busy
-                .map_or(node.gateway.now.mono_us, |(_, since_us)| since_us);
+            let duration_ms = node.gateway.busy_script().map_or(0, |(_, ms)| ms);
             out.map(3);
             text_field(out, "name", &name);
             key(out, "command");
@@ -73,11 +70,7 @@ fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut
             for argument in &request {
                 out.bulk(argument);
             }
-            integer_field(
-                out,
-                "duration_ms",
-                (node.gateway.now.since_us(since_us) / 1_000) as i64,
-            );
+            integer_field(out, "duration_ms", duration_ms as i64);
         }
     }
     key(out, "engines");

@@ -234,7 +234,7 @@ fn shutdown(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encode
     if abort {
         return out.error("ERR No shutdown in progress.");
     }
-    node.gateway.shutdown = Some(Shutdown {
+    node.gateway.ask_shutdown(Shutdown {
         now: nosave || at_once,
     });
 }

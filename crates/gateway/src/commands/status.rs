@@ -43,7 +43,7 @@ pub(super) fn section(node: &Node, fields: &mut Fields) {
             ),
         );
     }
-    if let Some((command, since_us)) = node.gateway.busy
+    if let Some((command, duration_ms)) = node.gateway.busy_script()
         && let Some((name, is_killable)) = node.group.store().paused_script()
     {
         fields.add(
@@ -56,7 +56,7 @@ pub(super) fn section(node: &Node, fields: &mut Fields) {
                     "script"
                 },
                 name.escape_ascii(),
-                node.gateway.now.since_us(since_us) / 1_000,
+                duration_ms,
                 u8::from(is_killable)
             ),
         );

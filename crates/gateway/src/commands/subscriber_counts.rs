@@ -108,8 +108,7 @@ impl Node<'_> {
             if counts.is_some() && can_answer && peer != self.gateway.config.node {
                 unanswered.insert(peer);
                 self.gateway
-                    .messages
-                    .push((peer, PeerMessage::AskSubscribers(ask.clone())));
+                    .send_to_peer(peer, PeerMessage::AskSubscribers(ask.clone()));
             }
         }
         let awaited = Awaited::Subscribers(Tally {
@@ -129,8 +128,7 @@ impl Node<'_> {
             let counts = encode(&query.count(&self.gateway.watchers.pubsub));
             let answer = Subscribers { id: ask.id, counts };
             self.gateway
-                .messages
-                .push((from, PeerMessage::Subscribers(answer)));
+                .send_to_peer(from, PeerMessage::Subscribers(answer));
         }
     }
 

@@ -128,7 +128,7 @@ impl TestNode {
                 return reply;
             }
         };
-        if !session.authenticated && !super::allowed_without_authentication(spec) {
+        if !session.is_authenticated() && !super::allowed_without_authentication(spec) {
             out.error(super::NOAUTH);
             return reply;
         }

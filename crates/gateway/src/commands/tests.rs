@@ -5,8 +5,7 @@ use group::entry::batch::Watch;
 use kv::Handler;
 
 use crate::client::Shutdown;
-use crate::node::{Gateway, Pause};
-use crate::session::{Multi, ReplyMode};
+use crate::node::Gateway;
 
 use super::testing::TestNode;
 use super::*;
@@ -179,22 +178,21 @@ fn reset_leaves_nothing_of_the_session() {
     node.reply(client, "SELECT 3");
     node.reply(client, "CLIENT SETNAME me");
     let session = node.session(client);
-    session.multi = Some(Multi::default());
-    session.watches = vec![Watch {
+    session.begin_transaction();
+    session.watch(std::iter::once(Watch {
         db: 0,
         key: bytes::Bytes::new(),
         version: 1,
-    }];
-    session.reply_mode = ReplyMode::SkipNext;
+    }));
+    session.reply_mode.skip_next();
     assert_eq!(node.reply(client, "RESET"), "+RESET\\r\\n");
     let session = node.session(client);
     assert_eq!(session.protocol, resp::Protocol::Resp2);
-    assert_eq!(
-        (session.db, session.name.len(), session.watches.len()),
-        (0, 0, 0)
-    );
-    assert!(session.multi.is_none() && session.channels.is_empty());
-    assert_eq!(session.reply_mode, ReplyMode::On);
+    assert_eq!((session.db(), session.name.bytes().len()), (0, 0));
+    assert!(session.multi().is_none() && session.channels.is_empty());
+    assert!(session.end_transaction().1.is_empty());
+    session.reply_mode.begin();
+    assert!(!session.reply_mode.is_silent());
     assert_eq!(
         node.gateway
             .watchers
@@ -258,20 +256,15 @@ fn client_kill_spares_the_caller_unless_told() {
 fn a_pause_is_neither_shortened_nor_weakened_and_ends() {
     let mut node = TestNode::alone();
     let client = node.connect();
-    let start_us = node.gateway.now.mono_us;
     node.reply(client, "CLIENT PAUSE 100");
     node.reply(client, "CLIENT PAUSE 10 WRITE");
-    let expected = Pause {
-        until_us: start_us + 100_000,
-        writes_only: false,
-    };
-    assert_eq!(node.gateway.pause, Some(expected));
+    assert!(!node.gateway.pause_in_force().expect("paused").writes_only);
     node.gateway.now.mono_us += 99_999;
-    resume_paused(&mut node.view());
-    assert!(node.gateway.pause.is_some() && node.gateway.sessions.runnable().is_empty());
+    node.gateway.end_overdue_pause();
+    assert!(node.gateway.is_paused() && node.gateway.sessions.runnable().is_empty());
     node.gateway.now.mono_us += 1;
-    resume_paused(&mut node.view());
-    assert!(node.gateway.pause.is_none());
+    node.gateway.end_overdue_pause();
+    assert!(!node.gateway.is_paused());
     assert_eq!(*node.gateway.sessions.runnable(), [client]);
 }
 
@@ -293,10 +286,14 @@ fn reply_modes_are_kept_by_the_session() {
     let mut node = TestNode::alone();
     let client = node.connect();
     assert_eq!(node.reply(client, "CLIENT REPLY SKIP"), "");
-    assert_eq!(node.session(client).reply_mode, ReplyMode::SkipNext);
+    node.session(client).reply_mode.begin();
+    assert!(node.session(client).reply_mode.is_silent());
     assert_eq!(node.reply(client, "CLIENT REPLY OFF"), "");
     assert_eq!(node.reply(client, "CLIENT REPLY SKIP"), "");
-    assert_eq!(node.session(client).reply_mode, ReplyMode::Off);
+    let mode = &mut node.session(client).reply_mode;
+    mode.begin();
+    mode.end();
+    assert!(mode.is_silent());
     assert_eq!(node.reply(client, "CLIENT REPLY ON"), "+OK\\r\\n");
 }
 
@@ -663,9 +660,15 @@ fn shutdown_is_handed_to_the_shell() {
     let mut node = TestNode::alone();
     let client = node.connect();
     assert_eq!(node.reply(client, "SHUTDOWN"), "");
-    assert_eq!(node.gateway.shutdown, Some(Shutdown { now: false }));
+    assert_eq!(
+        node.gateway.end_turn().shutdown,
+        Some(Shutdown { now: false })
+    );
     assert_eq!(node.reply(client, "SHUTDOWN NOSAVE"), "");
-    assert_eq!(node.gateway.shutdown, Some(Shutdown { now: true }));
+    assert_eq!(
+        node.gateway.end_turn().shutdown,
+        Some(Shutdown { now: true })
+    );
 }
 
 #[test]
@@ -674,7 +677,8 @@ fn debug_sleep_in_a_transaction_holds_back_what_follows() {
     let client = node.connect();
     assert_eq!(node.reply(client, "DEBUG SLEEP 0.5"), "+OK\\r\\n");
     let until_us = node.gateway.now.mono_us + 500_000;
-    assert_eq!(node.session(client).asleep_until_us, until_us);
+    let session = node.session(client);
+    assert!(session.is_asleep(until_us - 1) && !session.is_asleep(until_us));
     assert!(
         node.reply(client, "DEBUG SLEEP 1e30")
             .starts_with("-ERR DEBUG SLEEP takes")

@@ -89,24 +89,13 @@ pub(crate) fn watch(
     out: &mut Encoder<'_>,
 ) {
     let store = node.group.store();
-    let watches = &mut node.gateway.session(client).watches;
-    watches.extend(command.args[1..].iter().map(|key| Watch {
-        db: command.db,
-        key: Bytes::copy_from_slice(key),
-        version: store.version(command.db, key),
-    }));
-    // The sort is stable, so a key that is watched twice keeps its first version.
-    watches.sort_by(|left, right| (left.db, &left.key).cmp(&(right.db, &right.key)));
-    watches.dedup_by(|left, right| left.db == right.db && left.key == right.key);
+    node.session(client)
+        .watch(command.args[1..].iter().map(|key| Watch {
+            db: command.db,
+            key: Bytes::copy_from_slice(key),
+            version: store.version(command.db, key),
+        }));
     out.ok();
-}
-
-/// Bytes that a transaction takes in a batch beside its commands.
-pub(crate) fn overhead(watches: &[Watch]) -> usize {
-    10 + watches
-        .iter()
-        .map(|watch| 13 + watch.key.len())
-        .sum::<usize>()
 }
 
 /// Adds a transaction's commands after its `Exec` step.

@@ -71,20 +71,20 @@ impl Node<'_> {
         let users = self.group.store().users();
         let session = self.session(client);
         let logs_in = spec.flags.contains(CommandFlags::NO_AUTH);
-        if !session.authenticated && !logs_in {
+        if !session.is_authenticated() && !logs_in {
             // The caller answers NOAUTH.
             return Continue(None);
         }
         let denial = users
-            .by_id(session.login.user)
+            .by_id(session.login.user())
             .and_then(|user| user.check(spec, args).err());
-        let (round, connected_us) = (session.login.round, session.connected_us);
+        let (round, connected_us) = (session.login.round(), session.connected_us);
         let is_local = matches!(spec.handler, Handler::Session);
         // A wait here would add to the deadline of the reads and writes behind it. PING reveals
         // nothing, and a transaction is checked again when it runs.
         let is_harmless = spec.name == "ping"
             || spec.acl.contains(kv::AclCategories::TRANSACTION)
-            || session.multi.is_some();
+            || session.multi().is_some();
         let is_exposed =
             is_local && !is_harmless && !self.gateway.access.rounds.is_confirmed(round);
         let is_admin = spec.flags.contains(CommandFlags::ADMIN) && spec.name != "members";
@@ -103,7 +103,7 @@ impl Node<'_> {
             return Break(Taken::No);
         }
         if let Some(denial) = denial {
-            let context = match self.session(client).multi {
+            let context = match self.session(client).multi() {
                 Some(_) => Context::Transaction,
                 None => Context::Request,
             };
@@ -117,7 +117,7 @@ impl Node<'_> {
                 denial.error(Context::Request).into(),
             ));
         }
-        self.note_lasting(client, spec, args);
+        self.session(client).login.note_lasting(spec, args);
         if !is_admin {
             return Continue(None);
         }
@@ -192,19 +192,6 @@ impl Node<'_> {
                 || consensus.applied < consensus.commit
                 || has_just_started
                 || has_just_joined)
-    }
-
-    /// Remembers a request that keeps sending data to its client. A change of rights checks it again.
-    fn note_lasting(&mut self, client: ClientId, spec: &'static CommandSpec, args: &[&[u8]]) {
-        let login = &mut self.session(client).login;
-        match spec.name {
-            _ if spec.flags.contains(CommandFlags::BLOCKING) => {
-                login.blocking_request = args.iter().map(|arg| arg.to_vec()).collect()
-            }
-            "monitor" => login.feed = Some(spec),
-            "tracking" => login.feed = login.feed.or(Some(spec)),
-            _ => {}
-        }
     }
 
     /// Finds the change of users that a request stands for. The error is its reply.
@@ -282,7 +269,7 @@ impl Node<'_> {
             return Err(failed("duplicate parameter"));
         };
         if others.len() > 1 {
-            if self.session(client).multi.is_some() {
+            if self.session(client).multi().is_some() {
                 return Err(failed("in a transaction it needs a CONFIG SET of its own"));
             }
             let command = Command {

@@ -64,7 +64,8 @@ impl Node<'_> {
     #[inline]
     pub(super) fn take_caught_up(&mut self, client: ClientId) -> Option<CatchUp> {
         let session = self.gateway.sessions.find_mut(client)?;
-        session.catch_up.take_if(|_| session.runs_in_flight == 0)
+        let has_ended = !session.has_run_in_flight();
+        session.catch_up.take_if(|_| has_ended)
     }
 
     /// Keeps that outcome for the requests that still wait, for example until the users are confirmed.

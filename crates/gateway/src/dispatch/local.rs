@@ -23,7 +23,7 @@ impl Node<'_> {
         if !self.may_join(client, run) {
             return Taken::No;
         }
-        let db = self.session(client).db;
+        let db = self.session(client).db();
         match (schedule, run.target) {
             (Schedule::AfterCopies, Target::Undecided)
                 if commands::waits_for_copies(self, client, args) =>
@@ -33,7 +33,9 @@ impl Node<'_> {
             (Schedule::InPlace, Target::Reads | Target::Log) | (Schedule::ReadAlone, _) => {
                 self.target_reads(run);
                 self.plan(run).session(client, spec.id, db, args);
-                self.session(client).solo |= schedule == Schedule::ReadAlone;
+                if schedule == Schedule::ReadAlone {
+                    self.session(client).run_alone();
+                }
                 Taken::Yes
             }
             (_, Target::Undecided) => {
@@ -140,7 +142,7 @@ impl Node<'_> {
         error: &resp::ProtocolError,
     ) -> bool {
         let session = self.session(client);
-        if run.target == Target::Undecided && session.runs_in_flight > 0 {
+        if run.target == Target::Undecided && session.has_run_in_flight() {
             return false;
         }
         let mut reply = Vec::new();
@@ -158,7 +160,7 @@ impl Node<'_> {
                 plan.literal(client, &reply);
                 plan.close(client);
                 // The rest of the input is meaningless.
-                self.session(client).solo = true;
+                self.session(client).run_alone();
             }
         }
         true

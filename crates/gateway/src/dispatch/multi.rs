@@ -1,16 +1,14 @@
 //! Queues commands after MULTI, and turns them into a run at EXEC.
 
-use group::entry::command::{encoded_length, push_command};
+use group::entry::command::encoded_length;
 use kv::{CommandFlags, CommandSpec};
 
+use super::{Run, Taken, Target};
 use crate::client::ClientId;
 use crate::commands::kinds::Kind;
 use crate::commands::{Schedule, transaction};
 use crate::errors;
 use crate::node::Node;
-use crate::session::{Multi, Session};
-
-use super::{Run, Taken, Target};
 
 impl Node<'_> {
     /// Marks the open transaction as failed after a refused command, or ends it if that command is
@@ -26,19 +24,17 @@ impl Node<'_> {
             session.end_transaction();
             return transaction::refused_exec(&refusal);
         }
-        if let Some(multi) = &mut session.multi {
-            multi.aborted = true;
-        }
+        session.abort_transaction();
         refusal
     }
 
     pub(super) fn start_multi(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        if self.session(client).multi.is_some() {
+        if self.session(client).multi().is_some() {
             return self.reply_error(client, run, transaction::NESTED_MULTI.as_bytes());
         }
         let taken = self.reply_literal(client, run, b"+OK\r\n");
         if taken == Taken::Yes {
-            self.session(client).multi = Some(Multi::default());
+            self.session(client).begin_transaction();
         }
         taken
     }
@@ -66,24 +62,23 @@ impl Node<'_> {
         };
         if let Some(text) = refused {
             let taken = self.reply_error(client, run, text.as_bytes());
-            let watch = matches!(kind, Kind::Watch);
-            if taken == Taken::Yes
-                && !watch
-                && let Some(multi) = &mut self.session(client).multi
-            {
-                multi.aborted = true;
+            if taken == Taken::Yes && !matches!(kind, Kind::Watch) {
+                self.session(client).abort_transaction();
             }
             return taken;
         }
         let taken = self.reply_literal(client, run, b"+QUEUED\r\n");
         if taken == Taken::Yes {
-            self.session(client).enqueue(spec, kind, args);
+            let is_session = matches!(kind, Kind::Session(_));
+            let is_solo = matches!(kind, Kind::Session(it) if it.schedule != Schedule::InPlace);
+            self.session(client)
+                .enqueue(spec, args, is_session, is_solo);
         }
         taken
     }
 
     pub(super) fn start_discard(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        if self.session(client).multi.is_none() {
+        if self.session(client).multi().is_none() {
             return self.reply_error(client, run, transaction::DISCARD_WITHOUT_MULTI.as_bytes());
         }
         let taken = self.reply_literal(client, run, b"+OK\r\n");
@@ -101,7 +96,7 @@ impl Node<'_> {
 
     pub(super) fn start_exec(&mut self, client: ClientId, run: &mut Run) -> Taken {
         let session = self.session(client);
-        let Some(multi) = &session.multi else {
+        let Some(multi) = session.multi() else {
             return self.reply_error(client, run, transaction::EXEC_WITHOUT_MULTI.as_bytes());
         };
         if multi.aborted {
@@ -118,7 +113,7 @@ impl Node<'_> {
             return taken;
         }
         let (has_write, solo) = (multi.write_count > 0, multi.solo);
-        if solo && (run.target != Target::Undecided || session.runs_in_flight > 0) {
+        if solo && !self.is_alone(client, run) {
             return Taken::No;
         }
         let taken = match has_write {
@@ -126,7 +121,7 @@ impl Node<'_> {
             false => self.start_read_exec(client, run),
         };
         if taken == Taken::Yes && solo && run.target != Target::Undecided {
-            self.session(client).solo = true;
+            self.session(client).run_alone();
         }
         taken
     }
@@ -136,9 +131,7 @@ impl Node<'_> {
         if !self.may_join(client, run) {
             return Taken::No;
         }
-        let Some(multi) = self.session(client).multi.take() else {
-            return Taken::Yes;
-        };
+        let (multi, watches) = self.session(client).end_transaction();
         if multi.has_read && multi.has_session {
             // A read that finds a possibly expired key is repeated in the log, with its whole
             // transaction. Commands that must not run twice therefore go to the log directly.
@@ -146,7 +139,6 @@ impl Node<'_> {
         } else {
             self.target_reads(run);
         }
-        let watches = std::mem::take(&mut self.session(client).watches);
         let plan = self.plan(run);
         plan.read_exec(client, multi.count, &watches);
         transaction::push_steps(plan, client, &multi);
@@ -155,57 +147,22 @@ impl Node<'_> {
 
     /// EXEC with a write: one record of the batch, with the versions that WATCH saw.
     fn start_logged_exec(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        let session = self.session(client);
-        let Some(multi) = session.multi.take() else {
+        let bytes = self.session(client).transaction_bytes();
+        let refused = self.refuse_write(client, run, None, bytes);
+        if refused == Some(Taken::No) {
+            return Taken::No;
+        }
+        let (multi, watches) = self.session(client).end_transaction();
+        if refused.is_some() {
             return Taken::Yes;
-        };
-        let bytes = multi.commands.len() + transaction::overhead(&session.watches);
-        match self.refuse_write(client, run, None, bytes) {
-            Some(Taken::No) => {
-                self.session(client).multi = Some(multi);
-                return Taken::No;
-            }
-            Some(Taken::Yes) => {
-                self.session(client).watches.clear();
-                return Taken::Yes;
-            }
-            None => {}
         }
         self.target_log(run);
-        let watches = std::mem::take(&mut self.session(client).watches);
         self.gateway.name_caller(client);
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.logged_exec(client, multi.count);
         transaction::push_steps(&mut gathering.plan, client, &multi);
         transaction::push_writes(gathering.records(), &multi, &watches);
         Taken::Yes
-    }
-}
-
-impl Session {
-    /// Bytes of the commands queued since MULTI.
-    fn queued_bytes(&self) -> usize {
-        self.multi.as_ref().map_or(0, |multi| multi.commands.len())
-    }
-
-    fn enqueue(&mut self, spec: &CommandSpec, kind: Kind, args: &[&[u8]]) {
-        let connection_db = self.db;
-        let Some(multi) = &mut self.multi else { return };
-        let db = multi.db.unwrap_or(connection_db);
-        push_command(&mut multi.commands, spec.id, db, args.iter().copied());
-        multi.count += 1;
-        multi.write_count += u32::from(spec.is_write());
-        multi.has_read |= matches!(kind, Kind::Read);
-        if let Kind::Session(command) = kind {
-            multi.has_session = true;
-            multi.solo |= command.schedule != Schedule::InPlace;
-        }
-        if spec.name == "select"
-            && let Some(selected) = args.get(1).and_then(|arg| kv::number::parse_integer(arg))
-            && (0..i64::from(kv::DATABASE_COUNT)).contains(&selected)
-        {
-            multi.db = Some(selected as u8);
-        }
     }
 }
 

@@ -29,7 +29,8 @@ impl Node<'_> {
             .filter(|pair| Setting::named(pair[0]).is_some());
         let mut write = Request::from_slice(&[b"QUORATE", b"SET"]);
         write.extend(shared.flatten().copied());
-        if write.len() == 2 || (write.len() < args.len() && self.session(client).multi.is_some()) {
+        if write.len() == 2 || (write.len() < args.len() && self.session(client).multi().is_some())
+        {
             return None;
         }
         let change = check_config(self, pairs).ok()?;
@@ -49,7 +50,7 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> bool {
         let session = self.session(client);
-        if run.target != Target::Undecided || session.runs_in_flight > 0 {
+        if run.target != Target::Undecided || session.has_run_in_flight() {
             return false;
         }
         let local = args[2..]

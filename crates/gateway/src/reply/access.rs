@@ -28,7 +28,7 @@ impl Runner<'_> {
         if store.is_paused() || spec.flags.contains(CommandFlags::NO_AUTH) {
             return true;
         }
-        let user = session.authenticated.then_some(session.login.user);
+        let user = session.is_authenticated().then_some(session.login.user());
         let verdict = store.authorize(user, spec, &command.args);
         verdict
             .map_err(|denial| self.refuse(command, &denial))

@@ -127,7 +127,7 @@ impl Runner<'_> {
     pub(super) fn out_bytes_max(&self) -> usize {
         match self.partial.is_cut {
             false => {
-                let bytes_max = self.gateway.reply_bytes_max;
+                let bytes_max = self.gateway.reply_bytes_max();
                 self.begun.length + bytes_max.saturating_sub(self.partial.bytes.len())
             }
             true => 0,

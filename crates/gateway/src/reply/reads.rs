@@ -242,7 +242,7 @@ impl<'a> Runner<'a> {
         rest.early_index = self.plan.early_index;
         self.postpone(&mut rest);
         if let Some(session) = self.session_mut() {
-            session.put_aside = Some(rest);
+            session.put_aside(rest);
         }
     }
 

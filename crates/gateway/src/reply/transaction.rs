@@ -76,7 +76,7 @@ impl Runner<'_> {
             steps_left: if runs { steps_left } else { 0 },
             is_logged: is_logged && runs,
             read_steps: 0,
-            database: session.map_or(0, |session| session.db),
+            database: session.map_or(0, |session| session.db()),
         });
     }
 
@@ -89,7 +89,7 @@ impl Runner<'_> {
         self.silence(start);
         self.skip(transaction.steps_left);
         if let Some(session) = self.session_mut() {
-            session.db = transaction.database;
+            session.select(transaction.database.into());
         }
         self.end_exec(group);
     }

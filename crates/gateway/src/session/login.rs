@@ -1,24 +1,27 @@
 //! The user of one connection.
 
 use bytes::Bytes;
-use kv::users::{Sha256, UserId};
+use kv::users::{Caller, Proof, Sha256, User, UserId};
+use kv::{CommandFlags, CommandSpec, CommandTable};
+
+use super::Session;
 
 /// A connection's user, and the proof that it gave.
 #[derive(Debug, Default)]
 pub(crate) struct Login {
-    pub(crate) user: UserId,
+    user: UserId,
     /// The user's name; `None` for the default user.
-    pub(crate) name: Option<Bytes>,
+    name: Option<Bytes>,
     /// The password that the client gave.
-    pub(crate) password: Option<Sha256>,
+    password: Option<Sha256>,
     /// The login is provisional until this round is confirmed.
-    pub(crate) round: Round,
+    round: Round,
     /// The wait of the first request in the input.
     pub(crate) delay: Option<Delay>,
     /// The last request that may wait for a key. A change of rights checks it again.
-    pub(crate) blocking_request: Vec<Vec<u8>>,
+    blocking_request: Vec<Vec<u8>>,
     /// The command by which the client hears of other clients' requests: MONITOR or CLIENT TRACKING.
-    pub(crate) feed: Option<&'static kv::CommandSpec>,
+    feed: Option<&'static CommandSpec>,
 }
 
 /// A request that waits for current users, or for `acl-file`.
@@ -30,7 +33,93 @@ pub(crate) struct Delay {
     pub(crate) file_request: u64,
 }
 
+impl Session {
+    /// Makes the connection `user`. It is logged in if there is a `round` to confirm that.
+    pub(crate) fn log_in(&mut self, user: &User, password: Option<Sha256>, round: Option<Round>) {
+        self.authenticated = round.is_some();
+        let login = &mut self.login;
+        login.user = user.id();
+        login.name = (user.id() != UserId::DEFAULT).then(|| Bytes::copy_from_slice(user.name()));
+        login.password = password;
+        login.round = round.unwrap_or_default();
+    }
+
+    /// Takes all rights from the connection, also for its requests in flight.
+    pub(crate) fn log_out(&mut self) {
+        self.authenticated = false;
+    }
+
+    /// Returns true if the client has authenticated, or needs no password.
+    #[inline]
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.authenticated
+    }
+
+    /// Returns true if the client is sent data without another request.
+    pub(crate) fn has_lasting_request(&self) -> bool {
+        self.is_subscribed() || self.waits_for_data() || self.login.feed.is_some()
+    }
+
+    /// Returns true if `user` may make all such requests of this client.
+    pub(crate) fn may_continue_as(&self, user: &User, commands: &CommandTable) -> bool {
+        let request = Vec::from_iter(self.login.blocking_request.iter().map(Vec::as_slice));
+        let waiting = commands
+            .lookup_request(&request)
+            .filter(|_| self.waits_for_data());
+        let mut channels = self.channels.iter().chain(&self.shard_channels);
+        channels.all(|channel| user.allows_channel(channel, false))
+            && self.patterns.iter().all(|it| user.allows_channel(it, true))
+            && waiting.is_none_or(|spec| user.check(spec, &request).is_ok())
+            && self.login.feed.is_none_or(|it| user.check(it, &[]).is_ok())
+    }
+}
+
 impl Login {
+    /// Remembers a request that keeps sending data to its client. A change of rights checks it again.
+    pub(crate) fn note_lasting(&mut self, spec: &'static CommandSpec, args: &[&[u8]]) {
+        match spec.name {
+            _ if spec.flags.contains(CommandFlags::BLOCKING) => {
+                self.blocking_request = args.iter().map(|arg| arg.to_vec()).collect()
+            }
+            "monitor" => self.feed = Some(spec),
+            "tracking" => self.feed = self.feed.or(Some(spec)),
+            _ => {}
+        }
+    }
+
+    pub(super) fn end_feed(&mut self) {
+        self.feed = None;
+    }
+
+    #[inline]
+    pub(crate) fn user(&self) -> UserId {
+        self.user
+    }
+
+    /// Returns the round that confirms this login.
+    #[inline]
+    pub(crate) fn round(&self) -> Round {
+        self.round
+    }
+
+    /// Returns true if `user` accepts the password that the client gave.
+    pub(crate) fn is_accepted_by(&self, user: &User) -> bool {
+        user.accepts(self.password)
+    }
+
+    /// Returns the caller that this login's writes name in the log.
+    #[inline]
+    pub(crate) fn caller(&self, is_confirmed: bool) -> Caller {
+        let proof = match is_confirmed {
+            true => Proof::Confirmed,
+            false => Proof::Password(self.password),
+        };
+        Caller {
+            user: self.user,
+            proof,
+        }
+    }
+
     pub(crate) fn name(&self) -> &[u8] {
         self.name.as_deref().unwrap_or(kv::users::DEFAULT_NAME)
     }

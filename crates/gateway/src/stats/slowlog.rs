@@ -63,7 +63,7 @@ impl Slowlog {
             duration_us,
             args: shortened(args),
             client_addr: session.info.peer_addr.clone(),
-            client_name: session.name.clone(),
+            client_name: session.name.bytes().clone(),
         });
         self.next_id += 1;
         self.entries.truncate(settings.slowlog_entries_max);

@@ -1,11 +1,8 @@
 //! The shell's calls about connections and the host, which the replica passes on unchanged.
 
-use raft::NodeId;
-
-use crate::client::{ClientId, ClientInfo, HostStats};
+use crate::client::{ClientId, ClientInfo};
 use crate::node::{Gateway, Node};
 use crate::session::Session;
-use crate::session::output_limits::one_reply_bytes_max;
 use crate::session::tracker::Mode;
 use crate::stats::Traffic;
 
@@ -20,12 +17,6 @@ impl Node<'_> {
         let client = gateway.sessions.insert(info, gateway.now.mono_us, false);
         self.reset_login(client);
         Some(client)
-    }
-
-    /// Takes figures about the host.
-    pub fn set_host_stats(&mut self, host: HostStats) {
-        self.gateway.reply_bytes_max = one_reply_bytes_max(&host, self.group.store().data_bytes());
-        self.gateway.host = host;
     }
 }
 
@@ -58,7 +49,7 @@ impl Gateway {
         if !session.output.pending().is_empty() {
             return;
         }
-        if let Some(rest) = session.put_aside.take() {
+        if let Some(rest) = session.resume_reads() {
             self.reads.resume(rest);
         } else if !session.input.pending().is_empty() {
             self.sessions.wake(client);
@@ -68,10 +59,11 @@ impl Gateway {
     /// Returns true if the shell may read the client's socket.
     #[inline]
     pub fn client_wants_input(&mut self, client: ClientId) -> bool {
+        let is_stopping = self.is_stopping();
         let Some(session) = self.sessions.find_mut(client) else {
             return false;
         };
-        if session.closing || self.is_stopping {
+        if is_stopping || session.is_closing() {
             return false;
         }
         session.input.wants_more()
@@ -82,7 +74,7 @@ impl Gateway {
     pub fn client_input_bytes_max(&self, client: ClientId) -> usize {
         let session = self.sessions.find(client);
         session.map_or(usize::MAX, |session| {
-            let queued_count = session.multi.as_ref().map_or(0, |multi| multi.count);
+            let queued_count = session.multi().map_or(0, |multi| multi.count);
             session.input.read_bytes_max(queued_count as usize)
         })
     }
@@ -109,18 +101,6 @@ impl Gateway {
     #[inline]
     pub fn set_clients_possible(&mut self, count: usize) {
         self.settings.clients_possible = count;
-    }
-
-    /// Notes the bytes that wait to be sent to a peer.
-    #[inline]
-    pub fn set_peer_queue(&mut self, peer: NodeId, bytes: u64) {
-        self.links.entry(peer).or_default().queued_bytes = bytes;
-    }
-
-    /// Notes a new connection to a peer. Batches on the old one may be lost.
-    pub fn peer_connected(&mut self, peer: NodeId) {
-        self.outbox.connection_restored(peer);
-        self.links.entry(peer).or_default().created_ms = self.now.wall_ms;
     }
 
     /// Sets the fields of `INFO status` that only the shell knows.

@@ -32,12 +32,12 @@ impl Watchers {
             return;
         };
         let line = match source {
-            Source::Client => line(now.wall_ms, session.db, &session.info.peer_addr, args),
+            Source::Client => line(now.wall_ms, session.db(), &session.info.peer_addr, args),
             Source::Script(database) => line(now.wall_ms, database, "lua", args),
         };
         let monitors = std::mem::take(&mut self.monitors);
         for &monitor in monitors.iter().filter(|monitor| **monitor != client) {
-            if let Some(session) = sessions.find_mut(monitor).filter(|it| !it.closing) {
+            if let Some(session) = sessions.find_mut(monitor).filter(|it| !it.is_closing()) {
                 session.output.push(&line);
                 sessions.flush(monitor);
             }

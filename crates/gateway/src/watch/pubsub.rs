@@ -190,7 +190,7 @@ fn deliver(sessions: &mut Sessions, clients: &BTreeSet<ClientId>, parts: &[&[u8]
         let Some(session) = sessions.find_mut(client) else {
             continue;
         };
-        if session.closing {
+        if session.is_closing() {
             continue;
         }
         let encoded = match session.protocol {
@@ -329,7 +329,7 @@ mod tests {
         let mut world = World::new();
         let client = world.client(Protocol::Resp2);
         world.subscribe(client, Topic::Channel, "a");
-        world.sessions.find_mut(client).expect("there").closing = true;
+        world.sessions.close(client);
         assert_eq!(world.publish(false, "a", "x"), 0);
         assert!(world.sessions.orders().flush.is_empty());
     }

@@ -156,7 +156,7 @@ impl Tracking {
         }
         let redirect = tracker.redirect;
         let receiver = redirect.map_or(client, |(receiver, _)| receiver);
-        if let Some(session) = sessions.find_mut(receiver).filter(|it| !it.closing) {
+        if let Some(session) = sessions.find_mut(receiver).filter(|it| !it.is_closing()) {
             // A RESP2 client that has not subscribed would take the message for a reply.
             if session.protocol == Protocol::Resp3
                 || (redirect.is_some() && session.in_subscriber_mode())

@@ -1,0 +1,100 @@
+//! A connection's open transaction and its watched keys. The two end together.
+
+use group::entry::batch::Watch;
+use group::entry::command::push_command;
+use kv::{CommandSpec, Handler};
+
+use super::{Session, database};
+
+/// Commands queued since MULTI. Only the session changes them: others get a shared reference.
+#[derive(Debug, Default)]
+pub(crate) struct Multi {
+    /// The queued commands, encoded one after the other (see [`group::entry::command`]).
+    pub(crate) commands: Vec<u8>,
+    pub(crate) count: u32,
+    /// A command was refused while queueing: EXEC answers EXECABORT.
+    pub(crate) aborted: bool,
+    pub(crate) write_count: u32,
+    /// A queued command reads the keyspace.
+    pub(crate) has_read: bool,
+    /// A queued command concerns the connection, the node or the cluster.
+    pub(crate) has_session: bool,
+    /// A queued command changes the session, so later requests must wait for EXEC.
+    pub(crate) solo: bool,
+    /// The database of the last queued SELECT, if any.
+    db: Option<u8>,
+}
+
+impl Session {
+    /// Opens a transaction, for MULTI.
+    pub(crate) fn begin_transaction(&mut self) {
+        self.multi = Some(Multi::default());
+    }
+
+    /// Queues a command in the open transaction. The flags set [`Multi::has_session`] and [`Multi::solo`].
+    pub(crate) fn enqueue(
+        &mut self,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+        is_session: bool,
+        is_solo: bool,
+    ) {
+        let Some(multi) = &mut self.multi else { return };
+        let db = multi.db.unwrap_or(self.db);
+        push_command(&mut multi.commands, spec.id, db, args.iter().copied());
+        multi.count += 1;
+        multi.write_count += u32::from(spec.is_write());
+        multi.has_read |= matches!(spec.handler, Handler::Read(_));
+        multi.has_session |= is_session;
+        multi.solo |= is_solo;
+        if spec.name == "select" {
+            let index = args.get(1).and_then(|arg| kv::number::parse_integer(arg));
+            multi.db = index.and_then(database).or(multi.db);
+        }
+    }
+
+    /// Makes the EXEC of the open transaction fail, if there is one.
+    pub(crate) fn abort_transaction(&mut self) {
+        if let Some(multi) = &mut self.multi {
+            multi.aborted = true;
+        }
+    }
+
+    /// Ends the transaction, and returns its commands and the watched keys.
+    pub(crate) fn end_transaction(&mut self) -> (Multi, Vec<Watch>) {
+        (
+            self.multi.take().unwrap_or_default(),
+            std::mem::take(&mut self.watches),
+        )
+    }
+
+    /// Adds watched keys. A key that is watched twice keeps its first version.
+    pub(crate) fn watch(&mut self, keys: impl Iterator<Item = Watch>) {
+        let watches = &mut self.watches;
+        watches.extend(keys);
+        // The sort is stable.
+        watches.sort_by(|left, right| (left.db, &left.key).cmp(&(right.db, &right.key)));
+        watches.dedup_by(|left, right| left.db == right.db && left.key == right.key);
+    }
+
+    pub(crate) fn unwatch(&mut self) {
+        self.watches.clear();
+    }
+
+    /// Returns the open transaction.
+    #[inline]
+    pub(crate) fn multi(&self) -> Option<&Multi> {
+        self.multi.as_ref()
+    }
+
+    /// Returns the bytes of the commands queued since MULTI.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.multi().map_or(0, |multi| multi.commands.len())
+    }
+
+    /// Returns the most bytes that the transaction takes in a batch, with its watched keys.
+    pub(crate) fn transaction_bytes(&self) -> usize {
+        let watches = self.watches.iter().map(|watch| 13 + watch.key.len());
+        self.queued_bytes() + 10 + watches.sum::<usize>()
+    }
+}
