@@ -59,6 +59,9 @@ pub struct Config {
     pub election_timeout_ms: u64,
     /// The period of the leader's heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
+    /// The longest time for which the leader's notice of a commit waits for the next append. Unless
+    /// it is 0, the shell must heed `Replica::next_turn_us`.
+    pub notice_delay_us: u64,
     /// Seeds every random choice of this replica that need not agree with the other replicas'.
     pub seed: u64,
     /// The cluster secret this node offers if it becomes the first leader of a new cluster.
@@ -136,6 +139,7 @@ impl Config {
             tick_ms: 10,
             election_timeout_ms: 150,
             heartbeat_ms: 30,
+            notice_delay_us: 0,
             seed: node.0,
             request_timeout_ms: 5_000,
             entry_bytes_max: 16 << 20,

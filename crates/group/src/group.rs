@@ -5,6 +5,7 @@
 
 mod checks;
 mod clocks;
+mod commit_notices;
 mod disks;
 mod levels;
 mod members;
@@ -38,6 +39,7 @@ use crate::state::Machine;
 use crate::state::snapshot::LoadedSnapshot;
 use crate::storage;
 
+use self::commit_notices::CommitNotices;
 use self::disks::Disks;
 use self::levels::Raise;
 use self::membership::Changes;
@@ -83,6 +85,8 @@ pub struct Group {
     memories: Memories,
     /// Messages that leave at the next drain.
     messages: Vec<(NodeId, PeerMessage)>,
+    /// Announcements of the commit index that wait for the next append.
+    commit_notices: CommitNotices,
     /// Messages that wait for a write to become durable, oldest first.
     held: VecDeque<(WriteId, Vec<Envelope>)>,
     /// Followers that are receiving a snapshot, with the last entry in it.
@@ -162,6 +166,7 @@ impl Group {
             disks: Disks::default(),
             memories: Memories::default(),
             messages: Vec::new(),
+            commit_notices: CommitNotices::new(config.notice_delay_us),
             held: VecDeque::new(),
             sending: BTreeMap::new(),
             time_entry: None,
@@ -237,10 +242,23 @@ impl Group {
         self.raft.entries_read(request, entries);
     }
 
-    /// Returns the queue of messages to peers. The replica adds those of the gateway, and empties it.
+    /// Returns the queue of messages to peers. The replica adds those of the gateway.
     #[inline]
     pub fn messages(&mut self) -> &mut Vec<(NodeId, PeerMessage)> {
         &mut self.messages
+    }
+
+    /// Moves the messages that leave in this turn to `out`.
+    #[inline]
+    pub fn take_messages(&mut self, out: &mut Vec<(NodeId, PeerMessage)>) {
+        self.commit_notices
+            .send(self.now.mono_us, self.messages.drain(..), out);
+    }
+
+    /// Returns the time at which a delayed message must leave, in [`Now::mono_us`].
+    #[inline]
+    pub fn next_message_us(&self) -> Option<u64> {
+        self.commit_notices.deadline_us()
     }
 
     /// Takes the proof that this node has lost entries that it acknowledged.
@@ -310,6 +328,7 @@ impl Group {
 
     /// Appends a batch that a gateway has forwarded.
     pub fn forwarded(&mut self, from: NodeId, forward: Forward) {
+        self.commit_notices.note_forward(self.now.mono_us, from);
         let header = match BatchReader::open(&forward.batch) {
             Ok((header, _)) if header.gateway == from => header,
             _ => {

@@ -47,8 +47,8 @@ pub struct Output {
 impl Output {
     /// Takes the messages and orders that a turn has queued.
     pub(crate) fn collect(&mut self, gateway: &mut Gateway, group: &mut Group) {
-        self.messages.append(group.messages());
-        self.messages.append(gateway.messages());
+        group.messages().append(gateway.messages());
+        group.take_messages(&mut self.messages);
         self.fatal = group.fatal().map(str::to_owned);
         self.outdated = group.take_outdated();
         let turn = gateway.end_turn();

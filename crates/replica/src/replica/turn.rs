@@ -76,6 +76,11 @@ impl Replica {
             }
     }
 
+    /// Returns the time at which the replica needs a turn without input, in [`Now::mono_us`].
+    pub fn next_turn_us(&self) -> Option<u64> {
+        self.group.next_message_us()
+    }
+
     /// Passes the gateway's requests, batches and reads to the group.
     fn hand_over(&mut self) {
         for request in self.gateway.take_requests() {

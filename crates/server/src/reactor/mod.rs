@@ -17,7 +17,6 @@
 //! node does not take its own delay for the leader's silence.
 
 mod clients;
-mod commit_notices;
 mod inline;
 mod snapshots;
 mod standby;
@@ -34,7 +33,6 @@ use rustix::io::Errno;
 use tracing::{error, info, warn};
 
 pub(crate) use self::clients::Clients;
-use self::commit_notices::CommitNotices;
 use self::inline::InlinePolicy;
 use self::snapshots::SnapshotState;
 use crate::config::reload::Reload;
@@ -133,7 +131,6 @@ pub(crate) struct Reactor {
     scratch: Vec<u8>,
     completions: Vec<Completion>,
     snapshot_state: SnapshotState,
-    commit_notices: CommitNotices,
     inline_policy: InlinePolicy,
     /// The write that follows this turn.
     inline_write: Option<InlineWrite>,
@@ -173,7 +170,6 @@ impl Reactor {
             scratch: vec![0; SCRATCH_BYTES],
             completions: Vec::new(),
             snapshot_state: SnapshotState::default(),
-            commit_notices: CommitNotices::default(),
             inline_policy: InlinePolicy::default(),
             inline_write: None,
             next_tick_us: 0,
@@ -214,7 +210,7 @@ impl Reactor {
             || listeners().any(|listener| listener.is_due(now_us));
         let until = listeners()
             .filter_map(Listener::resume_at_us)
-            .chain(self.commit_notices.deadlines_us())
+            .chain(parts.replica.next_turn_us())
             .fold(self.next_tick_us, u64::min);
         let timeout = match is_busy || !parts.disk.before_sleep() {
             true => Duration::ZERO,
@@ -322,10 +318,7 @@ impl Reactor {
                 PeerEvent::Disconnected(node, reason) => {
                     replica.peer_disconnected(now, node, reason);
                 }
-                PeerEvent::Message(node, message) => {
-                    self.commit_notices.received(now.mono_us, node, &message);
-                    replica.peer_message(now, node, message);
-                }
+                PeerEvent::Message(node, message) => replica.peer_message(now, node, message),
                 PeerEvent::Snapshot(node, connection) => {
                     let applied = LogIndex(replica.metrics().applied_index);
                     parts.snapshots.receive(node, connection, applied);
@@ -440,9 +433,9 @@ impl Reactor {
             self.inline_write = Some(write);
         }
         disk.submit(&mut output.writes, &mut output.entry_reads);
-        let send = |to, message: &_| peers.send(to, message, now.mono_us);
-        self.commit_notices
-            .send(now.mono_us, output.messages.drain(..), send);
+        for (to, message) in output.messages.drain(..) {
+            peers.send(to, &message, now.mono_us);
+        }
         peers.flush(now.mono_us);
         if membership.is_some_and(|membership| membership.is_removed) {
             let node = replica.config().node.0;

@@ -544,6 +544,7 @@ fn replica_config(
         tick_ms: millis(config.tick),
         election_timeout_ms: millis(config.election_timeout),
         heartbeat_ms: millis(config.heartbeat_interval),
+        notice_delay_us: 1_000,
         seed: drawn.seed,
         request_timeout_ms: millis(config.request_timeout),
         entry_bytes_max: entry_bytes,

@@ -247,6 +247,7 @@ impl World {
         match event {
             Event::Tick { node, life } => self.tick(node, life),
             Event::Turn { node, life } => self.end_turn(node, life),
+            Event::Deadline { node, life } => self.deadline_passes(node, life),
             Event::Arrive { packet } => self.arrive(packet),
             Event::DiskStart { node, life } => self.disk_starts(node, life),
             Event::DiskEnd { node, life } => self.disk_ends(node, life),

@@ -143,6 +143,8 @@ pub(super) struct Process {
     /// The disk was told to begin.
     pub(super) disk_scheduled: bool,
     pub(super) turn_scheduled: bool,
+    /// The replica's own deadline for which an event is queued, by the node's clock.
+    pub(super) deadline_us: Option<u64>,
     pub(super) disk_is_low: bool,
     /// The log's end at the last two syncs, the older first. Damage is placed before it.
     pub(super) synced: Vec<(u64, u64)>,
@@ -317,6 +319,7 @@ impl Node {
             under_way: None,
             disk_scheduled: false,
             turn_scheduled: false,
+            deadline_us: None,
             disk_is_low,
             is_held: false,
             synced: Vec::with_capacity(2),
@@ -385,6 +388,7 @@ impl Node {
             tick_ms: swarm.tick_ms,
             election_timeout_ms: swarm.election_timeout_ms,
             heartbeat_ms: swarm.heartbeat_ms,
+            notice_delay_us: swarm.notice_delay_us,
             seed,
             request_timeout_ms: swarm.request_timeout_ms,
             entry_bytes_max: 1 << 20,

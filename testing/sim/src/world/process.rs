@@ -63,6 +63,28 @@ impl World {
         }
     }
 
+    /// Queues the turn that the replica needs at a time of its own choice.
+    fn schedule_deadline(&mut self, node: usize, life: u32) {
+        let (clock, now_us) = (self.nodes[node].clock, self.now_us);
+        let Some(process) = self.process(node, life) else {
+            return;
+        };
+        if let Some(due_us) = process.replica.next_turn_us()
+            && process.deadline_us.replace(due_us) != Some(due_us)
+        {
+            let wait_us = clock.true_us(due_us.saturating_sub(clock.at(now_us).mono_us));
+            self.queue
+                .push(now_us + wait_us + 1, Event::Deadline { node, life });
+        }
+    }
+
+    /// Makes a turn. A paused process makes it at its next tick instead.
+    pub(super) fn deadline_passes(&mut self, node: usize, life: u32) {
+        if self.process(node, life).is_some() && self.nodes[node].is_awake(self.now_us) {
+            self.input(node, |_, _| {});
+        }
+    }
+
     pub(super) fn start(&mut self, node: usize, life: u32) {
         let place = &self.nodes[node];
         let runs = place.process.is_some() || place.asking.is_some();
@@ -299,6 +321,7 @@ impl World {
             process.turn_scheduled = true;
             self.queue.push(self.now_us + 1, Event::Turn { node, life });
         }
+        self.schedule_deadline(node, life);
         self.stepped(node);
         let membership = self.nodes[node].process.as_ref().map(|it| &it.membership);
         if membership.is_some_and(|membership| membership.is_removed) {

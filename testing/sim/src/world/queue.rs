@@ -16,6 +16,8 @@ pub(super) enum Event {
     Tick { node: usize, life: u32 },
     /// A node's reactor ends a turn.
     Turn { node: usize, life: u32 },
+    /// A replica's deadline passes, so its reactor makes a turn without input.
+    Deadline { node: usize, life: u32 },
     /// A packet arrives. The number finds it in the network.
     Arrive { packet: u32 },
     /// A node's disk starts its pending writes.

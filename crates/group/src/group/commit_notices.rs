@@ -2,8 +2,8 @@
 //!
 //! A leader announces a new commit index with an empty append, which each follower answers. These
 //! *notices* double the messages of a write. While writes follow each other closely, a notice waits
-//! for the next message to its follower, or for [`DELAY_US`]. A later append replaces it. To Raft,
-//! this is a network that delays or loses a message.
+//! for the next message to its follower, or for [`Config::notice_delay_us`](crate::Config). A later
+//! append replaces it. To Raft, this is a network that delays or loses a message.
 //!
 //! A notice never waits if it starts a read round, or if its follower forwards writes. So only
 //! subscribers and waiting clients of the other followers can see the delay.
@@ -11,10 +11,8 @@
 use std::collections::BTreeMap;
 
 use raft::{Message, NodeId, Round};
-use replica::PeerMessage;
 
-/// The time after which a notice leaves alone.
-const DELAY_US: u64 = 1_000;
+use crate::message::PeerMessage;
 
 /// Appends follow each other closely if they are at most this far apart.
 const CLOSE_US: u64 = 2_000;
@@ -22,8 +20,9 @@ const CLOSE_US: u64 = 2_000;
 /// The time for which a follower gets its notices at once after it has forwarded a batch.
 const FORWARDER_US: u64 = 1_000_000;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct CommitNotices {
+    delay_us: u64,
     followers: BTreeMap<NodeId, Follower>,
 }
 
@@ -40,44 +39,47 @@ struct Follower {
 }
 
 impl CommitNotices {
-    /// Notes a message from a peer.
-    pub(super) fn received(&mut self, now_us: u64, from: NodeId, message: &PeerMessage) {
-        if matches!(message, PeerMessage::Forward(_)) {
-            self.followers.entry(from).or_default().forwards_until_us = now_us + FORWARDER_US;
+    pub(super) fn new(delay_us: u64) -> Self {
+        let followers = BTreeMap::new();
+        CommitNotices {
+            delay_us,
+            followers,
         }
     }
 
-    /// Sends a turn's messages and the notices that are due. Each peer's messages keep their order.
+    /// Notes that a follower has forwarded a batch.
+    pub(super) fn note_forward(&mut self, now_us: u64, from: NodeId) {
+        self.followers.entry(from).or_default().forwards_until_us = now_us + FORWARDER_US;
+    }
+
+    /// Moves a turn's messages and the notices that are due to `out`. Each peer's messages keep their order.
     pub(super) fn send(
         &mut self,
         now_us: u64,
         messages: impl IntoIterator<Item = (NodeId, PeerMessage)>,
-        mut send: impl FnMut(NodeId, &PeerMessage),
+        out: &mut Vec<(NodeId, PeerMessage)>,
     ) {
         for (to, message) in messages {
             let follower = self.followers.entry(to).or_default();
-            let may_wait = follower.may_wait(now_us, &message);
+            let may_wait = follower.may_wait(now_us, &message) && self.delay_us > 0;
             let is_append = matches!(message, PeerMessage::Raft(Message::AppendEntries(_)));
             match follower.held.take() {
-                None if may_wait => follower.held = Some((message, now_us + DELAY_US)),
-                Some((notice, _)) if !is_append => {
-                    send(to, &notice);
-                    send(to, &message);
-                }
-                _ => send(to, &message),
+                None if may_wait => follower.held = Some((message, now_us + self.delay_us)),
+                Some((notice, _)) if !is_append => out.extend([(to, notice), (to, message)]),
+                _ => out.push((to, message)),
             }
         }
         for (&to, follower) in &mut self.followers {
             if let Some((notice, _)) = follower.held.take_if(|(_, due_us)| *due_us <= now_us) {
-                send(to, &notice);
+                out.push((to, notice));
             }
         }
     }
 
-    /// Returns the deadlines of the waiting notices.
-    pub(super) fn deadlines_us(&self) -> impl Iterator<Item = u64> {
-        let followers = self.followers.values();
-        followers.filter_map(|follower| Some(follower.held.as_ref()?.1))
+    /// Returns the earliest deadline of the waiting notices.
+    pub(super) fn deadline_us(&self) -> Option<u64> {
+        let held = self.followers.values().flat_map(|follower| &follower.held);
+        held.map(|(_, due_us)| *due_us).min()
     }
 }
 
@@ -102,11 +104,11 @@ mod tests {
     use raft::{
         AppendEntries, Entry, EntryId, EntryKind, LogIndex, ReadIndexResponse, Session, Term,
     };
-    use replica::Forward;
 
     use super::*;
 
     const PEER: NodeId = NodeId(2);
+    const DELAY_US: u64 = 1_000;
 
     fn append(entry_count: usize, round: u64) -> PeerMessage {
         let entry = Entry {
@@ -132,12 +134,12 @@ mod tests {
     ) -> Vec<PeerMessage> {
         let mut sent = Vec::new();
         let messages = messages.iter().map(|message| (PEER, message.clone()));
-        notices.send(now_us, messages, |_, message| sent.push(message.clone()));
-        sent
+        notices.send(now_us, messages, &mut sent);
+        sent.into_iter().map(|(_, message)| message).collect()
     }
 
     fn after_close_appends() -> CommitNotices {
-        let mut notices = CommitNotices::default();
+        let mut notices = CommitNotices::new(DELAY_US);
         let appends = [append(1, 0), append(2, 0)];
         assert_eq!(sent(&mut notices, 0, &appends), appends);
         notices
@@ -158,10 +160,10 @@ mod tests {
         let messages = [append(0, 0), PeerMessage::Raft(answer.into())];
         assert_eq!(sent(&mut notices, 0, &messages), messages);
         assert_eq!(sent(&mut notices, 0, &[append(0, 0)]), []);
-        assert!(notices.deadlines_us().eq([DELAY_US]));
+        assert_eq!(notices.deadline_us(), Some(DELAY_US));
         assert_eq!(sent(&mut notices, DELAY_US - 1, &[]), []);
         assert_eq!(sent(&mut notices, DELAY_US, &[]), [append(0, 0)]);
-        assert_eq!(notices.deadlines_us().count(), 0);
+        assert_eq!(notices.deadline_us(), None);
     }
 
     #[test]
@@ -181,11 +183,7 @@ mod tests {
         );
 
         let mut notices = after_close_appends();
-        let forward = Forward {
-            term: Term(1),
-            batch: Bytes::new(),
-        };
-        notices.received(0, PEER, &PeerMessage::Forward(forward));
+        notices.note_forward(0, PEER);
         assert_eq!(sent(&mut notices, 0, &[append(0, 0)]), [append(0, 0)]);
     }
 }
