@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
@@ -233,17 +232,11 @@ fn a_failed_sync_ends_the_node_without_an_answer() {
 }
 
 #[test]
-fn a_node_serves_while_an_inline_sync_hangs() {
-    let (gate, hangs) = (Arc::new(RwLock::new(())), Arc::new(AtomicBool::new(false)));
+fn a_node_serves_while_a_sync_hangs() {
+    let gate = Arc::new(RwLock::new(()));
     let disk = MemVfs::new(1).with_sync_hook({
-        let (gate, hangs) = (Arc::clone(&gate), Arc::clone(&hangs));
-        // The reactor's thread is the only one without a name.
-        move || {
-            if std::thread::current().name().is_none() && gate.try_read().is_err() {
-                hangs.store(true, Ordering::SeqCst);
-                drop(gate.read());
-            }
-        }
+        let gate = Arc::clone(&gate);
+        move || drop(gate.read())
     });
     let config = config("/data".as_ref(), &[("request-timeout", "1100ms")]);
     let node = Node::start(&config, options_on(&disk));
@@ -251,26 +244,17 @@ fn a_node_serves_while_an_inline_sync_hangs() {
     client.call_until(&["SET", "k", "0"], |reply| *reply == ok());
 
     let closed_gate = gate.write().expect("not poisoned");
-    let mut acknowledged = 0;
-    // The disk thread does the writes until it has prepared the segments.
-    wait_until("an inline sync hangs", || {
-        match client.call(&["INCR", "k"]) {
-            Value::Integer(count) => acknowledged = count,
-            reply => assert!(
-                reply
-                    .as_error()
-                    .is_some_and(|text| text.starts_with(b"UNCERTAIN")),
-                "{reply:?}"
-            ),
-        }
-        hangs.load(Ordering::SeqCst)
-    });
+    let reply = client.call(&["INCR", "k"]);
+    let is_uncertain = reply
+        .as_error()
+        .is_some_and(|text| text.starts_with(b"UNCERTAIN"));
+    assert!(is_uncertain, "{reply:?}");
     let mut other = node.client();
-    assert_eq!(other.call(&["GET", "k"]), bulk(&acknowledged.to_string()));
+    assert_eq!(other.call(&["GET", "k"]), bulk("0"));
 
     other.send(&["INCR", "k"]);
     drop(closed_gate);
-    assert_eq!(other.receive(), Value::Integer(acknowledged + 2));
+    assert_eq!(other.receive(), Value::Integer(2));
 }
 
 #[test]

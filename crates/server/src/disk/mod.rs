@@ -1,9 +1,7 @@
 //! All I/O on the log.
 //!
-//! # Two threads, one writer
-//! The reactor puts requests into an inbox. The thread that holds the [`Writer`] serves them, in
-//! order. That is the disk thread, unless the reactor makes an *inline write*: it then appends and
-//! syncs by itself, which saves two wake-ups.
+//! The reactor puts requests into an inbox, and the disk thread serves them in order. A sync can
+//! take seconds, and the node must meanwhile send heartbeats and serve reads.
 //!
 //! # Group commit
 //! The reactor keeps submitting writes during a sync. The thread then handles them together, with
@@ -59,16 +57,10 @@ use wal::{Wal, WalError};
 
 pub(crate) use self::metrics::DiskMetrics;
 pub(crate) use crate::disk::guarded::GuardedVfs;
-use crate::disk::writer::{Next, Writer};
+use crate::disk::writer::Writer;
 
 /// The interval between space checks while the disk is low.
 const SPACE_POLL: Duration = Duration::from_millis(250);
-
-/// The slowest average sync that allows inline writes. Beside a slower one, two wake-ups do not matter.
-const INLINE_SYNC_US_MAX: u64 = 1_000;
-
-/// The largest inline write. For more bytes, it pays to prepare the next batch during the sync.
-const INLINE_BYTES_MAX: usize = 16 << 10;
 
 /// A report from the disk thread.
 #[derive(Debug)]
@@ -139,15 +131,9 @@ pub(crate) struct Log {
 #[derive(Debug)]
 pub(crate) struct Disk {
     shared: Arc<Shared>,
-    writer: Arc<Mutex<Writer>>,
     vfs: GuardedVfs,
     thread: Option<JoinHandle<()>>,
 }
-
-/// Submitted writes for which the disk thread was not woken.
-#[derive(Debug)]
-#[must_use = "the writes wait until this runs"]
-pub(crate) struct InlineWrite(Arc<Mutex<Writer>>);
 
 #[derive(Debug)]
 struct Shared {
@@ -163,8 +149,6 @@ struct Shared {
     log_bytes: AtomicU64,
     /// The number of log syncs.
     syncs: Arc<AtomicU64>,
-    /// The moving average of a sync's duration.
-    sync_us: AtomicU64,
     waker: Arc<Waker>,
 }
 
@@ -173,8 +157,6 @@ struct Inbox {
     writes: Vec<Write>,
     reads: Vec<ReadEntries>,
     is_thread_asleep: bool,
-    /// An inline write has left work for the disk thread.
-    has_follow_up: bool,
     /// A new scrub rate, in bytes per second.
     scrub_rate: Option<u64>,
     is_closed: bool,
@@ -196,41 +178,19 @@ impl Disk {
             is_low: AtomicBool::new(false),
             log_bytes: AtomicU64::new(0),
             syncs: Arc::default(),
-            sync_us: AtomicU64::new(0),
             waker,
         });
         let vfs = log.vfs.clone();
         vfs.begin_serving();
         let writer = Writer::new(log, Arc::clone(&shared), on_failure, metrics);
-        let writer = Arc::new(Mutex::new(writer));
-        let thread = thread::Builder::new().name("disk".into()).spawn({
-            let (shared, writer) = (Arc::clone(&shared), Arc::clone(&writer));
-            move || run(&shared, &writer)
-        })?;
+        let thread = thread::Builder::new()
+            .name("disk".into())
+            .spawn(move || writer.run())?;
         Ok(Disk {
             shared,
-            writer,
             vfs,
             thread: Some(thread),
         })
-    }
-
-    /// Takes `writes` for an inline write if they are small and the disk is fast and idle.
-    pub(crate) fn submit_inline(&mut self, writes: &mut Vec<Write>) -> Option<InlineWrite> {
-        let records = writes.iter().flat_map(|write| &write.records);
-        if writes.is_empty()
-            || records.map(|record| record.body.len()).sum::<usize>() > INLINE_BYTES_MAX
-            || self.shared.sync_us.load(Ordering::Relaxed) > INLINE_SYNC_US_MAX
-            || self.shared.is_low.load(Ordering::Relaxed)
-        {
-            return None;
-        }
-        let mut inbox = lock(&self.shared.inbox);
-        if !inbox.is_thread_asleep || inbox.needs_thread() {
-            return None;
-        }
-        inbox.writes.append(writes);
-        Some(InlineWrite(Arc::clone(&self.writer)))
     }
 
     /// Submits writes, in order, and read requests. Both vectors are emptied and keep their
@@ -310,34 +270,10 @@ impl Drop for Disk {
     }
 }
 
-impl InlineWrite {
-    /// Appends and syncs on this thread. The result arrives as a [`Completion`].
-    pub(crate) fn run(self) {
-        lock(&self.0).write_inline();
-    }
-}
-
-/// The body of the disk thread.
-fn run(shared: &Shared, writer: &Mutex<Writer>) {
-    let mut has_slept = false;
-    loop {
-        let next = lock(writer).step(has_slept);
-        has_slept = match next {
-            Next::Step => false,
-            Next::Sleep(timeout) => {
-                shared.sleep(timeout);
-                true
-            }
-            Next::End => return,
-        };
-    }
-}
-
 impl Inbox {
     fn needs_thread(&self) -> bool {
         !self.writes.is_empty()
             || !self.reads.is_empty()
-            || self.has_follow_up
             || self.scrub_rate.is_some()
             || self.is_closed
     }
@@ -353,7 +289,6 @@ impl Shared {
             .wait_timeout_while(inbox, timeout, |inbox| !inbox.needs_thread())
             .unwrap_or_else(PoisonError::into_inner);
         inbox.is_thread_asleep = false;
-        inbox.has_follow_up = false;
     }
 
     /// Tells the reactor and the operator about the disk's space. Returns false if it is unchanged.

@@ -101,11 +101,6 @@ impl SpareTime {
         Some(scrub.due.saturating_duration_since(now))
     }
 
-    /// Returns true if a segment must be prepared or removed.
-    pub(super) fn has_file_work(&self, wal: &Wal) -> bool {
-        self.should_remove || wal.needs_preparation()
-    }
-
     /// Returns true if some work is overdue.
     pub(super) fn is_late(&self, now: Instant) -> bool {
         self.is_removal_late() || self.is_scrub_late(now)

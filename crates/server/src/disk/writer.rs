@@ -30,7 +30,6 @@ pub(super) struct Writer {
     segment: u64,
     group: GroupId,
     on_failure: OnFailure,
-    has_failed: bool,
     metrics: DiskMetrics,
     /// Writes that are not yet on disk. They outlast a step only while the disk is full.
     writes: VecDeque<Write>,
@@ -42,7 +41,7 @@ pub(super) struct Writer {
 }
 
 /// The disk thread's next action.
-pub(super) enum Next {
+enum Next {
     Step,
     /// Sleep for at most this long.
     Sleep(Duration),
@@ -71,7 +70,6 @@ impl Writer {
             segment: 0,
             group: log.group,
             on_failure,
-            has_failed: false,
             metrics,
             writes: VecDeque::new(),
             reads: Vec::new(),
@@ -88,35 +86,24 @@ impl Writer {
         writer
     }
 
-    /// Serves the inbox on the reactor's thread. Wakes the disk thread if work remains.
-    pub(super) fn write_inline(&mut self) {
-        if self.has_failed {
-            return;
-        }
-        self.writes
-            .extend(lock(&self.shared.inbox).writes.drain(..));
-        match self.write_all() {
-            Ok(Progress::Done) if !self.is_low() && !self.spare.has_file_work(&self.wal) => {}
-            Ok(_) => {
-                lock(&self.shared.inbox).has_follow_up = true;
-                self.shared.filled.notify_one();
-            }
-            Err(failure) => self.fail(failure),
+    /// Serves the inbox until it is closed or the log fails.
+    pub(super) fn run(mut self) {
+        let mut has_slept = false;
+        loop {
+            has_slept = match self.step(has_slept) {
+                Ok(Next::Step) => false,
+                Ok(Next::Sleep(timeout)) => {
+                    self.shared.sleep(timeout);
+                    true
+                }
+                Ok(Next::End) => return,
+                Err(failure) => return self.fail(failure),
+            };
         }
     }
 
-    /// Does the disk thread's most urgent task.
-    pub(super) fn step(&mut self, has_slept: bool) -> Next {
-        if self.has_failed {
-            return Next::End;
-        }
-        self.try_step(has_slept).unwrap_or_else(|failure| {
-            self.fail(failure);
-            Next::End
-        })
-    }
-
-    fn try_step(&mut self, has_slept: bool) -> Result<Next, DiskError> {
+    /// Does the most urgent task.
+    fn step(&mut self, has_slept: bool) -> Result<Next, DiskError> {
         let mut inbox = lock(&self.shared.inbox);
         let has_requests = !inbox.writes.is_empty() || !inbox.reads.is_empty();
         self.writes.extend(inbox.writes.drain(..));
@@ -126,7 +113,7 @@ impl Writer {
         }
         let is_closed = inbox.is_closed;
         drop(inbox);
-        // During a sleep, the disk may have gained space, or an inline write may have used it up.
+        // During a sleep, the disk may have gained space.
         if has_requests || has_slept {
             self.serve()?;
             return Ok(Next::Step);
@@ -214,9 +201,6 @@ impl Writer {
             self.wal.sync().map_err(|source| self.wal_error(source))?;
             let took = started.elapsed();
             self.shared.syncs.fetch_add(1, Ordering::Relaxed);
-            let average_us = self.shared.sync_us.load(Ordering::Relaxed);
-            let average_us = (average_us * 7 + took.as_micros() as u64) / 8;
-            self.shared.sync_us.store(average_us, Ordering::Relaxed);
             self.metrics.observe_sync(took);
             if took >= SLOW_SYNC {
                 warn!(
@@ -319,8 +303,7 @@ impl Writer {
         }
     }
 
-    fn fail(&mut self, failure: DiskError) {
-        self.has_failed = true;
+    fn fail(&self, failure: DiskError) {
         error!("{failure}; this node stops: nothing more can be promised");
         match self.on_failure {
             OnFailure::Exit => std::process::exit(crate::os::EXIT_FAILURE),

@@ -6,9 +6,8 @@
 //! 2. Pass disk completions and ticks to the replica.
 //! 3. Collect its output with [`Replica::drain`].
 //! 4. Dispatch the output, slowest destination first: disk, peers, clients.
-//! 5. If the disk thread was not woken for the turn's writes, append and sync them.
 //!
-//! Commands need no locks, because only one thread at a time runs the reactor. However many
+//! Commands need no locks, because one thread runs the reactor. However many
 //! commands a turn has, it makes one poll, one read and one write per active connection, and at
 //! most one wake-up of the disk thread. One mio loop needs no task for each connection; tokio
 //! serves only the admin port.
@@ -17,9 +16,7 @@
 //! node does not take its own delay for the leader's silence.
 
 mod clients;
-mod inline;
 mod snapshots;
-mod standby;
 
 use std::io;
 use std::sync::Arc;
@@ -33,11 +30,10 @@ use rustix::io::Errno;
 use tracing::{error, info, warn};
 
 pub(crate) use self::clients::Clients;
-use self::inline::InlinePolicy;
 use self::snapshots::SnapshotState;
 use crate::config::reload::Reload;
 use crate::config::user_files::UserFiles;
-use crate::disk::{Completion, Disk, InlineWrite, OnFailure};
+use crate::disk::{Completion, Disk, OnFailure};
 use crate::error::ServeError;
 use crate::net::tokens::Source;
 use crate::os::clock::Clock;
@@ -52,7 +48,7 @@ use crate::status::progress::ReplayProgress;
 use crate::status::{Observer, Published, Snapshot};
 
 /// Events taken from the system at a time.
-pub(crate) const EVENTS_MAX: usize = 1024;
+const EVENTS_MAX: usize = 1024;
 
 /// The size of the shared read buffer, and thus the most that one connection reads per turn.
 const SCRATCH_BYTES: usize = 256 * 1024;
@@ -131,9 +127,6 @@ pub(crate) struct Reactor {
     scratch: Vec<u8>,
     completions: Vec<Completion>,
     snapshot_state: SnapshotState,
-    inline_policy: InlinePolicy,
-    /// The write that follows this turn.
-    inline_write: Option<InlineWrite>,
     next_tick_us: u64,
     next_publish_us: u64,
     next_host_us: u64,
@@ -170,8 +163,6 @@ impl Reactor {
             scratch: vec![0; SCRATCH_BYTES],
             completions: Vec::new(),
             snapshot_state: SnapshotState::default(),
-            inline_policy: InlinePolicy::default(),
-            inline_write: None,
             next_tick_us: 0,
             next_publish_us: 0,
             next_host_us: 0,
@@ -191,8 +182,13 @@ impl Reactor {
 
     /// Runs turns until the node stops or fails.
     pub(crate) fn run(mut self) -> Result<(), ServeError> {
-        standby::run(&mut self)?;
-        self.finish()
+        let mut events = Events::with_capacity(EVENTS_MAX);
+        loop {
+            self.sleep(&mut events)?;
+            if self.turn(&events)? == Turn::Stop {
+                return self.finish();
+            }
+        }
     }
 
     /// Waits for the next event, or the next tick, unless there is work left over.
@@ -421,16 +417,6 @@ impl Reactor {
         let membership = output.membership.take();
         if let Some(membership) = &membership {
             peers.set_membership(membership);
-        }
-        if self
-            .inline_policy
-            .allows(now.mono_us, clients.received_bytes, &output.messages)
-            && self.stop_by_us.is_none()
-            && !(replica.has_work() || clients.has_work() || peers.has_work())
-            && let Some(write) = disk.submit_inline(&mut output.writes)
-        {
-            self.inline_policy.write_began();
-            self.inline_write = Some(write);
         }
         disk.submit(&mut output.writes, &mut output.entry_reads);
         for (to, message) in output.messages.drain(..) {
