@@ -58,9 +58,7 @@ pub(crate) use password::{is_wrong_login, log_denial};
 pub(crate) use wait::waits_for_copies;
 
 use group::entry::command::Command;
-use kv::row::flag::{LOADING, STALE};
-use kv::row::{GeneratedHelp, subcommand};
-use kv::{CommandSpec, CommandTable, Group};
+use kv::CommandTable;
 use resp::Encoder;
 
 use crate::client::ClientId;
@@ -158,20 +156,6 @@ const EACH_SHARD_TIPS: &[&str] = &[
     "request_policy:all_shards",
     "response_policy:special",
 ];
-
-/// Returns the row of a container's HELP.
-const fn help_row(
-    id: u16,
-    container: &'static str,
-    group: Group,
-    since: &'static str,
-) -> CommandSpec {
-    subcommand(id, container, "help", 2)
-        .in_group(group, since)
-        .flags(&[LOADING, STALE])
-        .docs("Describes the subcommands.", "O(1)", "")
-        .session(&GeneratedHelp)
-}
 
 const fn in_place(handler: Handler) -> SessionCommand {
     SessionCommand::new(Schedule::InPlace, handler)

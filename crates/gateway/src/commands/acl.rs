@@ -8,6 +8,13 @@ use kv::users::{DEFAULT_NAME, User};
 use super::password::hex_digest;
 use super::prelude::*;
 
+/// Begins the row of a subcommand of ACL that only administrators use.
+const fn admin_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "acl", name, arity)
+        .in_group(Group::Server, since)
+        .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+}
+
 pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
     .in_group(Group::Server, "6.0.0")
     .docs(
@@ -25,14 +32,10 @@ pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "[categoryname]",
             )
             .session(&in_place(cat)),
-        subcommand(472, "acl", "deluser", -3)
-            .in_group(Group::Server, "6.0.0")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        admin_row(472, "deluser", -3, "6.0.0")
             .docs("Deletes users.", "O(1)", "username [username ...]")
             .session(&in_place(deluser)),
-        subcommand(473, "acl", "dryrun", -4)
-            .in_group(Group::Server, "7.0.0")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        admin_row(473, "dryrun", -4, "7.0.0")
             .docs(
                 "Checks whether a user may run a command, without running it.",
                 "O(1)",
@@ -48,9 +51,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "[bits]",
             )
             .session(&in_place(genpass)),
-        subcommand(456, "acl", "getuser", 3)
-            .in_group(Group::Server, "6.0.0")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        admin_row(456, "getuser", 3, "6.0.0")
             .docs(
                 "Describes a user.",
                 "O(N), N being the number of the user's rules",
@@ -58,36 +59,28 @@ pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
             )
             .session(&in_place(getuser)),
         help_row(457, "acl", Group::Server, "6.0.0"),
-        subcommand(458, "acl", "list", 2)
-            .in_group(Group::Server, "6.0.0")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        admin_row(458, "list", 2, "6.0.0")
             .docs(
                 "Lists the users as rules.",
                 "O(N), N being the number of users",
                 "",
             )
             .session(&in_place(list)),
-        subcommand(475, "acl", "load", 2)
-            .in_group(Group::Server, "6.0.0")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        admin_row(475, "load", 2, "6.0.0")
             .docs(
                 "Reads the users from a file.",
                 "O(N), N being the number of users",
                 "",
             )
             .session(&in_place(load)),
-        subcommand(476, "acl", "log", -2)
-            .in_group(Group::Server, "6.0.0")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        admin_row(476, "log", -2, "6.0.0")
             .docs(
                 "Lists the requests that were denied.",
                 "O(N), N being the number of entries shown",
                 "[count | RESET]",
             )
             .session(&in_place(log)),
-        subcommand(477, "acl", "save", 2)
-            .in_group(Group::Server, "6.0.0")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        admin_row(477, "save", 2, "6.0.0")
             .docs(
                 "Writes the users into a file.",
                 "O(N), N being the number of users",
@@ -95,17 +88,12 @@ pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
             )
             .session(&NO_EFFECT),
         // Dispatch turns this command into a write: see `kv::users::CHANGE`.
-        subcommand(459, "acl", "setuser", -3)
-            .in_group(Group::Server, "6.0.0")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
-            .docs(
-                "Creates or changes a user.",
-                "O(N), N being the number of rules given",
-                "username [rule [rule ...]]",
-            ),
-        subcommand(460, "acl", "users", 2)
-            .in_group(Group::Server, "6.0.0")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        admin_row(459, "setuser", -3, "6.0.0").docs(
+            "Creates or changes a user.",
+            "O(N), N being the number of rules given",
+            "username [rule [rule ...]]",
+        ),
+        admin_row(460, "users", 2, "6.0.0")
             .docs(
                 "Lists the names of the users.",
                 "O(N), N being the number of users",

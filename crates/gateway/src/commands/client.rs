@@ -8,6 +8,14 @@ use crate::session::blocked::{Blocked, WaitEnd};
 use super::prelude::*;
 use super::{client_kill, client_list, tracking};
 
+/// Begins the row of a subcommand of CLIENT.
+const fn client_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "client", name, arity)
+        .in_group(Group::Connection, since)
+        .categories(&[category::CONNECTION])
+        .flags(&[NOSCRIPT, LOADING, STALE])
+}
+
 pub(super) static ROWS: &[CommandSpec] = &[
     command(307, "client", -2)
         .in_group(Group::Connection, "2.4.0")
@@ -17,16 +25,10 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "",
         )
         .subcommands(&[
-            subcommand(323, "client", "caching", 3)
-                .in_group(Group::Connection, "6.0.0")
-                .flags(&[NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(323, "caching", 3, "6.0.0")
                 .docs("Sets whether to track the keys of the next command.", "O(1)", "<YES | NO>")
                 .session(&in_place(tracking::caching)),
-            subcommand(308, "client", "capa", -3)
-                .in_group(Group::Connection, "8.0.0")
-                .flags(&[NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(308, "capa", -3, "8.0.0")
                 .docs(
                     "Tells the server what the client can do beyond the protocol (Valkey \
                      8.0).",
@@ -34,37 +36,22 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "capability [capability ...]",
                 )
                 .session(&NO_EFFECT),
-            subcommand(309, "client", "getname", 2)
-                .in_group(Group::Connection, "2.6.9")
-                .flags(&[NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(309, "getname", 2, "2.6.9")
                 .docs("Returns the name of this connection.", "O(1)", "")
                 .session(&in_place(getname)),
-            subcommand(324, "client", "getredir", 2)
-                .in_group(Group::Connection, "6.0.0")
-                .flags(&[NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(324, "getredir", 2, "6.0.0")
                 .docs("Returns where invalidation messages go.", "O(1)", "")
                 .session(&in_place(tracking::getredir)),
             help_row(310, "client", Group::Connection, "5.0.0")
                 .categories(&[category::CONNECTION]),
-            subcommand(311, "client", "id", 2)
-                .in_group(Group::Connection, "5.0.0")
-                .flags(&[NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(311, "id", 2, "5.0.0")
                 .docs("Returns the number of this connection.", "O(1)", "")
                 .session(&in_place(id)),
-            subcommand(312, "client", "info", 2)
-                .in_group(Group::Connection, "6.2.0")
-                .flags(&[NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(312, "info", 2, "6.2.0")
                 .tips(&["nondeterministic_output"])
                 .docs("Describes this connection.", "O(1)", "")
                 .session(&in_place(client_list::info)),
-            subcommand(313, "client", "kill", -3)
-                .in_group(Group::Connection, "2.4.0")
-                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(313, "kill", -3, "2.4.0").flags(&[ADMIN])
                 .docs(
                     "Closes connections.",
                     "O(N), N being the number of connections",
@@ -72,10 +59,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                      [LADDR ip:port] [SKIPME yes | no]",
                 )
                 .session(&alone(client_kill::kill)),
-            subcommand(314, "client", "list", -2)
-                .in_group(Group::Connection, "2.4.0")
-                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(314, "list", -2, "2.4.0").flags(&[ADMIN])
                 .tips(&["nondeterministic_output"])
                 .docs(
                     "Describes the connections of this node.",
@@ -84,46 +68,31 @@ pub(super) static ROWS: &[CommandSpec] = &[
                      ...]]",
                 )
                 .session(&in_place(client_list::list)),
-            subcommand(315, "client", "no-evict", 3)
-                .in_group(Group::Connection, "7.0.0")
-                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(315, "no-evict", 3, "7.0.0").flags(&[ADMIN])
                 .docs(
                     "Exempts this connection from being closed when memory is short.",
                     "O(1)",
                     "<ON | OFF>",
                 )
                 .session(&in_place(no_evict)),
-            subcommand(316, "client", "no-touch", 3)
-                .in_group(Group::Connection, "7.2.0")
-                .flags(&[NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(316, "no-touch", 3, "7.2.0")
                 .docs(
                     "Keeps this connection's reads from counting as use of the keys.",
                     "O(1)",
                     "<ON | OFF>",
                 )
                 .session(&in_place(no_touch)),
-            subcommand(317, "client", "pause", -3)
-                .in_group(Group::Connection, "2.9.50")
-                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(317, "pause", -3, "2.9.50").flags(&[ADMIN])
                 .docs(
                     "Holds back the commands of all connections of this node for a while.",
                     "O(1)",
                     "timeout [WRITE | ALL]",
                 )
                 .session(&alone(pause)),
-            subcommand(318, "client", "reply", 3)
-                .in_group(Group::Connection, "3.2.0")
-                .flags(&[NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(318, "reply", 3, "3.2.0")
                 .docs("Turns replies off and on.", "O(1)", "<ON | OFF | SKIP>")
                 .session(&alone(reply)),
-            subcommand(319, "client", "setinfo", 4)
-                .in_group(Group::Connection, "7.2.0")
-                .flags(&[NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(319, "setinfo", 4, "7.2.0")
                 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
                 .docs(
                     "Tells the server the name or version of the client library.",
@@ -131,38 +100,23 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "<LIB-NAME libname | LIB-VER libver>",
                 )
                 .session(&in_place(setinfo)),
-            subcommand(320, "client", "setname", 3)
-                .in_group(Group::Connection, "2.6.9")
-                .flags(&[NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(320, "setname", 3, "2.6.9")
                 .docs("Names this connection.", "O(1)", "connection-name")
                 .session(&in_place(setname)),
-            subcommand(325, "client", "tracking", -3)
-                .in_group(Group::Connection, "6.0.0")
-                .flags(&[NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(325, "tracking", -3, "6.0.0")
                 .docs("Turns invalidation messages on or off.", "O(1)", "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]")
                 .session(&in_place(tracking::tracking)),
-            subcommand(326, "client", "trackinginfo", 2)
-                .in_group(Group::Connection, "6.2.0")
-                .flags(&[NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(326, "trackinginfo", 2, "6.2.0")
                 .docs("Describes the tracking options of this connection.", "O(1)", "")
                 .session(&in_place(tracking::info)),
-            subcommand(321, "client", "unblock", -3)
-                .in_group(Group::Connection, "5.0.0")
-                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(321, "unblock", -3, "5.0.0").flags(&[ADMIN])
                 .docs(
                     "Ends the wait of a blocked connection.",
                     "O(1)",
                     "client-id [TIMEOUT | ERROR]",
                 )
                 .session(&in_place(unblock)),
-            subcommand(322, "client", "unpause", 2)
-                .in_group(Group::Connection, "6.2.0")
-                .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
-                .categories(&[category::CONNECTION])
+            client_row(322, "unpause", 2, "6.2.0").flags(&[ADMIN])
                 .docs(
                     "Ends CLIENT PAUSE.",
                     "O(N), N being the number of held connections",

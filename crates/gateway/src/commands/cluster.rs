@@ -13,60 +13,61 @@ use super::prelude::*;
 const ONE_SHARD: &str =
     "all slots belong to the one shard of this cluster; there is nothing to assign";
 
+/// Begins the row of a subcommand of CLUSTER that changes the topology in Redis.
+const fn setup_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "cluster", name, arity)
+        .in_group(Group::Cluster, since)
+        .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+}
+
+/// Begins the row of a subcommand of CLUSTER.
+const fn cluster_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "cluster", name, arity)
+        .in_group(Group::Cluster, since)
+        .flags(&[STALE])
+}
+
 pub(super) static ROWS: &[CommandSpec] = &[
     data_row("", "cluster").subcommands(&[
-        subcommand(701, "cluster", "addslots", -3)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(701, "addslots", -3, "3.0.0")
             .docs(
                 "Assigns hash slots to a node.",
                 "O(N), N being the number of slots",
                 "slot [slot ...]",
             )
             .refused(ONE_SHARD),
-        subcommand(702, "cluster", "addslotsrange", -4)
-            .in_group(Group::Cluster, "7.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(702, "addslotsrange", -4, "7.0.0")
             .docs(
                 "Assigns ranges of hash slots to a node.",
                 "O(N), N being the number of slots",
                 "start-slot end-slot [start-slot end-slot ...]",
             )
             .refused(ONE_SHARD),
-        subcommand(703, "cluster", "bumpepoch", 2)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(703, "bumpepoch", 2, "3.0.0")
             .tips(&["nondeterministic_output"])
             .docs("Raises the configuration epoch of a node.", "O(1)", "")
             .refused("terms of the consensus take the place of epochs; see CLUSTER INFO"),
-        subcommand(704, "cluster", "count-failure-reports", 3)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE])
+        cluster_row(704, "count-failure-reports", 3, "3.0.0")
+            .flags(&[ADMIN])
             .tips(&["nondeterministic_output"])
             .docs("Counts the reports that a node failed.", "O(1)", "node-id")
             .refused("failures are found by the consensus itself; see \"quorate status\""),
         data_row("cluster", "countkeysinslot"),
-        subcommand(706, "cluster", "delslots", -3)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(706, "delslots", -3, "3.0.0")
             .docs(
                 "Takes hash slots from a node.",
                 "O(N), N being the number of slots",
                 "slot [slot ...]",
             )
             .refused(ONE_SHARD),
-        subcommand(707, "cluster", "delslotsrange", -4)
-            .in_group(Group::Cluster, "7.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(707, "delslotsrange", -4, "7.0.0")
             .docs(
                 "Takes ranges of hash slots from a node.",
                 "O(N), N being the number of slots",
                 "start-slot end-slot [start-slot end-slot ...]",
             )
             .refused(ONE_SHARD),
-        subcommand(708, "cluster", "failover", -2)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(708, "failover", -2, "3.0.0")
             .docs(
                 "Makes a replica the primary of its shard.",
                 "O(1)",
@@ -76,14 +77,10 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "leadership moves by itself when the leader stops, which hands over first if \
                      told to stop by SIGTERM",
             ),
-        subcommand(709, "cluster", "flushslots", 2)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(709, "flushslots", 2, "3.0.0")
             .docs("Takes all hash slots from a node.", "O(1)", "")
             .refused(ONE_SHARD),
-        subcommand(710, "cluster", "forget", 3)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(710, "forget", 3, "3.0.0")
             .docs(
                 "Takes a node out of the cluster's table.",
                 "O(1)",
@@ -92,24 +89,18 @@ pub(super) static ROWS: &[CommandSpec] = &[
             .refused("use \"quorate remove-node\""),
         data_row("cluster", "getkeysinslot"),
         help_row(712, "cluster", Group::Cluster, "5.0.0"),
-        subcommand(713, "cluster", "info", 2)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[STALE])
+        cluster_row(713, "info", 2, "3.0.0")
             .tips(&["nondeterministic_output"])
             .docs("Reports the state of the cluster.", "O(1)", "")
             .session(&in_place(info)),
-        subcommand(714, "cluster", "keyslot", 3)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[STALE])
+        cluster_row(714, "keyslot", 3, "3.0.0")
             .docs(
                 "Returns the hash slot of a key.",
                 "O(N), N being the length of the key",
                 "key",
             )
             .session(&in_place(keyslot)),
-        subcommand(715, "cluster", "links", 2)
-            .in_group(Group::Cluster, "7.0.0")
-            .flags(&[STALE])
+        cluster_row(715, "links", 2, "7.0.0")
             .tips(&["nondeterministic_output"])
             .docs(
                 "Describes the connections between the nodes.",
@@ -117,29 +108,21 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "",
             )
             .session(&in_place(links)),
-        subcommand(716, "cluster", "meet", -4)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(716, "meet", -4, "3.0.0")
             .docs(
                 "Introduces a node to the cluster.",
                 "O(1)",
                 "ip port [cluster_bus_port]",
             )
             .refused("start the new node with \"quorate serve --join\""),
-        subcommand(717, "cluster", "myid", 2)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[STALE])
+        cluster_row(717, "myid", 2, "3.0.0")
             .docs("Returns the id of this node.", "O(1)", "")
             .session(&in_place(myid)),
-        subcommand(718, "cluster", "myshardid", 2)
-            .in_group(Group::Cluster, "7.2.0")
-            .flags(&[STALE])
+        cluster_row(718, "myshardid", 2, "7.2.0")
             .tips(&["nondeterministic_output"])
             .docs("Returns the id of this node's shard.", "O(1)", "")
             .session(&in_place(myshardid)),
-        subcommand(719, "cluster", "nodes", 2)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[STALE])
+        cluster_row(719, "nodes", 2, "3.0.0")
             .tips(&["nondeterministic_output"])
             .docs(
                 "Describes the nodes, one a line.",
@@ -147,9 +130,8 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "",
             )
             .session(&in_place(nodes)),
-        subcommand(720, "cluster", "replicas", 3)
-            .in_group(Group::Cluster, "5.0.0")
-            .flags(&[ADMIN, STALE])
+        cluster_row(720, "replicas", 3, "5.0.0")
+            .flags(&[ADMIN])
             .tips(&["nondeterministic_output"])
             .docs(
                 "Describes the followers of a node.",
@@ -157,48 +139,37 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "node-id",
             )
             .session(&in_place(replicas)),
-        subcommand(721, "cluster", "replicate", 3)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(721, "replicate", 3, "3.0.0")
             .docs("Makes a node the replica of another.", "O(1)", "node-id")
             .refused(
                 "every node replicates the whole log of its cluster; there is nothing \
                      to assign",
             ),
-        subcommand(722, "cluster", "reset", -2)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, NOSCRIPT, STALE])
+        cluster_row(722, "reset", -2, "3.0.0")
+            .flags(&[ADMIN, NOSCRIPT])
             .docs("Makes a node forget its cluster.", "O(1)", "[HARD | SOFT]")
             .refused(
                 "a node belongs to its cluster for good; start another with an empty \
                      data directory",
             ),
-        subcommand(723, "cluster", "saveconfig", 2)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(723, "saveconfig", 2, "3.0.0")
             .docs("Writes the cluster's table to disk.", "O(1)", "")
             .refused("the configuration is in the log and in the data directory already"),
-        subcommand(724, "cluster", "set-config-epoch", 3)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(724, "set-config-epoch", 3, "3.0.0")
             .docs(
                 "Sets the configuration epoch of a node.",
                 "O(1)",
                 "config-epoch",
             )
             .refused("terms of the consensus take the place of epochs; see CLUSTER INFO"),
-        subcommand(725, "cluster", "setslot", -4)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE, NO_ASYNC_LOADING])
+        setup_row(725, "setslot", -4, "3.0.0")
             .docs(
                 "Moves a hash slot between nodes.",
                 "O(1)",
                 "slot <IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE>",
             )
             .refused(ONE_SHARD),
-        subcommand(726, "cluster", "shards", 2)
-            .in_group(Group::Cluster, "7.0.0")
-            .flags(&[STALE])
+        cluster_row(726, "shards", 2, "7.0.0")
             .tips(&["nondeterministic_output"])
             .docs(
                 "Describes the shards, their slots and their nodes.",
@@ -206,9 +177,8 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "",
             )
             .session(&in_place(shards)),
-        subcommand(727, "cluster", "slaves", 3)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[ADMIN, STALE])
+        cluster_row(727, "slaves", 3, "3.0.0")
+            .flags(&[ADMIN])
             .tips(&["nondeterministic_output"])
             .deprecated("5.0.0", "CLUSTER REPLICAS")
             .docs(
@@ -217,9 +187,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "node-id",
             )
             .session(&in_place(replicas)),
-        subcommand(728, "cluster", "slots", 2)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[STALE])
+        cluster_row(728, "slots", 2, "3.0.0")
             .tips(&["nondeterministic_output"])
             .deprecated("7.0.0", "CLUSTER SHARDS")
             .docs(

@@ -15,6 +15,14 @@ use kv::{AclCategories, command_keys_and_flags, error_text, glob};
 use self::help::help_reply;
 use super::prelude::*;
 
+/// Begins the row of a subcommand of COMMAND.
+const fn command_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "command", name, arity)
+        .in_group(Group::Server, since)
+        .flags(&[LOADING, STALE])
+        .categories(&[category::CONNECTION])
+}
+
 pub(super) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
     .in_group(Group::Server, "2.8.13")
     .flags(&[LOADING, STALE])
@@ -27,16 +35,10 @@ pub(super) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
     )
     .session(&in_place(describe))
     .subcommands(&[
-        subcommand(401, "command", "count", 2)
-            .in_group(Group::Server, "2.8.13")
-            .flags(&[LOADING, STALE])
-            .categories(&[category::CONNECTION])
+        command_row(401, "count", 2, "2.8.13")
             .docs("Counts the commands.", "O(1)", "")
             .session(&in_place(describe)),
-        subcommand(402, "command", "docs", -2)
-            .in_group(Group::Server, "7.0.0")
-            .flags(&[LOADING, STALE])
-            .categories(&[category::CONNECTION])
+        command_row(402, "docs", -2, "7.0.0")
             .tips(&["nondeterministic_output_order"])
             .docs(
                 "Documents commands.",
@@ -44,20 +46,14 @@ pub(super) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
                 "[command-name [command-name ...]]",
             )
             .session(&in_place(describe)),
-        subcommand(403, "command", "getkeys", -4)
-            .in_group(Group::Server, "2.8.13")
-            .flags(&[LOADING, STALE])
-            .categories(&[category::CONNECTION])
+        command_row(403, "getkeys", -4, "2.8.13")
             .docs(
                 "Lists the keys in a command line.",
                 "O(N), N being the number of arguments",
                 "command [arg ...]",
             )
             .session(&in_place(describe)),
-        subcommand(404, "command", "getkeysandflags", -4)
-            .in_group(Group::Server, "7.0.0")
-            .flags(&[LOADING, STALE])
-            .categories(&[category::CONNECTION])
+        command_row(404, "getkeysandflags", -4, "7.0.0")
             .docs(
                 "Lists the keys in a command line and how each is used.",
                 "O(N), N being the number of arguments",
@@ -65,10 +61,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
             )
             .session(&in_place(describe)),
         help_row(405, "command", Group::Server, "5.0.0").categories(&[category::CONNECTION]),
-        subcommand(406, "command", "info", -2)
-            .in_group(Group::Server, "2.8.13")
-            .flags(&[LOADING, STALE])
-            .categories(&[category::CONNECTION])
+        command_row(406, "info", -2, "2.8.13")
             .tips(&["nondeterministic_output_order"])
             .docs(
                 "Describes commands to clients.",
@@ -76,10 +69,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
                 "[command-name [command-name ...]]",
             )
             .session(&in_place(describe)),
-        subcommand(407, "command", "list", -2)
-            .in_group(Group::Server, "7.0.0")
-            .flags(&[LOADING, STALE])
-            .categories(&[category::CONNECTION])
+        command_row(407, "list", -2, "7.0.0")
             .tips(&["nondeterministic_output_order"])
             .docs(
                 "Lists the names of the commands.",

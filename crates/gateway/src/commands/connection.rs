@@ -10,44 +10,41 @@ use super::password::{WRONGPASS, authenticate};
 use super::prelude::*;
 use super::server::{REDIS_VERSION, is_leader};
 
-pub(super) static ROWS: &[CommandSpec] = &[
-    command(300, "ping", -1)
-        .in_group(Group::Connection, "1.0.0")
-        .flags(&[FAST])
+/// Begins the row of a command of this file.
+const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    command(id, name, arity)
+        .in_group(Group::Connection, since)
         .categories(&[category::CONNECTION])
+}
+
+pub(super) static ROWS: &[CommandSpec] = &[
+    row(300, "ping", -1, "1.0.0")
+        .flags(&[FAST])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .docs("Returns PONG, or the given message.", "O(1)", "[message]")
         .session(&in_place(ping)),
-    command(301, "echo", 2)
-        .in_group(Group::Connection, "1.0.0")
+    row(301, "echo", 2, "1.0.0")
         .flags(&[LOADING, STALE, FAST])
-        .categories(&[category::CONNECTION])
         .docs("Returns the given message.", "O(1)", "message")
         .session(&in_place(echo)),
-    command(302, "quit", -1)
-        .in_group(Group::Connection, "1.0.0")
+    row(302, "quit", -1, "1.0.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, NO_AUTH, ALLOW_BUSY])
-        .categories(&[category::CONNECTION])
         .docs(
             "Closes the connection after the replies that are due.",
             "O(1)",
             "",
         )
         .session(&alone(quit)),
-    command(303, "reset", 1)
-        .in_group(Group::Connection, "6.2.0")
+    row(303, "reset", 1, "6.2.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, NO_AUTH, ALLOW_BUSY])
-        .categories(&[category::CONNECTION])
         .docs(
             "Brings the connection back to the state it began in.",
             "O(1)",
             "",
         )
         .session(&alone(reset)),
-    command(304, "hello", -1)
-        .in_group(Group::Connection, "6.0.0")
+    row(304, "hello", -1, "6.0.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, NO_AUTH, ALLOW_BUSY])
-        .categories(&[category::CONNECTION])
         .docs(
             "Picks the protocol version, and may authenticate and name the \
              connection.",
@@ -55,20 +52,16 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "[protover [AUTH username password] [SETNAME clientname]]",
         )
         .session(&alone(hello)),
-    command(305, "auth", -2)
-        .in_group(Group::Connection, "1.0.0")
+    row(305, "auth", -2, "1.0.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, NO_AUTH, ALLOW_BUSY])
-        .categories(&[category::CONNECTION])
         .docs(
             "Authenticates the connection.",
             "O(1)",
             "[username] password",
         )
         .session(&alone(auth)),
-    command(306, "select", 2)
-        .in_group(Group::Connection, "1.0.0")
+    row(306, "select", 2, "1.0.0")
         .flags(&[LOADING, STALE, FAST])
-        .categories(&[category::CONNECTION])
         .docs("Picks the database that commands work on.", "O(1)", "index")
         .session(&alone(select)),
 ];

@@ -7,26 +7,27 @@ use crate::stats::LatencyEvent;
 
 use super::prelude::*;
 
+/// Begins the row of a subcommand of LATENCY.
+const fn latency_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "latency", name, arity)
+        .in_group(Group::Server, since)
+        .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+}
+
 pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
     .in_group(Group::Server, "2.8.13")
     .docs("Inspects latency events.", "Depends on the subcommand", "")
     .subcommands(&[
-        subcommand(434, "latency", "doctor", 2)
-            .in_group(Group::Server, "2.8.13")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        latency_row(434, "doctor", 2, "2.8.13")
             .tips(EACH_NODE_TIPS)
             .docs("Analyzes latency events.", "O(1)", "")
             .session(&in_place(doctor)),
-        subcommand(435, "latency", "graph", 3)
-            .in_group(Group::Server, "2.8.13")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        latency_row(435, "graph", 3, "2.8.13")
             .tips(EACH_NODE_TIPS)
             .docs("Draws the latency of an event over time.", "O(1)", "event")
             .session(&in_place(graph)),
         help_row(436, "latency", Group::Server, "2.8.13"),
-        subcommand(437, "latency", "histogram", -2)
-            .in_group(Group::Server, "7.0.0")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        latency_row(437, "histogram", -2, "7.0.0")
             .tips(EACH_NODE_TIPS)
             .docs(
                 "Returns how long commands took, as histograms.",
@@ -34,15 +35,11 @@ pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
                 "[command [command ...]]",
             )
             .session(&in_place(histogram)),
-        subcommand(438, "latency", "history", 3)
-            .in_group(Group::Server, "2.8.13")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        latency_row(438, "history", 3, "2.8.13")
             .tips(EACH_NODE_TIPS)
             .docs("Returns the latency samples of an event.", "O(1)", "event")
             .session(&in_place(history)),
-        subcommand(439, "latency", "latest", 2)
-            .in_group(Group::Server, "2.8.13")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        latency_row(439, "latest", 2, "2.8.13")
             .tips(EACH_NODE_TIPS)
             .docs(
                 "Returns the latest latency sample of each event.",
@@ -50,9 +47,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
                 "",
             )
             .session(&in_place(latest)),
-        subcommand(440, "latency", "reset", -2)
-            .in_group(Group::Server, "2.8.13")
-            .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
+        latency_row(440, "reset", -2, "2.8.13")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .docs("Removes latency samples.", "O(1)", "[event [event ...]]")
             .session(&in_place(reset)),

@@ -1,7 +1,7 @@
 //! The names that a file of rows and handlers needs.
 
 pub(super) use kv::row::flag::*;
-pub(super) use kv::row::{GeneratedHelp, category, command, data_row, subcommand};
+pub(super) use kv::row::{GeneratedHelp, category, command, data_row, help_row, subcommand};
 pub(super) use kv::{CommandSpec, Group};
 pub(super) use resp::Encoder;
 
@@ -11,6 +11,6 @@ pub(super) use crate::session::blocked::Deferred;
 
 pub(super) use super::reply::*;
 pub(super) use super::{
-    COMMANDS, EACH_NODE_TIPS, EACH_SHARD_TIPS, NO_EFFECT, after_copies, alone, deferred, help_row,
-    in_place, push, read_alone,
+    COMMANDS, EACH_NODE_TIPS, EACH_SHARD_TIPS, NO_EFFECT, after_copies, alone, deferred, in_place,
+    push, read_alone,
 };

@@ -9,46 +9,50 @@ use crate::watch::pubsub::{Topic, count_of, names_of};
 
 use super::prelude::*;
 
-pub(super) static ROWS: &[CommandSpec] = &[
-    command(500, "subscribe", -2)
-        .in_group(Group::PubSub, "2.0.0")
+/// Begins the row of a command of this file.
+const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    command(id, name, arity)
+        .in_group(Group::PubSub, since)
         .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+}
+
+/// Begins the row of a subcommand of PUBSUB.
+const fn pubsub_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "pubsub", name, arity)
+        .in_group(Group::PubSub, since)
+        .flags(&[PUBSUB, LOADING, STALE])
+}
+
+pub(super) static ROWS: &[CommandSpec] = &[
+    row(500, "subscribe", -2, "2.0.0")
         .docs(
             "Subscribes to channels.",
             "O(N), N being the number of channels",
             "channel [channel ...]",
         )
         .session(&push(read_alone(subscribe))),
-    command(501, "unsubscribe", -1)
-        .in_group(Group::PubSub, "2.0.0")
-        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+    row(501, "unsubscribe", -1, "2.0.0")
         .docs(
             "Unsubscribes from channels.",
             "O(N), N being the number of channels",
             "[channel [channel ...]]",
         )
         .session(&push(alone(unsubscribe))),
-    command(502, "psubscribe", -2)
-        .in_group(Group::PubSub, "2.0.0")
-        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+    row(502, "psubscribe", -2, "2.0.0")
         .docs(
             "Subscribes to the channels that match patterns.",
             "O(N), N being the number of patterns",
             "pattern [pattern ...]",
         )
         .session(&push(read_alone(psubscribe))),
-    command(503, "punsubscribe", -1)
-        .in_group(Group::PubSub, "2.0.0")
-        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+    row(503, "punsubscribe", -1, "2.0.0")
         .docs(
             "Unsubscribes from the channels that match patterns.",
             "O(N), N being the number of patterns",
             "[pattern [pattern ...]]",
         )
         .session(&push(alone(punsubscribe))),
-    command(504, "ssubscribe", -2)
-        .in_group(Group::PubSub, "7.0.0")
-        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+    row(504, "ssubscribe", -2, "7.0.0")
         .keys(&[keys(1, -1, 1, access::CHANNEL)])
         .docs(
             "Subscribes to shard channels.",
@@ -56,9 +60,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "shardchannel [shardchannel ...]",
         )
         .session(&push(read_alone(ssubscribe))),
-    command(505, "sunsubscribe", -1)
-        .in_group(Group::PubSub, "7.0.0")
-        .flags(&[PUBSUB, NOSCRIPT, LOADING, STALE])
+    row(505, "sunsubscribe", -1, "7.0.0")
         .keys(&[keys(1, -1, 1, access::CHANNEL)])
         .docs(
             "Unsubscribes from shard channels.",
@@ -70,9 +72,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .in_group(Group::PubSub, "2.8.0")
         .docs("Inspects subscriptions.", "Depends on the subcommand", "")
         .subcommands(&[
-            subcommand(509, "pubsub", "channels", -2)
-                .in_group(Group::PubSub, "2.8.0")
-                .flags(&[PUBSUB, LOADING, STALE])
+            pubsub_row(509, "channels", -2, "2.8.0")
                 .docs(
                     "Lists the channels that have subscribers.",
                     "O(N), N being the number of channels",
@@ -80,32 +80,24 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 )
                 .session(&in_place(count_here).deferring(count_everywhere)),
             help_row(510, "pubsub", Group::PubSub, "6.2.0"),
-            subcommand(511, "pubsub", "numpat", 2)
-                .in_group(Group::PubSub, "2.8.0")
-                .flags(&[PUBSUB, LOADING, STALE])
+            pubsub_row(511, "numpat", 2, "2.8.0")
                 .docs("Counts the subscribed patterns.", "O(1)", "")
                 .session(&in_place(count_here).deferring(count_everywhere)),
-            subcommand(512, "pubsub", "numsub", -2)
-                .in_group(Group::PubSub, "2.8.0")
-                .flags(&[PUBSUB, LOADING, STALE])
+            pubsub_row(512, "numsub", -2, "2.8.0")
                 .docs(
                     "Counts the subscribers of channels.",
                     "O(N), N being the number of channels asked for",
                     "[channel [channel ...]]",
                 )
                 .session(&in_place(count_here).deferring(count_everywhere)),
-            subcommand(513, "pubsub", "shardchannels", -2)
-                .in_group(Group::PubSub, "7.0.0")
-                .flags(&[PUBSUB, LOADING, STALE])
+            pubsub_row(513, "shardchannels", -2, "7.0.0")
                 .docs(
                     "Lists the shard channels that have subscribers.",
                     "O(N), N being the number of channels",
                     "[pattern]",
                 )
                 .session(&in_place(count_here).deferring(count_everywhere)),
-            subcommand(514, "pubsub", "shardnumsub", -2)
-                .in_group(Group::PubSub, "7.0.0")
-                .flags(&[PUBSUB, LOADING, STALE])
+            pubsub_row(514, "shardnumsub", -2, "7.0.0")
                 .docs(
                     "Counts the subscribers of shard channels.",
                     "O(N), N being the number of channels asked for",

@@ -9,28 +9,29 @@ use crate::node::GroupRequest;
 
 use super::prelude::*;
 
-pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&[
-    subcommand(751, "quorate", "add-node", -3)
-        .in_group(Group::Cluster, "7.0.0")
+/// Begins the row of a subcommand of QUORATE that is answered later.
+const fn deferred_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "quorate", name, arity)
+        .in_group(Group::Cluster, since)
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+}
+
+pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&[
+    deferred_row(751, "add-node", -3, "7.0.0")
         .docs(
             "Adds a node, which votes as soon as it has caught up; replies its id.",
             "O(N), N being the number of nodes",
             "peer-address [ID id] [LEARNER]",
         )
         .session(&deferred(change_members)),
-    subcommand(770, "quorate", "backup", -3)
-        .in_group(Group::Cluster, "7.0.0")
-        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+    deferred_row(770, "backup", -3, "7.0.0")
         .docs(
             "Hands out the node's newest snapshot, piece by piece: see \"quorate backup\".",
             "O(N), N being the number of bytes",
             "BEGIN | READ offset count",
         )
         .session(&deferred(super::backup::begin)),
-    subcommand(752, "quorate", "demote", -3)
-        .in_group(Group::Cluster, "7.0.0")
-        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+    deferred_row(752, "demote", -3, "7.0.0")
         .docs(
             "Takes a member's vote; it goes on receiving the log.",
             "O(N), N being the number of nodes",
@@ -46,9 +47,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "",
         )
         .session(&GeneratedHelp),
-    subcommand(754, "quorate", "join", -4)
-        .in_group(Group::Cluster, "7.0.0")
-        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+    deferred_row(754, "join", -4, "7.0.0")
         .docs(
             "Asks for an id as a new node; sent by a node that joins.",
             "O(N), N being the number of nodes",
@@ -64,27 +63,21 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "",
         )
         .session(&in_place(members)),
-    subcommand(756, "quorate", "promote", 3)
-        .in_group(Group::Cluster, "7.0.0")
-        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+    deferred_row(756, "promote", 3, "7.0.0")
         .docs(
             "Gives a learner that has caught up a vote.",
             "O(N), N being the number of nodes",
             "id",
         )
         .session(&deferred(change_members)),
-    subcommand(757, "quorate", "remove-node", -3)
-        .in_group(Group::Cluster, "7.0.0")
-        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+    deferred_row(757, "remove-node", -3, "7.0.0")
         .docs(
             "Removes a member for good; its id is never used again.",
             "O(N), N being the number of nodes",
             "id [FORCE]",
         )
         .session(&deferred(change_members)),
-    subcommand(758, "quorate", "replace", -4)
-        .in_group(Group::Cluster, "7.0.0")
-        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+    deferred_row(758, "replace", -4, "7.0.0")
         .docs(
             "Adds a node in the place of one that does not come back.",
             "O(N), N being the number of nodes",
@@ -92,9 +85,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(change_members)),
     data_row("quorate", "set"),
-    subcommand(759, "quorate", "transfer", 3)
-        .in_group(Group::Cluster, "7.0.0")
-        .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI, ALLOW_BUSY])
+    deferred_row(759, "transfer", 3, "7.0.0")
         .docs(
             "Hands the leadership to a member.",
             "O(N), N being the number of nodes",

@@ -16,15 +16,18 @@ const START_A_NODE: &str =
 const READ_INSTEAD: &str =
     "nodes replicate through the log of their cluster; read the data with SCAN and GET";
 
+/// Begins the row of a command of this file.
+const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    command(id, name, arity).in_group(Group::Server, since)
+}
+
 pub(super) static ROWS: &[CommandSpec] = &[
-    command(418, "time", 1)
-        .in_group(Group::Server, "2.6.0")
+    row(418, "time", 1, "2.6.0")
         .flags(&[LOADING, STALE, FAST])
         .tips(&["nondeterministic_output"])
         .docs("Returns the time of the node's clock.", "O(1)", "")
         .session(&in_place(time)),
-    command(419, "role", 1)
-        .in_group(Group::Server, "2.8.12")
+    row(419, "role", 1, "2.8.12")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST])
         .categories(&[category::ADMIN, category::DANGEROUS])
         .docs("Returns the role of the node in its cluster.", "O(1)", "")
@@ -64,8 +67,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .docs("Unloads a module.", "O(1)", "name")
                 .refused("modules are not supported; none is loaded"),
         ]),
-    command(462, "shutdown", -1)
-        .in_group(Group::Server, "1.0.0")
+    row(462, "shutdown", -1, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, LOADING, STALE, NO_MULTI, ALLOW_BUSY])
         .docs(
             "Stops the node, after handing over leadership and finishing what is in \
@@ -74,8 +76,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
         )
         .session(&alone(shutdown)),
-    command(466, "replicaof", 3)
-        .in_group(Group::Server, "5.0.0")
+    row(466, "replicaof", 3, "5.0.0")
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_ASYNC_LOADING])
         .docs(
             "Makes a server a copy of another.",
@@ -83,8 +84,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "<host port | NO ONE>",
         )
         .refused(START_A_NODE),
-    command(467, "slaveof", 3)
-        .in_group(Group::Server, "1.0.0")
+    row(467, "slaveof", 3, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_ASYNC_LOADING])
         .deprecated("5.0.0", "REPLICAOF")
         .docs(
@@ -93,13 +93,11 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "<host port | NO ONE>",
         )
         .refused(START_A_NODE),
-    command(468, "sync", 1)
-        .in_group(Group::Server, "1.0.0")
+    row(468, "sync", 1, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
         .docs("Copies the data set to a replica, the old way.", "O(1)", "")
         .refused(READ_INSTEAD),
-    command(469, "psync", -3)
-        .in_group(Group::Server, "2.8.0")
+    row(469, "psync", -3, "2.8.0")
         .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
         .docs(
             "Copies the data set to a replica.",
@@ -107,8 +105,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "replicationid offset",
         )
         .refused(READ_INSTEAD),
-    command(470, "failover", -1)
-        .in_group(Group::Server, "6.2.0")
+    row(470, "failover", -1, "6.2.0")
         .flags(&[ADMIN, NOSCRIPT, STALE])
         .docs(
             "Promotes a replica to primary.",
@@ -119,13 +116,11 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "leadership moves by itself when the leader stops, which hands over first if \
              told to stop by SIGTERM",
         ),
-    command(499, "monitor", 1)
-        .in_group(Group::Server, "1.0.0")
+    row(499, "monitor", 1, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
         .docs("Streams the commands of this node's clients.", "O(1)", "")
         .session(&alone(monitor)),
-    command(478, "lolwut", -1)
-        .in_group(Group::Server, "5.0.0")
+    row(478, "lolwut", -1, "5.0.0")
         .flags(&[READONLY, FAST])
         .docs(
             "Draws the cluster.",

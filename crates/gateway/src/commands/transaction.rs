@@ -12,37 +12,36 @@ use crate::session::Multi;
 
 use super::prelude::*;
 
-pub(crate) static ROWS: &[CommandSpec] = &[
-    command(600, "multi", 1)
-        .in_group(Group::Transactions, "1.2.0")
-        .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
+/// Begins the row of a command of this file.
+const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    command(id, name, arity)
+        .in_group(Group::Transactions, since)
         .categories(&[category::TRANSACTION])
+}
+
+pub(crate) static ROWS: &[CommandSpec] = &[
+    row(600, "multi", 1, "1.2.0")
+        .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
         .docs("Begins to gather commands into a transaction.", "O(1)", "")
         .session(&Kind::Multi),
-    command(601, "exec", 1)
-        .in_group(Group::Transactions, "1.2.0")
+    row(601, "exec", 1, "1.2.0")
         .flags(&[NOSCRIPT, LOADING, STALE, SKIP_SLOWLOG])
-        .categories(&[category::TRANSACTION])
         .docs(
             "Executes the gathered commands as one entry of the log.",
             "Depends on the commands",
             "",
         )
         .session(&Kind::Exec),
-    command(602, "discard", 1)
-        .in_group(Group::Transactions, "2.0.0")
+    row(602, "discard", 1, "2.0.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
-        .categories(&[category::TRANSACTION])
         .docs(
             "Throws the gathered commands away.",
             "O(N), N being the number of gathered commands",
             "",
         )
         .session(&Kind::Discard),
-    command(603, "watch", -2)
-        .in_group(Group::Transactions, "2.2.0")
+    row(603, "watch", -2, "2.2.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
-        .categories(&[category::TRANSACTION])
         .keys(&[keys(1, -1, 1, access::INSPECT)])
         .docs(
             "Makes the next EXEC depend on keys staying as they are.",
@@ -50,10 +49,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [key ...]",
         )
         .session(&Kind::Watch),
-    command(604, "unwatch", 1)
-        .in_group(Group::Transactions, "2.2.0")
+    row(604, "unwatch", 1, "2.2.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])
-        .categories(&[category::TRANSACTION])
         .docs("Forgets the watched keys.", "O(1)", "")
         .session(&Kind::Unwatch),
 ];

@@ -5,23 +5,27 @@ use crate::runtime::row::flag::STALE;
 use crate::runtime::row::{command, subcommand};
 use crate::runtime::{CommandSpec, Group};
 
+/// Begins the row of a subcommand of CLUSTER.
+const fn cluster_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "cluster", name, arity)
+        .in_group(Group::Cluster, since)
+        .flags(&[STALE])
+        .flags(&[STALE])
+}
+
 /// The rows of this family, numbers 700 to 749.
 pub(crate) static ROWS: &[CommandSpec] = &[command(700, "cluster", -2)
     .in_group(Group::Cluster, "3.0.0")
     .docs("Inspects the cluster.", "Depends on the subcommand", "")
     .subcommands(&[
-        subcommand(705, "cluster", "countkeysinslot", 3)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[STALE])
+        cluster_row(705, "countkeysinslot", 3, "3.0.0")
             .docs(
                 "Counts the keys of a hash slot.",
                 "O(log N), N being the number of keys",
                 "slot",
             )
             .reads(slots::countkeysinslot),
-        subcommand(711, "cluster", "getkeysinslot", 4)
-            .in_group(Group::Cluster, "3.0.0")
-            .flags(&[STALE])
+        cluster_row(711, "getkeysinslot", 4, "3.0.0")
             .tips(&["nondeterministic_output"])
             .docs(
                 "Lists keys of a hash slot.",

@@ -1,9 +1,9 @@
 //! Keys of every type: existence, names, iteration, expiry.
 
 use crate::commands::{dump, expire, keys, scan, server_data, sort};
-use crate::runtime::row::flag::{DENYOOM, FAST, LOADING, MOVABLEKEYS, READONLY, STALE, WRITE};
+use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{
-    GeneratedHelp, access, category, command, keys, keys_after, noted, subcommand, unknown_keys,
+    access, category, command, help_row, keys, keys_after, noted, subcommand, unknown_keys,
 };
 use crate::runtime::{AclCategories, Bound, CommandSpec, Group};
 use crate::syntax::KeySpec;
@@ -13,6 +13,15 @@ const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> Co
     command(id, name, arity)
         .in_group(Group::Generic, since)
         .categories(&[category::KEYSPACE])
+}
+
+/// Begins the row of a subcommand of OBJECT.
+const fn object_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "object", name, arity)
+        .in_group(Group::Generic, since)
+        .flags(&[READONLY])
+        .categories(&[category::KEYSPACE])
+        .tips(&["nondeterministic_output"])
 }
 
 /// The rows of this family, numbers 200 to 299.
@@ -176,39 +185,35 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Arguments)
         .writes(expire::pexpireat),
     row(216, "ttl", 2, "1.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .tips(&["nondeterministic_output"])
         .docs("Returns how many seconds a key has left.", "O(1)", "key")
-        .reads(expire::ttl),
+        .reads_key(expire::ttl),
     row(217, "pttl", 2, "2.6.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .tips(&["nondeterministic_output"])
         .docs(
             "Returns how many milliseconds a key has left.",
             "O(1)",
             "key",
         )
-        .reads(expire::pttl),
+        .reads_key(expire::pttl),
     row(218, "expiretime", 2, "7.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Returns the Unix time in seconds at which a key expires.",
             "O(1)",
             "key",
         )
-        .reads(expire::expiretime),
+        .reads_key(expire::expiretime),
     row(219, "pexpiretime", 2, "7.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Returns the Unix time in milliseconds at which a key expires.",
             "O(1)",
             "key",
         )
-        .reads(expire::pexpiretime),
+        .reads_key(expire::pexpiretime),
     row(220, "persist", 2, "2.2.0")
         .flags(&[WRITE, FAST])
         .keys(&[keys(1, 0, 1, access::ALTER)])
@@ -223,54 +228,33 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "",
         )
         .subcommands(&[
-            subcommand(222, "object", "encoding", 3)
-                .in_group(Group::Generic, "2.2.3")
-                .flags(&[READONLY])
-                .categories(&[category::KEYSPACE])
+            object_row(222, "encoding", 3, "2.2.3")
                 .keys(&[keys(2, 0, 1, access::INSPECT)])
-                .tips(&["nondeterministic_output"])
                 .docs(
                     "Returns the name of the internal representation of a value.",
                     "O(1)",
                     "key",
                 )
                 .reads(server_data::object_encoding),
-            subcommand(223, "object", "freq", 3)
-                .in_group(Group::Generic, "4.0.0")
-                .flags(&[READONLY])
-                .categories(&[category::KEYSPACE])
+            object_row(223, "freq", 3, "4.0.0")
                 .keys(&[keys(2, 0, 1, access::INSPECT)])
-                .tips(&["nondeterministic_output"])
                 .docs(
                     "Returns how often a key is used, under an LFU eviction policy.",
                     "O(1)",
                     "key",
                 )
                 .reads(server_data::object_freq),
-            subcommand(224, "object", "help", 2)
-                .in_group(Group::Generic, "6.2.0")
-                .flags(&[LOADING, STALE])
-                .categories(&[category::KEYSPACE])
-                .docs("Describes the subcommands.", "O(1)", "")
-                .session(&GeneratedHelp),
-            subcommand(225, "object", "idletime", 3)
-                .in_group(Group::Generic, "2.2.3")
-                .flags(&[READONLY])
-                .categories(&[category::KEYSPACE])
+            help_row(224, "object", Group::Generic, "6.2.0").categories(&[category::KEYSPACE]),
+            object_row(225, "idletime", 3, "2.2.3")
                 .keys(&[keys(2, 0, 1, access::INSPECT)])
-                .tips(&["nondeterministic_output"])
                 .docs(
                     "Returns the seconds since a key was last used.",
                     "O(1)",
                     "key",
                 )
                 .reads(server_data::object_idletime),
-            subcommand(226, "object", "refcount", 3)
-                .in_group(Group::Generic, "2.2.3")
-                .flags(&[READONLY])
-                .categories(&[category::KEYSPACE])
+            object_row(226, "refcount", 3, "2.2.3")
                 .keys(&[keys(2, 0, 1, access::INSPECT)])
-                .tips(&["nondeterministic_output"])
                 .docs(
                     "Returns the number of references to a value.",
                     "O(1)",
@@ -299,15 +283,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         ),
     row(230, "dump", 2, "2.6.0")
         .level(2)
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .tips(&["nondeterministic_output"])
         .docs(
             "Returns a value in the form that RESTORE takes.",
             "O(N), N being the size of the value",
             "key",
         )
-        .reads(dump::dump),
+        .reads_key(dump::dump),
     command(231, "restore", -4)
         .level(2)
         .in_group(Group::Generic, "2.6.0")

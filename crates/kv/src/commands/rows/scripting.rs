@@ -7,6 +7,21 @@ use crate::runtime::row::flag::{
 use crate::runtime::row::{access, category, command, counted_keys, noted, subcommand};
 use crate::runtime::{Bound, CommandFlags, CommandSpec, Group};
 
+/// Begins the row of a subcommand of FUNCTION.
+const fn function_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "function", name, arity)
+        .in_group(Group::Scripting, since)
+        .categories(&[category::SCRIPTING])
+}
+
+/// Begins the row of a command of this file.
+const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    command(id, name, arity)
+        .in_group(Group::Scripting, since)
+        .categories(&[category::SCRIPTING])
+        .level(2)
+}
+
 /// The rows of this family, numbers 800 to 899.
 pub(crate) static ROWS: &[CommandSpec] = &[
     command(800, "function", -2)
@@ -17,10 +32,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "",
         )
         .subcommands(&[
-            subcommand(801, "function", "flush", -2)
-                .in_group(Group::Scripting, "7.0.0")
+            function_row(801, "flush", -2, "7.0.0")
                 .flags(&[WRITE, NOSCRIPT])
-                .categories(&[category::SCRIPTING])
                 .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
                 .docs(
                     "Deletes all libraries.",
@@ -29,10 +42,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .counted_from(2)
                 .writes(functions::flush),
-            subcommand(803, "function", "list", -2)
-                .in_group(Group::Scripting, "7.0.0")
+            function_row(803, "list", -2, "7.0.0")
                 .flags(&[NOSCRIPT])
-                .categories(&[category::SCRIPTING])
                 .tips(&["nondeterministic_output_order"])
                 .docs(
                     "Lists the libraries and their functions.",
@@ -40,10 +51,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "[LIBRARYNAME library-name-pattern] [WITHCODE]",
                 )
                 .reads(functions::list),
-            subcommand(817, "function", "load", -3)
-                .in_group(Group::Scripting, "7.0.0")
+            function_row(817, "load", -3, "7.0.0")
                 .flags(&[WRITE, DENYOOM, NOSCRIPT])
-                .categories(&[category::SCRIPTING])
                 .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
                 .docs(
                     "Loads a library of functions.",
@@ -52,10 +61,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .level(2)
                 .writes(functions::load),
-            subcommand(818, "function", "delete", 3)
-                .in_group(Group::Scripting, "7.0.0")
+            function_row(818, "delete", 3, "7.0.0")
                 .flags(&[WRITE, NOSCRIPT])
-                .categories(&[category::SCRIPTING])
                 .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
                 .docs(
                     "Deletes a library and its functions.",
@@ -64,10 +71,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .level(2)
                 .writes(functions::delete),
-            subcommand(820, "function", "dump", 2)
-                .in_group(Group::Scripting, "7.0.0")
+            function_row(820, "dump", 2, "7.0.0")
                 .flags(&[NOSCRIPT])
-                .categories(&[category::SCRIPTING])
                 .docs(
                     "Returns all libraries in a form that FUNCTION RESTORE reads.",
                     "O(N), N being the number of functions",
@@ -75,10 +80,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .level(2)
                 .reads(functions::dump),
-            subcommand(821, "function", "restore", -3)
-                .in_group(Group::Scripting, "7.0.0")
+            function_row(821, "restore", -3, "7.0.0")
                 .flags(&[WRITE, DENYOOM, NOSCRIPT])
-                .categories(&[category::SCRIPTING])
                 .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
                 .docs(
                     "Loads the libraries that FUNCTION DUMP has returned.",
@@ -131,85 +134,67 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .level(2)
                 .writes(scripts::load),
         ]),
-    command(809, "eval", -3)
-        .in_group(Group::Scripting, "2.6.0")
+    row(809, "eval", -3, "2.6.0")
         .flags(SCRIPT)
-        .categories(&[category::SCRIPTING])
         .keys(&[noted(counted_keys(2, 1, access::MODIFY), ANY_WRITE)])
         .docs(
             "Runs a Lua script.",
             COMPLEXITY,
             "script numkeys [key [key ...]] [arg [arg ...]]",
         )
-        .level(2)
         .bound(Bound::Script)
         .writes(scripts::eval),
-    command(810, "evalsha", -3)
-        .in_group(Group::Scripting, "2.6.0")
+    row(810, "evalsha", -3, "2.6.0")
         .flags(SCRIPT)
-        .categories(&[category::SCRIPTING])
         .keys(&[counted_keys(2, 1, access::MODIFY)])
         .docs(
             "Runs a stored Lua script.",
             COMPLEXITY,
             "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         )
-        .level(2)
         .bound(Bound::Script)
         .writes(scripts::evalsha),
-    command(811, "eval_ro", -3)
-        .in_group(Group::Scripting, "7.0.0")
+    row(811, "eval_ro", -3, "7.0.0")
         .flags(SCRIPT)
         .flags(&[READONLY])
-        .categories(&[category::SCRIPTING])
         .keys(&[noted(counted_keys(2, 1, access::READ), ANY_READ)])
         .docs(
             "Runs a Lua script that only reads.",
             COMPLEXITY,
             "script numkeys [key [key ...]] [arg [arg ...]]",
         )
-        .level(2)
         .bound(Bound::Script)
         .reads(scripts::eval_read_only),
-    command(812, "evalsha_ro", -3)
-        .in_group(Group::Scripting, "7.0.0")
+    row(812, "evalsha_ro", -3, "7.0.0")
         .flags(SCRIPT)
         .flags(&[READONLY])
-        .categories(&[category::SCRIPTING])
         .keys(&[counted_keys(2, 1, access::READ)])
         .docs(
             "Runs a stored read-only Lua script.",
             COMPLEXITY,
             "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         )
-        .level(2)
         .bound(Bound::Script)
         .reads(scripts::evalsha_read_only),
-    command(815, "fcall", -3)
-        .in_group(Group::Scripting, "7.0.0")
+    row(815, "fcall", -3, "7.0.0")
         .flags(SCRIPT)
-        .categories(&[category::SCRIPTING])
         .keys(&[noted(counted_keys(2, 1, access::MODIFY), ANY_WRITE)])
         .docs(
             "Calls a function.",
             "Depends on the function",
             "function numkeys [key [key ...]] [arg [arg ...]]",
         )
-        .level(2)
         .bound(Bound::Script)
         .writes(functions::call),
-    command(816, "fcall_ro", -3)
-        .in_group(Group::Scripting, "7.0.0")
+    row(816, "fcall_ro", -3, "7.0.0")
         .flags(SCRIPT)
         .flags(&[READONLY])
-        .categories(&[category::SCRIPTING])
         .keys(&[noted(counted_keys(2, 1, access::READ), ANY_READ)])
         .docs(
             "Calls a function that only reads.",
             "Depends on the function",
             "function numkeys [key [key ...]] [arg [arg ...]]",
         )
-        .level(2)
         .bound(Bound::Script)
         .reads(functions::call_read_only),
 ];

@@ -53,6 +53,20 @@ pub const fn subcommand(
     }
 }
 
+/// Returns the row of a container's HELP.
+pub const fn help_row(
+    id: u16,
+    container: &'static str,
+    group: Group,
+    since: &'static str,
+) -> CommandSpec {
+    subcommand(id, container, "help", 2)
+        .in_group(group, since)
+        .flags(&[flag::LOADING, flag::STALE])
+        .docs("Describes the subcommands.", "O(1)", "")
+        .session(&GeneratedHelp)
+}
+
 /// Keys that begin at `first`; `last` is counted from there, or from the end when negative.
 pub const fn keys(first: i32, last: i32, step: i32, flags: KeyFlags) -> KeySpec {
     KeySpec {
@@ -222,7 +236,7 @@ impl CommandSpec {
         if self.flags.contains(CommandFlags::WRITE) {
             self.acl = self.acl.union(AclCategories::WRITE);
         }
-        if self.flags.contains(CommandFlags::READONLY) {
+        if self.flags.contains(flag::READONLY) && !self.acl.contains(category::SCRIPTING) {
             self.acl = self.acl.union(AclCategories::READ);
         }
         if self.flags.contains(CommandFlags::ADMIN) {
@@ -291,6 +305,12 @@ impl CommandSpec {
     pub const fn reads(mut self, handler: ReadHandler) -> Self {
         self.handler = Handler::Read(handler);
         self
+    }
+
+    /// Makes a read-only command that shows the data of the key at its first argument.
+    pub(crate) const fn reads_key(self, handler: ReadHandler) -> Self {
+        const KEY: &[KeySpec] = &[keys(1, 0, 1, access::READ)];
+        self.flags(&[flag::READONLY]).keys(KEY).reads(handler)
     }
 
     pub const fn writes(mut self, handler: WriteHandler) -> Self {

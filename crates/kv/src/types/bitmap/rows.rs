@@ -1,7 +1,7 @@
 //! The rows of the command table for bitmaps.
 
 use super::{commands, field};
-use crate::runtime::row::flag::{DENYOOM, FAST, READONLY, WRITE};
+use crate::runtime::row::flag::{DENYOOM, FAST, WRITE};
 use crate::runtime::row::{access, category, keys, noted};
 use crate::runtime::{Bound, CommandSpec, Group};
 
@@ -26,32 +26,27 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Length(commands::setbit_length))
         .writes(commands::setbit),
     command(1401, "getbit", 3, "2.2.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Replies a bit of the string at a key.",
             "O(1)",
             "key offset",
         )
-        .reads(commands::getbit),
+        .reads_key(commands::getbit),
     command(1402, "bitcount", -2, "2.6.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Counts the bits that are set in the string at a key, or in a part of it.",
             "O(N), N being the length of the part",
             "key [start end [BYTE | BIT]]",
         )
-        .reads(commands::bitcount),
+        .reads_key(commands::bitcount),
     command(1403, "bitpos", -3, "2.8.7")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Finds the first bit that is set, or the first that is not, in the string at a key.",
             "O(N), N being the length of the part that is searched",
             "key bit [start [end [BYTE | BIT]]]",
         )
-        .reads(commands::bitpos),
+        .reads_key(commands::bitpos),
     command(1404, "bitop", -4, "2.6.0")
         .flags(&[WRITE, DENYOOM])
         .keys(&[
@@ -80,12 +75,11 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Length(field::length))
         .writes(field::bitfield),
     command(1406, "bitfield_ro", -2, "6.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Reads integers of any width in the string at a key.",
             "O(1) for each integer",
             "key [GET encoding offset [GET encoding offset ...]]",
         )
-        .reads(field::bitfield_ro),
+        .reads_key(field::bitfield_ro),
 ];

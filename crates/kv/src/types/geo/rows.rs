@@ -1,7 +1,7 @@
 //! The rows of the command table for geospatial indexes.
 
 use super::{commands, search};
-use crate::runtime::row::flag::{DENYOOM, MOVABLEKEYS, READONLY, WRITE};
+use crate::runtime::row::flag::{DENYOOM, MOVABLEKEYS, WRITE};
 use crate::runtime::row::{access, category, command, keys, keys_after};
 use crate::runtime::{Bound, CommandSpec, Group};
 use crate::syntax::KeySpec;
@@ -33,42 +33,34 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Arguments)
         .writes(commands::geoadd),
     row(1601, "geopos", -2, "3.2.0")
-        .flags(&[READONLY])
-        .keys(&[SOURCE])
         .docs(
             "Replies the positions of members.",
             "O(log N) for each member",
             "key [member [member ...]]",
         )
-        .reads(commands::geopos),
+        .reads_key(commands::geopos),
     row(1602, "geodist", -4, "3.2.0")
-        .flags(&[READONLY])
-        .keys(&[SOURCE])
         .docs(
             "Replies the distance of two members.",
             "O(log N)",
             "key member1 member2 [M|KM|FT|MI]",
         )
-        .reads(commands::geodist),
+        .reads_key(commands::geodist),
     row(1603, "geohash", -2, "3.2.0")
-        .flags(&[READONLY])
-        .keys(&[SOURCE])
         .docs(
             "Replies the geohashes of members.",
             "O(log N) for each member",
             "key [member [member ...]]",
         )
-        .reads(commands::geohash),
+        .reads_key(commands::geohash),
     row(1604, "geosearch", -7, "6.2.0")
-        .flags(&[READONLY])
-        .keys(&[SOURCE])
         .docs(
             "Replies the members in a circle or a rectangle.",
             "O(N+log M) with N members near the area and M in all",
             "key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius M|KM|FT|MI | \
              BYBOX width height M|KM|FT|MI> [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
         )
-        .reads(search::geosearch),
+        .reads_key(search::geosearch),
     row(1605, "geosearchstore", -8, "6.2.0")
         .flags(&[WRITE, DENYOOM])
         .keys(&[keys(1, 0, 1, access::OVERWRITE), keys(2, 0, 1, access::READ)])
@@ -92,8 +84,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .deprecated("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` argument")
         .writes(search::georadius),
     row(1607, "georadius_ro", -6, "3.2.10")
-        .flags(&[READONLY])
-        .keys(&[SOURCE])
         .docs(
             "Replies the members in a circle.",
             "O(N+log M) with N members near the area and M in all",
@@ -101,7 +91,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
              [ASC|DESC]",
         )
         .deprecated("6.2.0", "`GEOSEARCH` with the `BYRADIUS` argument")
-        .reads(search::georadius_ro),
+        .reads_key(search::georadius_ro),
     row(1608, "georadiusbymember", -5, "3.2.0")
         .flags(&[WRITE, DENYOOM, MOVABLEKEYS])
         .keys(&[SOURCE, stored("STORE", 5), stored("STOREDIST", 5)])
@@ -114,13 +104,11 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .deprecated("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` and `FROMMEMBER` arguments")
         .writes(search::georadiusbymember),
     row(1609, "georadiusbymember_ro", -5, "3.2.10")
-        .flags(&[READONLY])
-        .keys(&[SOURCE])
         .docs(
             "Replies the members in a circle around one.",
             "O(N+log M) with N members near the area and M in all",
             "key member radius M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC|DESC]",
         )
         .deprecated("6.2.0", "`GEOSEARCH` with the `BYRADIUS` and `FROMMEMBER` arguments")
-        .reads(search::georadiusbymember_ro),
+        .reads_key(search::georadiusbymember_ro),
 ];

@@ -47,26 +47,22 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .writes(commands::hmset)
     .deprecated("4.0.0", "`HSET` with multiple field-value pairs"),
     row(1003, "hget", 3, "2.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs("Replies a field of a hash.", "O(log N)", "key field"
         )
-        .reads(commands::hget),
+        .reads_key(commands::hget),
     row(1004, "hmget", -3, "2.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Replies fields of a hash.",
             "O(log N) for each field",
             "key field [field ...]",
         )
-        .reads(commands::hmget),
+        .reads_key(commands::hmget),
     row(1005, "hgetall", 2, "2.0.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs("Replies all fields and values of a hash.", "O(N)", "key"
         )
-        .reads(commands::hgetall)
+        .reads_key(commands::hgetall)
     .tips(&["nondeterministic_output_order"]),
     row(1006, "hdel", -3, "2.0.0")
         .flags(&[WRITE, FAST])
@@ -103,18 +99,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads(commands::hexists)
     .keys(&[keys(1, 0, 1, access::INSPECT)]),
     row(1010, "hkeys", 2, "2.0.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs("Replies all fields of a hash.", "O(N)", "key"
         )
-        .reads(commands::hkeys)
+        .reads_key(commands::hkeys)
     .tips(&["nondeterministic_output_order"]),
     row(1011, "hvals", 2, "2.0.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs("Replies all values of a hash.", "O(N)", "key"
         )
-        .reads(commands::hvals)
+        .reads_key(commands::hvals)
     .tips(&["nondeterministic_output_order"]),
     row(1012, "hincrby", 4, "2.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -137,24 +129,20 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Values)
         .writes(counters::hincrbyfloat),
     row(1014, "hrandfield", -2, "6.2.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies random fields of a hash.",
             "O(log N) for each field",
             "key [count [WITHVALUES]]",
         )
-        .reads(random::hrandfield)
+        .reads_key(random::hrandfield)
     .tips(&["nondeterministic_output"]),
     row(1015, "hscan", -3, "2.8.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Walks the fields of a hash.",
             "O(log N) for each call",
             "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
         )
-        .reads(commands::hscan)
+        .reads_key(commands::hscan)
     .tips(&["nondeterministic_output"]),
     row(1016, "hgetdel", -5, "8.0.0")
         .flags(&[WRITE, FAST])
@@ -207,43 +195,39 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Arguments)
         .writes(expire::hpexpireat),
     row(1021, "httl", -5, "7.4.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Replies in how many seconds fields of a hash expire.",
             "O(log N) for each field",
             "key FIELDS numfields field [field ...]",
         )
-        .reads(expire::httl)
+        .reads_key(expire::httl)
     .tips(&["nondeterministic_output"]),
     row(1022, "hpttl", -5, "7.4.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Replies in how many milliseconds fields of a hash expire.",
             "O(log N) for each field",
             "key FIELDS numfields field [field ...]",
         )
-        .reads(expire::hpttl)
+        .reads_key(expire::hpttl)
     .tips(&["nondeterministic_output"]),
     row(1023, "hexpiretime", -5, "7.4.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Replies the Unix times in seconds at which fields of a hash expire.",
             "O(log N) for each field",
             "key FIELDS numfields field [field ...]",
         )
-        .reads(expire::hexpiretime),
+        .reads_key(expire::hexpiretime),
     row(1024, "hpexpiretime", -5, "7.4.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Replies the Unix times in milliseconds at which fields of a hash expire.",
             "O(log N) for each field",
             "key FIELDS numfields field [field ...]",
         )
-        .reads(expire::hpexpiretime),
+        .reads_key(expire::hpexpiretime),
     row(1025, "hpersist", -5, "7.4.0")
         .flags(&[WRITE, FAST])
         .keys(&[keys(1, 0, 1, access::ALTER)])

@@ -81,10 +81,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs("Replies the length of a list.", "O(1)", "key")
         .reads(commands::llen),
     row(907, "lindex", 3, "1.0.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs("Replies the element at an index.", "O(log N)", "key index")
-        .reads(commands::lindex),
+        .reads_key(commands::lindex),
     row(908, "lset", 4, "1.0.0")
         .flags(&[WRITE, DENYOOM])
         .keys(&[keys(1, 0, 1, access::ALTER)])
@@ -96,14 +94,12 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Arguments)
         .writes(commands::lset),
     row(909, "lrange", 4, "1.0.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies a range of elements.",
             "O(log N + M), M being the number of elements replied",
             "key start stop",
         )
-        .reads(commands::lrange),
+        .reads_key(commands::lrange),
     row(910, "ltrim", 4, "1.0.0")
         .flags(&[WRITE])
         .keys(&[keys(1, 0, 1, access::CUT)])
@@ -135,14 +131,12 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Values)
         .writes(search::linsert),
     row(913, "lpos", -3, "6.0.6")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies the indexes of elements that are equal to one.",
             "O(N), N being the number of elements that are compared",
             "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
         )
-        .reads(search::lpos),
+        .reads_key(search::lpos),
     row(914, "lmove", 5, "6.2.0")
         .flags(&[WRITE, DENYOOM])
         .keys(&[keys(1, 0, 1, access::TAKE), keys(2, 0, 1, access::EXTEND)])

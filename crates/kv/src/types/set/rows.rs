@@ -62,30 +62,25 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads(commands::sismember),
     row(1105, "smismember", -3, "6.2.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Tells which members a set has.",
             "O(log N) for each member",
             "key member [member ...]",
         )
-        .reads(commands::smismember),
+        .reads_key(commands::smismember),
     row(1106, "smembers", 2, "1.0.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .tips(ANY_ORDER)
         .docs("Replies all members of a set.", "O(N)", "key")
-        .reads(algebra::smembers),
+        .reads_key(algebra::smembers),
     row(1107, "sscan", -3, "2.8.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .tips(RANDOM)
         .docs(
             "Walks the members of a set.",
             "O(log N) for each call",
             "key cursor [MATCH pattern] [COUNT count]",
         )
-        .reads(commands::sscan),
+        .reads_key(commands::sscan),
     row(1108, "spop", -2, "1.0.0")
         .flags(&[WRITE, FAST])
         .keys(&[keys(1, 0, 1, access::TAKE)])
@@ -98,15 +93,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Count)
         .writes(random::spop),
     row(1109, "srandmember", -2, "1.0.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .tips(RANDOM)
         .docs(
             "Replies random members of a set.",
             "O(log N) for each member",
             "key [count]",
         )
-        .reads(random::srandmember),
+        .reads_key(random::srandmember),
     row(1110, "sinter", -2, "1.0.0")
         .flags(&[READONLY])
         .keys(&[keys(1, -1, 1, access::READ)])

@@ -1,10 +1,8 @@
 //! The rows of the command table for streams.
 
 use super::{claims, commands, info, pending, ranges, read, read_group, xgroup};
-use crate::runtime::row::flag::{
-    BLOCKING, DENYOOM, FAST, LOADING, MOVABLEKEYS, READONLY, STALE, WRITE,
-};
-use crate::runtime::row::{GeneratedHelp, access, category, command, keys, noted, subcommand};
+use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
+use crate::runtime::row::{access, category, command, help_row, keys, noted, subcommand};
 use crate::runtime::{Bound, CommandSpec, Group};
 use crate::syntax::{BeginSearch, FindKeys, KeySpec};
 
@@ -12,6 +10,23 @@ use crate::syntax::{BeginSearch, FindKeys, KeySpec};
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
     command(id, name, arity)
         .in_group(Group::Stream, since)
+        .categories(&[category::STREAM])
+        .level(2)
+}
+
+/// Begins the row of a subcommand of XGROUP.
+const fn xgroup_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "xgroup", name, arity)
+        .in_group(Group::Stream, since)
+        .categories(&[category::STREAM])
+        .level(2)
+}
+
+/// Begins the row of a subcommand of XINFO.
+const fn xinfo_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "xinfo", name, arity)
+        .in_group(Group::Stream, since)
+        .flags(&[READONLY])
         .categories(&[category::STREAM])
         .level(2)
 }
@@ -38,23 +53,19 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs("Replies the number of entries in a stream.", "O(1)", "key")
         .reads(ranges::xlen),
     row(1302, "xrange", -4, "5.0.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies the entries with ids in a range.",
             "O(log N + M), M being the number of entries replied",
             "key start end [COUNT count]",
         )
-        .reads(ranges::xrange),
+        .reads_key(ranges::xrange),
     row(1303, "xrevrange", -4, "5.0.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies the entries with ids in a range, the last one first.",
             "O(log N + M), M being the number of entries replied",
             "key end start [COUNT count]",
         )
-        .reads(ranges::xrevrange),
+        .reads_key(ranges::xrevrange),
     row(1304, "xdel", -3, "5.0.0")
         .flags(&[WRITE, FAST])
         .keys(&[keys(1, 0, 1, access::CUT)])
@@ -99,11 +110,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .in_group(Group::Stream, "5.0.0")
         .docs("Manages consumer groups.", "Depends on the subcommand", "")
         .subcommands(&[
-            subcommand(1309, "xgroup", "create", -5)
-                .level(2)
-                .in_group(Group::Stream, "5.0.0")
+            xgroup_row(1309, "create", -5, "5.0.0")
                 .flags(&[WRITE, DENYOOM])
-                .categories(&[category::STREAM])
                 .keys(&[keys(2, 0, 1, access::EXTEND)])
                 .docs(
                     "Creates a consumer group.",
@@ -111,11 +119,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]",
                 )
                 .writes(xgroup::create),
-            subcommand(1310, "xgroup", "createconsumer", 5)
-                .level(2)
-                .in_group(Group::Stream, "6.2.0")
+            xgroup_row(1310, "createconsumer", 5, "6.2.0")
                 .flags(&[WRITE, DENYOOM])
-                .categories(&[category::STREAM])
                 .keys(&[keys(2, 0, 1, access::EXTEND)])
                 .docs(
                     "Creates a consumer in a group.",
@@ -123,11 +128,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "key group consumer",
                 )
                 .writes(xgroup::create_consumer),
-            subcommand(1311, "xgroup", "delconsumer", 5)
-                .level(2)
-                .in_group(Group::Stream, "5.0.0")
+            xgroup_row(1311, "delconsumer", 5, "5.0.0")
                 .flags(&[WRITE])
-                .categories(&[category::STREAM])
                 .keys(&[keys(2, 0, 1, access::CUT)])
                 .docs(
                     "Removes a consumer, and forgets what is pending for it.",
@@ -135,26 +137,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "key group consumer",
                 )
                 .writes(xgroup::delete_consumer),
-            subcommand(1312, "xgroup", "destroy", 4)
-                .level(2)
-                .in_group(Group::Stream, "5.0.0")
+            xgroup_row(1312, "destroy", 4, "5.0.0")
                 .flags(&[WRITE])
-                .categories(&[category::STREAM])
                 .keys(&[keys(2, 0, 1, access::CUT)])
                 .docs("Removes a consumer group.", "O(log N)", "key group")
                 .writes(xgroup::destroy),
-            subcommand(1313, "xgroup", "help", 2)
-                .level(2)
-                .in_group(Group::Stream, "5.0.0")
-                .flags(&[LOADING, STALE])
-                .categories(&[category::STREAM])
-                .docs("Describes the subcommands.", "O(1)", "")
-                .session(&GeneratedHelp),
-            subcommand(1314, "xgroup", "setid", -5)
-                .level(2)
-                .in_group(Group::Stream, "5.0.0")
+            help_row(1313, "xgroup", Group::Stream, "5.0.0").level(2).categories(&[category::STREAM]),
+            xgroup_row(1314, "setid", -5, "5.0.0")
                 .flags(&[WRITE])
-                .categories(&[category::STREAM])
                 .keys(&[keys(2, 0, 1, access::ALTER)])
                 .docs(
                     "Sets the id behind which a group reads on.",
@@ -184,15 +174,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Arguments)
         .writes(pending::xack),
     row(1317, "xpending", -3, "5.0.0")
-        .flags(&[READONLY])
         .tips(&["nondeterministic_output"])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies what is pending in a group: a summary, or the entries of a range.",
             "O(M log N), M being the number of consumers, or of entries looked at",
             "key group [[IDLE min-idle-time] start end count [consumer]]",
         )
-        .reads(pending::xpending),
+        .reads_key(pending::xpending),
     row(1318, "xclaim", -6, "5.0.0")
         .flags(&[WRITE, FAST])
         .tips(&["nondeterministic_output"])
@@ -222,11 +210,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "",
         )
         .subcommands(&[
-            subcommand(1321, "xinfo", "consumers", 4)
-                .level(2)
-                .in_group(Group::Stream, "5.0.0")
-                .flags(&[READONLY])
-                .categories(&[category::STREAM])
+            xinfo_row(1321, "consumers", 4, "5.0.0")
                 .tips(&["nondeterministic_output"])
                 .keys(&[keys(2, 0, 1, access::READ)])
                 .docs(
@@ -235,11 +219,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "key group",
                 )
                 .reads(info::consumers),
-            subcommand(1322, "xinfo", "groups", 3)
-                .level(2)
-                .in_group(Group::Stream, "5.0.0")
-                .flags(&[READONLY])
-                .categories(&[category::STREAM])
+            xinfo_row(1322, "groups", 3, "5.0.0")
                 .keys(&[keys(2, 0, 1, access::READ)])
                 .docs(
                     "Describes the consumer groups of a stream.",
@@ -247,18 +227,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "key",
                 )
                 .reads(info::groups),
-            subcommand(1323, "xinfo", "help", 2)
-                .level(2)
-                .in_group(Group::Stream, "5.0.0")
-                .flags(&[LOADING, STALE])
-                .categories(&[category::STREAM])
-                .docs("Describes the subcommands.", "O(1)", "")
-                .session(&GeneratedHelp),
-            subcommand(1324, "xinfo", "stream", -3)
-                .level(2)
-                .in_group(Group::Stream, "5.0.0")
-                .flags(&[READONLY])
-                .categories(&[category::STREAM])
+            help_row(1323, "xinfo", Group::Stream, "5.0.0").level(2).categories(&[category::STREAM]),
+            xinfo_row(1324, "stream", -3, "5.0.0")
                 .keys(&[keys(2, 0, 1, access::READ)])
                 .docs(
                     "Describes a stream, with FULL also its entries and groups.",

@@ -15,10 +15,9 @@ const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> Co
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
     row(100, "get", 2, "1.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs("Replies the string at a key.", "O(1)", "key")
-        .reads(commands::get),
+        .reads_key(commands::get),
     row(101, "set", -3, "1.0.0")
         .flags(&[WRITE, DENYOOM])
         .keys(&[noted(
@@ -152,24 +151,20 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs("Replies the length of the string at a key.", "O(1)", "key")
         .reads(commands::strlen),
     row(113, "getrange", 4, "2.4.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies a part of the string at a key.",
             "O(M), M being the length of the reply",
             "key start end",
         )
-        .reads(ranges::getrange),
+        .reads_key(ranges::getrange),
     row(114, "substr", 4, "1.0.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .deprecated("2.0.0", "GETRANGE")
         .docs(
             "Replies a part of the string at a key.",
             "O(M), M being the length of the reply",
             "key start end",
         )
-        .reads(ranges::substr),
+        .reads_key(ranges::substr),
     row(115, "setrange", 4, "2.2.0")
         .flags(&[WRITE, DENYOOM])
         .keys(&[keys(1, 0, 1, access::ALTER)])

@@ -50,64 +50,56 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs("Counts the members of a sorted set.", "O(1)", "key")
         .reads(commands::zcard),
     row(1204, "zscore", 3, "1.2.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs("Replies the score of a member.", "O(log N)", "key member")
-        .reads(commands::zscore),
+        .reads_key(commands::zscore),
     row(1205, "zmscore", -3, "6.2.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Replies the scores of members.",
             "O(log N) for each member",
             "key member [member ...]",
         )
-        .reads(commands::zmscore),
+        .reads_key(commands::zmscore),
     row(1206, "zrank", -3, "2.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Replies the rank of a member, the least score first.",
             "O(log N)",
             "key member [WITHSCORE]",
         )
-        .reads(commands::zrank),
+        .reads_key(commands::zrank),
     row(1207, "zrevrank", -3, "2.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Replies the rank of a member, the greatest score first.",
             "O(log N)",
             "key member [WITHSCORE]",
         )
-        .reads(commands::zrevrank),
+        .reads_key(commands::zrevrank),
     row(1208, "zcount", 4, "2.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Counts the members in a range of scores.",
             "O(log N)",
             "key min max",
         )
-        .reads(range::zcount),
+        .reads_key(range::zcount),
     row(1209, "zlexcount", 4, "2.8.9")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Counts the members in a range of names.",
             "O(log N)",
             "key min max",
         )
-        .reads(range::zlexcount),
+        .reads_key(range::zlexcount),
     row(1210, "zrange", -4, "1.2.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies the members in a range.",
             "O(log N) and the members replied",
             "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
         )
-        .reads(range::zrange),
+        .reads_key(range::zrange),
     row(1211, "zrangestore", -5, "6.2.0")
         .flags(&[WRITE, DENYOOM])
         .keys(&[
@@ -121,55 +113,45 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .writes(range::zrangestore),
     row(1212, "zrevrange", -4, "1.2.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies the members in a range of ranks, in reverse order.",
             "O(log N) and the members replied",
             "key start stop [WITHSCORES]",
         )
         .deprecated("6.2.0", "`ZRANGE` with the `REV` argument")
-        .reads(range::zrevrange),
+        .reads_key(range::zrevrange),
     row(1213, "zrangebyscore", -4, "1.0.5")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies the members in a range of scores.",
             "O(log N) and the members replied",
             "key min max [WITHSCORES] [LIMIT offset count]",
         )
         .deprecated("6.2.0", "`ZRANGE` with the `BYSCORE` argument")
-        .reads(range::zrangebyscore),
+        .reads_key(range::zrangebyscore),
     row(1214, "zrevrangebyscore", -4, "2.2.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies the members in a range of scores, in reverse order.",
             "O(log N) and the members replied",
             "key max min [WITHSCORES] [LIMIT offset count]",
         )
         .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments")
-        .reads(range::zrevrangebyscore),
+        .reads_key(range::zrevrangebyscore),
     row(1215, "zrangebylex", -4, "2.8.9")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies the members in a range of names.",
             "O(log N) and the members replied",
             "key min max [LIMIT offset count]",
         )
         .deprecated("6.2.0", "`ZRANGE` with the `BYLEX` argument")
-        .reads(range::zrangebylex),
+        .reads_key(range::zrangebylex),
     row(1216, "zrevrangebylex", -4, "2.8.9")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .docs(
             "Replies the members in a range of names, in reverse order.",
             "O(log N) and the members replied",
             "key max min [LIMIT offset count]",
         )
         .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments")
-        .reads(range::zrevrangebylex),
+        .reads_key(range::zrevrangebylex),
     row(1217, "zremrangebyrank", 4, "2.0.0")
         .flags(&[WRITE])
         .keys(&[keys(1, 0, 1, access::REDUCE)])
@@ -231,25 +213,21 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Values)
         .writes(pop::zmpop),
     row(1223, "zscan", -3, "2.8.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .tips(&["nondeterministic_output"])
         .docs(
             "Walks the members of a sorted set.",
             "O(log N) for each call",
             "key cursor [MATCH pattern] [COUNT count]",
         )
-        .reads(walk::zscan),
+        .reads_key(walk::zscan),
     row(1224, "zrandmember", -2, "6.2.0")
-        .flags(&[READONLY])
-        .keys(&[keys(1, 0, 1, access::READ)])
         .tips(&["nondeterministic_output"])
         .docs(
             "Replies random members of a sorted set.",
             "O(log N) for each member",
             "key [count [WITHSCORES]]",
         )
-        .reads(walk::zrandmember),
+        .reads_key(walk::zrandmember),
 row(1225, "zunion", -3, "6.2.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[counted_keys(1, 1, access::READ)]).docs("Replies the members of all sorted sets.","O(N log N) of all sorted sets","numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]").reads(algebra::zunion),
 row(1226, "zunionstore", -4, "2.0.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(&[keys(1, 0, 1, access::OVERWRITE), counted_keys(2, 1, access::READ)]).docs("Stores the members of all sorted sets.","O(N log N) of all sorted sets","destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]").writes(algebra::zunionstore),
 row(1227, "zinter", -3, "6.2.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[counted_keys(1, 1, access::READ)]).docs("Replies the members that all sorted sets have.","O(N) of the smallest sorted set, for each","numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]").reads(algebra::zinter),
