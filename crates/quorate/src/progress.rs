@@ -75,20 +75,9 @@ pub(crate) fn grouped(number: u64) -> String {
 
 /// Bytes in the largest unit of which there is at least one: 12.3 MiB.
 pub(crate) fn bytes_text(bytes: u64) -> String {
-    let units = ["KiB", "MiB", "GiB", "TiB"];
-    let mut amount = bytes as f64;
-    let mut shown = None;
-    for unit in units {
-        if amount < 1024.0 {
-            break;
-        }
-        amount /= 1024.0;
-        shown = Some(unit);
-    }
-    match shown {
-        Some(unit) => format!("{amount:.1} {unit}"),
-        None => format!("{bytes} bytes"),
-    }
+    server::config::ByteSize(bytes)
+        .rounded(" ")
+        .unwrap_or_else(|| format!("{bytes} bytes"))
 }
 
 pub(crate) fn per_second(count: u64, time: Duration) -> u64 {

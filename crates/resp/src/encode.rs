@@ -155,6 +155,15 @@ impl<'a> Encoder<'a> {
         });
     }
 
+    /// Writes a bulk string, or null if there is none.
+    #[inline]
+    pub fn bulk_or_null(&mut self, bytes: Option<&[u8]>) {
+        match bytes {
+            Some(bytes) => self.bulk(bytes),
+            None => self.null(),
+        }
+    }
+
     /// Writes a null in place of an array. It differs from [`null`](Self::null) only in RESP2.
     #[inline]
     pub fn null_array(&mut self) {

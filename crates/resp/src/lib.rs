@@ -55,6 +55,7 @@ pub use encode::{Encoder, Protocol, encode_request};
 pub use error::{ProtocolError, ReplyError, UnbalancedQuotes};
 pub use inline::{quote, split_args};
 pub use limits::{Limits, ReplyLimits};
+pub use number::parse_i64;
 pub use render::RenderMode;
 pub use reply::{ReplyBuffer, ReplyParser};
 pub use request::RequestParser;

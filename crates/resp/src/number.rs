@@ -5,7 +5,8 @@
 ///
 /// These are the only texts that Redis takes for an integer in a header, and also the only ones for which
 /// "parse, then print" gives back the same bytes.
-pub(crate) fn parse_i64(text: &[u8]) -> Option<i64> {
+#[inline]
+pub fn parse_i64(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [b'-', digits @ ..] => (true, digits),
         digits => (false, digits),

@@ -1,54 +1,35 @@
 //! Kinds of damage in a snapshot file.
 
-use std::fmt;
-
 /// The position and kind of damage in a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{kind}, at offset {offset}")]
 pub struct Damage {
     /// The offset of the header, head or record that is damaged.
     pub offset: u64,
     pub kind: DamageKind,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DamageKind {
-    /// The header is damaged, or the file is not a snapshot.
+    #[error("the file is not a snapshot, or its header is damaged")]
     Header,
-    /// The head fails its checksum.
+    #[error("the head is damaged")]
     Head,
-    /// A record header is invalid.
+    #[error("the header of a block is damaged")]
     Record,
-    /// An intact record does not follow the previous one.
+    #[error("a block does not follow the one before")]
     Chain,
-    /// A record body fails its checksum.
+    #[error("a block is damaged")]
     Body,
-    /// The file ends too early.
+    #[error("the file ends in the middle")]
     CutShort,
-    /// The totals in the end record are wrong.
+    #[error("the end record's totals do not match the blocks")]
     Totals,
-    /// Bytes follow the end record.
+    #[error("bytes follow the end")]
     Trailing,
-    /// The file's name and header give different positions.
+    #[error("the name and the header give different positions")]
     Name,
-    /// The file differs from the one that the sender announced.
+    #[error("the file differs from the announced one")]
     Other,
-}
-
-impl fmt::Display for Damage {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let what = match self.kind {
-            DamageKind::Header => "the file is not a snapshot, or its header is damaged",
-            DamageKind::Head => "the head is damaged",
-            DamageKind::Record => "the header of a block is damaged",
-            DamageKind::Chain => "a block does not follow the one before",
-            DamageKind::Body => "a block is damaged",
-            DamageKind::CutShort => "the file ends in the middle",
-            DamageKind::Totals => "the end record's totals do not match the blocks",
-            DamageKind::Trailing => "bytes follow the end",
-            DamageKind::Name => "the name and the header give different positions",
-            DamageKind::Other => "the file differs from the announced one",
-        };
-        write!(formatter, "{what}, at offset {}", self.offset)
-    }
 }

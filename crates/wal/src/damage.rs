@@ -1,70 +1,40 @@
 //! Kinds of damage in the log.
 
-use std::fmt;
-
 /// The evidence that the log is damaged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Why {
-    /// The segment's header names another cluster or node.
+    #[error("the segment belongs to another cluster or node")]
     Foreign,
-    /// The segment's header and file name give different numbers.
+    #[error("the segment number in the header differs from the file's name")]
     Misplaced,
-    /// The file's length has changed since its creation.
+    #[error("the file does not have the length given in its header")]
     Length,
-    /// The segment has no intact header although it was in use.
+    #[error("the segment's header is damaged")]
     HeaderLost,
-    /// A file is missing from the sequence of segments.
+    #[error("the segment's file is missing")]
     Missing,
-    /// Nonzero bytes follow the last record.
+    #[error("there are bytes after the last record")]
     BytesBehindEnd,
-    /// The next segment continues from another place or another history.
+    #[error("the next segment does not continue from here")]
     NextContradicts,
-    /// A durable record has turned into zeros.
+    #[error("a record that was durable is gone")]
     RecordLost,
-    /// A record's header does not match its checksum.
+    #[error("the header of a record does not match its checksum")]
     RecordHeader,
-    /// A record's body does not match its checksum.
+    #[error("the body of a record does not match its checksum")]
     RecordBody,
-    /// A record does not follow the one before it.
+    #[error("a record does not follow the one before it")]
     RecordChain,
-    /// A record passes its checksums, but its content is impossible.
+    #[error("a record is intact but invalid at this position")]
     RecordContent,
 }
 
-impl fmt::Display for Why {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Why::Foreign => "the segment belongs to another cluster or node",
-            Why::Misplaced => "the segment number in the header differs from the file's name",
-            Why::Length => "the file does not have the length given in its header",
-            Why::HeaderLost => "the segment's header is damaged",
-            Why::Missing => "the segment's file is missing",
-            Why::BytesBehindEnd => "there are bytes after the last record",
-            Why::NextContradicts => "the next segment does not continue from here",
-            Why::RecordLost => "a record that was durable is gone",
-            Why::RecordHeader => "the header of a record does not match its checksum",
-            Why::RecordBody => "the body of a record does not match its checksum",
-            Why::RecordChain => "a record does not follow the one before it",
-            Why::RecordContent => "a record is intact but invalid at this position",
-        })
-    }
-}
-
 /// A place in the log that is damaged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("segment {segment} is damaged at offset {offset}: {why}")]
 pub struct Damage {
     pub segment: u64,
     pub offset: u64,
     pub why: Why,
-}
-
-impl fmt::Display for Damage {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            formatter,
-            "segment {} is damaged at offset {}: {}",
-            self.segment, self.offset, self.why
-        )
-    }
 }

@@ -290,7 +290,7 @@ pub fn record_bytes(body_bytes: u64) -> u64 {
     RECORD_HEADER_BYTES as u64 + body_bytes + padding_bytes(body_bytes)
 }
 
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
+pub(crate) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     let mut field = [0; 4];
     field.copy_from_slice(&bytes[at..at + 4]);
     u32::from_le_bytes(field)

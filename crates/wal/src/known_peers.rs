@@ -14,6 +14,7 @@ use std::sync::Arc;
 use vfs::{SECTOR_BYTES, Vfs};
 
 use crate::data_dir::{DataDirError, failed, update_file};
+use crate::format::{u32_at, u64_at};
 
 const PEERS_NAME: &str = "PEERS";
 const PEERS_NEW_NAME: &str = "PEERS.new";
@@ -189,16 +190,4 @@ fn encode(cluster: u64, node: u64, runs: &BTreeMap<u64, PeerRun>) -> Vec<u8> {
     let checksum = crc32c::crc32c(&bytes);
     bytes.extend_from_slice(&checksum.to_le_bytes());
     bytes
-}
-
-fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    let mut field = [0; 8];
-    field.copy_from_slice(&bytes[at..at + 8]);
-    u64::from_le_bytes(field)
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    let mut field = [0; 4];
-    field.copy_from_slice(&bytes[at..at + 4]);
-    u32::from_le_bytes(field)
 }

@@ -74,27 +74,14 @@ pub struct GroupLog {
 }
 
 /// A torn write that was cut off.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a torn write of {bytes} bytes at offset {offset} of segment {segment}")]
 pub struct TornTail {
     pub segment: u64,
     /// The offset of the first torn record.
     pub offset: u64,
     /// Bytes from there to the last one that was written.
     pub bytes: u64,
-}
-
-impl std::fmt::Display for TornTail {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let TornTail {
-            segment,
-            offset,
-            bytes,
-        } = self;
-        write!(
-            formatter,
-            "a torn write of {bytes} bytes at offset {offset} of segment {segment}"
-        )
-    }
 }
 
 /// A segment in use, as it was read.

@@ -80,14 +80,19 @@ pub enum SegmentState {
 }
 
 /// A problem that prevents a node from starting.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Problem {
     /// The log is damaged.
+    #[error(
+        "{0}; replace the node by `quorate serve --join HOST:PORT --replace ID` with another \
+         --data-dir: the other nodes have its data"
+    )]
     Damaged(Damage),
-    /// A segment is of a newer format.
+    #[error("segment {segment} has format version {version}, which this program does not know")]
     NewerFormat { segment: u64, version: u32 },
     /// IDENTITY, beside the log, is damaged or missing.
+    #[error("{0}")]
     Identity(String),
 }
 
@@ -359,23 +364,6 @@ impl fmt::Display for SegmentReport {
             ),
             SegmentState::Obsolete => write!(formatter, "not needed any more"),
             SegmentState::NotRead => write!(formatter, "not read"),
-        }
-    }
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Problem::Damaged(damage) => write!(
-                formatter,
-                "{damage}; replace the node by `quorate serve --join HOST:PORT --replace ID` with \
-                 another --data-dir: the other nodes have its data"
-            ),
-            Problem::NewerFormat { segment, version } => write!(
-                formatter,
-                "segment {segment} has format version {version}, which this program does not know"
-            ),
-            Problem::Identity(text) => formatter.write_str(text),
         }
     }
 }

@@ -46,8 +46,9 @@ pub(super) fn kill(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut 
             _ => out.ok(),
         };
     }
-    if let Some(filter) = parse(node, &args[2..], out) {
-        out.integer(kill_matching(node, client, &filter));
+    match parse(node, &args[2..]) {
+        Ok(filter) => out.integer(kill_matching(node, client, &filter)),
+        Err(error) => out.error(error),
     }
 }
 
@@ -67,46 +68,33 @@ fn kill_matching(node: &mut Node, caller: ClientId, filter: &Filter<'_>) -> i64 
     fitting.len() as i64
 }
 
-fn parse<'a>(node: &Node, args: &[&'a [u8]], out: &mut Encoder<'_>) -> Option<Filter<'a>> {
+fn parse<'a>(node: &Node, args: &[&'a [u8]]) -> Result<Filter<'a>, Vec<u8>> {
     let mut filter = Filter::default();
     for option in args.chunks(2) {
         let [name, value] = *option else {
-            out.error(SYNTAX);
-            return None;
+            return Err(SYNTAX.into());
         };
+        let unknown = |text: &[u8]| [text, value, b"'"].concat();
         match name {
             name if is(name, "id") => {
-                let id = integer(value).and_then(|id| u64::try_from(id).ok());
-                filter.id = id.filter(|&id| id > 0);
-                if filter.id.is_none() {
-                    out.error("ERR client-id should be greater than 0");
-                    return None;
-                }
+                let id = integer(value).filter(|&id| id > 0);
+                filter.id = Some(id.ok_or("ERR client-id should be greater than 0")? as u64);
             }
             name if is(name, "type") => {
-                filter.client_type = ClientType::parse(value);
-                if filter.client_type.is_none() {
-                    error_about(out, "ERR Unknown client type '", value, "'");
-                    return None;
-                }
+                let parsed = ClientType::parse(value);
+                filter.client_type = Some(parsed.ok_or(unknown(b"ERR Unknown client type '"))?);
             }
             name if is(name, "addr") => filter.addr = Some(value),
             name if is(name, "laddr") => filter.local_addr = Some(value),
             name if is(name, "user") => {
-                filter.user = node.user(value).map(|user| user.id());
-                if filter.user.is_none() {
-                    error_about(out, "ERR No such user '", value, "'");
-                    return None;
-                }
+                let user = node.user(value).ok_or(unknown(b"ERR No such user '"))?;
+                filter.user = Some(user.id());
             }
-            name if is(name, "skipme") && switch(value, "yes", "no").is_some() => {
-                filter.with_self = is(value, "no");
+            name if is(name, "skipme") => {
+                filter.with_self = switch(value, "no", "yes").ok_or(SYNTAX)?
             }
-            _ => {
-                out.error(SYNTAX);
-                return None;
-            }
+            _ => return Err(SYNTAX.into()),
         }
     }
-    Some(filter)
+    Ok(filter)
 }

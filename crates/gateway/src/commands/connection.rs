@@ -158,8 +158,9 @@ struct Hello<'a> {
 /// `HELLO [protover [AUTH username password] [SETNAME clientname]]`. Nothing changes unless all of
 /// it is right.
 fn hello(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(hello) = parse_hello(args, out) else {
-        return;
+    let hello = match parse_hello(args) {
+        Ok(hello) => hello,
+        Err(error) => return out.error(error),
     };
     if let Some((username, password)) = hello.login
         && !authenticate(node, client, username, password, "HELLO")
@@ -183,22 +184,16 @@ fn hello(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_
     out.raw(&reply);
 }
 
-fn parse_hello<'a>(args: &[&'a [u8]], out: &mut Encoder<'_>) -> Option<Hello<'a>> {
+fn parse_hello<'a>(args: &[&'a [u8]]) -> Result<Hello<'a>, Vec<u8>> {
     let mut hello = Hello::default();
     let Some(version) = args.get(1) else {
-        return Some(hello);
+        return Ok(hello);
     };
     hello.protocol = match integer(version) {
         Some(2) => Some(Protocol::Resp2),
         Some(3) => Some(Protocol::Resp3),
-        Some(_) => {
-            out.error("NOPROTO unsupported protocol version");
-            return None;
-        }
-        None => {
-            out.error("ERR Protocol version is not an integer or out of range");
-            return None;
-        }
+        Some(_) => return Err("NOPROTO unsupported protocol version".into()),
+        None => return Err("ERR Protocol version is not an integer or out of range".into()),
     };
     let mut rest = &args[2..];
     while let [option, ..] = rest {
@@ -208,20 +203,13 @@ fn parse_hello<'a>(args: &[&'a [u8]], out: &mut Encoder<'_>) -> Option<Hello<'a>
                 rest
             }
             [_, name, rest @ ..] if is(option, "SETNAME") => {
-                let Some(name) = Label::parse(name) else {
-                    out.error(BAD_NAME);
-                    return None;
-                };
-                hello.name = Some(name);
+                hello.name = Some(Label::parse(name).ok_or(BAD_NAME)?);
                 rest
             }
-            _ => {
-                error_about(out, "ERR Syntax error in HELLO option '", option, "'");
-                return None;
-            }
+            _ => return Err([b"ERR Syntax error in HELLO option '", *option, b"'"].concat()),
         };
     }
-    Some(hello)
+    Ok(hello)
 }
 
 /// Writes the reply to HELLO. Clients depend on its names, order and types, and on `server` being

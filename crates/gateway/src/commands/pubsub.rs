@@ -185,10 +185,7 @@ fn remove(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: 
 fn confirm(out: &mut Encoder<'_>, word: &[u8], name: Option<&[u8]>, count: usize) {
     out.push(3);
     out.bulk(word);
-    match name {
-        Some(name) => out.bulk(name),
-        None => out.null(),
-    }
+    out.bulk_or_null(name);
     out.integer(count as i64);
 }
 

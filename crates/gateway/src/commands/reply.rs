@@ -1,6 +1,6 @@
 //! Helpers for parsing arguments and writing replies as Redis does.
 
-use kv::number::parse_integer;
+pub(super) use kv::number::parse_integer as integer;
 use resp::Encoder;
 
 /// Options that do not parse or that contradict each other.
@@ -12,11 +12,6 @@ pub(super) const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of r
 /// Compares an argument with `word`, ignoring case.
 pub(super) fn is(arg: &[u8], word: &str) -> bool {
     arg.eq_ignore_ascii_case(word.as_bytes())
-}
-
-/// An integer, as strictly as Redis reads one.
-pub(super) fn integer(arg: &[u8]) -> Option<i64> {
-    parse_integer(arg)
 }
 
 /// Parses the word `on` as true and `off` as false, ignoring case.

@@ -82,13 +82,14 @@ impl Node<'_> {
             return self.reply_error(client, run, transaction::DISCARD_WITHOUT_MULTI.as_bytes());
         }
         let taken = self.reply_literal(client, run, b"+OK\r\n");
+        self.discard_if(taken, client, b"discard")
+    }
+
+    /// Ends a transaction without running it, if the request of `command` was taken.
+    fn discard_if(&mut self, taken: Taken, client: ClientId, command: &[u8]) -> Taken {
         if taken == Taken::Yes {
-            self.gateway.watchers.watch_discard(
-                &mut self.gateway.sessions,
-                self.gateway.now,
-                client,
-                b"discard",
-            );
+            let (watchers, sessions) = (&mut self.gateway.watchers, &mut self.gateway.sessions);
+            watchers.watch_discard(sessions, self.gateway.now, client, command);
             self.session(client).end_transaction();
         }
         taken
@@ -101,16 +102,7 @@ impl Node<'_> {
         };
         if multi.aborted {
             let taken = self.reply_error(client, run, transaction::ABORTED.as_bytes());
-            if taken == Taken::Yes {
-                self.gateway.watchers.watch_discard(
-                    &mut self.gateway.sessions,
-                    self.gateway.now,
-                    client,
-                    b"exec",
-                );
-                self.session(client).end_transaction();
-            }
-            return taken;
+            return self.discard_if(taken, client, b"exec");
         }
         let (has_write, solo) = (multi.write_count > 0, multi.solo);
         if solo && !self.is_alone(client, run) {

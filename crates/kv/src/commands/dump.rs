@@ -90,9 +90,7 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let (key, payload) = (args[2], args[4]);
     let count = or_reply!(out, parse_integer(args[3]).ok_or(errors::NOT_AN_INTEGER));
     meter::charge(payload.len() / 16);
-    let Some(payload) = payload::open(payload) else {
-        return out.error(WRONG_FOOTER);
-    };
+    let payload = or_reply!(out, payload::open(payload).ok_or(WRONG_FOOTER));
     // Elements may repeat, because a scan of a changing set returns some twice.
     let mut piece = None;
     if !add_elements(payload, &mut piece) {

@@ -5,7 +5,7 @@ use resp::Encoder;
 
 use crate::data::{Digest, Entry, Position};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, is_flush_mode, or_reply, parse_integer};
 use crate::system::DATABASE_COUNT;
 use crate::work::steps;
 
@@ -38,12 +38,8 @@ pub(crate) fn flushall(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
 /// `SWAPDB index1 index2`
 pub(crate) fn swapdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let number = |text| parse_integer(text).and_then(|number| i32::try_from(number).ok());
-    let Some(first) = number(args[1]) else {
-        return out.error("ERR invalid first DB index");
-    };
-    let Some(second) = number(args[2]) else {
-        return out.error("ERR invalid second DB index");
-    };
+    let first = or_reply!(out, number(args[1]).ok_or("ERR invalid first DB index"));
+    let second = or_reply!(out, number(args[2]).ok_or("ERR invalid second DB index"));
     let index = |number| {
         u8::try_from(number)
             .ok()
@@ -169,13 +165,4 @@ pub(crate) fn debug_digest_value(context: &ReadContext<'_>, args: &[&[u8]], out:
         let digest = context.get(key).map(Digest::of_value).unwrap_or_default();
         out.bulk(digest.to_string().as_bytes());
     });
-}
-
-/// Returns true if the options are valid for FLUSHDB and FLUSHALL.
-fn is_flush_mode(options: &[&[u8]]) -> bool {
-    match options {
-        [] => true,
-        [mode] => mode.eq_ignore_ascii_case(b"async") || mode.eq_ignore_ascii_case(b"sync"),
-        _ => false,
-    }
 }

@@ -45,4 +45,26 @@ macro_rules! or_reply {
     };
 }
 
-pub(crate) use or_reply;
+/// Unwraps the value that a lookup has found. Otherwise returns from the handler: after `missing` if
+/// there is no such key, or at once if the lookup has replied that the type is wrong.
+macro_rules! existing {
+    ($lookup:expr, $missing:expr) => {
+        match $lookup {
+            Ok(Some(value)) => value,
+            Ok(None) => return $missing,
+            Err(_) => return,
+        }
+    };
+}
+
+/// Unwraps the result of a function that replies its own error. For an error, returns from the handler.
+macro_rules! or_return {
+    ($result:expr) => {
+        match $result {
+            Ok(value) => value,
+            Err(_) => return,
+        }
+    };
+}
+
+pub(crate) use {existing, or_reply, or_return};

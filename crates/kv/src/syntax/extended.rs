@@ -8,6 +8,7 @@
 use std::cmp::Ordering;
 
 use super::big_natural::BigNatural;
+use super::number::split_sign;
 
 /// Bits in the significand.
 const SIGNIFICAND_BITS: u32 = 64;
@@ -59,11 +60,7 @@ impl Extended {
             return None;
         }
         crate::work::charge(8 + text.len() / 4);
-        let (negative, digits) = match text {
-            [b'-', rest @ ..] => (true, rest),
-            [b'+', rest @ ..] => (false, rest),
-            _ => (false, text),
-        };
+        let (negative, digits) = split_sign(text);
         if digits.eq_ignore_ascii_case(b"inf") || digits.eq_ignore_ascii_case(b"infinity") {
             return Some(Extended::Infinite { negative });
         }
@@ -352,11 +349,7 @@ impl<'a> Scanned<'a> {
 }
 
 fn scan_exponent(text: &[u8]) -> Option<i64> {
-    let (negative, digits) = match text {
-        [b'-', rest @ ..] => (true, rest),
-        [b'+', rest @ ..] => (false, rest),
-        _ => (false, text),
-    };
+    let (negative, digits) = split_sign(text);
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
         return None;
     }

@@ -11,33 +11,10 @@ const INTEGER_BYTES_MAX: usize = 20;
 /// An accepted string can be stored as an integer without loss.
 #[must_use]
 pub fn parse_integer(text: &[u8]) -> Option<i64> {
-    let (negative, digits) = match text {
-        [b'-', digits @ ..] => (true, digits),
-        digits => (false, digits),
-    };
     if text.len() > INTEGER_BYTES_MAX {
         return None;
     }
-    match digits {
-        [] => return None,
-        [b'0'] => return (!negative).then_some(0),
-        [b'0', ..] => return None,
-        _ => {}
-    }
-    let mut magnitude: u64 = 0;
-    for digit in digits {
-        if !digit.is_ascii_digit() {
-            return None;
-        }
-        magnitude = magnitude
-            .checked_mul(10)?
-            .checked_add(u64::from(digit - b'0'))?;
-    }
-    if negative {
-        0i64.checked_sub_unsigned(magnitude)
-    } else {
-        i64::try_from(magnitude).ok()
-    }
+    resp::parse_i64(text)
 }
 
 /// Returns the length of `value` in decimal.
@@ -86,15 +63,22 @@ pub fn parse_size(text: &[u8]) -> Result<i64, &'static str> {
         .ok_or("argument must be a memory value")
 }
 
+/// Splits off a sign. Returns true for a minus.
+pub(super) fn split_sign(text: &[u8]) -> (bool, &[u8]) {
+    match text {
+        [b'-', rest @ ..] => (true, rest),
+        [b'+', rest @ ..] => (false, rest),
+        _ => (false, text),
+    }
+}
+
 /// Parses a cursor like Redis's `strtoul`: empty means 0, a sign is allowed, and negative numbers
 /// wrap. Leading spaces, trailing bytes and overflow are errors.
 pub(crate) fn parse_cursor(text: &[u8]) -> Option<u64> {
-    let (negative, digits) = match text {
-        [] => return Some(0),
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] => (false, digits),
-        digits => (false, digits),
-    };
+    if text.is_empty() {
+        return Some(0);
+    }
+    let (negative, digits) = split_sign(text);
     if digits.is_empty() {
         return None;
     }

@@ -221,6 +221,14 @@ const SIZE_UNITS: [(&str, u64); 5] = [
 ];
 
 impl ByteSize {
+    /// Returns the size with one decimal, such as `12.3MiB`, or `None` below 1 KiB. `gap` precedes the unit.
+    pub fn rounded(self, gap: &str) -> Option<String> {
+        let (name, unit) = SIZE_UNITS
+            .iter()
+            .find(|(_, unit)| self.0 >= (*unit).max(1024))?;
+        Some(format!("{:.1}{gap}{name}", self.0 as f64 / *unit as f64))
+    }
+
     pub fn bytes(self) -> usize {
         usize::try_from(self.0).unwrap_or(usize::MAX)
     }

@@ -47,13 +47,14 @@ impl Transport {
         let Some(config) = tls else {
             return Ok(Transport::Plain(socket));
         };
-        let mut session =
+        let session =
             rustls::ServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?;
+        Ok(Transport::tls(socket, session.into()))
+    }
+
+    fn tls(socket: TcpStream, mut session: rustls::Connection) -> Transport {
         session.set_buffer_limit(Some(TLS_BUFFER_BYTES_MAX));
-        Ok(Transport::Tls(Box::new(TlsStream {
-            socket,
-            session: session.into(),
-        })))
+        Transport::Tls(Box::new(TlsStream { socket, session }))
     }
 
     /// Wraps a dialled socket: TLS when a client configuration and the name to verify are given.
@@ -64,13 +65,9 @@ impl Transport {
         let Some((config, name)) = tls else {
             return Ok(Transport::Plain(socket));
         };
-        let mut session =
+        let session =
             rustls::ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
-        session.set_buffer_limit(Some(TLS_BUFFER_BYTES_MAX));
-        Ok(Transport::Tls(Box::new(TlsStream {
-            socket,
-            session: session.into(),
-        })))
+        Ok(Transport::tls(socket, session.into()))
     }
 
     /// Reads plaintext. `Ok(0)` is the end of the stream; `WouldBlock` means that nothing is left

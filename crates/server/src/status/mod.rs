@@ -18,7 +18,6 @@ mod published;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use self::events::Event;
 use self::load::Load;
@@ -41,29 +40,22 @@ pub struct Row {
 }
 
 /// The reason why a node's description is missing.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Absence {
     /// The node does not answer.
+    #[error("unreachable ({0})")]
     Unreachable(String),
     /// The node is a connected peer without a current report. Older releases send none.
+    #[error("connected, no report yet")]
     Unreported,
     /// The node refuses our login.
+    #[error("{wish}")]
     Unwilling {
         /// The refusal, such as "wants a password".
         wish: &'static str,
         /// The remedy.
         advice: &'static str,
     },
-}
-
-impl fmt::Display for Absence {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreachable(reason) => write!(formatter, "unreachable ({reason})"),
-            Self::Unreported => formatter.write_str("connected, no report yet"),
-            Self::Unwilling { wish, .. } => formatter.write_str(wish),
-        }
-    }
 }
 
 /// The state of a cluster at one moment.

@@ -3,6 +3,7 @@
 use super::events::Event;
 use super::problems::TROUBLESHOOTING_URL;
 use super::{NodeInfo, Row, Status};
+use crate::config::ByteSize;
 
 pub(super) const COLUMNS: [&str; 13] = [
     "Node",
@@ -143,9 +144,7 @@ pub(super) fn clock_text(wall_ms: u64) -> String {
 }
 
 pub(super) fn size_text(bytes: u64) -> String {
-    let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
-    match units.into_iter().find(|(shift, _)| bytes >> shift > 0) {
-        Some((shift, unit)) => format!("{:.1}{unit}", bytes as f64 / (1u64 << shift) as f64),
-        None => format!("{bytes}B"),
-    }
+    ByteSize(bytes)
+        .rounded("")
+        .unwrap_or_else(|| format!("{bytes}B"))
 }

@@ -9,7 +9,7 @@ use resp::Encoder;
 use script::{Flags, Function};
 
 use crate::runtime::{Budget, Limits, ReadContext, Run, Runner, State, WriteContext};
-use crate::syntax::{glob, parse_integer};
+use crate::syntax::{glob, is_flush_mode, parse_integer};
 use crate::system::{
     ENGINE, LOAD_STEPS_MAX, Library, encode_library, read_first_line, refusal, rules_of, source_of,
     tables,
@@ -85,11 +85,8 @@ fn forget(context: &mut WriteContext<'_>, library: &[u8]) -> bool {
 
 /// `FUNCTION FLUSH [ASYNC | SYNC]`
 pub(crate) fn flush(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let is_mode =
-        |mode: &[u8]| mode.eq_ignore_ascii_case(b"async") || mode.eq_ignore_ascii_case(b"sync");
     match &args[2..] {
-        [] => {}
-        [mode] if is_mode(mode) => {}
+        options if is_flush_mode(options) => {}
         [_] => return out.error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"),
         _ => return out.error(wrong_arguments(args)),
     }
@@ -160,10 +157,7 @@ fn describe(function: &Function, out: &mut Encoder<'_>) {
     out.bulk(b"name");
     out.bulk(&function.name);
     out.bulk(b"description");
-    match &function.description {
-        Some(description) => out.bulk(description),
-        None => out.null(),
-    }
+    out.bulk_or_null(function.description.as_deref());
     out.bulk(b"flags");
     out.set(function.flags.names().count());
     for name in function.flags.names() {

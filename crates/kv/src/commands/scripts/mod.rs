@@ -7,7 +7,7 @@ use script::Flags;
 
 use crate::data::DataType;
 use crate::runtime::{Limits, ReadContext, Run, Runner, State, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, is_flush_mode, or_reply, parse_integer};
 use crate::system::{Digest, Scripts, digest_of, digest_of_source, refusal, tables};
 use crate::work::meter;
 
@@ -32,9 +32,7 @@ pub(crate) fn evalsha(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         return run.apply(context, out);
     }
     let digest = digest_of(args[1]);
-    let Some(value) = sources::use_source(context, &digest) else {
-        return out.error(NO_SCRIPT);
-    };
+    let value = or_reply!(out, sources::use_source(context, &digest).ok_or(NO_SCRIPT));
     let call = Call::of_write(context, args, DataType::length(&value));
     if let Some(run) = prepare(
         context.state(),
@@ -113,12 +111,8 @@ pub(crate) fn exists(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
 
 /// `SCRIPT FLUSH [ASYNC | SYNC]`
 pub(crate) fn flush(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let is_mode =
-        |mode: &[u8]| mode.eq_ignore_ascii_case(b"async") || mode.eq_ignore_ascii_case(b"sync");
-    match &args[2..] {
-        [] => {}
-        [mode] if is_mode(mode) => {}
-        _ => return out.error("ERR SCRIPT FLUSH only support SYNC|ASYNC option"),
+    if !is_flush_mode(&args[2..]) {
+        return out.error("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
     }
     sources::flush(context);
     context.state().put_scripts(Scripts::default());

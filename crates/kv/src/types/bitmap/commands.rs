@@ -6,8 +6,8 @@ use resp::Encoder;
 
 use super::bits::{self, byte_of};
 use crate::data::{Expiry, KeyEvent, StringValue};
-use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, existing, or_reply, or_return, parse_integer};
 use crate::types::string::STRING_BYTES_MAX;
 
 const OFFSET: &str = "ERR bit offset is not an integer or out of range";
@@ -73,11 +73,7 @@ pub(crate) fn getbit(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
 /// As in Redis, the arguments are not looked at if there is no such key, and the unit is not if both ends
 /// count from the end and the range ends before it begins.
 pub(crate) fn bitcount(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let string = match context.lookup::<StringValue>(args[1], out) {
-        Ok(Some(string)) => string,
-        Ok(None) => return out.integer(0),
-        Err(Replied) => return,
-    };
+    let string = existing!(context.lookup::<StringValue>(args[1], out), out.integer(0));
     let range = match args[2..] {
         [] => Range::WHOLE,
         [start, end] | [start, end, _] => {
@@ -138,11 +134,10 @@ pub(crate) fn bitpos(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
         Some(_) => return out.error("ERR The bit argument must be 1 or 0."),
         None => return out.error(errors::NOT_AN_INTEGER),
     };
-    let string = match context.lookup::<StringValue>(args[1], out) {
-        Ok(Some(string)) => string,
-        Ok(None) => return out.integer(if value { -1 } else { 0 }),
-        Err(Replied) => return,
-    };
+    let string = existing!(
+        context.lookup::<StringValue>(args[1], out),
+        out.integer(if value { -1 } else { 0 })
+    );
     let range = or_reply!(out, parse_search(&args[3..]));
     let Some((first, last)) = range.bits_of(string) else {
         return out.integer(-1);
@@ -243,9 +238,7 @@ impl Unit {
 ///
 /// An absent key counts as an empty string. Shorter strings are padded with zeros.
 pub(crate) fn bitop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(operation) = Operation::parse(args[1]) else {
-        return out.error(errors::SYNTAX);
-    };
+    let operation = or_reply!(out, Operation::parse(args[1]).ok_or(errors::SYNTAX));
     let (destination, keys) = (args[2], &args[3..]);
     if operation == Operation::Not && keys.len() != 1 {
         return out.error("ERR BITOP NOT must be called with a single source key.");
@@ -253,10 +246,8 @@ pub(crate) fn bitop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
     let empty = StringValue::default();
     let mut sources = Vec::with_capacity(keys.len());
     for key in keys {
-        match context.lookup::<StringValue>(key, out) {
-            Ok(source) => sources.push(source.unwrap_or(&empty)),
-            Err(Replied) => return,
-        }
+        let source = or_return!(context.lookup::<StringValue>(key, out));
+        sources.push(source.unwrap_or(&empty));
     }
     let length = sources.iter().map(|it| it.length()).max().unwrap_or(0);
     let (mut task, mut result) = context.task::<StringValue>();

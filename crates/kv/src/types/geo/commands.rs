@@ -6,7 +6,7 @@ use super::position::Position;
 use super::request::{parse_position, parse_unit};
 use crate::data::ZSetValue;
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::errors;
+use crate::syntax::{errors, or_return};
 use crate::types::zset::{AddOptions, add};
 
 /// `GEOADD key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]`
@@ -69,9 +69,7 @@ pub(super) fn geodist(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encod
         },
         _ => return out.error(errors::SYNTAX),
     };
-    let Ok(zset) = context.lookup::<ZSetValue>(args[1], out) else {
-        return;
-    };
+    let zset = or_return!(context.lookup::<ZSetValue>(args[1], out));
     match (position_of(zset, args[2]), position_of(zset, args[3])) {
         (Some(from), Some(to)) => reply_distance(from.distance(&to) / unit, out),
         _ => out.null(),

@@ -8,6 +8,7 @@ use super::request::{Form, Order, Request};
 use crate::data::ZSetValue;
 use crate::data::values::zset::ZSetBuilder;
 use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::or_return;
 use crate::types::zset::store;
 use crate::work::{Rows, Task, steps};
 
@@ -83,9 +84,7 @@ fn reply(
 }
 
 fn read(context: &ReadContext<'_>, args: &[&[u8]], form: Form, out: &mut Encoder<'_>) {
-    let Ok(zset) = context.lookup::<ZSetValue>(args[1], out) else {
-        return;
-    };
+    let zset = or_return!(context.lookup::<ZSetValue>(args[1], out));
     match Request::parse(form, args, zset) {
         Ok(request) => {
             let (mut task, mut found) = context.task::<Rows>();
@@ -104,9 +103,7 @@ fn read_or_store(
     out: &mut Encoder<'_>,
 ) {
     let source = if form == Form::SearchStore { 2 } else { 1 };
-    let Ok(zset) = context.lookup::<ZSetValue>(args[source], out) else {
-        return;
-    };
+    let zset = or_return!(context.lookup::<ZSetValue>(args[source], out));
     let request = match Request::parse(form, args, zset) {
         Ok(request) => request,
         Err(error) => return out.error(&*error),

@@ -7,7 +7,7 @@ use resp::Encoder;
 use crate::data::values::hash::LiveHash;
 use crate::data::{HashValue, KeyEvent};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_cursor, parse_integer};
+use crate::syntax::{errors, existing, or_reply, or_return, parse_cursor, parse_integer};
 use crate::types::collection::{Scan, reply_page};
 use crate::work::steps;
 
@@ -143,10 +143,7 @@ pub(super) fn named_fields<'a>(args: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], &
 }
 
 pub(super) fn reply(value: Option<&[u8]>, out: &mut Encoder<'_>) {
-    match value {
-        Some(value) => out.bulk(value),
-        None => out.null(),
-    }
+    out.bulk_or_null(value);
 }
 
 /// The hash at a key, without fields that have expired.
@@ -221,9 +218,7 @@ enum Shown {
 }
 
 fn reply_all(context: &ReadContext<'_>, key: &[u8], shown: Shown, out: &mut Encoder<'_>) {
-    let Ok(hash) = look_up(context, key, out) else {
-        return;
-    };
+    let hash = or_return!(look_up(context, key, out));
     let length = hash.map_or(0, LiveHash::len);
     let (mut task, ()) = context.task();
     task.once(|| match shown {
@@ -246,13 +241,8 @@ fn reply_all(context: &ReadContext<'_>, key: &[u8], shown: Shown, out: &mut Enco
 /// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`
 pub(crate) fn hscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let cursor = or_reply!(out, parse_cursor(args[2]).ok_or("ERR invalid cursor"));
-    let Ok(hash) = look_up(context, args[1], out) else {
-        return;
-    };
     // Redis does not look at the options if there is no such key.
-    let Some(hash) = hash else {
-        return reply_page(out, 0, 0);
-    };
+    let hash = existing!(look_up(context, args[1], out), reply_page(out, 0, 0));
     let scan = or_reply!(out, Scan::parse(&args[3..], true));
     let Ok(cursor) = u32::try_from(cursor) else {
         return reply_page(out, 0, 0);

@@ -6,7 +6,7 @@ use super::commands::{HDEL, NOT_A_FIELD_COUNT, look_up, named_fields, update_fie
 use crate::data::values::hash::TIME_MAX;
 use crate::data::{HashValue, KeyEvent};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::syntax::{errors, or_reply, or_return, parse_integer};
 
 pub(super) const HEXPIRE: KeyEvent = KeyEvent::Hash("hexpire");
 pub(super) const HPERSIST: KeyEvent = KeyEvent::Hash("hpersist");
@@ -177,9 +177,7 @@ fn reply_times(
     (unit, base_ms): (Unit, u64),
     out: &mut Encoder<'_>,
 ) {
-    let Ok(live) = look_up(context, args[1], out) else {
-        return;
-    };
+    let live = or_return!(look_up(context, args[1], out));
     let fields = or_reply!(out, named_fields(&args[2..]));
     context.reply_each(fields, out, |field, out| {
         let time = match live.filter(|live| live.get(field).is_some()) {

@@ -5,7 +5,7 @@ use resp::{Encoder, Protocol};
 use super::commands::look_up;
 use crate::data::Random;
 use crate::runtime::ReadContext;
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::syntax::{or_reply, or_return, parse_pick_count};
 use crate::types::collection::Picks;
 use crate::work::steps;
 
@@ -13,34 +13,15 @@ use crate::work::steps;
 pub(crate) fn hrandfield(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let mut random = Random(context.seed());
     let [count, options @ ..] = &args[2..] else {
-        let Ok(hash) = look_up(context, args[1], out) else {
-            return;
-        };
+        let hash = or_return!(look_up(context, args[1], out));
         let field = hash.and_then(|hash| {
             let place = random.below(hash.len());
             hash.range(place..place + 1).next()
         });
-        return match field {
-            Some((field, _)) => out.bulk(field),
-            None => out.null(),
-        };
+        return out.bulk_or_null(field.map(|(field, _)| field));
     };
-    let count = or_reply!(out, parse_integer(count).ok_or(errors::NOT_AN_INTEGER));
-    if count == i64::MIN {
-        return out.error(errors::NOT_A_COUNT);
-    }
-    let with_values = match options {
-        [] => false,
-        [option] if option.eq_ignore_ascii_case(b"withvalues") => true,
-        _ => return out.error(errors::SYNTAX),
-    };
-    // Redis reads the options first, and the reply has two elements for each field.
-    if with_values && count < -i64::MAX / 2 {
-        return out.error("ERR value is out of range");
-    }
-    let Ok(hash) = look_up(context, args[1], out) else {
-        return;
-    };
+    let (count, with_values) = or_reply!(out, parse_pick_count(count, options, b"withvalues"));
+    let hash = or_return!(look_up(context, args[1], out));
     let Some(hash) = hash.filter(|_| count != 0) else {
         return out.array(0);
     };

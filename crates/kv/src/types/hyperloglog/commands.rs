@@ -6,7 +6,7 @@ use super::estimate::estimate;
 use super::sketch::{self, PASS_STEPS, REGISTER_COUNT, Registers};
 use crate::data::{Expiry, KeyEvent, StringValue, Value, Variant};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, or_reply};
+use crate::syntax::{errors, or_reply, or_return};
 use crate::work::{meter, steps};
 
 /// The event of every change.
@@ -15,9 +15,7 @@ pub(super) const PFADD: KeyEvent = KeyEvent::String("pfadd");
 /// `PFADD key [element [element ...]]`
 pub(crate) fn pfadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (key, elements) = (args[1], &args[2..]);
-    let Ok(found) = context.lookup::<StringValue>(key, out) else {
-        return;
-    };
+    let found = or_return!(context.lookup::<StringValue>(key, out));
     let Some(string) = found else {
         return create(context, key, elements, out);
     };

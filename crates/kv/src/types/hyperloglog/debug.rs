@@ -10,7 +10,7 @@ use super::sketch::{self, Encoding, HEADER_BYTES, REGISTER_COUNT};
 use super::sparse;
 use crate::data::StringValue;
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::or_reply;
+use crate::syntax::{existing, or_reply};
 use crate::work::meter;
 
 /// `PFDEBUG <GETREG | DECODE | ENCODING | TODENSE> key`
@@ -18,11 +18,10 @@ use crate::work::meter;
 /// As in Redis, GETREG leaves a dense HyperLogLog, too.
 pub(crate) fn pfdebug(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (subcommand, key) = (args[1], args[2]);
-    let string = match context.lookup::<StringValue>(key, out) {
-        Ok(Some(string)) => string,
-        Ok(None) => return out.error("ERR The specified key does not exist"),
-        Err(Replied) => return,
-    };
+    let string = existing!(
+        context.lookup::<StringValue>(key, out),
+        out.error("ERR The specified key does not exist")
+    );
     let encoding = or_reply!(out, string.with_head(sketch::encoding));
     let is = |name: &str| subcommand.eq_ignore_ascii_case(name.as_bytes());
     let is_sparse = encoding == Encoding::Sparse;

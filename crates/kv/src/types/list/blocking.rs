@@ -6,11 +6,11 @@ use resp::Encoder;
 
 use super::commands::{at_end, remove};
 use super::moved::move_and_hand_out;
-use super::moves::{move_element, parse_lmpop};
+use super::moves::move_element;
 use crate::data::values::list::End;
 use crate::data::{List, Variant as _};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_timeout};
+use crate::syntax::{errors, or_reply, or_return, parse_mpop, parse_timeout};
 use crate::system::{ELEMENT_BYTES, Parcel, Popped};
 use crate::work::meter;
 
@@ -26,20 +26,16 @@ pub(super) fn brpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
 
 fn pop(context: &mut WriteContext<'_>, args: &[&[u8]], end: End, out: &mut Encoder<'_>) {
     let last = args.len() - 1;
-    match parse_timeout(args[last], context.now_ms()) {
-        Ok(until_ms) => take(context, args, 1..last, (end, None), until_ms, out),
-        Err(error) => out.error(error),
-    }
+    let until_ms = or_reply!(out, parse_timeout(args[last], context.now_ms()));
+    take(context, args, 1..last, (end, None), until_ms, out);
 }
 
 /// `BLMPOP timeout numkeys key [key ...] LEFT | RIGHT [COUNT count]`
 pub(super) fn blmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (keys, end, count) = or_reply!(out, parse_lmpop(&args[1..]));
+    let (keys, end, count) = or_reply!(out, parse_mpop(&args[2..], End::parse));
     let keys = 3..3 + keys.len();
-    match parse_timeout(args[1], context.now_ms()) {
-        Ok(until_ms) => take(context, args, keys, (end, Some(count)), until_ms, out),
-        Err(error) => out.error(error),
-    }
+    let until_ms = or_reply!(out, parse_timeout(args[1], context.now_ms()));
+    take(context, args, keys, (end, Some(count)), until_ms, out);
 }
 
 /// Takes elements from the first of some keys that is a list, or waits. One element is taken if there is no count.
@@ -52,9 +48,7 @@ fn take(
     out: &mut Encoder<'_>,
 ) {
     for &key in &args[keys.clone()] {
-        let Ok(list) = lookup(context, key, out) else {
-            return;
-        };
+        let list = or_return!(lookup(context, key, out));
         let Some(list) = list else { continue };
         let range = at_end(list, end, count.unwrap_or(1));
         let (mut task, mut elements) = context.task::<Vec<Vec<u8>>>();

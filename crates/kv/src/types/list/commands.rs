@@ -7,7 +7,7 @@ use resp::Encoder;
 use crate::data::values::list::End;
 use crate::data::{KeyEvent, List};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, index_range, or_reply, parse_integer};
+use crate::syntax::{errors, existing, index_range, or_reply, or_return, parse_integer};
 use crate::work::Task;
 
 const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
@@ -160,29 +160,19 @@ pub(super) fn llen(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
 
 /// `LINDEX key index`: a negative index counts from the right.
 pub(super) fn lindex(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let list = match context.lookup::<List>(args[1], out) {
-        Ok(Some(list)) => list,
-        Ok(None) => return out.null(),
-        Err(Replied) => return,
-    };
+    let list = existing!(context.lookup::<List>(args[1], out), out.null());
     let index = or_reply!(out, parse_integer(args[2]).ok_or(errors::NOT_AN_INTEGER));
-    match index_of(index, list).and_then(|index| list.at(index)) {
-        Some(element) => out.bulk(element),
-        None => out.null(),
-    }
+    out.bulk_or_null(index_of(index, list).and_then(|index| list.at(index)));
 }
 
 /// `LSET key index element`
 pub(super) fn lset(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let list = match context.lookup::<List>(args[1], out) {
-        Ok(Some(list)) => list,
-        Ok(None) => return out.error(errors::NO_SUCH_KEY),
-        Err(Replied) => return,
-    };
+    let list = existing!(
+        context.lookup::<List>(args[1], out),
+        out.error(errors::NO_SUCH_KEY)
+    );
     let index = or_reply!(out, parse_integer(args[2]).ok_or(errors::NOT_AN_INTEGER));
-    let Some(index) = index_of(index, list) else {
-        return out.error(INDEX_OUT_OF_RANGE);
-    };
+    let index = or_reply!(out, index_of(index, list).ok_or(INDEX_OUT_OF_RANGE));
     let replaced = context.update(args[1], out, |list: &mut List| {
         list.replace(index, args[3]);
         ((), Some(KeyEvent::List("lset")))
@@ -221,9 +211,7 @@ pub(super) fn ltrim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
     let Some((start, stop)) = parse_integer(args[2]).zip(parse_integer(args[3])) else {
         return out.error(errors::NOT_AN_INTEGER);
     };
-    let Ok(list) = context.lookup::<List>(args[1], out) else {
-        return;
-    };
+    let list = or_return!(context.lookup::<List>(args[1], out));
     let length = list.map_or(0, List::len);
     let kept = index_range(start, stop, length);
     if kept.len() < length {

@@ -6,7 +6,7 @@ use super::commands::{at_end, remove, reply_popped};
 use crate::data::List;
 use crate::data::values::list::End;
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::syntax::{errors, or_reply, parse_mpop};
 
 /// `LMOVE source destination LEFT | RIGHT LEFT | RIGHT`
 pub(super) fn lmove(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -68,7 +68,7 @@ pub(super) fn move_element(
 
 /// `LMPOP numkeys key [key ...] LEFT | RIGHT [COUNT count]`: from the first list that is there.
 pub(super) fn lmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (keys, end, count) = or_reply!(out, parse_lmpop(args));
+    let (keys, end, count) = or_reply!(out, parse_mpop(&args[1..], End::parse));
     for key in keys {
         match context.lookup::<List>(key, out) {
             Ok(Some(list)) => {
@@ -89,32 +89,4 @@ pub(super) fn lmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         }
     }
     out.null_array();
-}
-
-/// The keys, the end, and the number of elements.
-pub(super) fn parse_lmpop<'a, 'b>(
-    args: &'a [&'b [u8]],
-) -> Result<(&'a [&'b [u8]], End, usize), &'static str> {
-    let positive = |text: &[u8], error| {
-        let number = parse_integer(text).and_then(|number| usize::try_from(number).ok());
-        number.filter(|number| *number > 0).ok_or(error)
-    };
-    let key_count = positive(args[1], "ERR numkeys should be greater than 0")?;
-    let (keys, rest) = args[2..]
-        .split_at_checked(key_count)
-        .ok_or(errors::SYNTAX)?;
-    let (end, options) = rest.split_first().ok_or(errors::SYNTAX)?;
-    let end = End::parse(end).ok_or(errors::SYNTAX)?;
-    let count = match options {
-        [] => 1,
-        [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"count") => {
-            let count = positive(count, "ERR count should be greater than 0")?;
-            if !rest.is_empty() {
-                return Err(errors::SYNTAX);
-            }
-            count
-        }
-        _ => return Err(errors::SYNTAX),
-    };
-    Ok((keys, end, count))
 }

@@ -5,8 +5,8 @@ use std::ops::Range;
 use resp::Encoder;
 
 use crate::data::{Garbage, KeyEvent, List};
-use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, existing, or_reply, or_return, parse_integer};
 use crate::work::{Task, meter, mirror, steps};
 
 const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
@@ -19,11 +19,7 @@ pub(super) fn linsert(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     if !behind && !place.eq_ignore_ascii_case(b"before") {
         return out.error(errors::SYNTAX);
     }
-    let list = match context.lookup::<List>(args[1], out) {
-        Ok(Some(list)) => list,
-        Ok(None) => return out.integer(0),
-        Err(Replied) => return,
-    };
+    let list = existing!(context.lookup::<List>(args[1], out), out.integer(0));
     let (mut task, mut matches) = context.task::<Matches>();
     PositionOptions::FIRST.find(&mut task, list, pivot, &mut matches);
     let Some(matches) = task.finish(context.work(), matches) else {
@@ -44,11 +40,7 @@ pub(super) fn linsert(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
 /// `LREM key count element`: the first ones that are equal, the last ones if `count` is negative, all if it is 0.
 pub(super) fn lrem(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let count = or_reply!(out, parse_integer(args[2]).ok_or(errors::NOT_AN_INTEGER));
-    let list = match context.lookup::<List>(args[1], out) {
-        Ok(Some(list)) => list,
-        Ok(None) => return out.integer(0),
-        Err(Replied) => return,
-    };
+    let list = existing!(context.lookup::<List>(args[1], out), out.integer(0));
     let options = PositionOptions {
         rank: if count < 0 { -1 } else { 1 },
         count: Some(count),
@@ -164,9 +156,7 @@ impl PositionOptions {
 /// `LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]`
 pub(super) fn lpos(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let options = or_reply!(out, PositionOptions::parse(&args[3..]));
-    let Ok(list) = context.lookup::<List>(args[1], out) else {
-        return;
-    };
+    let list = or_return!(context.lookup::<List>(args[1], out));
     let (mut task, mut matches) = context.task::<Matches>();
     if let Some(list) = list {
         options.find(&mut task, list, args[2], &mut matches);

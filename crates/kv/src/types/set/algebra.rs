@@ -6,7 +6,7 @@ use resp::Encoder;
 
 use crate::data::{DataType, Expiry, KeyEvent, SetValue};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_return, parse_integer};
 use crate::work::{Task, steps};
 
 /// The sets at some keys, absent ones as `None`.
@@ -116,9 +116,7 @@ fn reply(task: &mut Task, set: &SetValue, out: &mut Encoder<'_>) {
 }
 
 fn read(context: &ReadContext<'_>, keys: &[&[u8]], out: &mut Encoder<'_>, combine: Combine) {
-    let Ok(sets) = find_sets(keys, |key| context.lookup(key, out)) else {
-        return;
-    };
+    let sets = or_return!(find_sets(keys, |key| context.lookup(key, out)));
     let (mut task, mut combined) = context.task::<Combined>();
     combine(&mut task, &sets, &mut combined);
     reply(&mut task, &combined.result, out);
@@ -135,9 +133,7 @@ fn store(
     out: &mut Encoder<'_>,
     combine: Combine,
 ) {
-    let Ok(sets) = find_sets(&args[2..], |key| context.lookup(key, out)) else {
-        return;
-    };
+    let sets = or_return!(find_sets(&args[2..], |key| context.lookup(key, out)));
     let (mut task, mut combined) = context.task::<Combined>();
     combine(&mut task, &sets, &mut combined);
     let Some(Combined { result, subtracted }) = task.finish(context.work(), combined) else {
@@ -221,9 +217,7 @@ pub(crate) fn sintercard(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
         };
         options = rest;
     }
-    let Ok(sets) = find_sets(keys, |key| context.lookup(key, out)) else {
-        return;
-    };
+    let sets = or_return!(find_sets(keys, |key| context.lookup(key, out)));
     let (mut task, mut found) = context.task::<usize>();
     visit_common(&mut task, &sets, |_| {
         found += 1;

@@ -6,7 +6,7 @@ use resp::Encoder;
 
 use crate::data::{KeyEvent, Random, SetValue};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::syntax::{errors, or_reply, or_return, parse_integer};
 use crate::types::collection::Picks;
 use crate::work::{Task, mirror, steps};
 
@@ -69,9 +69,7 @@ pub(crate) fn srandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
         },
         _ => return out.error(errors::SYNTAX),
     };
-    let Ok(set) = context.lookup::<SetValue>(args[1], out) else {
-        return;
-    };
+    let set = or_return!(context.lookup::<SetValue>(args[1], out));
     let Some(count) = count else {
         return match set.and_then(|set| set.at(random.below(set.len()))) {
             Some(member) => out.bulk(&member),

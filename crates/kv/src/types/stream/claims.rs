@@ -6,7 +6,7 @@ use super::xgroup::CONSUMER_CREATED;
 use crate::data::values::stream::{Consumer, Delivery, Group, StreamId, reply_entry};
 use crate::data::{KeyEvent, Stream};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::syntax::{errors, or_reply, or_return, parse_integer};
 use crate::work::{Task, steps};
 
 /// The number of pending entries that XAUTOCLAIM examines for each one that it may claim.
@@ -247,9 +247,7 @@ fn update_as_consumer(
 
 /// `XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]`
 pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Ok(mut group) = find(context, args, out) else {
-        return;
-    };
+    let mut group = or_return!(find(context, args, out));
     let Some(idle_ms_min) = parse_integer(args[4]) else {
         return out.error("ERR Invalid min-idle-time argument for XCLAIM");
     };
@@ -281,9 +279,7 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 pub(super) fn xautoclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let now_ms = context.now_ms();
     let (claim, first, count) = or_reply!(out, parse_autoclaim(args, now_ms));
-    let Ok(Group { number: group, .. }) = find(context, args, out) else {
-        return;
-    };
+    let Group { number: group, .. } = or_return!(find(context, args, out));
     let (mut task, mut walked) = context.task::<Walked>();
     let examined_max = usize::try_from(count * LOOKED_AT_PER_CLAIM).unwrap_or(usize::MAX);
     task.repeat_until(0..examined_max, steps::CHANGE, |part| {

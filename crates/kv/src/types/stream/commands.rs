@@ -8,7 +8,7 @@ use super::trim::{NewId, Options};
 use crate::data::values::stream::{Counters, StreamId};
 use crate::data::{KeyEvent, Stream};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::syntax::{errors, existing, or_reply, parse_integer};
 use crate::work::steps;
 
 /// The most bytes of an entry's fields and values.
@@ -69,11 +69,7 @@ fn new_id(asked: NewId, last_id: StreamId, now_ms: u64) -> Result<StreamId, &'st
 
 /// `XDEL key id [id ...]`
 pub(super) fn xdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    match context.lookup::<Stream>(args[1], out) {
-        Ok(Some(_)) => {}
-        Ok(None) => return out.integer(0),
-        Err(Replied) => return,
-    }
+    existing!(context.lookup::<Stream>(args[1], out), out.integer(0));
     let (mut task, (mut ids, mut removed)) = context.task::<(Vec<StreamId>, i64)>();
     let parse = |id: &&[u8]| StreamId::parse(id, 0).map(|id| ids.push(id));
     or_reply!(out, task.try_each(&args[2..], steps::VISIT, parse));
@@ -110,11 +106,10 @@ pub(super) fn xtrim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
 /// `XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]`
 pub(super) fn xsetid(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let asked = or_reply!(out, parse_counters(&args[2..]));
-    let stream = match context.lookup::<Stream>(args[1], out) {
-        Ok(Some(stream)) => stream,
-        Ok(None) => return out.error(errors::NO_SUCH_KEY),
-        Err(Replied) => return,
-    };
+    let stream = existing!(
+        context.lookup::<Stream>(args[1], out),
+        out.error(errors::NO_SUCH_KEY)
+    );
     if stream.last_entry_id().is_some_and(|id| id > asked.last_id) {
         return out
             .error("ERR The ID specified in XSETID is smaller than the target stream top item");

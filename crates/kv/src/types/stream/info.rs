@@ -10,7 +10,7 @@ use super::xgroup::{no_group, syntax_error};
 use crate::data::Stream;
 use crate::data::values::stream::{Consumer, Group, Groups, Progress, StreamId, reply_entry};
 use crate::runtime::{ReadContext, Replied};
-use crate::syntax::{errors, parse_integer};
+use crate::syntax::{errors, or_return, parse_integer};
 use crate::work::{Task, steps};
 
 /// The number of entries and of pending ones that FULL shows.
@@ -30,9 +30,7 @@ fn find<'c>(
 
 /// `XINFO STREAM key [FULL [COUNT count]]`
 pub(super) fn stream(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Ok(stream) = find(context, args, out) else {
-        return;
-    };
+    let stream = or_return!(find(context, args, out));
     match parse_full(args) {
         Ok(None) => {
             reply_head(stream, 10, out);
@@ -202,9 +200,7 @@ fn reply_progress(group: &Group, progress: &Progress, out: &mut Encoder<'_>) {
 
 /// `XINFO GROUPS key`
 pub(super) fn groups(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Ok(stream) = find(context, args, out) else {
-        return;
-    };
+    let stream = or_return!(find(context, args, out));
     let (groups, progress) = (stream.groups(), Progress::of(stream));
     let (mut task, ()) = context.task();
     task.once(|| out.array(groups.len()));
@@ -230,9 +226,7 @@ pub(super) fn groups(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
 
 /// `XINFO CONSUMERS key group`
 pub(super) fn consumers(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Ok(stream) = find(context, args, out) else {
-        return;
-    };
+    let stream = or_return!(find(context, args, out));
     let groups = stream.groups();
     let Some(group) = groups.get(args[3]) else {
         return out.error(no_group(args[2], args[3]));

@@ -7,16 +7,14 @@ use resp::Encoder;
 use super::claims::no_group;
 use crate::data::values::stream::{Delivery, Group, Groups, StreamId};
 use crate::data::{KeyEvent, Stream};
-use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, parse_count, parse_integer};
+use crate::runtime::{ReadContext, WriteContext};
+use crate::syntax::{errors, or_return, parse_count, parse_integer};
 use crate::work::steps;
 
 /// `XACK key group id [id ...]`
 pub(super) fn xack(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let group = match context.lookup::<Stream>(args[1], out) {
-        Ok(stream) => stream.and_then(|stream| stream.groups().get(args[2])),
-        Err(Replied) => return,
-    };
+    let stream = or_return!(context.lookup::<Stream>(args[1], out));
+    let group = stream.and_then(|stream| stream.groups().get(args[2]));
     let Some(Group { number: group, .. }) = group else {
         return out.integer(0);
     };
@@ -86,9 +84,7 @@ pub(super) fn xpending(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Enco
         },
         _ => return out.error(errors::SYNTAX),
     };
-    let Ok(stream) = context.lookup::<Stream>(args[1], out) else {
-        return;
-    };
+    let stream = or_return!(context.lookup::<Stream>(args[1], out));
     let groups = stream.map(Stream::groups);
     let found = groups.and_then(|groups| Some((groups, groups.get(args[2])?.number)));
     match (found, asked) {

@@ -6,8 +6,8 @@ use resp::Encoder;
 
 use crate::data::Stream;
 use crate::data::values::stream::{StreamId, reply_entry};
-use crate::runtime::{ReadContext, Replied};
-use crate::syntax::{errors, or_reply, parse_count};
+use crate::runtime::ReadContext;
+use crate::syntax::{errors, existing, or_reply, parse_count};
 use crate::work::Task;
 
 /// `XLEN key`
@@ -35,11 +35,7 @@ fn range(
     out: &mut Encoder<'_>,
 ) {
     let (first, last, count) = or_reply!(out, parse(ends, &args[4..]));
-    let stream = match context.lookup::<Stream>(args[1], out) {
-        Ok(Some(stream)) => stream,
-        Ok(None) => return out.array(0),
-        Err(Replied) => return,
-    };
+    let stream = existing!(context.lookup::<Stream>(args[1], out), out.array(0));
     let places = stream.places(first, last);
     if count == 0 {
         return out.null_array();

@@ -5,7 +5,7 @@ use resp::Encoder;
 use crate::data::values::stream::{Consumer, Group, StreamId};
 use crate::data::{KeyEvent, Stream};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::syntax::{errors, or_reply, or_return, parse_integer};
 use crate::work::steps;
 
 const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.";
@@ -120,9 +120,7 @@ fn find<'c>(
 /// `XGROUP SETID key group <id | $> [ENTRIESREAD entries-read]`
 pub(super) fn setid(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let options = or_reply!(out, Options::parse(args, false));
-    let Ok((stream, group)) = find(context, args, out) else {
-        return;
-    };
+    let (stream, group) = or_return!(find(context, args, out));
     if args.len() > 7 {
         return out.error(syntax_error(args));
     }
@@ -170,9 +168,7 @@ pub(super) fn create_consumer(
     args: &[&[u8]],
     out: &mut Encoder<'_>,
 ) {
-    let Ok((stream, group)) = find(context, args, out) else {
-        return;
-    };
+    let (stream, group) = or_return!(find(context, args, out));
     let is_new = stream.groups().consumer(group.number, args[4]).is_none();
     if is_new {
         let seen_ms = context.now_ms();
@@ -200,9 +196,7 @@ pub(super) fn delete_consumer(
     args: &[&[u8]],
     out: &mut Encoder<'_>,
 ) {
-    let Ok((stream, Group { number: group, .. })) = find(context, args, out) else {
-        return;
-    };
+    let (stream, Group { number: group, .. }) = or_return!(find(context, args, out));
     let groups = stream.groups();
     let Some(consumer) = groups.consumer(group, args[4]) else {
         return out.integer(0);

@@ -6,7 +6,7 @@ use super::ranges::{UNPAUSED_BYTES_MAX, reply_range};
 use super::set_options::{Condition, ExpiryOption, SetOptions, TimeUnit, parse_getex_options};
 use crate::data::{Expiry, KeyEvent, StringValue, Value, Variant};
 use crate::runtime::{ReadContext, Replied, WriteContext, typed};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::syntax::{errors, or_reply, or_return, parse_integer};
 use crate::work::steps;
 
 /// `GET key`
@@ -50,9 +50,7 @@ pub(crate) fn strlen(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
 /// opposite, of Redis 8.4: an absent key is equal to nothing.
 pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (key, value) = (args[1], args[2]);
-    let Some(options) = SetOptions::parse(&args[3..]) else {
-        return out.error(errors::SYNTAX);
-    };
+    let options = or_reply!(out, SetOptions::parse(&args[3..]).ok_or(errors::SYNTAX));
     let expiry = or_reply!(out, options.expiry.resolve(context.now_ms(), "set"));
     // A plain SET ignores the old value, and a lookup would double its cost.
     let old = match options.replies_old || !matches!(options.condition, Condition::None) {
@@ -154,9 +152,7 @@ pub(crate) fn getdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 /// time that has passed deletes the key.
 pub(crate) fn getex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let key = args[1];
-    let Some(expiry) = parse_getex_options(&args[2..]) else {
-        return out.error(errors::SYNTAX);
-    };
+    let expiry = or_reply!(out, parse_getex_options(&args[2..]).ok_or(errors::SYNTAX));
     let value = context.get(key);
     if value.and_then(StringValue::of).is_none() {
         reply_string(value, out);
@@ -276,9 +272,7 @@ fn set_all(
 /// release of locks, which took a script before.
 pub(crate) fn delifeq(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (key, comparison) = (args[1], args[2]);
-    let Ok(string) = context.lookup::<StringValue>(key, out) else {
-        return;
-    };
+    let string = or_return!(context.lookup::<StringValue>(key, out));
     let equal = string.is_some_and(|string| string.is(comparison));
     if equal {
         context.remove(KeyEvent::DEL, key);

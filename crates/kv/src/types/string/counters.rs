@@ -4,7 +4,7 @@ use resp::Encoder;
 
 use crate::data::{Expiry, KeyEvent, StringValue};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{Extended, errors, parse_integer};
+use crate::syntax::{Extended, errors, or_reply, or_return, parse_integer};
 
 const OVERFLOW: &str = "ERR increment or decrement would overflow";
 const DECREMENT_OVERFLOW: &str = "ERR decrement would overflow";
@@ -40,15 +40,11 @@ pub(crate) fn decrby(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 
 /// Adds to the integer at a key, an absent one counting as zero. The expiry stays.
 fn add(context: &mut WriteContext<'_>, key: &[u8], increment: i64, out: &mut Encoder<'_>) {
-    let Ok(before) = context.lookup(key, out) else {
-        return;
-    };
+    let before = or_return!(context.lookup(key, out));
     let Some(before) = before.map_or(Some(0), StringValue::parse_integer) else {
         return out.error(errors::NOT_AN_INTEGER);
     };
-    let Some(after) = before.checked_add(increment) else {
-        return out.error(OVERFLOW);
-    };
+    let after = or_reply!(out, before.checked_add(increment).ok_or(OVERFLOW));
     let event = KeyEvent::String("incrby");
     context.set(event, key, StringValue::from_integer(after), Expiry::Keep);
     out.integer(after);

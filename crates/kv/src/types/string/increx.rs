@@ -7,7 +7,7 @@ use resp::{Encoder, Protocol};
 use super::set_options::{ExpiryOption, TimeUnit};
 use crate::data::{Expiry, KeyEvent, StringValue};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{Extended, errors, parse_integer};
+use crate::syntax::{Extended, errors, or_reply, parse_integer};
 
 /// The arguments of INCREX.
 #[derive(Debug)]
@@ -212,9 +212,7 @@ impl Bounded<Extended> {
 /// `INCREX key [BYFLOAT increment | BYINT increment] [LBOUND lowerbound] [UBOUND upperbound] [SATURATE] [EX seconds |
 /// PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] [ENX]`
 pub(crate) fn increx(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(increment) = Increment::parse(&args[2..]) else {
-        return out.error(errors::SYNTAX);
-    };
+    let increment = or_reply!(out, Increment::parse(&args[2..]).ok_or(errors::SYNTAX));
     match count(context, args[1], &increment, out) {
         Ok([value, added]) => {
             out.array(2);

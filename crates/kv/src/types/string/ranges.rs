@@ -6,7 +6,7 @@ use resp::Encoder;
 
 use crate::data::{Expiry, KeyEvent, StringValue};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::syntax::{errors, or_reply, or_return, parse_integer};
 
 /// The longest string there may be: Redis' `proto-max-bulk-len`, 512 MiB.
 pub(crate) const STRING_BYTES_MAX: u64 = 512 * 1024 * 1024;
@@ -48,9 +48,7 @@ pub(crate) fn setrange(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
     let Ok(offset) = u64::try_from(offset) else {
         return out.error(OFFSET_OUT_OF_RANGE);
     };
-    let Ok(before) = context.lookup::<StringValue>(key, out) else {
-        return;
-    };
+    let before = or_return!(context.lookup::<StringValue>(key, out));
     if patch.is_empty() {
         return out.integer(before.map_or(0, StringValue::length) as i64);
     }

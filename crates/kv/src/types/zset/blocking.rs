@@ -4,12 +4,11 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use super::pop::parse_zmpop;
 use super::range::Removal;
 use crate::data::values::zset::End;
 use crate::data::{KeyEvent, Variant as _, ZSetValue};
-use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{or_reply, parse_timeout};
+use crate::runtime::WriteContext;
+use crate::syntax::{or_reply, or_return, parse_mpop, parse_timeout};
 use crate::system::{ELEMENT_BYTES, Parcel, PoppedMembers};
 use crate::work::meter;
 
@@ -25,20 +24,16 @@ pub(super) fn bzpopmax(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
 
 fn pop(context: &mut WriteContext<'_>, args: &[&[u8]], end: End, out: &mut Encoder<'_>) {
     let last = args.len() - 1;
-    match parse_timeout(args[last], context.now_ms()) {
-        Ok(until_ms) => take(context, args, 1..last, (end, None), until_ms, out),
-        Err(error) => out.error(error),
-    }
+    let until_ms = or_reply!(out, parse_timeout(args[last], context.now_ms()));
+    take(context, args, 1..last, (end, None), until_ms, out);
 }
 
 /// `BZMPOP timeout numkeys key [key ...] MIN | MAX [COUNT count]`
 pub(super) fn bzmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (keys, end, count) = or_reply!(out, parse_zmpop(&args[2..]));
+    let (keys, end, count) = or_reply!(out, parse_mpop(&args[2..], End::parse));
     let keys = 3..3 + keys.len();
-    match parse_timeout(args[1], context.now_ms()) {
-        Ok(until_ms) => take(context, args, keys, (end, Some(count)), until_ms, out),
-        Err(error) => out.error(error),
-    }
+    let until_ms = or_reply!(out, parse_timeout(args[1], context.now_ms()));
+    take(context, args, keys, (end, Some(count)), until_ms, out);
 }
 
 /// Takes members from the first of some keys that is a sorted set, or waits. One is taken if there is no count.
@@ -54,10 +49,7 @@ fn take(
         // Another type is an error for a new request, but a waiting client ignores it.
         let zset = match context.is_serving() {
             true => context.get(key).and_then(ZSetValue::of),
-            false => match context.lookup::<ZSetValue>(key, out) {
-                Ok(zset) => zset,
-                Err(Replied) => return,
-            },
+            false => or_return!(context.lookup::<ZSetValue>(key, out)),
         };
         let Some(zset) = zset else { continue };
         let (mut task, (mut removal, mut members)) = context.task::<(Removal, Vec<_>)>();

@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use super::add_options::AddOptions;
 use crate::data::{KeyEvent, ZSetValue};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, or_reply, parse_double};
+use crate::syntax::{errors, or_reply, or_return, parse_double};
 use crate::work::steps;
 
 /// `ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]`
@@ -176,9 +176,7 @@ fn reply_rank(context: &ReadContext<'_>, args: &[&[u8]], is_reverse: bool, out: 
             }));
         }
     };
-    let Ok(zset) = context.lookup::<ZSetValue>(args[1], out) else {
-        return;
-    };
+    let zset = or_return!(context.lookup::<ZSetValue>(args[1], out));
     let found = zset.and_then(|zset| {
         let (rank, score) = zset.rank(args[2])?;
         let rank = if is_reverse {

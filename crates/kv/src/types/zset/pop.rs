@@ -8,7 +8,7 @@ use super::range::Removal;
 use crate::data::values::zset::End;
 use crate::data::{KeyEvent, ZSetValue};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::syntax::{errors, existing, or_reply, parse_integer, parse_mpop};
 use crate::work::Task;
 
 impl End {
@@ -58,11 +58,7 @@ fn pop(context: &mut WriteContext<'_>, args: &[&[u8]], end: End, out: &mut Encod
     let Some(count) = count else {
         return out.error("ERR value is out of range, must be positive");
     };
-    let zset = match context.lookup::<ZSetValue>(args[1], out) {
-        Ok(Some(zset)) => zset,
-        Ok(None) => return out.array(0),
-        Err(Replied) => return,
-    };
+    let zset = existing!(context.lookup::<ZSetValue>(args[1], out), out.array(0));
     let (mut task, mut removal) = context.task::<Removal>();
     task.once(|| removal = Removal::new(zset, end.places(zset, count)));
     let has_pairs = out.protocol() == Protocol::Resp3;
@@ -91,7 +87,7 @@ fn pop_one(context: &mut WriteContext<'_>, key: &[u8], end: End, out: &mut Encod
 
 /// `ZMPOP numkeys key [key ...] MIN|MAX [COUNT count]`
 pub(crate) fn zmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (keys, end, count) = or_reply!(out, parse_zmpop(&args[1..]));
+    let (keys, end, count) = or_reply!(out, parse_mpop(&args[1..], End::parse));
     for key in keys {
         let zset = match context.lookup::<ZSetValue>(key, out) {
             Ok(Some(zset)) => zset,
@@ -110,34 +106,6 @@ pub(crate) fn zmpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         return;
     }
     out.null_array();
-}
-
-/// Parses the keys, end and count of ZMPOP, or of BZMPOP after its timeout.
-pub(crate) fn parse_zmpop<'a, 'b>(
-    args: &'a [&'b [u8]],
-) -> Result<(&'a [&'b [u8]], End, usize), &'static str> {
-    let positive = |text: &[u8], error| {
-        let number = parse_integer(text).and_then(|number| usize::try_from(number).ok());
-        number.filter(|number| *number > 0).ok_or(error)
-    };
-    let key_count = positive(args[0], "ERR numkeys should be greater than 0")?;
-    let (keys, rest) = args[1..]
-        .split_at_checked(key_count)
-        .ok_or(errors::SYNTAX)?;
-    let (end, options) = rest.split_first().ok_or(errors::SYNTAX)?;
-    let end = End::parse(end).ok_or(errors::SYNTAX)?;
-    let count = match options {
-        [] => 1,
-        [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"count") => {
-            let count = positive(count, "ERR count should be greater than 0")?;
-            if !rest.is_empty() {
-                return Err(errors::SYNTAX);
-            }
-            count
-        }
-        _ => return Err(errors::SYNTAX),
-    };
-    Ok((keys, end, count))
 }
 
 fn reply_members(

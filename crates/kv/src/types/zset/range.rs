@@ -8,7 +8,7 @@ use super::bounds::{Bounds, RangeKind};
 use crate::data::values::zset::ZSetBuilder;
 use crate::data::{Expiry, Garbage, KeyEvent, ZSetValue};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::syntax::{errors, existing, or_reply, or_return, parse_integer};
 use crate::work::Task;
 
 /// The request of a command that replies or stores a range.
@@ -96,11 +96,7 @@ fn reply(
     out: &mut Encoder<'_>,
 ) {
     let request = or_reply!(out, Request::parse(&args[2..], fixed, false));
-    let zset = match context.lookup::<ZSetValue>(args[1], out) {
-        Ok(Some(zset)) => zset,
-        Ok(None) => return out.array(0),
-        Err(_) => return,
-    };
+    let zset = existing!(context.lookup::<ZSetValue>(args[1], out), out.array(0));
     let places = request.places(zset);
     let (mut task, ()) = context.task();
     task.once(|| begin_members(places.len(), request.with_scores, out));
@@ -166,9 +162,7 @@ pub(crate) fn zrevrangebylex(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
 /// `ZRANGESTORE destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]`
 pub(crate) fn zrangestore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let request = or_reply!(out, Request::parse(&args[3..], None, true));
-    let Ok(zset) = context.lookup::<ZSetValue>(args[2], out) else {
-        return;
-    };
+    let zset = or_return!(context.lookup::<ZSetValue>(args[2], out));
     let (mut task, mut result) = context.task::<ZSetBuilder>();
     if let Some(zset) = zset {
         task.walk(
@@ -253,11 +247,7 @@ fn remove(
     out: &mut Encoder<'_>,
 ) {
     let bounds = or_reply!(out, Bounds::parse(kind, args[2], args[3]));
-    let zset = match context.lookup::<ZSetValue>(args[1], out) {
-        Ok(Some(zset)) => zset,
-        Ok(None) => return out.integer(0),
-        Err(_) => return,
-    };
+    let zset = existing!(context.lookup::<ZSetValue>(args[1], out), out.integer(0));
     let (mut task, mut removal) = context.task::<Removal>();
     task.once(|| removal = Removal::new(zset, bounds.places(zset)));
     removal.run(context, &mut task, args[1], KeyEvent::SortedSet(event));

@@ -5,18 +5,17 @@ use resp::Encoder;
 use super::range::{begin_members, reply_member};
 use crate::data::{Random, ZSetValue};
 use crate::runtime::ReadContext;
-use crate::syntax::{errors, or_reply, parse_cursor, parse_integer};
+use crate::syntax::{existing, or_reply, or_return, parse_cursor, parse_pick_count};
 use crate::types::collection::{Picks, Scan, reply_page};
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
 pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let cursor = or_reply!(out, parse_cursor(args[2]).ok_or("ERR invalid cursor"));
-    let zset = match context.lookup::<ZSetValue>(args[1], out) {
-        Ok(Some(zset)) => zset,
-        // Redis does not look at the options if there is no such key.
-        Ok(None) => return reply_page(out, 0, 0),
-        Err(_) => return,
-    };
+    // Redis does not look at the options if there is no such key.
+    let zset = existing!(
+        context.lookup::<ZSetValue>(args[1], out),
+        reply_page(out, 0, 0)
+    );
     let scan = or_reply!(out, Scan::parse(&args[3..], false));
     let reply = |member: &[u8], score: f64, out: &mut Encoder<'_>| {
         out.bulk(member);
@@ -44,31 +43,12 @@ pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
 pub(crate) fn zrandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let mut random = Random(context.seed());
     let [count, options @ ..] = &args[2..] else {
-        let Ok(zset) = context.lookup::<ZSetValue>(args[1], out) else {
-            return;
-        };
+        let zset = or_return!(context.lookup::<ZSetValue>(args[1], out));
         let member = zset.and_then(|zset| zset.at(random.below(zset.len())));
-        return match member {
-            Some((member, _)) => out.bulk(member),
-            None => out.null(),
-        };
+        return out.bulk_or_null(member.map(|(member, _)| member));
     };
-    let count = or_reply!(out, parse_integer(count).ok_or(errors::NOT_AN_INTEGER));
-    if count == i64::MIN {
-        return out.error(errors::NOT_A_COUNT);
-    }
-    let with_scores = match options {
-        [] => false,
-        [option] if option.eq_ignore_ascii_case(b"withscores") => true,
-        _ => return out.error(errors::SYNTAX),
-    };
-    // Redis reads the options first, and the reply has two elements for each member.
-    if with_scores && count < -i64::MAX / 2 {
-        return out.error("ERR value is out of range");
-    }
-    let Ok(zset) = context.lookup::<ZSetValue>(args[1], out) else {
-        return;
-    };
+    let (count, with_scores) = or_reply!(out, parse_pick_count(count, options, b"withscores"));
+    let zset = or_return!(context.lookup::<ZSetValue>(args[1], out));
     let Some(zset) = zset.filter(|_| count != 0) else {
         return out.array(0);
     };

@@ -2,7 +2,7 @@
 
 use resp::Encoder;
 
-use crate::syntax::parse_integer;
+use crate::syntax::{parse_cursor, parse_integer};
 
 /// The longest text of a valid id.
 const TEXT_BYTES_MAX: usize = 127;
@@ -104,22 +104,8 @@ fn parse_number(text: &[u8]) -> Option<u64> {
     if let Some(integer) = parse_integer(text) {
         return u64::try_from(integer).ok();
     }
-    let (is_negative, digits) = match text.trim_ascii_start() {
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] => (false, digits),
-        digits => (false, digits),
-    };
-    if digits.is_empty() {
-        return None;
-    }
-    let number = digits.iter().try_fold(0_u64, |number, digit| {
-        let digit = digit.is_ascii_digit().then(|| digit - b'0')?;
-        number.checked_mul(10)?.checked_add(digit.into())
-    })?;
-    match is_negative {
-        true => Some(number.wrapping_neg()),
-        false => Some(number),
-    }
+    let text = text.trim_ascii_start();
+    parse_cursor(text).filter(|_| !text.is_empty())
 }
 
 #[cfg(test)]
