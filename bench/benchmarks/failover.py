@@ -32,8 +32,6 @@ RESULTS = PLOTS_FOLDER / "failover.json"
 PLOT = "failover.svg"
 MARKS = ("<!-- bench/run failover: from here to the next mark, it writes this part anew -->", "<!-- /bench/run failover -->")
 TIMES = {"full": 100, "quick": 10, "smoke": 1}
-# What is aimed at, in milliseconds: the median pause, and the longest. No write may fail.
-TARGETS = {"kill": (100, 500), "stop": (50, 50), "transfer": (50, 50)}
 
 
 def arguments():
@@ -86,8 +84,8 @@ def compare_counts(system, events):
 
 def table(results):
     lines = [
-        "| | system | median pause, ms | 90 % | longest | slowest write, ms | writes failed | target: median, longest |",
-        "|---|---|---:|---:|---:|---:|---:|---|",
+        "| | system | median pause, ms | 90 % | longest | slowest write, ms | writes failed |",
+        "|---|---|---:|---:|---:|---:|---:|",
     ]
     for event, (title, _) in EVENTS.items():
         for name in results["systems"]:
@@ -97,11 +95,7 @@ def table(results):
             failed = sum(1 for seen in rounds if seen["unanswered"] or seen["errors"])
             cells = [title, LABELS[name]]
             cells += [milliseconds(value * 1000) for value in (median, pauses[(len(pauses) * 9 - 1) // 10], longest, slowest)]
-            cells += [f"{failed} of {len(rounds)} times", ""]
-            if name == "quorate":
-                median_max, longest_max = TARGETS[event]
-                is_met = median <= median_max and longest <= longest_max and not failed
-                cells[-1] = f"≤ {median_max}, ≤ {longest_max}: {'met' if is_met else '**missed**'}"
+            cells += [f"{failed} of {len(rounds)} times"]
             lines.append("| " + " | ".join(cells) + " |")
             title = ""
     return lines

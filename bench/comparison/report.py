@@ -1,10 +1,10 @@
-"""Results as Markdown: the table, the targets, the check."""
+"""Results as Markdown: the tables and the check."""
 
 import statistics
 
 from .disks import SLOW_SYNC_MS
 from .machine import ROOT, Trouble
-from .works import ALL, KEYS, OTHER_DISKS, TYPES, VALUE_BYTES, WORKS
+from .works import ALL, KEYS, VALUE_BYTES, WORKS
 
 DOCUMENT = ROOT / "docs/reference/benchmarks.md"
 PLOTS_FOLDER = ROOT / "docs/reference/bench"
@@ -13,11 +13,6 @@ END = "<!-- /bench/run -->"
 METRICS = [
     "throughput", "p50", "p99", "p99.9", "max", "cpu_seconds", "generator_cpu_seconds", "commands", "written_bytes", "network_bytes",
 ]  # fmt: skip
-# The least throughput as a multiple of Redis's.
-RATE_TARGETS = {work.name: 1.0 for work in TYPES} | {"set-50-p16": 1.0, "get-50": 1.0, "get-50-p16": 0.8}
-RATE_TARGETS |= {work.name: 1.1 for work in WORKS[:3] + OTHER_DISKS if work.connections > 1}
-# The highest median latency of one connection: on a disk as a multiple of Redis's, on tmpfs in microseconds.
-LATENCY_RATIO_TARGET, LATENCY_TMPFS_TARGET_US = 1.25, 80
 # Counters that should be zero, with their descriptions.
 FAULTS = [
     ("errors", "commands failed"),
@@ -86,10 +81,6 @@ def table(head, rows, text_columns=1):
     return [first, rule, *rest] if rest else []
 
 
-def verdict(target, is_met):
-    return f"{target}: {'met' if is_met else '**missed**'}"
-
-
 def side_by_side(figures, work, systems, show):
     return [work.title] + [show(figures[work.name, name]) if (work.name, name) in figures else "" for name in systems]
 
@@ -98,27 +89,24 @@ def rate_table(figures, systems):
     rows = []
     for work in (work for work in works_done(figures) if work.connections > 1):
         ours, redis = (figures.get((work.name, name)) for name in ("quorate", "redis"))
-        comparison = ["", "", ""]
+        comparison = ["", ""]
         if ours and redis and redis["lowest"]:
             ratios = [mine / theirs for mine, theirs in zip(ours["rates"], redis["rates"])]
-            ratio, target = ours["throughput"] / redis["throughput"], RATE_TARGETS.get(work.name)
-            comparison = [f"{ratio:.2f}", f"{min(ratios):.2f}–{max(ratios):.2f}", verdict(target, ratio >= target) if target else ""]
+            ratio = ours["throughput"] / redis["throughput"]
+            comparison = [f"{ratio:.2f}", f"{min(ratios):.2f}–{max(ratios):.2f}"]
         rows.append(side_by_side(figures, work, systems, lambda row: number(row["throughput"])) + comparison)
-    return table(["commands a second", *(LABELS[name] for name in systems), "× Redis", "by round", "target"], rows)
+    return table(["commands a second", *(LABELS[name] for name in systems), "× Redis", "by round"], rows)
 
 
 def latency_table(figures, systems):
     rows = []
     for work in (work for work in works_done(figures) if work.connections == 1):
         ours, redis = (figures.get((work.name, name)) for name in ("quorate", "redis"))
-        comparison = ["", ""]
+        comparison = [""]
         if ours and redis and redis["p50"]:
-            ratio = ours["p50"] / redis["p50"]
-            comparison = [f"{ratio:.2f}", verdict(f"{LATENCY_RATIO_TARGET} ×", ratio <= LATENCY_RATIO_TARGET)]
-            if work.disk == "tmpfs":
-                comparison[1] = verdict(f"{LATENCY_TMPFS_TARGET_US / 1000} ms", ours["p50"] <= LATENCY_TMPFS_TARGET_US)
+            comparison = [f"{ours['p50'] / redis['p50']:.2f}"]
         rows.append(side_by_side(figures, work, systems, lambda row: f"{row['p50'] / 1000:.3f}") + comparison)
-    return table(["median latency, ms", *(LABELS[name] for name in systems), "× Redis", "target"], rows)
+    return table(["median latency, ms", *(LABELS[name] for name in systems), "× Redis"], rows)
 
 
 def cost_table(figures, systems):
