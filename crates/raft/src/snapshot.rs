@@ -21,7 +21,9 @@
 //! A follower needs a snapshot if it rejects a probe at the base of the leader's log. The leader
 //! then sends it only heartbeats, and lists it in
 //! [`Ready::send_snapshots`](crate::Ready::send_snapshots). Appends resume after
-//! [`Raft::snapshot_sent`], or earlier if the follower acknowledges the installation.
+//! [`Raft::snapshot_sent`], or earlier if the follower acknowledges the installation. The sender thus
+//! resumes before the follower's new log base is durable. That is safe, because only the follower's
+//! acknowledgement counts towards a commit.
 //!
 //! # Figure 13 of the paper
 //!

@@ -5,6 +5,9 @@
 //! accepts. This needs no rule for who dials or for simultaneous dials. Each sender has its own
 //! queue, backoff and probe, so one slow peer cannot delay another.
 //!
+//! A node announces its peer address when it connects, and the other node dials back to that
+//! address. A member that has moved is thus reached before the roster names its new address.
+//!
 //! # Detecting failures
 //! When a process dies, its kernel closes its connections and refuses new ones. The replica gets
 //! [`Disconnect::Reset`] and may start an election without waiting for a timeout. Pings detect a
