@@ -32,6 +32,18 @@ pub struct ClientInfo {
     pub local_addr: String,
     /// True if the connection is encrypted.
     pub tls: bool,
+    pub port: ClientPort,
+}
+
+/// The kind of port that a client has dialled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ClientPort {
+    /// `bind` or `unixsocket`.
+    #[default]
+    Data,
+    /// `sentinel-bind`: the node is only a Sentinel there.
+    Sentinel,
 }
 
 /// The log position of one reply. With it, the simulator replays the log once instead of searching

@@ -32,6 +32,7 @@ mod pubsub;
 mod quorate;
 mod reply;
 mod scripting;
+mod sentinel;
 mod server;
 mod slowlog;
 mod status;
@@ -54,6 +55,10 @@ pub(crate) use client::{close_idle, unblocked_wait};
 pub(crate) use config::{apply_local_config, check_config};
 
 pub(crate) use password::{is_wrong_login, log_denial};
+
+pub(crate) use sentinel::access::{excludes_users, refusal as sentinel_refusal};
+pub(crate) use sentinel::awaits_master;
+pub(crate) use sentinel::events::{announce_switch, note_master};
 
 pub(crate) use wait::waits_for_copies;
 
@@ -83,6 +88,7 @@ pub static COMMANDS: CommandTable = kv::DATA_COMMANDS.extended(&[
     pubsub::ROWS,
     quorate::ROWS,
     scripting::ROWS,
+    sentinel::ROWS,
     server::ROWS,
     slowlog::ROWS,
     transaction::ROWS,
@@ -109,6 +115,8 @@ pub(crate) enum Schedule {
     ReadAlone,
     /// As [`Schedule::Alone`], once enough disks have the client's writes: WAIT.
     AfterCopies,
+    /// As [`Schedule::Alone`], but waits briefly for a leader: SENTINEL MASTERS.
+    AfterElection,
 }
 
 /// A session command.
@@ -171,6 +179,10 @@ const fn read_alone(handler: Handler) -> SessionCommand {
 
 const fn after_copies(handler: Handler) -> SessionCommand {
     SessionCommand::new(Schedule::AfterCopies, handler)
+}
+
+const fn after_election(handler: Handler) -> SessionCommand {
+    SessionCommand::new(Schedule::AfterElection, handler)
 }
 
 /// A command that runs alone and is answered later. A transaction cannot wait for it.

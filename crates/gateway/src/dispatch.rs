@@ -365,9 +365,15 @@ impl Node<'_> {
 
     /// Returns the error reply if the client may not run this command now.
     fn refusal(&mut self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> Option<String> {
-        let session = self.session(client);
+        let session = self.gateway.sessions.find(client)?;
         if !session.is_authenticated() && !commands::allowed_without_authentication(spec) {
-            return Some(commands::NOAUTH.to_owned());
+            let refusal = match session.is_sentinel_client() {
+                true => commands::sentinel_refusal(self, session, spec, args),
+                false => Some(commands::NOAUTH.to_owned()),
+            };
+            if refusal.is_some() {
+                return refusal;
+            }
         }
         if session.in_subscriber_mode() && !commands::allowed_in_subscriber_mode(spec) {
             return Some(commands::subscriber_mode_error(spec));

@@ -18,7 +18,7 @@
 //! | `logins/` | logs clients in, and out again when the users change |
 //! | `node` | the gateway's state |
 //! | `blocked/` | clients that wait for keys, streams, copies or a deferred command |
-//! | `watch/` | subscribers, monitors and client-side caches |
+//! | `watch/` | subscribers, monitors, client-side caches, and the events of a Sentinel |
 //! | `users/` | confirmations of logins, and the users of this node's files |
 //! | `stats/` | counters, latencies and the slow log |
 //! | `session/` | a connection: its state, its input and its output |
@@ -54,7 +54,7 @@ mod watch;
 pub use blocked::RECEIPT_BYTES_MAX;
 pub use client::{
     AFTER_ENTRY, BACKUP_PIECE_BYTES_MAX, BackupAnswer, BackupRequest, BackupStep, ClientId,
-    ClientInfo, HostStats, Shutdown, Witness,
+    ClientInfo, ClientPort, HostStats, Shutdown, Witness,
 };
 pub use commands::COMMANDS;
 pub use errors::Failure;

@@ -9,8 +9,8 @@ use group::entry::batch::push_caller;
 use kv::users::{CHANGE, DEFAULT_NAME, Sha256, User, UserId};
 use raft::LogIndex;
 
-use crate::client::ClientId;
-use crate::commands::COMMANDS;
+use crate::client::{ClientId, ClientPort};
+use crate::commands::{COMMANDS, excludes_users};
 use crate::node::{Gateway, Node};
 use crate::session::Session;
 
@@ -24,8 +24,13 @@ enum Verdict {
 
 impl Node<'_> {
     /// Makes a connection the default user, logged in if that user needs no password.
+    /// On the Sentinel port, it becomes a Sentinel client if that needs no password.
     pub(crate) fn reset_login(&mut self, client: ClientId) {
-        self.log_in(client, &self.default_user(), None);
+        let is_open = self.gateway.config.sentinel.password.is_none();
+        match self.session(client).info.port {
+            ClientPort::Data => self.log_in(client, &self.default_user(), None),
+            ClientPort::Sentinel => self.session(client).log_in_to_sentinel(is_open),
+        }
     }
 
     /// Begins a provisional login.
@@ -67,7 +72,7 @@ impl Node<'_> {
     fn judge(&self, session: &Session, default: &Arc<User>) -> Verdict {
         let login = &session.login;
         let user = match self.group.store().users().by_id(login.user()) {
-            _ if session.is_closing() => return Verdict::Stays,
+            _ if session.is_closing() || excludes_users(session) => return Verdict::Stays,
             _ if !session.is_authenticated() => return Verdict::StartsOver,
             None if login.user() != UserId::DEFAULT => return Verdict::Closes,
             user => user.unwrap_or(default),

@@ -392,6 +392,7 @@ impl Gateway {
         let now_us = self.now.mono_us;
         let late = self.sessions.select(|session| {
             !session.is_authenticated()
+                && !session.is_sentinel_client()
                 && !session.is_closing()
                 && now_us.saturating_sub(session.connected_us) > AUTHENTICATION_DEADLINE_US
         });

@@ -148,6 +148,10 @@ impl Node<'_> {
         }
         let may_write = !is_busy && !gateway.is_stopping();
         self.blocking().tick_waits(may_write);
+        if !is_busy {
+            commands::announce_switch(self);
+        }
+        commands::note_master(self);
         self.write_configured_settings();
         if let Some(room) = room.filter(|_| !self.group.consensus().disk_full) {
             self.gateway.write_memory_room(room);
@@ -174,6 +178,7 @@ impl Node<'_> {
     pub fn follow_leader(&mut self, has_changed: bool) {
         if has_changed {
             self.gateway.blocked.copies.forget();
+            commands::note_master(self);
         }
         let consensus = self.group.consensus();
         self.gateway

@@ -5,6 +5,7 @@
 
 mod monitor;
 pub(crate) mod pubsub;
+pub(crate) mod sentinel;
 pub(crate) mod tracking;
 
 use std::collections::BTreeSet;
@@ -20,6 +21,7 @@ use crate::session::tracker::Tracker;
 
 use self::monitor::Source;
 use self::pubsub::PubSub;
+use self::sentinel::Masters;
 use self::tracking::Tracking;
 
 /// A node empties its clients' caches if it has not been confirmed up to date for this long.
@@ -38,6 +40,7 @@ pub(crate) struct Watchers {
     /// `tracking-table-max-keys`
     pub(crate) keys_max: usize,
     pub(crate) pubsub: PubSub,
+    pub(crate) masters: Masters,
     pub(crate) tracking: Tracking,
     /// The clients that have sent MONITOR.
     pub(crate) monitors: BTreeSet<ClientId>,
@@ -55,6 +58,7 @@ impl Watchers {
             commands,
             keys_max,
             pubsub: PubSub::default(),
+            masters: Masters::default(),
             tracking: Tracking::default(),
             monitors: BTreeSet::new(),
             in_transaction: None,

@@ -84,6 +84,8 @@ pub struct Hello {
     /// Random for each new data directory. Zero if unknown.
     pub directory: u64,
     pub client_addr: String,
+    /// Its Sentinel port, or 0 if it has none.
+    pub sentinel_port: u16,
     /// Empty if unknown.
     pub peer_addr: String,
     /// Its software version.

@@ -99,6 +99,7 @@ pub struct Config {
     pub requirepass: Option<String>,
     /// The address at which clients reach this node, told to clients and peers.
     pub client_addr: String,
+    pub sentinel: SentinelConfig,
     /// Facts about the process, for INFO and similar commands.
     pub info: NodeInfo,
 }
@@ -156,7 +157,29 @@ impl Config {
             output_bytes_max: 64 << 20,
             requirepass: None,
             client_addr: String::new(),
+            sentinel: SentinelConfig::default(),
             info: NodeInfo::default(),
+        }
+    }
+}
+
+/// The settings of a node as a Sentinel.
+#[derive(Clone, Debug)]
+pub struct SentinelConfig {
+    /// The name by which clients ask for the cluster.
+    pub master_name: String,
+    /// The password of Sentinel clients, if they need one.
+    pub password: Option<String>,
+    /// The Sentinel port, or 0 if the node has none.
+    pub port: u16,
+}
+
+impl Default for SentinelConfig {
+    fn default() -> Self {
+        SentinelConfig {
+            master_name: "mymaster".to_owned(),
+            password: None,
+            port: 0,
         }
     }
 }
@@ -198,6 +221,8 @@ pub struct NodeInfo {
 pub struct PeerInfo {
     /// The peer's client address.
     pub client_addr: String,
+    /// Its Sentinel port, or 0 if it has none.
+    pub sentinel_port: u16,
     /// Its software version.
     pub version: String,
     /// The peer's start count.

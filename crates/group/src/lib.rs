@@ -43,7 +43,7 @@ mod state;
 
 pub use apply::{Applied, Cursor, Observer, Sink, Start, watches_hold};
 pub use compaction::{Compaction, LastSnapshot};
-pub use config::{Config, Disconnect, Membership, NodeInfo, Now, PeerInfo};
+pub use config::{Config, Disconnect, Membership, NodeInfo, Now, PeerInfo, SentinelConfig};
 pub use consistency::{Consistency, StateHash};
 pub use group::{
     Answer, Begun, Consensus, Goal, Group, Member, MemberChange, MemorySample, Progress,

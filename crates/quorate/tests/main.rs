@@ -19,6 +19,7 @@ mod memory;
 mod one_history;
 mod power;
 mod pressure;
+mod sentinel;
 mod serve;
 mod snapshots;
 mod tls;

@@ -38,17 +38,17 @@ mod replica;
 
 pub use gateway::{
     ACL_REASONS, AFTER_ENTRY, BACKUP_PIECE_BYTES_MAX, Backlog, BackupAnswer, BackupRequest,
-    BackupStep, COMMANDS, ClientId, ClientInfo, ClusterSetting, HostStats, Latencies, Metrics,
-    OutputLimits, RECEIPT_BYTES_MAX, Shutdown, Traffic, UserNews, Witness,
+    BackupStep, COMMANDS, ClientId, ClientInfo, ClientPort, ClusterSetting, HostStats, Latencies,
+    Metrics, OutputLimits, RECEIPT_BYTES_MAX, Shutdown, Traffic, UserNews, Witness,
 };
 pub use group::entry::features::{FeatureLevelError, FeatureLevels};
 pub use group::storage::StorageError;
 pub use group::{
     Applied, AskCopies, AskSubscribers, ClockRequest, ClockResponse, Config, Copies, Disconnect,
     DiskState, Forward, ForwardRefused, HeadSummary, LoadedSnapshot, Membership, MemorySample,
-    NodeInfo, Now, PeerInfo, PeerMessage, Refusal, Retired, Snapshot, SnapshotError,
-    SnapshotLoader, StartError, StateHash, Stopping, Subscribers, Write, admission, adopt,
-    founding, storage, summary,
+    NodeInfo, Now, PeerInfo, PeerMessage, Refusal, Retired, SentinelConfig, Snapshot,
+    SnapshotError, SnapshotLoader, StartError, StateHash, Stopping, Subscribers, Write, admission,
+    adopt, founding, storage, summary,
 };
 pub use kv::users::UsersFile;
 pub use kv::{DecodedBlock, compression, is_panic_caught};

@@ -17,6 +17,7 @@ mod newer_commands;
 mod pipelines;
 mod purity;
 mod random;
+mod sentinel;
 mod sessions;
 mod snapshots;
 mod stopping;

@@ -34,7 +34,9 @@ fn arity_flags_keys_and_categories_are_those_of_redis() {
                 compared += 1;
             }
             None => assert!(
-                is_newer(spec.since) || NOT_IN_REDIS_7_0.contains(&name.as_ref()),
+                is_newer(spec.since)
+ // Redis has this command only when it runs as a Sentinel.
+ || name.starts_with("sentinel") || NOT_IN_REDIS_7_0.contains(&name.as_ref()),
                 "{name} is neither in the fixture nor listed as unknown to Redis 7.0"
             ),
         }

@@ -106,6 +106,7 @@ fn hello_of_two() -> Hello {
         directory: 7,
         peer_addr: String::new(),
         client_addr: "127.0.0.1:1".into(),
+        sentinel_port: 0,
         version: "test".into(),
         levels: FeatureLevels::OF_FIRST_RELEASE,
         history: 0,

@@ -251,7 +251,7 @@ fn name(kind: &[u8], cluster: u64, id: u64) -> String {
 
 /// Returns the node shown as the owner of all slots: the current or last leader, or this node if
 /// their address is unknown.
-fn slot_owner(node: &Node) -> NodeId {
+pub(super) fn slot_owner(node: &Node) -> NodeId {
     let has_address = |id: &NodeId| !client_addr(node, *id).is_empty();
     node.group
         .consensus()
@@ -324,7 +324,7 @@ fn info(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'
 
 /// Returns the host and port at which `client` reaches a member. A node that does not know its own host names
 /// the address that the client dialled, as Redis does.
-fn endpoint<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> (&'a str, u16) {
+pub(super) fn endpoint<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> (&'a str, u16) {
     let config = &node.gateway.config;
     let (host, port) = host_and_port(client_addr(node, id));
     let is_guess = config.info.lacks_client_host && host == host_and_port(&config.client_addr).0;

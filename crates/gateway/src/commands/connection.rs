@@ -9,6 +9,7 @@ use super::cluster::is_standalone;
 use super::password::{WRONGPASS, authenticate};
 use super::prelude::*;
 use super::server::{REDIS_VERSION, is_leader};
+use super::{excludes_users, sentinel};
 
 /// Begins the row of a command of this file.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -115,8 +116,12 @@ fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'
 
 /// `AUTH [username] password`
 fn auth(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let has_users = !excludes_users(node.session(client));
     let (username, password) = match *args {
-        [_, _] if node.default_user().takes_any_password() => {
+        [_, password] if has_users && node.default_user().takes_any_password() => {
+            if sentinel::access::log_in(node, client, password) {
+                return out.ok();
+            }
             return out.error(
                 "ERR AUTH <password> called without any password configured for the default \
                  user. Are you sure your configuration is correct?",
@@ -169,7 +174,9 @@ fn hello(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_
     }
     let requires_authentication = !node.default_user().accepts(None);
     let session = node.session(client);
-    if requires_authentication && !session.is_authenticated() {
+    let is_sentinel = session.is_sentinel_client();
+    let is_logged_in = session.is_authenticated() || is_sentinel;
+    if !is_logged_in && (requires_authentication || excludes_users(session)) {
         return out.error(HELLO_NOAUTH);
     }
     if let Some(name) = hello.name {
@@ -180,7 +187,12 @@ fn hello(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_
     }
     let (protocol, id) = (session.protocol, session.id);
     let mut reply = Vec::with_capacity(160);
-    greet(node, id, &mut Encoder::new(&mut reply, protocol));
+    greet(
+        node,
+        id,
+        is_sentinel,
+        &mut Encoder::new(&mut reply, protocol),
+    );
     out.raw(&reply);
 }
 
@@ -214,8 +226,8 @@ fn parse_hello<'a>(args: &[&'a [u8]]) -> Result<Hello<'a>, Vec<u8>> {
 
 /// Writes the reply to HELLO. Clients depend on its names, order and types, and on `server` being
 /// "redis". INFO's `server_name` gives the real name.
-fn greet(node: &Node, id: u64, out: &mut Encoder<'_>) {
-    out.map(7);
+fn greet(node: &Node, id: u64, is_sentinel: bool, out: &mut Encoder<'_>) {
+    out.map(if is_sentinel { 6 } else { 7 });
     text_field(out, "server", b"redis");
     text_field(out, "version", REDIS_VERSION);
     key(out, "proto");
@@ -224,17 +236,15 @@ fn greet(node: &Node, id: u64, out: &mut Encoder<'_>) {
         Protocol::Resp3 => 3,
     });
     integer_field(out, "id", id as i64);
-    text_field(
-        out,
-        "mode",
-        node.group.store().setting_text(&kv::REDIS_MODE),
-    );
-    key(out, "role");
-    out.bulk(if is_leader(node) || is_standalone(node) {
-        b"master"
+    if is_sentinel {
+        // A Sentinel reports no role.
+        text_field(out, "mode", "sentinel");
     } else {
-        b"replica"
-    });
+        let mode = node.group.store().setting_text(&kv::REDIS_MODE);
+        let is_master = is_leader(node) || is_standalone(node);
+        text_field(out, "mode", mode);
+        text_field(out, "role", if is_master { "master" } else { "replica" });
+    }
     key(out, "modules");
     out.array(0);
 }

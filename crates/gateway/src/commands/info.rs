@@ -15,6 +15,7 @@ use super::cluster::{is_standalone, shard_name};
 use super::memory::{client_bytes, percentage};
 use super::persistence;
 use super::prelude::*;
+use super::sentinel::reports;
 use super::server::{REDIS_VERSION, connected_followers, is_leader, peers, replica_offset};
 
 pub(super) static ROWS: &[CommandSpec] = &[command(408, "info", -1)
@@ -58,6 +59,12 @@ static SECTIONS: &[Section] = &[
     section("keyspace", "Keyspace", true, keyspace),
 ];
 
+/// The sections that a Sentinel client gets.
+static SENTINEL_SECTIONS: &[Section] = &[
+    section("server", "Server", true, reports::server_section),
+    section("sentinel", "Sentinel", true, reports::sentinel_section),
+];
+
 const fn section(
     name: &'static str,
     heading: &'static str,
@@ -98,13 +105,17 @@ impl Fields {
 }
 
 /// `INFO [section ...]`
-fn info(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn info(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let wanted = &args[1..];
     let asks = |word: &str| wanted.iter().any(|arg| is(arg, word));
     let everything = asks("all") || asks("everything");
     let by_default = wanted.is_empty() || asks("default");
     let mut fields = Fields::default();
-    for section in SECTIONS {
+    let sections = match node.session(client).is_sentinel_client() {
+        true => SENTINEL_SECTIONS,
+        false => SECTIONS,
+    };
+    for section in sections {
         if everything || (by_default && section.by_default) || asks(section.name) {
             fields.heading(section.heading);
             (section.write)(node, &mut fields);

@@ -9,6 +9,7 @@ use crate::stats::AclLogEntry;
 
 use super::client_list;
 use super::reply::is;
+use super::{excludes_users, sentinel};
 
 /// The reply to a wrong name or password.
 pub(super) const WRONGPASS: &str = "WRONGPASS invalid username-password pair or user is disabled.";
@@ -24,9 +25,14 @@ pub(super) fn authenticate(
     password: &[u8],
     command: &'static str,
 ) -> bool {
-    let password = Some(Sha256::of(password));
-    if let Some(user) = node.user(username).filter(|user| user.accepts(password)) {
-        node.log_in(client, &user, password);
+    let digest = Some(Sha256::of(password));
+    if !excludes_users(node.session(client))
+        && let Some(user) = node.user(username).filter(|user| user.accepts(digest))
+    {
+        node.log_in(client, &user, digest);
+        return true;
+    }
+    if sentinel::access::log_in(node, client, password) {
         return true;
     }
     let denial = Denial::new(Reason::Login, command.as_bytes());

@@ -177,7 +177,10 @@ fn time(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'
 
 /// `ROLE`, in Redis's words: the leader is a master, the others are its slaves, and offsets are
 /// indexes of the log.
-fn role(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+fn role(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    if node.session(client).is_sentinel_client() {
+        return super::sentinel::reports::role(node, out);
+    }
     if is_leader(node) {
         let replicas = connected_followers(node);
         out.array(3);

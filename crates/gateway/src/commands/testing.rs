@@ -93,7 +93,7 @@ impl TestNode {
         let info = ClientInfo {
             peer_addr: format!("127.0.0.1:{}", 50_000 + self.gateway.sessions.total()),
             local_addr: "10.0.0.1:7000".to_owned(),
-            tls: false,
+            ..ClientInfo::default()
         };
         let client = self
             .gateway

@@ -71,8 +71,8 @@ impl Node<'_> {
         let users = self.group.store().users();
         let session = self.session(client);
         let logs_in = spec.flags.contains(CommandFlags::NO_AUTH);
-        if !session.is_authenticated() && !logs_in {
-            // The caller answers NOAUTH.
+        if (!session.is_authenticated() && !logs_in) || commands::excludes_users(session) {
+            // The caller refuses the request, unless a Sentinel client may make it.
             return Continue(None);
         }
         let denial = users

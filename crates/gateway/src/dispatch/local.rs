@@ -24,7 +24,16 @@ impl Node<'_> {
             return Taken::No;
         }
         let db = self.session(client).db();
+        let schedule = match schedule {
+            // A Sentinel's events are not in the log, so a subscription needs no read index.
+            Schedule::ReadAlone if self.session(client).is_sentinel_client() => Schedule::Alone,
+            schedule => schedule,
+        };
         match (schedule, run.target) {
+            (Schedule::AfterElection, Target::Undecided) if commands::awaits_master(self) => {
+                self.gateway.sessions.stall(client);
+                Taken::No
+            }
             (Schedule::AfterCopies, Target::Undecided)
                 if commands::waits_for_copies(self, client, args) =>
             {

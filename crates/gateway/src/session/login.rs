@@ -16,6 +16,8 @@ pub(crate) struct Login {
     password: Option<Sha256>,
     /// The login is provisional until this round is confirmed.
     round: Round,
+    /// True for a Sentinel client. Invariant: the connection is then not authenticated.
+    is_sentinel_client: bool,
     /// The wait of the first request in the input.
     pub(crate) delay: Option<Delay>,
     /// The last request that may wait for a key. A change of rights checks it again.
@@ -38,10 +40,22 @@ impl Session {
     pub(crate) fn log_in(&mut self, user: &User, password: Option<Sha256>, round: Option<Round>) {
         self.authenticated = round.is_some();
         let login = &mut self.login;
+        login.is_sentinel_client = false;
         login.user = user.id();
         login.name = (user.id() != UserId::DEFAULT).then(|| Bytes::copy_from_slice(user.name()));
         login.password = password;
         login.round = round.unwrap_or_default();
+    }
+
+    /// Makes the connection a Sentinel client if it `is_accepted`. It has no user's rights either way.
+    pub(crate) fn log_in_to_sentinel(&mut self, is_accepted: bool) {
+        self.authenticated = false;
+        self.login.is_sentinel_client = is_accepted;
+    }
+
+    /// Returns true if the client may ask what a Sentinel answers, and nothing else.
+    pub(crate) fn is_sentinel_client(&self) -> bool {
+        self.login.is_sentinel_client
     }
 
     /// Takes all rights from the connection, also for its requests in flight.

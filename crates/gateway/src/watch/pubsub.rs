@@ -48,10 +48,9 @@ impl PubSub {
         session: &mut Session,
         name: &[u8],
     ) -> usize {
-        let names = names_of(session, topic);
-        if !names.contains(name) {
-            let name = Bytes::copy_from_slice(name);
-            names.insert(name.clone());
+        let name = Bytes::copy_from_slice(name);
+        // A Sentinel client gets only the events of `super::sentinel`.
+        if names_of(session, topic).insert(name.clone()) && !session.is_sentinel_client() {
             self.listeners_mut(topic)
                 .entry(name)
                 .or_default()
@@ -92,6 +91,10 @@ impl PubSub {
         channel: &[u8],
         message: &[u8],
     ) -> i64 {
+        // No user may send the clients of a Sentinel, with their passwords, to another address.
+        if channel == super::sentinel::SWITCH_MASTER.as_bytes() {
+            return 0;
+        }
         let (listeners, kind) = match sharded {
             true => (&self.shard_channels, b"smessage".as_slice()),
             false => (&self.channels, b"message".as_slice()),
@@ -205,7 +208,7 @@ fn deliver(sessions: &mut Sessions, clients: &BTreeSet<ClientId>, parts: &[&[u8]
     delivered
 }
 
-fn encode(parts: &[&[u8]], protocol: Protocol) -> Vec<u8> {
+pub(super) fn encode(parts: &[&[u8]], protocol: Protocol) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut out = Encoder::new(&mut bytes, protocol);
     out.push(parts.len());

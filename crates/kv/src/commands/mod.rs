@@ -32,6 +32,7 @@
 //! | 1400–1499 | bitmaps |
 //! | 1500–1599 | HyperLogLogs |
 //! | 1600–1699 | geospatial indexes |
+//! | 1700–1749 | `SENTINEL` |
 
 mod dump;
 mod expire;

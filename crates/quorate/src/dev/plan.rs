@@ -25,6 +25,7 @@ const OWN_SETTINGS: &[&str] = &[
     "bind",
     "peer-bind",
     "admin-bind",
+    "sentinel-bind",
     "advertise-client",
     "advertise-peer",
     "data-dir",

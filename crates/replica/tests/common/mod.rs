@@ -307,6 +307,7 @@ impl World {
     fn connect(&mut self, id: u64, peer: u64) {
         let info = PeerInfo {
             client_addr: format!("127.0.0.1:{}", 7000 + peer),
+            sentinel_port: 26_000 + peer as u16,
             version: "test".into(),
             incarnation: self.node(peer).incarnation,
             feature_level: self.node(peer).levels.newest,
@@ -638,9 +639,14 @@ impl World {
     }
 
     pub fn client(&mut self, node: u64) -> Client {
+        self.client_at(node, replica::ClientPort::Data)
+    }
+
+    pub fn client_at(&mut self, node: u64, port: replica::ClientPort) -> Client {
         let now = self.now;
         let info = ClientInfo {
             peer_addr: "127.0.0.1:5000".into(),
+            port,
             ..ClientInfo::default()
         };
         let id = self

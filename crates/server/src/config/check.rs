@@ -300,7 +300,8 @@ fn check_addresses(config: &Config) -> Result<(), ConfigError> {
         .admin_bind
         .iter()
         .map(|address| ("admin-bind", address));
-    for (second, address) in clients.chain(peers).chain(admin) {
+    let sentinel = config.sentinel_bind.iter().map(|it| ("sentinel-bind", it));
+    for (second, address) in clients.chain(peers).chain(admin).chain(sentinel) {
         let same = used
             .iter()
             .find(|(_, other)| *other == address && address.port != 0);

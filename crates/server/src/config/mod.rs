@@ -20,6 +20,7 @@ pub(crate) mod logging;
 mod print;
 mod redis;
 pub(crate) mod reload;
+mod sentinel;
 mod source;
 mod table;
 pub(crate) mod user_files;
@@ -37,6 +38,7 @@ use self::table::settings;
 pub use self::{
     cluster::{Confirmation, EventClasses, EvictionPolicy, MemoryLimit, RedisMode},
     error::{ConfigError, Problem},
+    sentinel::MasterName,
     source::Origin,
     table::Setting,
     value::{
@@ -183,6 +185,16 @@ settings! {
 
     /// Time that a client may stay above `client-output-soft-limit`.
     "client-output-soft-time" client_output_soft_time: Duration, "DURATION", "60s";
+
+    /// Name by which Sentinel clients ask for the cluster. Use the same on all nodes.
+    "sentinel-master-name" sentinel_master_name: MasterName, "NAME", "mymaster";
+
+    /// Address of a port on which the node is only a Sentinel, such as 0.0.0.0:26379. It uses the TLS
+    /// settings of `bind`. Not set: none. The client port answers as a Sentinel too.
+    "sentinel-bind" sentinel_bind: Option<Address>, "HOST:PORT", "";
+
+    /// Password of Sentinel clients. It gives no access to data. Not set: `sentinel-bind` asks for none.
+    "sentinel-password" sentinel_password: Option<Secret>, "PASSWORD", "";
 
     /// Size of each log file.
     "wal-segment-size" wal_segment_size: ByteSize, "SIZE", "64MiB";
@@ -331,9 +343,12 @@ impl Config {
 
     /// Returns the names of the settings whose values differ from those of `other`.
     pub(crate) fn differences(&self, other: &Config) -> Vec<&'static str> {
-        let differs = |setting: &&Setting| match setting.is_secret() {
-            true => self.requirepass_file.is_none() && self.requirepass != other.requirepass,
-            false => (setting.read)(self) != (setting.read)(other),
+        let differs = |setting: &&Setting| match setting.key {
+            "requirepass" => {
+                self.requirepass_file.is_none() && self.requirepass != other.requirepass
+            }
+            "sentinel-password" => self.sentinel_password != other.sentinel_password,
+            _ => (setting.read)(self) != (setting.read)(other),
         };
         let settings = Config::settings().iter().filter(differs);
         settings.map(|setting| setting.key).collect()

@@ -15,14 +15,15 @@ pub(super) fn to_toml(config: &Config) -> String {
         if setting.is_hidden && *origin == Origin::Default {
             continue;
         }
-        if setting.is_secret() && config.requirepass.is_some() {
-            // For a password from a file, show the origin of `requirepass-file`.
-            let shown = if config.requirepass_file.is_some() {
-                "requirepass-file"
-            } else {
-                setting.key
-            };
-            let origin = config.origin(shown);
+        // For a password from a file, show the origin of `requirepass-file`.
+        let secret_source = match setting.key {
+            "requirepass" if config.requirepass_file.is_some() => Some("requirepass-file"),
+            "requirepass" if config.requirepass.is_some() => Some(setting.key),
+            "sentinel-password" if config.sentinel_password.is_some() => Some(setting.key),
+            _ => None,
+        };
+        if let Some(source) = secret_source {
+            let origin = config.origin(source);
             text.push_str(&format!(
                 "# {} is set, and not shown  # {origin}\n",
                 setting.key

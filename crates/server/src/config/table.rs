@@ -3,13 +3,14 @@
 use super::Config;
 
 /// The headings in the help and the sample file, each with the first setting under it.
-const GROUPS: [(&str, &str); 8] = [
+const GROUPS: &[(&str, &str)] = &[
     ("Node and addresses", "node-id"),
     ("Passwords and users", "requirepass"),
     ("TLS", "tls-cert"),
     ("Timeouts and restarts", "election-timeout"),
     ("Data and memory", "max-entry-size"),
     ("Clients", "notify-keyspace-events"),
+    ("Sentinel", "sentinel-master-name"),
     ("Log, snapshots and upgrades", "wal-segment-size"),
     ("Logging", "log-format"),
 ];
@@ -84,7 +85,7 @@ impl Setting {
 
     /// Returns true if the value must never be printed.
     pub fn is_secret(&self) -> bool {
-        self.key == "requirepass"
+        matches!(self.key, "requirepass" | "sentinel-password")
     }
 }
 

@@ -144,6 +144,29 @@ fn a_password_is_never_printed() {
 }
 
 #[test]
+fn the_sentinel_password_is_never_printed_and_a_change_of_it_is_noticed() {
+    let config = with_flags(&[("sentinel-password", "hunter2")]).expect("good");
+    let printed = config.to_toml();
+    assert!(printed.contains("# sentinel-password is set, and not shown"));
+    assert!(printed.contains("# requirepass is not set"));
+    assert!(!format!("{printed}{config:?}").contains("hunter2"));
+    let other = with_flags(&[("sentinel-password", "other")]).expect("good");
+    assert_eq!(config.differences(&other), ["sentinel-password"]);
+}
+
+#[test]
+fn bad_settings_of_the_sentinel_are_refused() {
+    for (key, value, reason) in [
+        ("sentinel-master-name", "my master", "write one word"),
+        ("sentinel-master-name", "a,b", "write one word"),
+        ("sentinel-bind", "127.0.0.1:6379", "sentinel-bind"),
+    ] {
+        let text = refusal(with_flags(&[(key, value)]));
+        assert!(text.contains(reason), "{text}");
+    }
+}
+
+#[test]
 fn any_setting_can_come_from_a_file() {
     let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
     writeln!(file, "\u{feff}orders\r\nignored").expect("written");

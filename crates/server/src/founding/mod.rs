@@ -193,6 +193,7 @@ fn question(config: &Config) -> Result<Hello, ServeError> {
         process: draw_token()?,
         directory: 0,
         client_addr: config.client_address().to_string(),
+        sentinel_port: 0,
         peer_addr: config.reached_at().to_string(),
         version: crate::release::version_with_commit(),
         levels: config.feature_levels(),

@@ -607,6 +607,7 @@ fn hello_to_wire(hello: &Hello) -> wire::Hello {
         directory: hello.directory,
         purpose: hello.purpose as u32,
         client_addr: hello.client_addr.clone(),
+        sentinel_port: hello.sentinel_port.into(),
         peer_addr: hello.peer_addr.clone(),
         version: hello.version.clone(),
         feature_level_min: hello.levels.least,
@@ -653,6 +654,7 @@ fn hello_from_wire(hello: wire::Hello) -> Result<Hello, DecodeError> {
         process: hello.process,
         directory: hello.directory,
         client_addr: printable(hello.client_addr),
+        sentinel_port: hello.sentinel_port.try_into().unwrap_or(0),
         peer_addr: printable(hello.peer_addr),
         version: printable(hello.version),
         levels: match hello.feature_level_max {

@@ -264,6 +264,7 @@ fn hello() -> Hello {
         directory: 55,
         peer_addr: String::new(),
         client_addr: "127.0.0.1:7002".into(),
+        sentinel_port: 26379,
         version: "0.1.0".into(),
         levels: FeatureLevels {
             least: 2,

@@ -32,6 +32,7 @@ fn hello(node: u64, target: u64) -> Hello {
         process: node,
         directory: node,
         client_addr: String::new(),
+        sentinel_port: 0,
         peer_addr: String::new(),
         version: "0.0.0".into(),
         levels: FeatureLevels::OF_FIRST_RELEASE,

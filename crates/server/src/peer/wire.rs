@@ -79,6 +79,9 @@ pub(crate) struct Hello {
     /// The newest run of the target that the sender has met.
     #[prost(message, optional, tag = "17")]
     pub(crate) remembered: Option<Run>,
+    /// From protocol 6 on. Zero stands for none.
+    #[prost(uint32, tag = "18")]
+    pub(crate) sentinel_port: u32,
 }
 
 /// A run of the node that is addressed. See [`wal::PeerRun`].

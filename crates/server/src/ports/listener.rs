@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry};
+use replica::ClientPort;
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
@@ -38,6 +39,8 @@ const KEEPALIVE: Duration = Duration::from_secs(300);
 #[derive(Debug)]
 pub(crate) struct Listener {
     socket: ListenerSocket,
+    /// The kind of port, if clients connect here.
+    port: ClientPort,
     /// Set by a poll event. Cleared when nothing is left to accept.
     is_readable: bool,
     /// No accept before this time, in microseconds of the reactor's clock.
@@ -159,9 +162,18 @@ impl Listener {
     fn new(socket: ListenerSocket) -> Listener {
         Listener {
             socket,
+            port: ClientPort::Data,
             is_readable: true,
             resume_at_us: None,
             has_complained: false,
+        }
+    }
+
+    /// Makes this the listener of `sentinel-bind`.
+    pub(crate) fn for_sentinel(self) -> Listener {
+        Listener {
+            port: ClientPort::Sentinel,
+            ..self
         }
     }
 
@@ -198,6 +210,10 @@ impl Listener {
             }
         }
         None
+    }
+
+    pub(crate) fn port(&self) -> ClientPort {
+        self.port
     }
 
     /// Returns true if the listener is readable and not paused.

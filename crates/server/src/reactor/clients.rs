@@ -12,7 +12,7 @@ use std::sync::Arc;
 use mio::Registry;
 use mio::event::Event;
 use mio::net::TcpStream;
-use replica::{Backlog, ClientId, ClientInfo, Now, OutputLimits, Replica};
+use replica::{Backlog, ClientId, ClientInfo, ClientPort, Now, OutputLimits, Replica};
 use tracing::{debug, info, warn};
 
 use crate::data_dir::receipt::Receipts;
@@ -102,8 +102,9 @@ impl Clients {
         now: Now,
         socket: TcpStream,
         origin: &Origin,
+        port: ClientPort,
     ) {
-        if let Err(error) = self.try_accept(registry, replica, now, socket, origin) {
+        if let Err(error) = self.try_accept(registry, replica, now, socket, origin, port) {
             debug!(client = %origin, %error, "a client was gone before it was accepted");
         }
     }
@@ -275,6 +276,7 @@ impl Clients {
         now: Now,
         mut socket: TcpStream,
         origin: &Origin,
+        port: ClientPort,
     ) -> io::Result<()> {
         set_client_options(&socket, origin)?;
         let tls = match origin {
@@ -288,6 +290,7 @@ impl Clients {
                 Origin::Local(_) => origin.to_string(),
             },
             tls: tls.is_some(),
+            port,
         };
         let admitted =
             descriptors::admits_client(&socket).then(|| replica.client_connected(now, info));

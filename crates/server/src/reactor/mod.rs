@@ -285,8 +285,9 @@ impl Reactor {
         let clients_wait = now.mono_us < parts.serves_clients_from_us;
         for listener in parts.client_listeners.iter_mut().filter(|_| !clients_wait) {
             let (clients, replica) = (&mut parts.clients, &mut parts.replica);
+            let port = listener.port();
             let failure = listener.accept_all(now.mono_us, |socket, origin| {
-                clients.accept(registry, replica, now, socket, &origin);
+                clients.accept(registry, replica, now, socket, &origin, port);
             });
             if let Some(error) = failure {
                 warn!("no client can be accepted for now: {}", why_refused(&error));

@@ -129,6 +129,7 @@ pub struct Server {
 struct Bound {
     clients: Vec<TcpListener>,
     local: Option<LocalListener>,
+    sentinel: Vec<TcpListener>,
     peers: Vec<TcpListener>,
     admin: Vec<TcpListener>,
     tls: NodeTls,
@@ -166,6 +167,7 @@ impl Server {
             &certificate_metrics,
         )?;
         let client_addrs = addresses(&bound.clients)?;
+        let sentinel = config.sentinel(&addresses(&bound.sentinel)?);
         let admin_addrs = addresses(&bound.admin)?;
         let has_real_files = options.vfs.is_none();
         let vfs = options
@@ -224,9 +226,17 @@ impl Server {
         let replica_config = replica::Config {
             addresses,
             feature_level_found: feature_level,
+            sentinel,
             ..replica_config
         };
-        let client_addr = replica_config.client_addr.clone();
+        let hello = hello(
+            config,
+            &identity,
+            &data_dir,
+            &drawn,
+            &replica_config,
+            directory,
+        );
         let loaded = snapshots.choice.state.as_ref();
         let loaded = loaded.map(|state| (state.meta.last, state.bytes));
         let mut replica = Replica::new(
@@ -266,7 +276,6 @@ impl Server {
             false => None,
         };
         drop(exit_on_stop);
-        let hello = hello(config, &identity, &data_dir, &drawn, client_addr, directory);
         let registry = poll
             .registry()
             .try_clone()
@@ -305,6 +314,11 @@ impl Server {
                 .map_err(ServeError::system("watch a listening socket"))?;
             client_listeners.push(listener);
         }
+        let first = client_listeners.len();
+        let sentinel = register(&poll, bound.sentinel, |it| {
+            Source::ClientListener(first + it)
+        })?;
+        client_listeners.extend(sentinel.into_iter().map(Listener::for_sentinel));
         let reactor = Reactor::new(Parts {
             user_files: UserFiles::start(config, &mut replica)
                 .map_err(ServeError::system("start the thread for users"))?,
@@ -394,11 +408,16 @@ impl Bound {
             None if !config.serves_peers() => Vec::new(),
             None => listener::bind("peer-bind", &config.peer_address())?,
         };
+        let sentinel = match &config.sentinel_bind {
+            Some(address) => listener::bind("sentinel-bind", address)?,
+            None => Vec::new(),
+        };
         let local = config.unixsocket.as_ref();
         let local = local.map(|path| LocalListener::bind(path, config.unixsocketperm));
         Ok(Bound {
             clients,
             local: local.transpose()?,
+            sentinel,
             peers,
             admin: bind_admin(config)?,
             tls,
@@ -470,7 +489,7 @@ fn bind_all(setting: &'static str, addresses: &[Address]) -> Result<Vec<TcpListe
         listeners.extend(listener::bind(setting, address)?);
     }
     // Leave one slot for the unix socket.
-    listeners.truncate(Source::CLIENT_LISTENERS_MAX - 1);
+    listeners.truncate(Source::CLIENT_LISTENERS_MAX / 2);
     Ok(listeners)
 }
 
@@ -633,7 +652,7 @@ fn hello(
     identity: &Identity,
     data_dir: &DataDir,
     drawn: &Drawn,
-    client_addr: String,
+    replica_config: &replica::Config,
     directory: u64,
 ) -> Hello {
     Hello {
@@ -647,7 +666,8 @@ fn hello(
         incarnation: data_dir.incarnation(),
         process: drawn.process,
         directory,
-        client_addr,
+        client_addr: replica_config.client_addr.clone(),
+        sentinel_port: replica_config.sentinel.port,
         peer_addr: match config.serves_peers() {
             true => identity.peer_addr(),
             false => String::new(),

@@ -79,6 +79,7 @@ fn target(node: NodeId) -> SnapshotTarget {
         process: 1,
         directory: 1,
         client_addr: String::new(),
+        sentinel_port: 0,
         peer_addr: String::new(),
         version: "0.0.0".into(),
         levels: FeatureLevels::OF_FIRST_RELEASE,

@@ -36,6 +36,7 @@ impl Node {
             process: process.run.process,
             directory: process.run.directory,
             client_addr: format!("127.0.0.1:{}", 7000 + self.id.0),
+            sentinel_port: 0,
             peer_addr: self.peer_addr.clone(),
             version: "simulated".to_owned(),
             levels: FeatureLevels::OF_THIS_RELEASE,
@@ -177,6 +178,7 @@ impl World {
             };
             let info = PeerInfo {
                 client_addr: hello.client_addr,
+                sentinel_port: hello.sentinel_port,
                 version: hello.version,
                 incarnation: hello.incarnation,
                 peer_addr: String::new(),

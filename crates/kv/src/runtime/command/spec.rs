@@ -22,7 +22,7 @@ pub struct CommandId(pub u16);
 
 impl CommandId {
     /// All numbers in a command table are below this limit.
-    pub const LIMIT: u16 = 1_700;
+    pub const LIMIT: u16 = 1_750;
 }
 
 impl fmt::Display for CommandId {

@@ -124,7 +124,7 @@ impl<T: Target> Commands<'_, T> {
     /// Finds the command that a script calls. Returns the error reply if the script may not call
     /// it.
     fn find(&self, args: &[&[u8]]) -> Result<&'static CommandSpec, String> {
-        let Some(spec) = self.target.state().commands().lookup_request(args) else {
+        let Some(spec) = self.lookup(args) else {
             return Err("ERR Unknown Redis command called from script".into());
         };
         let is_refused = spec.flags.contains(CommandFlags::NOSCRIPT)
@@ -148,6 +148,16 @@ impl<T: Target> Commands<'_, T> {
             true => Err(error_text::feature_level(spec, args, level)),
             false => Ok(spec),
         }
+    }
+
+    /// Looks a command up. Below its level, a session command is unknown, as in earlier releases.
+    fn lookup(&self, args: &[&[u8]]) -> Option<&'static CommandSpec> {
+        let state = self.target.state();
+        let is_known = |spec: &&CommandSpec| {
+            !matches!(spec.handler, Handler::Session)
+                || spec.feature_level <= state.feature_level().max(1)
+        };
+        state.commands().lookup_request(args).filter(is_known)
     }
 
     /// Executes the session commands that are allowed in scripts.
@@ -342,7 +352,7 @@ impl<T: Target> Host for Commands<'_, T> {
     }
 
     fn may_call(&mut self, args: &[&[u8]]) -> Option<bool> {
-        let spec = self.target.state().commands().lookup_request(args)?;
+        let spec = self.lookup(args)?;
         Some(self.target.state().check_acting(spec, args).is_ok())
     }
 
