@@ -3,7 +3,6 @@
 //! A file is read twice: first to verify it, then to import it. A damaged file therefore changes
 //! nothing.
 
-mod file;
 mod live;
 mod record;
 mod tally;
@@ -14,18 +13,20 @@ pub(crate) mod url;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
-    io::{Read, Seek},
+    io::{BufRead, BufReader, Seek},
     path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, Instant},
 };
 
 use clap::Args;
-use rdb::{Completeness, Element};
+use rdb::{
+    Completeness, Element,
+    reader::{Item, Key, RdbError, Reader},
+};
 use server::config::Address;
 
 use self::{
-    file::{Item, Key, RdbError, Reader},
     live::Masters,
     target::{Existing, Target, run_id},
     upload::Upload,
@@ -40,6 +41,8 @@ use crate::{
 
 /// The number of items between checks for a progress update.
 const ITEMS_BETWEEN_LOOKS: u64 = 256;
+/// Bytes that are asked of a file at once.
+const BUFFER_BYTES: usize = 256 * 1024;
 
 /// Arguments of `quorate import`.
 #[derive(Debug, Args)]
@@ -145,7 +148,7 @@ fn from_file(path: &Path, target: &mut Target) -> Result<Instant, Failure> {
             "{shown} changed while it was read, {error}; the imported keys remain"
         ))
     };
-    let mut reader = Reader::new(&file, length).map_err(changed)?;
+    let mut reader = reader(&file, length).map_err(changed)?;
     while let Some(item) = reader.next_item().map_err(changed)? {
         match item {
             Item::Key(key) => {
@@ -154,12 +157,17 @@ fn from_file(path: &Path, target: &mut Target) -> Result<Instant, Failure> {
                     Stopped::Sent(failure) => failure,
                 })?
             }
+            Item::Library(_) => target.tally.skip_type("function library"),
             Item::Skipped(kind) => target.tally.skip_type(kind),
         }
         progress.show(|| line(target, survey.items, started));
     }
     target.flush()?;
     Ok(started)
+}
+
+fn reader(file: &File, length: u64) -> Result<Reader<impl BufRead>, RdbError> {
+    Reader::new(BufReader::with_capacity(BUFFER_BYTES, file), Some(length))
 }
 
 /// A failure that ends the import.
@@ -182,7 +190,7 @@ impl From<Failure> for Stopped {
 
 /// Reads a key's value and sends it to the cluster.
 fn import_key(
-    reader: &mut Reader<impl Read>,
+    reader: &mut Reader<impl BufRead>,
     key: Key,
     target: &mut Target,
 ) -> Result<(), Stopped> {
@@ -215,7 +223,7 @@ fn import_key(
 /// Reads a file to its end.
 fn survey(file: &File, length: u64) -> Result<Survey, RdbError> {
     let mut progress = Progress::new();
-    let mut reader = Reader::new(file, length)?;
+    let mut reader = reader(file, length)?;
     let mut survey = Survey::default();
     while let Some(item) = reader.next_item()? {
         survey.items += 1;
@@ -229,6 +237,7 @@ fn survey(file: &File, length: u64) -> Result<Survey, RdbError> {
             progress.show(|| format!("checking the file: {percent}%"));
         }
     }
+    reader.expect_no_more()?;
     progress.clear();
     if !reader.has_checksum() {
         let version = reader.version();

@@ -6,8 +6,8 @@
 //! only one part. [`Writer`] writes the simplest encoding of each type, which every Redis since 7.0
 //! reads. [`payload`] has the frame that DUMP puts around a value.
 //!
-//! The bytes come through the trait [`Input`]: from a slice, or from a file that the caller reads.
-//! Files themselves, with their headers, databases and expiries, are read by `quorate import`.
+//! The bytes come through the trait [`Input`]: from a slice, or from a file. [`reader`] reads
+//! whole files, with their databases, expiries and function libraries, from the caller's source.
 //!
 //! # What is held always
 //! The input is untrusted and never causes a panic. Memory grows only with bytes that were read or
@@ -29,6 +29,7 @@ mod malformed;
 mod module;
 mod packed;
 pub mod payload;
+pub mod reader;
 mod stream;
 mod stream_writer;
 mod text;
@@ -40,6 +41,5 @@ pub use element::{Element, StreamId, StreamState};
 pub use encoding::{Dialect, Kind};
 pub use input::Input;
 pub use malformed::Malformed;
-pub use module::skip_parts as skip_module_parts;
 pub use text::{STRING_BYTES_MAX, Text};
 pub use writer::Writer;

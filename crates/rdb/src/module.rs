@@ -13,7 +13,7 @@ pub(crate) fn type_name(id: u64) -> String {
 }
 
 /// Skips tagged parts up to the end tag.
-pub fn skip_parts<I: Input>(input: &mut I) -> Result<(), I::Error> {
+pub(crate) fn skip_parts<I: Input>(input: &mut I) -> Result<(), I::Error> {
     loop {
         match input.number()? {
             0 => return Ok(()),

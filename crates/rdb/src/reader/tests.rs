@@ -1,8 +1,9 @@
 //! Tests with files built byte by byte: damage, and formats that the installed Redis cannot write.
 
-use rdb::crc64;
+use std::io::{BufReader, Read};
 
 use super::*;
+use crate::crc64;
 
 /// A file under construction.
 struct Builder(Vec<u8>);
@@ -41,15 +42,25 @@ impl Builder {
 #[derive(Debug, PartialEq)]
 enum Seen {
     Key(u32, String, String, Option<i64>),
+    Library(String),
     Skipped(&'static str),
 }
 
 fn read(bytes: &[u8]) -> Result<Vec<Seen>, RdbError> {
-    let mut reader = Reader::new(bytes, bytes.len() as u64)?;
+    let mut reader = Reader::new(bytes, Some(bytes.len() as u64))?;
+    let seen = items(&mut reader)?;
+    reader.expect_no_more().map(|()| seen)
+}
+
+fn items(reader: &mut Reader<impl BufRead>) -> Result<Vec<Seen>, RdbError> {
     let mut seen = Vec::new();
     while let Some(item) = reader.next_item()? {
         let key = match item {
             Item::Key(key) => key,
+            Item::Library(source) => {
+                seen.push(Seen::Library(String::from_utf8_lossy(&source).into_owned()));
+                continue;
+            }
             Item::Skipped(what) => {
                 seen.push(Seen::Skipped(what));
                 continue;
@@ -161,7 +172,7 @@ fn keys_of_other_types() {
 }
 
 #[test]
-fn what_is_no_key_is_passed_over() {
+fn libraries_are_items_and_data_of_modules_is_skipped() {
     let file = Builder::new(13)
         // A function, a module's data, a slot's sizes, and a module's key metadata.
         .raw(&[245])
@@ -173,7 +184,7 @@ fn what_is_no_key_is_passed_over() {
         .text("v")
         .end();
     let expected = vec![
-        Seen::Skipped("function library"),
+        Seen::Library("#!lua name=f".to_owned()),
         Seen::Skipped("module data"),
         string(0, "s", "v", Some(1)),
     ];
@@ -187,6 +198,26 @@ fn every_truncation_is_an_error_with_an_offset() {
             let error = read(&file[..length]).expect_err("it is not whole");
             assert!(error.offset <= length as u64, "{error} in {length} bytes");
         }
+    }
+}
+
+#[test]
+fn a_stream_of_unknown_length_is_read_exactly_to_the_end_of_the_file() {
+    let file = strings();
+    let stream = [&file[..], b"*1\r\n$4\r\nPING\r\n"].concat();
+    for capacity in 1..=stream.len() {
+        let mut source = BufReader::with_capacity(capacity, stream.as_slice());
+        let mut reader = Reader::new(&mut source, None).unwrap();
+        assert_eq!(items(&mut reader), read(&file));
+        assert_eq!(reader.position(), file.len() as u64);
+        assert_eq!(reader.property("redis-ver"), Some(b"7.0.15".as_slice()));
+        let mut rest = Vec::new();
+        source.read_to_end(&mut rest).unwrap();
+        assert_eq!(rest, stream[file.len()..]);
+    }
+    for length in 0..file.len() {
+        let reader = Reader::new(&file[..length], None);
+        assert!(reader.and_then(|mut reader| items(&mut reader)).is_err());
     }
 }
 
@@ -221,7 +252,7 @@ fn a_file_that_is_none_is_refused_by_name() {
     assert!(damage(&unknown).starts_with("at byte 9: damaged, or made by a newer server"));
     let mut trailing = Builder::new(10).end();
     trailing.extend(b"*2\r\n");
-    assert!(damage(&trailing).starts_with("at byte 18: 4 bytes follow the end"));
+    assert!(damage(&trailing).starts_with("at byte 18: damaged: 4 bytes follow the end"));
 }
 
 #[test]
@@ -254,7 +285,7 @@ fn old_files_have_no_checksum() {
     assert_eq!(read(&file).unwrap(), [string(0, "k", "v", None)]);
     let mut file = Builder::new(9).key(0, "k").text("v").0;
     file.extend([255, 0, 0, 0, 0, 0, 0, 0, 0]);
-    let mut reader = Reader::new(file.as_slice(), file.len() as u64).unwrap();
+    let mut reader = Reader::new(file.as_slice(), None).unwrap();
     while let Some(item) = reader.next_item().unwrap() {
         if let Item::Key(key) = item {
             let _ = reader.value::<RdbError>(&key, &mut |_| Ok(())).unwrap();

@@ -1,26 +1,27 @@
 //! Errors in RDB files.
 
-use rdb::{Dialect, Malformed};
+use crate::{Dialect, Malformed};
 
 /// A file that cannot be read on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("at byte {offset}: {damage}")]
-pub(crate) struct RdbError {
+pub struct RdbError {
     /// The offset of the error in the file.
-    pub(crate) offset: u64,
-    pub(crate) damage: Damage,
+    pub offset: u64,
+    pub damage: Damage,
 }
 
 impl RdbError {
     /// An error at an offset.
-    pub(crate) fn new(offset: u64, damage: Damage) -> Self {
+    pub(super) fn new(offset: u64, damage: Damage) -> Self {
         Self { offset, damage }
     }
 }
 
 /// A kind of damage in an RDB file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Damage {
+#[non_exhaustive]
+pub enum Damage {
     /// It does not begin as an RDB file does.
     #[error("not an RDB file: it does not begin with REDIS and four digits")]
     NotRdb,
@@ -67,8 +68,6 @@ pub(crate) enum Damage {
         actual: u64,
     },
     /// Something follows the end.
-    #[error(
-        "{0} bytes follow the end of the RDB part; if this is an append-only file, import its base.rdb instead"
-    )]
+    #[error("damaged: {0} bytes follow the end of the RDB file")]
     Trailing(u64),
 }

@@ -2,21 +2,23 @@
 //!
 //! A file has a header (`REDIS` and four version digits, or `VALKEY` and three), items, and a
 //! checksum. An item's first byte marks it as a key of some type or as metadata, such as a database
-//! number or an expiry. The `rdb` crate decodes values. Source: `rdb.c` and `rdb.h` of Redis and
+//! number or an expiry. A [`Decoder`] reads the values. Source: `rdb.c` and `rdb.h` of Redis and
 //! Valkey; tried with files of versions 2 to 13.
 //!
-//! A dump that is imported is often the only copy, so everything is checked: a length never reserves more memory than
-//! the file has bytes, the sum at the end is compared, and every error has an offset.
+//! A dump is often the only copy, so the reader checks everything, including the sum at the end.
+//! Every error has an offset.
+//!
+//! The reader consumes no byte after the checksum. So the caller can read on where commands follow
+//! the file, as in a replication stream or an append-only file.
 
 mod error;
 mod input;
 
-use std::io::Read;
+use std::{collections::BTreeMap, io::BufRead};
 
-use rdb::{Completeness, Decoder, Dialect, Element, Input as _, Kind, Text};
-
-pub(crate) use self::error::{Damage, RdbError};
+pub use self::error::{Damage, RdbError};
 use self::input::Input;
+use crate::{Completeness, Decoder, Dialect, Element, Input as _, Kind, Text, module};
 
 /// The first version that has a checksum.
 const VERSION_WITH_CHECKSUM: u32 = 5;
@@ -25,47 +27,57 @@ const DATABASE_MAX: u64 = i32::MAX as u64;
 /// The length of the random marker after a file taken from a replication stream, as
 /// `redis-cli --rdb -` writes it.
 const REPLICATION_MARK_BYTES: u64 = 40;
+/// The most properties that are kept. Old files have one for each cached script.
+const PROPERTY_COUNT_MAX: usize = 32;
+/// The longest property that is kept, with its name.
+const PROPERTY_BYTES_MAX: usize = 256;
 
 /// An item of an RDB file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Item {
+pub enum Item {
     /// A key. Its value comes next, and must be read: [`Reader::value`].
     Key(Key),
+    /// The source of a function library, as FUNCTION LOAD takes it.
+    Library(Vec<u8>),
     /// An item that is skipped.
     Skipped(&'static str),
 }
 
 /// A key, without its value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Key {
+pub struct Key {
     /// Numbered database.
-    pub(crate) database: u32,
+    pub database: u32,
     /// Name.
-    pub(crate) name: Vec<u8>,
+    pub name: Vec<u8>,
     /// When it expires, in milliseconds since 1970, if it does.
-    pub(crate) expires_at_ms: Option<i64>,
+    pub expires_at_ms: Option<i64>,
     /// Type of its value.
-    pub(crate) kind: Kind,
+    pub kind: Kind,
     /// The number by which the file names type and encoding.
     encoding: u8,
 }
 
 /// Reads a file once.
-pub(crate) struct Reader<R> {
+pub struct Reader<R> {
     input: Input<R>,
     dialect: Dialect,
     version: u32,
     database: u32,
     decoder: Decoder,
+    properties: BTreeMap<Vec<u8>, Vec<u8>>,
     has_checksum: bool,
 }
 
-impl<R: Read> Reader<R> {
-    /// Reads the header of a source that has `length` bytes.
-    pub(crate) fn new(source: R, length: u64) -> Result<Self, RdbError> {
-        let mut input = Input::new(source, length);
+impl<R: BufRead> Reader<R> {
+    /// Reads the header. `length` is the most bytes that the file can have, if that is known.
+    pub fn new(source: R, length: Option<u64>) -> Result<Self, RdbError> {
+        let mut input = Input::new(source, length.unwrap_or(u64::MAX));
         let not_rdb = || RdbError::new(0, Damage::NotRdb);
-        let header: [u8; 9] = input.array().map_err(|_| not_rdb())?;
+        let header: [u8; 9] = input.array().map_err(|error| match error.damage {
+            Damage::Unreadable(_) => error,
+            _ => not_rdb(),
+        })?;
         if header.starts_with(b"VCS") {
             return Err(RdbError::new(0, Damage::CompressedWhole));
         }
@@ -92,28 +104,36 @@ impl<R: Read> Reader<R> {
             version,
             database: 0,
             decoder: Decoder::new(dialect),
+            properties: BTreeMap::new(),
             has_checksum: false,
         })
     }
 
     /// The file's version.
-    pub(crate) fn version(&self) -> u32 {
+    pub fn version(&self) -> u32 {
         self.version
     }
 
     /// Returns the number of bytes read.
-    pub(crate) fn position(&self) -> u64 {
+    pub fn position(&self) -> u64 {
         self.input.position()
     }
 
     /// Returns true if the file had a checksum, once it is fully read. Redis omits it with
     /// `rdbchecksum no`.
-    pub(crate) fn has_checksum(&self) -> bool {
+    pub fn has_checksum(&self) -> bool {
         self.has_checksum
     }
 
-    /// The next item; `None` at the end, after the checksum was found right.
-    pub(crate) fn next_item(&mut self) -> Result<Option<Item>, RdbError> {
+    /// Returns an auxiliary field, such as `repl-stream-db` or `aof-base`. Redis writes these before
+    /// the first item.
+    pub fn property(&self, name: &str) -> Option<&[u8]> {
+        self.properties.get(name.as_bytes()).map(Vec::as_slice)
+    }
+
+    /// Returns the next item, or `None` after a correct checksum. Then the source stands at the
+    /// first byte after the file.
+    pub fn next_item(&mut self) -> Result<Option<Item>, RdbError> {
         let mut expires_at_ms = None;
         loop {
             let at = self.input.position();
@@ -128,24 +148,18 @@ impl<R: Read> Reader<R> {
                 252 => expires_at_ms = Some(i64::from_le_bytes(self.input.array()?)),
                 // The numbers of keys and of expiring keys in the database.
                 251 => self.input.skip_numbers(2)?,
-                250 => {
-                    self.input.skip_text()?;
-                    self.input.skip_text()?;
-                }
+                250 => self.read_property()?,
                 // How often, and how long ago, the next key was used.
                 249 => self.input.skip(1)?,
                 248 => self.input.skip_numbers(1)?,
                 247 => {
                     // The module, the word "when" and its value, and the parts.
                     self.input.skip_numbers(3)?;
-                    rdb::skip_module_parts(&mut self.input)?;
+                    module::skip_parts(&mut self.input)?;
                     return Ok(Some(Item::Skipped("module data")));
                 }
                 246 => return Err(RdbError::new(at, Damage::PreRelease("a function"))),
-                245 => {
-                    self.input.skip_text()?;
-                    return Ok(Some(Item::Skipped("function library")));
-                }
+                245 => return self.library().map(Some),
                 // A slot's number, its keys, and how many of them expire.
                 244 => self.input.skip_numbers(3)?,
                 243 if self.dialect == Dialect::Valkey => {
@@ -160,7 +174,7 @@ impl<R: Read> Reader<R> {
                 243 => {
                     for _ in 0..self.input.count()? {
                         self.input.skip(4)?;
-                        rdb::skip_module_parts(&mut self.input)?;
+                        module::skip_parts(&mut self.input)?;
                     }
                 }
                 242 if self.dialect == Dialect::Redis => self.decoder.template(&mut self.input)?,
@@ -170,12 +184,50 @@ impl<R: Read> Reader<R> {
     }
 
     /// Reads the value of the key that came last, and calls `each` with its elements.
-    pub(crate) fn value<E: From<RdbError>>(
+    pub fn value<E: From<RdbError>>(
         &mut self,
         key: &Key,
         each: &mut dyn FnMut(Element<'_>) -> Result<(), E>,
     ) -> Result<Completeness, E> {
         self.decoder.value(key.encoding, &mut self.input, each)
+    }
+
+    /// Checks that nothing follows the file in a source of known length, except the mark of a
+    /// replication stream. Call it after the last item.
+    pub fn expect_no_more(&mut self) -> Result<(), RdbError> {
+        let (at, left) = (self.input.position(), self.input.left());
+        let is_all = match left {
+            0 => true,
+            REPLICATION_MARK_BYTES => {
+                let mark: [u8; REPLICATION_MARK_BYTES as usize] = self.input.array()?;
+                mark.iter().all(u8::is_ascii_hexdigit)
+            }
+            _ => false,
+        };
+        match is_all {
+            true => Ok(()),
+            false => Err(RdbError::new(at, Damage::Trailing(left))),
+        }
+    }
+
+    fn read_property(&mut self) -> Result<(), RdbError> {
+        let (mut name, mut value) = (Text::default(), Text::default());
+        let (name, value) = (name.read(&mut self.input)?, value.read(&mut self.input)?);
+        if self.properties.len() < PROPERTY_COUNT_MAX
+            && name.len() + value.len() <= PROPERTY_BYTES_MAX
+        {
+            self.properties.insert(name.to_vec(), value.to_vec());
+        }
+        Ok(())
+    }
+
+    fn library(&mut self) -> Result<Item, RdbError> {
+        let mut source = Text::default();
+        source.read(&mut self.input)?;
+        Ok(match source.is_too_long() {
+            true => Item::Skipped("function library of more than 512 MiB"),
+            false => Item::Library(source.bytes().to_vec()),
+        })
     }
 
     fn database_number(&mut self) -> Result<u32, RdbError> {
@@ -214,9 +266,10 @@ impl<R: Read> Reader<R> {
         Ok(Item::Key(key))
     }
 
-    /// Compares the sum and looks whether this is all.
+    /// Compares the sum.
     fn end(&mut self) -> Result<(), RdbError> {
         if self.version >= VERSION_WITH_CHECKSUM {
+            self.input.consume()?;
             let actual = self.input.sum();
             let at = self.input.position();
             let stored = u64::from_le_bytes(self.input.array()?);
@@ -225,19 +278,7 @@ impl<R: Read> Reader<R> {
             }
             self.has_checksum = stored != 0;
         }
-        let (at, left) = (self.input.position(), self.input.left());
-        let is_all = match left {
-            0 => true,
-            REPLICATION_MARK_BYTES => {
-                let mark: [u8; REPLICATION_MARK_BYTES as usize] = self.input.array()?;
-                mark.iter().all(u8::is_ascii_hexdigit)
-            }
-            _ => false,
-        };
-        match is_all {
-            true => Ok(()),
-            false => Err(RdbError::new(at, Damage::Trailing(left))),
-        }
+        self.input.consume()
     }
 }
 
