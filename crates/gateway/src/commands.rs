@@ -19,6 +19,7 @@ mod config;
 mod connection;
 mod debug;
 mod deferred;
+mod following;
 mod info;
 pub(crate) mod kinds;
 mod latency;

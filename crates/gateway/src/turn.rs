@@ -2,6 +2,7 @@
 
 mod settings;
 mod shell;
+pub(crate) mod steps;
 
 use group::{AskCopies, Copies, ForwardRefused, Now};
 use kv::{MemoryRoom, Store};

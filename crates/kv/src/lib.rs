@@ -79,6 +79,21 @@ pub use system::{
     Notifications, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting, WaitId, is_panic_caught,
 };
 
+/// Following a Redis or Valkey: `REPLICAOF`.
+///
+/// The servers that the cluster follows are its [`Source`](following::Source)s. The leader keeps a
+/// *link* to each, and writes what it receives into the log in *steps*. A step is a transaction. Its
+/// first command, a [`STEP`](following::STEP), replaces the source's position by compare-and-set.
+/// The others are the source's own. So no command is doubled or skipped, even if two links run.
+///
+/// - A command that fails undoes its step, with the position.
+/// - The source decides expiry and eviction. An expired key stays, and only readers miss it.
+/// - Clients cannot change keys or functions. During a full copy they cannot read either.
+pub mod following {
+    pub use crate::commands::{LOGIN_SETTINGS, REPORT, STEP, advance_args, is_login};
+    pub use crate::system::{Link, Phase, Progress, Slots, Source, StreamPosition};
+}
+
 /// A compile-time builder for rows of the command table.
 pub mod row {
     pub use crate::commands::data_row;

@@ -44,6 +44,10 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
         "echo 'new password' | sudo",
         Test("crates/quorate/tests/serve/users.rs", "RESET-PASSWORD"),
     ),
+    (
+        "quorate import --follow --from redis://redis.internal",
+        Test("crates/quorate/tests/following/mod.rs", "mod replicaof"),
+    ),
     ("docker ", Needs("a container engine")),
     ("helm ", Needs("Kubernetes")),
     ("kubectl ", Needs("Kubernetes")),

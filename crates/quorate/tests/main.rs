@@ -11,6 +11,7 @@ mod dev;
 mod differential;
 mod docs;
 mod failures;
+mod following;
 mod formats;
 mod import;
 mod linearizable;

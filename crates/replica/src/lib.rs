@@ -19,7 +19,7 @@
 //! | `replica/turn` | passes batches and reads to the group, and committed entries back |
 //! | `replica/stage` | pauses and resumes a long command |
 //! | `replica/early_reads` | finds the reads that may pass a paused command |
-//! | `replica/{clients,snapshots,stop}` | the shell's other calls |
+//! | `replica/{clients,snapshots,sources,stop}` | the shell's other calls |
 //! | `output`, `apply_position` | the shell's work, and its view of the entry that is being applied |
 //! | [`inspect`] | decodes batches for tools and checkers |
 //!
@@ -41,6 +41,7 @@ pub use gateway::{
     BackupStep, COMMANDS, ClientId, ClientInfo, ClientPort, ClusterSetting, HostStats, Latencies,
     Metrics, OutputLimits, RECEIPT_BYTES_MAX, Shutdown, Traffic, UserNews, Witness,
 };
+pub use gateway::{SentStep, SourceWrites, Step, StepOutcome};
 pub use group::entry::features::{FeatureLevelError, FeatureLevels};
 pub use group::storage::StorageError;
 pub use group::{
@@ -51,7 +52,7 @@ pub use group::{
     adopt, founding, storage, summary,
 };
 pub use kv::users::UsersFile;
-pub use kv::{DecodedBlock, compression, is_panic_caught};
+pub use kv::{DATABASE_COUNT, DecodedBlock, compression, following, is_panic_caught};
 
 pub use apply_position::ApplyPosition;
 pub use output::Output;

@@ -3,6 +3,7 @@
 mod clients;
 mod early_reads;
 mod snapshots;
+mod sources;
 mod stage;
 mod stop;
 mod turn;

@@ -9,6 +9,7 @@ mod consistency;
 mod copies;
 mod exactly_once;
 mod feature_levels;
+mod following;
 mod jobs;
 mod long_scripts;
 mod membership;

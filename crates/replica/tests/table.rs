@@ -52,7 +52,7 @@ fn is_newer(since: &str) -> bool {
 }
 
 /// Commands that Redis 7.0 does not have, though their rows name no later version.
-const NOT_IN_REDIS_7_0: [&str; 19] = [
+const NOT_IN_REDIS_7_0: [&str; 21] = [
     "debug|digest",
     "debug|digest-value",
     "debug|help",
@@ -63,6 +63,7 @@ const NOT_IN_REDIS_7_0: [&str; 19] = [
     "quorate|backup",
     "quorate|add-node",
     "quorate|demote",
+    "quorate|follow",
     "quorate|help",
     "quorate|join",
     "quorate|members",
@@ -70,6 +71,7 @@ const NOT_IN_REDIS_7_0: [&str; 19] = [
     "quorate|remove-node",
     "quorate|replace",
     "quorate|set",
+    "quorate|sources",
     "quorate|transfer",
     "quorate|upload",
 ];
@@ -222,7 +224,9 @@ fn every_row_is_complete() {
         let publishes = spec.name == "publish" || spec.name == "spublish";
         // Redis does not flag scripts as writes.
         let is_script = spec.is_write() && spec.acl.contains(kv::AclCategories::SCRIPTING);
-        if spec.refusal.is_none() && !is_script {
+        // REPLICAOF concerns one server in Redis, and the whole cluster here.
+        let follows = matches!(spec.name, "replicaof" | "slaveof");
+        if spec.refusal.is_none() && !is_script && !follows {
             assert_eq!(spec.is_write(), writes || publishes, "{name}");
         }
     }

@@ -12,6 +12,7 @@
 //! | `founding`, `disaster_recovery` | the ways to a first data directory |
 //! | `server` | the start of a node, in an order that changes nothing if it fails |
 //! | `reactor`, `admin` | the event loop with the clients' sockets; the HTTP port and /metrics |
+//! | `follow` | the links to the Redis servers that the cluster follows |
 //! | [`status`] | the node's and the cluster's state, for people |
 //! | `ports`, `data_dir` | listeners and certificates; the small files beside the log |
 //! | `error`, [`inspect`] | [`ServeError`]; reading a log without a node |
@@ -27,6 +28,7 @@
 //! - The **snapshot threads** (`snapshots`) write, send and receive snapshots.
 //! - The **admin thread** (`admin`) serves the status page, /metrics, /healthz and /readyz.
 //! - The **crash marker** (`crash_marker`) records which entry the replica is applying.
+//! - A **link thread** (`follow`) runs on the leader for each server that the cluster follows.
 //! - A **resolver thread** runs if peers have host names, and a **certificate thread** if TLS is
 //!   on.
 //!
@@ -48,6 +50,7 @@ mod data_dir;
 mod disaster_recovery;
 mod disk;
 mod error;
+mod follow;
 mod founding;
 mod net;
 mod os;

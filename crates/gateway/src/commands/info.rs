@@ -310,6 +310,7 @@ fn stats(node: &Node, fields: &mut Fields) {
 fn replication(node: &Node, fields: &mut Fields) {
     let consensus = node.group.consensus();
     match is_leader(node) {
+        _ if super::following::replication(node, fields) => {}
         _ if is_standalone(node) => {
             fields.add("role", "master");
             fields.add("connected_slaves", 0);

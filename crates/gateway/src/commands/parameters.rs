@@ -15,6 +15,7 @@ use crate::node::Node;
 use crate::settings::{Settings, password};
 
 use super::cluster::is_standalone;
+use super::following;
 use super::reply::{host_and_port, integer};
 
 pub(super) struct Parameter {
@@ -304,7 +305,9 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         "notice",
         Unit::Word(&["debug", "verbose", "notice", "warning", "nothing"]),
     ),
+    // Dispatch sends the login of links to the log. Its password is never shown.
     fixed("masterauth", |_| Vec::new()),
+    fixed("masteruser", following::masteruser),
     settable(
         "maxclients",
         |node| number(node.gateway.settings.clients_max),
@@ -348,7 +351,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     fixed("replica-priority", |_| number(100)),
     fixed("replica-read-only", |_| b"no".to_vec()),
     fixed("replica-serve-stale-data", |_| b"no".to_vec()),
-    fixed("replicaof", |_| Vec::new()),
+    fixed("replicaof", following::replicaof),
     fixed("request-timeout", |node| {
         number(node.gateway.config.request_timeout_ms)
     }),
@@ -383,6 +386,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     configured("tls-ca-cert-file", ""),
     configured("tls-cert-file", ""),
     configured("tls-key-file", ""),
+    fixed("tls-replication", following::tls_replication),
     numeric!("tracking-table-max-keys", tracked_keys_max, 0, i64::MAX),
     configured("unixsocket", ""),
     configured("unixsocketperm", "0"),

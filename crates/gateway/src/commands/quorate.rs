@@ -38,6 +38,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "id [FORCE]",
         )
         .session(&deferred(change_members)),
+    data_row("quorate", "follow"),
     subcommand(753, "quorate", "help", 2)
         .in_group(Group::Cluster, "7.0.0")
         .flags(&[LOADING, STALE])
@@ -85,6 +86,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(change_members)),
     data_row("quorate", "set"),
+    data_row("quorate", "sources"),
     deferred_row(759, "transfer", 3, "7.0.0")
         .docs(
             "Hands the leadership to a member.",

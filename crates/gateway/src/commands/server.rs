@@ -10,9 +10,6 @@ use crate::client::Shutdown;
 
 use super::prelude::*;
 
-const START_A_NODE: &str =
-    "nodes replicate through the log of their cluster; start one with \"quorate serve --cluster\"";
-
 const READ_INSTEAD: &str =
     "nodes replicate through the log of their cluster; read the data with SCAN and GET";
 
@@ -76,23 +73,6 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
         )
         .session(&alone(shutdown)),
-    row(466, "replicaof", 3, "5.0.0")
-        .flags(&[ADMIN, NOSCRIPT, STALE, NO_ASYNC_LOADING])
-        .docs(
-            "Makes a server a copy of another.",
-            "O(1)",
-            "<host port | NO ONE>",
-        )
-        .refused(START_A_NODE),
-    row(467, "slaveof", 3, "1.0.0")
-        .flags(&[ADMIN, NOSCRIPT, STALE, NO_ASYNC_LOADING])
-        .deprecated("5.0.0", "REPLICAOF")
-        .docs(
-            "Makes a server a copy of another.",
-            "O(1)",
-            "<host port | NO ONE>",
-        )
-        .refused(START_A_NODE),
     row(468, "sync", 1, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
         .docs("Copies the data set to a replica, the old way.", "O(1)", "")
@@ -180,6 +160,9 @@ fn time(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'
 fn role(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     if node.session(client).is_sentinel_client() {
         return super::sentinel::reports::role(node, out);
+    }
+    if super::following::role(node, out) {
+        return;
     }
     if is_leader(node) {
         let replicas = connected_followers(node);

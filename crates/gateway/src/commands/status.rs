@@ -61,6 +61,7 @@ pub(super) fn section(node: &Node, fields: &mut Fields) {
             ),
         );
     }
+    super::following::status(node, fields);
     for (name, value) in &node.gateway.stats.status_fields {
         fields.add(name, value);
     }

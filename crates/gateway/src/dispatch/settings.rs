@@ -3,6 +3,7 @@
 //! The request may also name parameters of this node. They wait in the session, and take effect
 //! when the write is applied.
 
+use kv::following::{STEP, is_login};
 use kv::{CommandSpec, Setting};
 
 use crate::client::ClientId;
@@ -24,6 +25,11 @@ impl Node<'_> {
             return None;
         }
         let pairs = &args[2..];
+        let level = self.group.machine().feature_level();
+        if is_login(pairs) && level >= STEP.feature_level {
+            let write = [&[&b"QUORATE"[..], b"SET"], pairs].concat();
+            return Some((COMMANDS.by_id(QUORATE_SET)?, write.into()));
+        }
         let shared = pairs
             .chunks(2)
             .filter(|pair| Setting::named(pair[0]).is_some());
@@ -35,7 +41,7 @@ impl Node<'_> {
         }
         let change = check_config(self, pairs).ok()?;
         // Feature level 1 has no such write, but accepts the values that are in force.
-        if self.group.machine().feature_level() == 1 && change.of_cluster.is_none() {
+        if level == 1 && change.of_cluster.is_none() {
             return None;
         }
         Some((COMMANDS.by_id(QUORATE_SET)?, write))

@@ -138,7 +138,10 @@ pub(crate) fn secret_arguments(args: &[&[u8]]) -> std::ops::Range<usize> {
         let auth = (2..args.len()).find(|&place| is(place, "auth"));
         return auth.map_or(0..0, |place| place + 1..(place + 3).min(args.len()));
     }
-    if is(0, "config") && is(1, "set") {
+    if (is(0, "config") || is(0, "quorate")) && is(1, "set") {
+        if (2..args.len()).any(|place| is(place, "masterauth")) {
+            return 3..args.len();
+        }
         let name = (2..args.len())
             .step_by(2)
             .find(|&place| is(place, "requirepass"));

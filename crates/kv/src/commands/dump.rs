@@ -73,7 +73,7 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         _ => Expiry::At(ttl as u64),
     };
     match expiry {
-        Expiry::At(time) if time <= now_ms || time > i64::MAX as u64 => {
+        Expiry::At(time) if time <= context.expired_by_ms() || time > i64::MAX as u64 => {
             context.discard(value.into_garbage());
             context.remove(KeyEvent::DEL, key);
         }
@@ -116,6 +116,28 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         let expiry = Expiry::At(context.now_ms().saturating_add(KEPT_MS));
         context.set(event, key, value, expiry);
     }
+}
+
+/// Adds the elements of a payload to a key, and creates the key if necessary. A full copy of a
+/// source builds large values this way.
+pub(super) fn extend(
+    context: &mut WriteContext<'_>,
+    key: &[u8],
+    payload: &[u8],
+    out: &mut Encoder<'_>,
+) {
+    meter::charge(payload.len() / 16);
+    let Some(payload) = payload::open(payload) else {
+        return out.error(WRONG_FOOTER);
+    };
+    let mut value = context.take(KeyEvent::Hidden, key).map(|entry| entry.value);
+    let is_added = add_elements(payload, &mut value);
+    match value.filter(|_| is_added) {
+        Some(value) => context.set(KeyEvent::Generic("restore"), key, value, Expiry::Clear),
+        // The error undoes the step.
+        None => return out.error(BAD_FORMAT),
+    }
+    out.ok();
 }
 
 /// Builds the value of a payload. Returns `None` if the command pauses.

@@ -94,7 +94,7 @@ fn expire_generic(
     }
     match u64::try_from(expire_at)
         .ok()
-        .filter(|expire_at| *expire_at > context.now_ms())
+        .filter(|expire_at| *expire_at > context.expired_by_ms())
     {
         Some(expire_at) => {
             context.set_expire_at(key, Some(expire_at));

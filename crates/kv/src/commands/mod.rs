@@ -45,15 +45,20 @@ mod server_data;
 mod settings;
 mod slots;
 mod sort;
+mod sources;
 
 use crate::runtime::{CommandId, CommandSpec, CommandTable};
 use crate::types::{bitmap, geo, hash, hyperloglog, list, set, stream, string, zset};
+
+pub use self::rows::sources::{REPORT, STEP};
+pub use self::sources::{LOGIN_SETTINGS, advance_args, is_login};
 
 /// Each family's first number, last number and rows, in ascending order.
 static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
     (100, 199, string::ROWS),
     (200, 299, rows::keys::ROWS),
     (400, 499, rows::server::ROWS),
+    (400, 499, rows::sources::ROWS),
     (500, 599, rows::pubsub::ROWS),
     (700, 749, rows::cluster::ROWS),
     (750, 799, rows::quorate::ROWS),
@@ -69,7 +74,8 @@ static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
 ];
 
 /// The commands that this crate executes.
-pub static DATA_COMMANDS: CommandTable = CommandTable::of_families(FAMILIES);
+pub static DATA_COMMANDS: CommandTable =
+    CommandTable::of_families(FAMILIES).with_unnamed(&[&STEP, &REPORT]);
 
 /// Finds one of the [`DATA_COMMANDS`] by name.
 #[must_use]

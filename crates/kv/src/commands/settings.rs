@@ -19,6 +19,9 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
     if !pairs.len().is_multiple_of(2) {
         return out.error(errors::SYNTAX);
     }
+    if super::sources::set_login(context, pairs, out) {
+        return;
+    }
     let level = context.state().feature_level();
     let mut changes: Vec<(&Setting, u64, bool)> = Vec::new();
     for pair in pairs.chunks_exact(2) {

@@ -28,7 +28,7 @@ pub(crate) fn sort(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     let sort = or_reply!(out, Sort::parse(&args[2..], true));
     let lookup = Lookup {
         value_of: &|key| context.get(key),
-        time_ms: context.now_ms(),
+        time_ms: context.expired_by_ms(),
     };
     let source = context.get(args[1]);
     let (mut task, (mut rows, mut list)) = context.task::<(Rows, List)>();

@@ -301,7 +301,7 @@ impl<'a> WriteContext<'a> {
         value: impl Into<NewValue<'v>>,
         expiry: Expiry,
     ) {
-        let (value, version, time_ms) = (value.into(), self.version, self.now_ms());
+        let (value, version, time_ms) = (value.into(), self.version, self.expired_by_ms());
         if let NewValue::Bytes(bytes) = value {
             meter::charge_stored(bytes.len());
         }
@@ -336,7 +336,7 @@ impl<'a> WriteContext<'a> {
         key: &[u8],
         change: impl FnOnce(&mut T) -> (R, Option<KeyEvent>),
     ) -> Option<R> {
-        let (version, time_ms) = (self.version, self.now_ms());
+        let (version, time_ms) = (self.version, self.expired_by_ms());
         let updated = self.changing(key).update(key, version, time_ms, change);
         self.notify_expired();
         let Updated {
@@ -368,7 +368,7 @@ impl<'a> WriteContext<'a> {
         out: &mut Encoder<'_>,
         mut change: impl FnMut(&mut T, Range<usize>) -> bool,
     ) -> Result<(), Replied> {
-        let (end, time_ms) = (range.end, self.now_ms());
+        let (end, time_ms) = (range.end, self.expired_by_ms());
         let mut is_gone = Ok(false);
         task.repeat_until(range, steps::CHANGE, |part| {
             is_gone = self.update(key, out, |value: &mut T| {
@@ -412,7 +412,7 @@ impl<'a> WriteContext<'a> {
 
     /// Removes a key. Returns true if it existed.
     pub(crate) fn remove(&mut self, event: KeyEvent, key: &[u8]) -> bool {
-        let time_ms = self.now_ms();
+        let time_ms = self.expired_by_ms();
         let is_removed = self.changing(key).remove(key, time_ms);
         self.notify_expired();
         if is_removed {
@@ -423,7 +423,7 @@ impl<'a> WriteContext<'a> {
 
     /// Removes a key and returns its entry.
     pub(crate) fn take(&mut self, event: KeyEvent, key: &[u8]) -> Option<Entry> {
-        let time_ms = self.now_ms();
+        let time_ms = self.expired_by_ms();
         let taken = self.changing(key).take(key, time_ms);
         self.notify_expired();
         if taken.is_some() {
@@ -440,7 +440,7 @@ impl<'a> WriteContext<'a> {
     /// Sets or clears the expiry of a key. Returns true if the key exists. The caller must handle a
     /// time in the past: EXPIRE deletes the key instead.
     pub(crate) fn set_expire_at(&mut self, key: &[u8], expire_at: Option<u64>) -> bool {
-        let (version, time_ms) = (self.version, self.now_ms());
+        let (version, time_ms) = (self.version, self.expired_by_ms());
         let database = self.changing(key);
         let is_there = database.set_expire_at(key, expire_at, version, time_ms);
         self.notify_expired();
@@ -577,7 +577,10 @@ impl<'a> WriteContext<'a> {
     #[inline]
     pub(super) fn entry_in(&self, database: u8, key: &[u8]) -> Option<&Entry> {
         charge_key(key);
-        let entry = self.state.database(database).live(key, self.now_ms());
+        let entry = self
+            .state
+            .database(database)
+            .live(key, self.expired_by_ms());
         if let (Some(entry), Some(budget)) = (entry, self.budget()) {
             budget.credit(database, entry);
         }
@@ -596,6 +599,12 @@ impl<'a> WriteContext<'a> {
     /// Returns the log time. Writes must use no other clock.
     pub(crate) fn now_ms(&self) -> u64 {
         self.state.time_ms()
+    }
+
+    /// Returns the time by which keys and fields have expired. It is the log time, except that
+    /// nothing has expired for a server that the cluster follows.
+    pub(crate) fn expired_by_ms(&self) -> u64 {
+        self.state.expired_by_ms
     }
 
     /// Returns the cluster's feature level at this entry. Behaviour that differs between releases

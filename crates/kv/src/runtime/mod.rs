@@ -7,6 +7,7 @@
 //! | `state` | the databases, and the caches of system tables |
 //! | `unit`, `budget`, `journal` | the limits of a command, transaction or script, and its undo |
 //! | `memory` | the memory limit and eviction |
+//! | `following` | the sources of a cluster that follows other servers |
 //! | `scripts`, `users` | running scripts and access rules, which can name any row |
 //! | `waits`, `trace` | the queues of waiting clients; the inner steps of a command |
 //!
@@ -16,6 +17,7 @@
 mod budget;
 mod command;
 mod context;
+mod following;
 mod journal;
 mod memory;
 mod scripts;
@@ -36,6 +38,7 @@ pub use self::command::{
 };
 pub use self::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 pub(crate) use self::context::{Replied, typed};
+pub(crate) use self::following::{LOADING, READ_ONLY};
 pub use self::memory::{EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY, OUT_OF_ROOM};
 pub use self::scripts::{Kill, KillableScript, PausedCommand, Verdict};
 pub(crate) use self::scripts::{Limits, Run, Runner};

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use siphasher::sip::SipHasher13;
 
 use super::command::CommandTable;
+use super::following::Following;
 use super::memory::MemoryLimit;
 use super::scripts::PausedScript;
 use super::trace::Trace;
@@ -47,6 +48,8 @@ pub(crate) struct State {
     secret: [u8; 16],
     /// The log time: the largest time of an applied entry.
     time_ms: u64,
+    /// The time by which keys have expired for a write: the log time, or 0 for a write of a source.
+    pub(super) expired_by_ms: u64,
     /// The index of the last entry begun.
     applied: u64,
     /// The number of commands executed in the current entry.
@@ -66,6 +69,7 @@ pub(crate) struct State {
     pub(super) work: Work,
     pub(super) unit: Unit,
     pub(super) memory: MemoryLimit,
+    pub(super) following: Following,
     pub(super) users: Users,
     pub(super) acting: Acting,
     /// The time that the last read-only script saw at this node.
@@ -89,9 +93,11 @@ impl State {
             users: Users::of(commands, system),
             settings: SettingValues::of(system),
             memory: MemoryLimit::of(system),
+            following: Following::of(system),
             databases,
             secret,
             time_ms,
+            expired_by_ms: time_ms,
             applied,
             operation: 0,
             feature_level: FEATURE_LEVEL,
@@ -136,6 +142,7 @@ impl State {
         self.applied = index;
         self.operation = 0;
         self.time_ms = self.time_ms.max(time_ms);
+        self.expired_by_ms = self.time_ms;
     }
 
     /// Counts operations of the current entry, or takes one back. They number its versions.
@@ -147,12 +154,12 @@ impl State {
     /// Removes up to [`EXPIRE_PER_ENTRY_MAX`] expired keys and fields, and reports their events.
     pub(crate) fn expire_due(&mut self, expired: &mut Vec<(KeyEvent, u8, Key)>) {
         let version = self.current_version();
-        let mut left = EXPIRE_PER_ENTRY_MAX;
+        let (mut left, first) = (EXPIRE_PER_ENTRY_MAX, self.first_expiring_database());
         while left > 0 {
             let due =
                 |(_, database): &(u8, &mut Database)| database.next_expiry().unwrap_or(u64::MAX);
             // On a tie, the lower database number wins.
-            let databases = (0..).zip(&mut self.databases);
+            let databases = (0..).zip(&mut self.databases).skip(first);
             let Some((number, database)) = databases.min_by_key(due) else {
                 return;
             };
@@ -164,6 +171,14 @@ impl State {
             let events = removed.events.iter();
             let events = events.map(|event| (*event, number, removed.key.clone()));
             expired.extend(events);
+        }
+    }
+
+    /// Returns the first database whose expired keys entries remove. A source deletes its own.
+    pub(crate) fn first_expiring_database(&self) -> usize {
+        match self.follows() {
+            true => SYSTEM_DATABASE.into(),
+            false => 0,
         }
     }
 
@@ -230,6 +245,7 @@ impl State {
     pub(super) fn reload_caches(&mut self) {
         self.users = Users::of(self.commands, self.system());
         self.reload_settings();
+        self.reload_sources();
         *self.functions.get_mut() = Catalogue::default();
     }
 

@@ -5,8 +5,9 @@ use resp::Encoder;
 use super::Store;
 use super::unit::Ending;
 use crate::runtime::{
-    Bound, Budget, CommandSpec, Effects, Estimate, FEATURE_LEVEL, Handler, ReadContext, ReadEnv,
-    ReadHandler, ReadOutcome, Trace, WriteOutcome, argument_steps, error_text,
+    Bound, Budget, CommandFlags, CommandSpec, Effects, Estimate, FEATURE_LEVEL, Handler, LOADING,
+    ReadContext, ReadEnv, ReadHandler, ReadOutcome, Trace, WriteOutcome, argument_steps,
+    error_text,
 };
 use crate::syntax::errors;
 use crate::system::{DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY};
@@ -37,7 +38,22 @@ impl Store {
     /// A request above the cluster's feature level also gets an error. The first release skips it,
     /// so this release must skip and count it identically, or key versions would diverge. Only a
     /// gateway of the first release proposes one, because it does not recognise newer arguments.
+    #[inline]
     pub fn write(
+        &mut self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        effects: &mut dyn Effects,
+        out: &mut Encoder<'_>,
+    ) -> WriteOutcome {
+        match self.state.follows() {
+            false => self.execute_write(spec, database, args, effects, out),
+            true => self.write_while_following(spec, database, args, effects, out),
+        }
+    }
+
+    pub(super) fn execute_write(
         &mut self,
         spec: &CommandSpec,
         database: u8,
@@ -143,6 +159,10 @@ impl Store {
         };
         if database >= DATABASE_COUNT {
             out.error(errors::DATABASE_OUT_OF_RANGE);
+            return ReadOutcome::Done;
+        }
+        if self.state.is_loading() && !spec.flags.contains(CommandFlags::LOADING) {
+            out.error(LOADING);
             return ReadOutcome::Done;
         }
         let is_script = matches!(spec.bound, Bound::Script);

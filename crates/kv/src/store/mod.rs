@@ -3,6 +3,7 @@
 //! `execute` runs a command, and `unit` ends it. `waits` then serves the waiting clients.
 
 mod execute;
+mod following;
 mod limits;
 mod parts;
 mod scripts;
@@ -158,7 +159,7 @@ impl Store {
     /// Returns the earliest expiry of any key or field. When the leader's clock reaches it, an
     /// entry must advance the log time.
     pub fn next_expiry(&self) -> Option<u64> {
-        self.databases()
+        self.databases()[self.state.first_expiring_database()..]
             .iter()
             .filter_map(Database::next_expiry)
             .min()

@@ -52,7 +52,7 @@ impl Store {
     /// Every EVAL goes through the log, but a script that declares `no-writes` may run.
     pub fn is_paused_as_write(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
         let flags = match (spec.container, spec.name) {
-            ("script", "load") => return false,
+            ("script", "load") | ("", "replicaof" | "slaveof") => return false,
             // Redis holds it back because it may store the estimate.
             ("", "pfcount") => return true,
             ("", "eval") => declared_flags(args[1]),

@@ -35,6 +35,7 @@ impl Store {
     /// turn if it pauses.
     pub fn end_transaction(&mut self, effects: &mut dyn Effects) -> WriteOutcome {
         self.state.set_transaction(false);
+        self.state.end_step(None);
         if self.ending.take() != Some(Ending::Serve) {
             if !self.state.commit(effects, true) {
                 return self.pause_at(Ending::Commit);

@@ -11,6 +11,7 @@ mod parcel;
 mod room;
 pub(crate) mod scripts;
 mod settings;
+mod sources;
 mod table;
 pub(crate) mod tables;
 mod wait;
@@ -30,6 +31,7 @@ pub use self::settings::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, MAXMEMORY,
     MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting,
 };
+pub use self::sources::{Link, Phase, Progress, Slots, Source, StreamPosition};
 pub(crate) use self::table::{Decimal, System, Table, TableKey, TableValue};
 pub(crate) use self::wait::Record;
 pub use self::wait::WaitId;

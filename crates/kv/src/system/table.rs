@@ -104,7 +104,7 @@ impl TableKey for WaitId {
     }
 }
 
-/// A node's id, in decimal digits.
+/// A node's id or an index, in decimal digits.
 impl TableKey for u64 {
     fn append_to(&self, name: &mut Name) {
         name.extend_from_slice(itoa::Buffer::new().format(*self).as_bytes());

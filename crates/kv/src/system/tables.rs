@@ -4,6 +4,7 @@
 
 use super::room::MemoryRoom;
 use super::settings::CONFIGURED_PREFIX;
+use super::sources::Source;
 use super::table::{Decimal, Table};
 use super::wait::WaitId;
 
@@ -47,6 +48,11 @@ pub(crate) const USER_FILES: Table<Cluster, (), [u8]> = Table::new("users:files"
 pub(crate) const USER_FILE_NAMES: Table<Cluster, (), [u8]> = Table::new("users:file-names");
 /// The tokens of the latest resets of the default user, the newest last.
 pub(crate) const USER_RESETS: Table<Cluster, (), [u8]> = Table::new("users:resets");
+
+/// The servers that the cluster follows, numbered from 0.
+pub(crate) const SOURCES: Table<Cluster, u64, Source> = Table::new("source:");
+/// The settings with which links connect to them, by name.
+pub(crate) const SOURCE_LOGIN: Table<Cluster, [u8], [u8]> = Table::new("source-login:");
 
 /// The [`Record`](super::Record) of each waiting command.
 pub(crate) const WAITS: Table<Slot, WaitId, [u8]> = Table::new("wait:");

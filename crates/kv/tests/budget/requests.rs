@@ -17,6 +17,8 @@ pub(crate) fn commands() -> impl Iterator<Item = &'static CommandSpec> {
         .all()
         .flat_map(|spec| spec.subcommands.iter().chain([spec]))
         .filter(|spec| !matches!(spec.handler, Handler::Session) && spec.refusal.is_none())
+        // These choose the sources of the cluster, and touch no key.
+        .filter(|spec| !matches!(spec.name, "replicaof" | "slaveof" | "follow" | "sources"))
 }
 
 /// Returns `count` requests that the command accepts, and one that it refuses if there was one.

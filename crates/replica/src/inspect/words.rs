@@ -47,6 +47,10 @@ impl<'a> LoggedCommand<'a> {
             return Vec::from_iter(text.split(' ').map(|word| Cow::Owned(word.into())));
         }
         let words = words.skip(name.split(' ').count());
+        let is_password = |word: &&[u8]| word.eq_ignore_ascii_case(b"masterauth");
+        if name == "QUORATE SET" && self.args.iter().any(is_password) {
+            return vec![Cow::Borrowed(b"masterauth"), Cow::Borrowed(b"(redacted)")];
+        }
         if self.id != CHANGE.id || name == "ACL DELUSER" {
             return words.collect();
         }

@@ -75,6 +75,36 @@ pub(crate) fn peer_port(config: &Config) -> Result<Option<PeerTls>, ServeError> 
     }))
 }
 
+/// TLS of a link to a server that the cluster follows. As in Redis, the link trusts `tls-ca` and
+/// shows the certificate of the client port.
+pub(crate) fn source_link(
+    ca: &Path,
+    identity: Option<(&Path, &Path)>,
+) -> Result<Arc<rustls::ClientConfig>, ServeError> {
+    let verifier = server_verifier(
+        certificates("tls-ca", ca)?,
+        roots("tls-ca", ca)?,
+        provider(),
+    )
+    .map_err(|error| refuse("tls-ca", ca, &error))?;
+    let builder = rustls::ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| refuse("tls-ca", ca, &error))?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
+    let Some((cert, key)) = identity else {
+        return Ok(Arc::new(builder.with_no_client_auth()));
+    };
+    let (chain, private) = (
+        certificates("tls-cert", cert)?,
+        private_key("tls-key", key)?,
+    );
+    let client = builder.with_client_auth_cert(chain, private);
+    client
+        .map(Arc::new)
+        .map_err(misfit(("tls-cert", cert), ("tls-key", key)))
+}
+
 /// Judges this node's peer certificate as other nodes with the same `peer-tls-ca` would: by
 /// authority, peer host, purposes and the clock.
 pub(crate) fn verify_peer_certificate(config: &Config) -> Result<(), ServeError> {

@@ -35,6 +35,7 @@ use crate::config::reload::Reload;
 use crate::config::user_files::UserFiles;
 use crate::disk::{Completion, Disk, OnFailure};
 use crate::error::ServeError;
+use crate::follow::Links;
 use crate::net::tokens::Source;
 use crate::os::clock::Clock;
 use crate::os::memory_warning::MemoryWarning;
@@ -105,6 +106,7 @@ pub(crate) struct Parts {
     pub(crate) client_listeners: Vec<Listener>,
     pub(crate) peers: Peers,
     pub(crate) peer_listeners: Vec<Listener>,
+    pub(crate) links: Links,
     pub(crate) disk: Disk,
     pub(crate) snapshots: Snapshots,
     pub(crate) renewal: Renewal,
@@ -231,7 +233,9 @@ impl Reactor {
         self.receive(now)?;
         self.complete(now)?;
         self.tick(now);
+        self.parts.links.send_steps(now, &mut self.parts.replica);
         self.carry_out(now)?;
+        self.parts.links.supervise(now, &mut self.parts.replica);
         self.publish(now);
         Ok(self.poll_stop(now))
     }

@@ -34,6 +34,7 @@ use crate::data_dir::ownership;
 use crate::data_dir::receipt::Receipts;
 use crate::disk::{Disk, DiskMetrics, GuardedVfs, OnFailure};
 use crate::error::ServeError;
+use crate::follow::Links;
 use crate::net::tokens::Source;
 use crate::net::transport::PeerTls;
 use crate::os::clock::{Clock, wall_ms};
@@ -280,6 +281,7 @@ impl Server {
             .registry()
             .try_clone()
             .map_err(ServeError::system("share the event queue"))?;
+        let links = Links::new(config, Arc::clone(&waker), drawn.process);
         let peers = Peers::new(
             peer_settings(
                 config,
@@ -330,6 +332,7 @@ impl Server {
             client_listeners,
             peers,
             peer_listeners: register(&poll, bound.peers, |_| Source::PeerListener)?,
+            links,
             disk,
             snapshots,
             renewal: Renewal::start(config, certificate_metrics)

@@ -71,6 +71,8 @@ pub struct NodeInfo {
     pub(super) certificate_expiry_seconds: Option<u64>,
     /// True if its executable was replaced after its start, as by a package upgrade.
     pub(super) is_program_replaced: bool,
+    /// The failed link to a server that the cluster follows, with the reason.
+    pub(super) failed_source: Option<String>,
     /// Newest first.
     pub(super) events: Vec<Event>,
     pub(super) load: Load,
@@ -165,6 +167,7 @@ impl NodeInfo {
             is_evicting: number("node_keys_evicted").unwrap_or(0) > 0
                 && text("node_can_evict") != "0",
             certificate_expiry_seconds: number("node_certificate_expiry"),
+            failed_source: fields.get("failed_source").map(|it| (*it).to_owned()),
             is_program_replaced: text("node_program_replaced") == "1",
             events: numbered("event_")
                 .filter_map(|(_, value)| Event::parse(value))

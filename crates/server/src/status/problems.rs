@@ -77,6 +77,7 @@ impl Status {
             problems.extend(clock(node));
         }
         problems.extend(self.authority().and_then(memory));
+        problems.extend(self.authority().and_then(failed_source));
         problems.extend(self.long_scripts());
         problems.extend(self.unfinished_upgrade());
         problems.sort_by_key(|problem| problem.severity);
@@ -322,6 +323,14 @@ fn clock(node: &NodeInfo) -> Option<Problem> {
         ),
         "On its machine",
         "timedatectl set-ntp true",
+    ))
+}
+
+fn failed_source(node: &NodeInfo) -> Option<Problem> {
+    Some(Severity::Alarm.problem(
+        format!("the link to {}", node.failed_source.as_ref()?),
+        "The cluster lacks that source's latest writes. Remove the cause, and repeat REPLICAOF",
+        "quorate cli quorate sources",
     ))
 }
 

@@ -101,7 +101,7 @@ fn wrong_arguments(args: &[&[u8]]) -> Vec<u8> {
 }
 
 /// Removes all libraries.
-fn forget_all(context: &mut WriteContext<'_>) {
+pub(super) fn forget_all(context: &mut WriteContext<'_>) {
     let names = context.state().functions().names();
     for name in names {
         forget(context, &name);

@@ -6,3 +6,4 @@ pub(super) mod pubsub;
 pub(super) mod quorate;
 pub(super) mod scripting;
 pub(super) mod server;
+pub(super) mod sources;

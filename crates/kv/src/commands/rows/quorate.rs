@@ -37,4 +37,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(750, "quorate", -2)
                 "key count serialized-value",
             )
             .writes(dump::upload),
+        super::sources::FOLLOW,
+        super::sources::SOURCES,
     ])];

@@ -403,4 +403,10 @@ impl CommandSpec {
     pub fn is_write(&self) -> bool {
         matches!(self.handler, Handler::Write(_))
     }
+
+    /// Returns true if the command goes through the log, and does not administer the cluster.
+    pub fn is_data_write(&self) -> bool {
+        let administers = self.flags.contains(CommandFlags::ADMIN) && self.key_specs.is_empty();
+        self.is_write() && !administers
+    }
 }

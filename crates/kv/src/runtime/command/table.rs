@@ -117,6 +117,15 @@ impl CommandTable {
         table
     }
 
+    /// Adds commands that are found only by their numbers, so that no client can send them.
+    pub(crate) const fn with_unnamed(mut self, mut rows: &[&'static CommandSpec]) -> CommandTable {
+        while let [row, rest @ ..] = rows {
+            self.insert_id(row);
+            rows = rest;
+        }
+        self
+    }
+
     pub(crate) const fn find(&self, name: &[u8]) -> Option<&'static CommandSpec> {
         self.by_name[self.slot(name)]
     }

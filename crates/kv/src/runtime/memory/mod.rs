@@ -131,6 +131,7 @@ impl State {
 
     pub(crate) fn needs_eviction(&self) -> bool {
         self.exceeds_maxmemory()
+            && !self.follows()
             && (0..DATABASE_COUNT).any(|number| self.candidate_count(number) > 0)
     }
 
@@ -230,7 +231,7 @@ impl State {
     }
 
     fn evict_one(&mut self) -> Option<(u8, Key)> {
-        if self.memory.evictions_left == 0 || !self.exceeds_maxmemory() {
+        if self.memory.evictions_left == 0 || !self.exceeds_maxmemory() || self.follows() {
             return None;
         }
         let (number, key) = self.choose_victim()?;

@@ -13,8 +13,8 @@ use crate::data::{Position, SLOT_COUNT};
 use crate::runtime::budget::Limit;
 use crate::runtime::error_text;
 use crate::runtime::{
-    Budget, CommandFlags, CommandSpec, Handler, ReadContext, ReadEnv, State, WriteContext,
-    argument_steps,
+    Budget, CommandFlags, CommandSpec, Handler, READ_ONLY, ReadContext, ReadEnv, State,
+    WriteContext, argument_steps,
 };
 use crate::syntax::{errors, parse_integer};
 use crate::system::DATABASE_COUNT;
@@ -398,6 +398,9 @@ impl Target for Applied<'_, '_> {
     ) {
         if self.is_read_only {
             return out.error("ERR Write commands are not allowed from read-only scripts.");
+        }
+        if self.state().is_read_only_for(spec) {
+            return out.error(READ_ONLY);
         }
         if self.state().refuses_script_write(spec, database, args) {
             return out.error(self.state().memory_error());

@@ -15,6 +15,9 @@ impl Store {
 
     /// Runs a waiting read again. Returns false if it keeps waiting, and writes nothing then.
     pub fn read_again(&self, wait: &ReadWait, out: &mut Encoder<'_>) -> bool {
+        if self.is_loading() {
+            return false;
+        }
         let args: Vec<&[u8]> = wait.args.iter().map(Vec::as_slice).collect();
         let env = ReadEnv {
             wall_ms: self.time_ms(),

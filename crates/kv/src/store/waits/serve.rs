@@ -21,6 +21,10 @@ const ENDED_PER_ENTRY_MAX: usize = 1_000;
 /// The reply to a client that CLIENT UNBLOCK … ERROR frees.
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
+/// The reply to a client that waits when the cluster begins to follow another server.
+const FOLLOWS: &str =
+    "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
+
 /// The steps of trying a wait, apart from its command.
 const ATTEMPT_STEPS: u64 = 50;
 
@@ -59,14 +63,31 @@ impl Store {
                 _ => break,
             }
         }
+        for wait in self.waits_of_follower(ENDED_PER_ENTRY_MAX) {
+            self.end_wait(wait, effects, |out| out.error(FOLLOWS));
+        }
         // Keys may have expired.
         self.serve_waits(effects);
     }
 
     /// Returns the earliest deadline. When it is due, an entry must advance the log time.
     pub fn next_wait_end(&self) -> Option<u64> {
+        if !self.waits_of_follower(1).is_empty() {
+            return Some(0);
+        }
         let first = self.waits.deadlines.first();
         first.map(|(until_ms, _)| *until_ms)
+    }
+
+    /// Returns waits that must end because the cluster follows another server.
+    #[inline]
+    fn waits_of_follower(&self, count_max: usize) -> Vec<WaitId> {
+        if !self.state.follows() {
+            return Vec::new();
+        }
+        let waits = self.waiting_gateways().flat_map(|it| self.waits_of(it));
+        let waiting = waits.filter(|(_, is_set_aside)| !is_set_aside);
+        waiting.map(|(wait, _)| wait).take(count_max).collect()
     }
 
     /// The nodes whose clients wait, or have elements set aside for them.
@@ -223,6 +244,10 @@ impl Store {
         may_pause: bool,
         effects: &mut dyn Effects,
     ) -> Tried {
+        if self.state.follows() {
+            // The elements belong to the source. The next entry ends the wait.
+            return Tried::FoundNothing;
+        }
         let (wait, client) = (attempt.cursor.wait, attempt.client);
         let bytes = self.record_bytes(wait).unwrap_or_default();
         // A wait for several keys may have been served through another one.
@@ -313,10 +338,12 @@ impl Store {
         }
     }
 
-    /// Puts a record's elements back. They are discarded if their key has another type by now.
+    /// Puts a record's elements back. They are discarded if their key has another type by now, or if
+    /// a source has replaced the data.
     pub(super) fn return_parcel(&mut self, record: &[u8], effects: &mut dyn Effects) {
         if let Some(record) = Record::decode(record)
             && record.database < DATABASE_COUNT
+            && !self.state.has_copied()
             && let Some(parcel) = record.parcel
         {
             let version = self.state.current_version();

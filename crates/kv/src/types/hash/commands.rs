@@ -23,7 +23,7 @@ fn set_all(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>
         out.error(errors::wrong_number_of_arguments(&name));
         return None;
     }
-    let now_ms = context.now_ms();
+    let now_ms = context.expired_by_ms();
     let (pairs, _) = args[2..].as_chunks::<2>();
     let (mut task, mut added) = context.task::<usize>();
     let set = |hash: &mut HashValue, part: Range<usize>| {
@@ -54,7 +54,7 @@ pub(crate) fn hmset(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
 
 /// `HSETNX key field value`
 pub(crate) fn hsetnx(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let now_ms = context.now_ms();
+    let now_ms = context.expired_by_ms();
     let updated = context.update(args[1], out, |hash: &mut HashValue| {
         let is_new = hash.at(now_ms).get(args[2]).is_none();
         if is_new {
@@ -69,7 +69,7 @@ pub(crate) fn hsetnx(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 
 /// `HDEL key field [field ...]`
 pub(crate) fn hdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let now_ms = context.now_ms();
+    let now_ms = context.expired_by_ms();
     context.update_each(args, HDEL, out, |hash: &mut HashValue, field| {
         hash.remove(field, now_ms)
     });
@@ -78,7 +78,7 @@ pub(crate) fn hdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
 /// `HGETDEL key FIELDS numfields field [field ...]`, of Redis 8.
 pub(crate) fn hgetdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let fields = or_reply!(out, named_fields(&args[2..]));
-    let now_ms = context.now_ms();
+    let now_ms = context.expired_by_ms();
     update_fields(context, args[1], fields, HDEL, out, |hash, field, out| {
         reply(hash.at(now_ms).get(field), out);
         hash.remove(field, now_ms)

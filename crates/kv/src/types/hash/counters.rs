@@ -9,7 +9,7 @@ use crate::syntax::{Extended, errors, or_reply, parse_integer};
 /// `HINCRBY key field increment`
 pub(crate) fn hincrby(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let increment = or_reply!(out, parse_integer(args[3]).ok_or(errors::NOT_AN_INTEGER));
-    let now_ms = context.now_ms();
+    let now_ms = context.expired_by_ms();
     let updated = context.update(args[1], out, |hash: &mut HashValue| {
         let before = hash.at(now_ms).get(args[2]);
         let Some(before) = before.map_or(Some(0), parse_integer) else {
@@ -36,7 +36,7 @@ pub(crate) fn hincrbyfloat(context: &mut WriteContext<'_>, args: &[&[u8]], out: 
     if increment.is_infinite() {
         return out.error("ERR value is NaN or Infinity");
     }
-    let now_ms = context.now_ms();
+    let now_ms = context.expired_by_ms();
     let updated = context.update(args[1], out, |hash: &mut HashValue| {
         let before = hash.at(now_ms).get(args[2]);
         let Some(before) = Extended::parse(before.unwrap_or(b"0")) else {

@@ -97,7 +97,7 @@ pub(crate) fn hpersist(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
         return;
     }
     let fields = or_reply!(out, named_fields(&args[2..]));
-    let now_ms = context.now_ms();
+    let now_ms = context.expired_by_ms();
     update_fields(
         context,
         args[1],
@@ -141,7 +141,7 @@ fn expire(
         }
         Err(error) => return out.error(error),
     };
-    let now_ms = context.now_ms();
+    let now_ms = context.expired_by_ms();
     let (event, success) = match time > now_ms {
         true => (HEXPIRE, CHANGED),
         false => (HDEL, DELETED),

@@ -40,8 +40,8 @@ pub(crate) fn hgetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     if let Err(Replied) = context.lookup::<HashValue>(args[1], out) {
         return;
     }
-    let now_ms = context.now_ms();
-    let (expiry, first) = match unit_of(args[2], now_ms) {
+    let now_ms = context.expired_by_ms();
+    let (expiry, first) = match unit_of(args[2], context.now_ms()) {
         Some((unit, base_ms)) => match parse_time("hgetex", args[3], unit, base_ms) {
             Ok(time) => (Expiry::At(time), 4),
             Err(error) => return out.error(error),
@@ -138,8 +138,8 @@ fn parse_pairs<'a>(args: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], String> {
 /// `HSETEX key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds |
 /// KEEPTTL] FIELDS numfields field value [field value ...]`
 pub(crate) fn hsetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let now_ms = context.now_ms();
-    let setting = or_reply!(out, Setting::parse(&args[2..], now_ms));
+    let now_ms = context.expired_by_ms();
+    let setting = or_reply!(out, Setting::parse(&args[2..], context.now_ms()));
     let (pairs, _) = setting.pairs.as_chunks::<2>();
     let (mut task, ()) = context.task();
     let mut is_refused = Ok(false);

@@ -168,7 +168,7 @@ pub(crate) fn getex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
     };
     reply_string(value, out);
     match time {
-        Some(time) if time <= now_ms => {
+        Some(time) if time <= context.expired_by_ms() => {
             context.remove(KeyEvent::DEL, key);
         }
         Some(time) => {

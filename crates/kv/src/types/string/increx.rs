@@ -262,7 +262,7 @@ fn count(
     let has_expiry = entry.is_some_and(|entry| entry.expire_at().is_some());
     let (expiry, event) = match expire_at {
         Some(_) if increment.keeps_expiry && has_expiry => (Expiry::Keep, None),
-        Some(time) if time <= context.now_ms() => {
+        Some(time) if time <= context.expired_by_ms() => {
             context.remove(KeyEvent::DEL, key);
             return Ok(counted.reply);
         }

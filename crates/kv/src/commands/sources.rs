@@ -1,0 +1,298 @@
+//! The commands that choose the cluster's sources, and the commands of their links.
+
+use resp::Encoder;
+
+use super::{dump, functions};
+use crate::data::{Key, KeyEvent, Position};
+use crate::runtime::{ReadContext, State, WriteContext};
+use crate::syntax::{errors, or_reply, parse_integer};
+use crate::system::{DATABASE_COUNT, Link, Phase, Progress, Slots, Source, tables};
+use crate::work::meter;
+
+/// The lowest feature level at which a cluster can follow.
+pub(super) const LEVEL: u32 = 5;
+
+/// The settings with which links connect. CONFIG SET writes them into the log.
+pub const LOGIN_SETTINGS: [&str; 3] = ["masterauth", "masteruser", "tls-replication"];
+
+/// The most sources. Redis advises against clusters of more nodes.
+const SOURCES_MAX: usize = 1_000;
+
+/// The longest host name, user name or password.
+const TEXT_BYTES_MAX: usize = 1 << 10;
+
+/// The most keys that one step deletes from the slots of a source.
+const CLEARED_KEYS_MAX: usize = 2_000;
+
+const INCOMPLETE: &str = "ERR the full copy is incomplete, so the cluster still follows; wait for it, \
+    or keep the partial data with QUORATE FOLLOW ABORT";
+
+/// A source as a client names it: its host, port and slots.
+type Named = (String, u16, Slots);
+
+/// `REPLICAOF <host port | NO ONE>`
+pub(crate) fn replicaof(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let is_end = args[1].eq_ignore_ascii_case(b"no") && args[2].eq_ignore_ascii_case(b"one");
+    let named = match is_end {
+        true if context.state().is_loading() => return out.error(INCOMPLETE),
+        true => Vec::new(),
+        false => vec![or_reply!(out, parse(args[1], args[2], Slots::all()))],
+    };
+    replace_sources(context, named);
+    out.ok();
+}
+
+/// `QUORATE FOLLOW <ABORT | host port slots [host port slots ...]>`
+pub(crate) fn follow(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let named = match &args[2..] {
+        [word] if word.eq_ignore_ascii_case(b"abort") => Vec::new(),
+        words => or_reply!(out, parse_masters(words)),
+    };
+    replace_sources(context, named);
+    out.ok();
+}
+
+fn parse_masters(words: &[&[u8]]) -> Result<Vec<Named>, &'static str> {
+    const SLOTS: &str =
+        "ERR the sources must serve each slot from 0 to 16383 once; write slots as 0-99,200";
+    let (triples, []) = words.as_chunks::<3>() else {
+        return Err(errors::SYNTAX);
+    };
+    if triples.len() > SOURCES_MAX {
+        return Err("ERR a cluster follows at most 1000 sources");
+    }
+    let (mut named, mut served) = (Vec::new(), Vec::new());
+    for [host, port, slots] in triples {
+        let slots = Slots::parse(slots).ok_or(SLOTS)?;
+        served.extend_from_slice(slots.ranges());
+        served = Slots::of_ranges(served).ok_or(SLOTS)?.ranges().to_vec();
+        named.push(parse(host, port, slots)?);
+    }
+    (served == Slots::all().ranges())
+        .then_some(named)
+        .ok_or(SLOTS)
+}
+
+fn parse(host: &[u8], port: &[u8], slots: Slots) -> Result<Named, &'static str> {
+    let port = parse_integer(port).and_then(|port| u16::try_from(port).ok());
+    let port = port
+        .filter(|port| *port > 0)
+        .ok_or("ERR Invalid master port")?;
+    let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b".-_:%".contains(byte);
+    if !(1..=TEXT_BYTES_MAX).contains(&host.len()) || !host.iter().all(is_allowed) {
+        return Err("ERR Invalid master host: give a host name or an IP address");
+    }
+    Ok((String::from_utf8_lossy(host).into_owned(), port, slots))
+}
+
+/// A new source inherits the position of the old one with the same slots. So a replica that has
+/// replaced its master continues without a full copy. A working link is left alone.
+fn replace_sources(context: &mut WriteContext<'_>, named: Vec<Named>) {
+    let old = context.state().sources().to_vec();
+    let first_phase = match context.state().has_copied() {
+        true => Phase::Clearing,
+        false => Phase::Waiting,
+    };
+    for index in named.len()..old.len() {
+        context.delete(&tables::SOURCES, &(index as u64));
+    }
+    for (index, (host, port, slots)) in named.into_iter().enumerate() {
+        let is_running = |it: &Source| {
+            (&it.host, it.port, &it.slots) == (&host, port, &slots) && it.progress.link == Link::Up
+        };
+        if old.get(index).is_some_and(is_running) {
+            continue;
+        }
+        let before = old.iter().find(|source| source.slots == slots);
+        let progress = Progress {
+            token: context.seed(index as u64),
+            cluster: 0,
+            phase: before.map_or(first_phase, |source| source.progress.phase),
+            link: Link::Connecting,
+        };
+        let source = Source {
+            host,
+            port,
+            slots,
+            progress,
+            changed_ms: context.now_ms(),
+        };
+        context.put(&tables::SOURCES, &(index as u64), &source);
+    }
+    context.state_mut().reload_sources();
+}
+
+/// Returns true if these names and values of a CONFIG SET are all [`LOGIN_SETTINGS`].
+pub fn is_login(pairs: &[&[u8]]) -> bool {
+    let is_known = |name: &[u8]| {
+        let mut known = LOGIN_SETTINGS.iter();
+        known.any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+    };
+    matches!(pairs.as_chunks::<2>(), (pairs, []) if pairs.iter().all(|[name, _]| is_known(name)))
+}
+
+/// Executes a `QUORATE SET` of [`LOGIN_SETTINGS`]. Returns false for any other.
+pub(super) fn set_login(
+    context: &mut WriteContext<'_>,
+    pairs: &[&[u8]],
+    out: &mut Encoder<'_>,
+) -> bool {
+    if context.feature_level() < LEVEL || !is_login(pairs) {
+        return false;
+    }
+    let mut changes = Vec::new();
+    for pair in pairs.chunks_exact(2) {
+        let name = String::from_utf8_lossy(pair[0]).to_ascii_lowercase();
+        let value = match (name.as_str(), pair[1]) {
+            ("tls-replication", word) if word.eq_ignore_ascii_case(b"yes") => Ok(&b"yes"[..]),
+            ("tls-replication", word) if word.eq_ignore_ascii_case(b"no") => Ok(&b""[..]),
+            ("tls-replication", _) => Err("argument must be 'yes' or 'no'"),
+            (_, text) if text.len() > TEXT_BYTES_MAX => Err("argument has more than 1024 bytes"),
+            (_, text) => Ok(text),
+        };
+        match value {
+            Ok(value) => changes.push((name, value)),
+            Err(reason) => {
+                out.error(format!(
+                    "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
+                ));
+                return true;
+            }
+        }
+    }
+    for (name, value) in changes {
+        match value {
+            [] => _ = context.delete(&tables::SOURCE_LOGIN, name.as_bytes()),
+            value => context.put(&tables::SOURCE_LOGIN, name.as_bytes(), value),
+        }
+    }
+    out.ok();
+    true
+}
+
+/// `QUORATE SOURCES`
+pub(crate) fn list(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let sources = context.state().sources();
+    out.array(sources.len());
+    for source in sources {
+        let Progress { phase, link, .. } = &source.progress;
+        let id = phase.position().map(|position| position.replication_id);
+        let (keys, bytes) = match *phase {
+            Phase::Copying { keys, bytes } => (keys, bytes),
+            _ => (0, 0),
+        };
+        let (address, slots) = (source.address(), source.slots.text());
+        let texts = [
+            ("address", address.as_bytes()),
+            ("slots", slots.as_bytes()),
+            ("phase", phase.name().as_bytes()),
+            ("link", link.name().as_bytes()),
+            ("error", link.reason().as_bytes()),
+            ("replication-id", id.as_ref().map_or(&[], |id| &id[..])),
+        ];
+        let numbers = [
+            ("offset", phase.offset()),
+            ("copied-keys", keys.cast_signed()),
+            ("copied-bytes", bytes.cast_signed()),
+        ];
+        out.map(texts.len() + numbers.len());
+        for (name, text) in texts {
+            out.bulk(name.as_bytes());
+            out.bulk(text);
+        }
+        for (name, number) in numbers {
+            out.bulk(name.as_bytes());
+            out.integer(number);
+        }
+    }
+}
+
+/// Returns the arguments of a [`STEP`](crate::following::STEP) that begins a transaction, or of a
+/// [`REPORT`](crate::following::REPORT). Both replace the progress of the source at `index`, if its token is `expected`.
+pub fn advance_args(index: usize, expected: u64, next: &Progress) -> [Vec<u8>; 5] {
+    let [index, expected] = [index as u64, expected].map(|number| number.to_string().into());
+    [vec![], b"ADVANCE".into(), index, expected, next.encode()]
+}
+
+/// Executes a [`REPORT`](crate::following::REPORT).
+pub(crate) fn report(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let is_advanced = advance(context, args).is_some();
+    context.state_mut().reload_sources();
+    out.integer(is_advanced.into());
+}
+
+/// Executes a [`STEP`](crate::following::STEP).
+pub(crate) fn step(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let open = context.state().open_step().map(|step| step.source);
+    match (open, args) {
+        (Some(index), [_, b"CLEAR", _]) => clear(context, index),
+        (Some(_), [_, b"EXTEND", key, payload]) => return dump::extend(context, key, payload, out),
+        (Some(_), _) => return out.error(errors::SYNTAX),
+        (None, _) if !context.state().is_in_transaction() => return out.error(errors::SYNTAX),
+        (None, _) => match advance(context, args) {
+            Some((index, token)) => context.state_mut().begin_step(index, token),
+            None => context.work().stop("ERR the step is outdated".to_owned()),
+        },
+    }
+    out.ok();
+}
+
+/// Executes [`advance_args`]. Returns the index and the new token, or `None` if the token has changed.
+fn advance(context: &mut WriteContext<'_>, args: &[&[u8]]) -> Option<(usize, u64)> {
+    let [_, b"ADVANCE", index, expected, progress] = args else {
+        return None;
+    };
+    let number = |digits| std::str::from_utf8(digits).ok()?.parse::<u64>().ok();
+    let index = number(index)?;
+    let mut source = tables::SOURCES.get(context.state().system(), &index)?;
+    if source.progress.token != number(expected)? {
+        return None;
+    }
+    source.progress = Progress::decode(progress)?;
+    source.changed_ms = context.now_ms();
+    context.put(&tables::SOURCES, &index, &source);
+    Some((index as usize, source.progress.token))
+}
+
+/// Deletes old keys of a source. Once none is left, the source is ready for its copy.
+fn clear(context: &mut WriteContext<'_>, index: usize) {
+    let stored = tables::SOURCES.get(context.state().system(), &(index as u64));
+    let Some(mut source) = stored else { return };
+    let mut others = context.state().sources().iter().enumerate();
+    let is_first = others.all(|(other, it)| {
+        other == index || matches!(it.progress.phase, Phase::Waiting | Phase::Clearing)
+    });
+    if is_first {
+        context.state_mut().flush(0..DATABASE_COUNT);
+        context.notify_databases();
+        functions::forget_all(context);
+    } else {
+        // The layout of the keyspace differs between replicas, so the search is not charged.
+        let keys = meter::free(|| first_keys(context.state(), &source.slots));
+        for (database, key) in &keys {
+            context.in_database(*database).remove(KeyEvent::DEL, key);
+        }
+        if !keys.is_empty() {
+            return;
+        }
+    }
+    source.progress.phase = Phase::Copying { keys: 0, bytes: 0 };
+    context.put(&tables::SOURCES, &(index as u64), &source);
+}
+
+/// Returns up to [`CLEARED_KEYS_MAX`] keys of these slots, with their databases.
+fn first_keys(state: &State, slots: &Slots) -> Vec<(u8, Key)> {
+    let mut found = Vec::new();
+    for (number, database) in (0..).zip(state.numbered()) {
+        let keys = database.keys();
+        for range in slots.ranges().iter().filter(|_| keys.key_count() > 0) {
+            let first = Position::of_slot(*range.start()).expect("a slot of a source");
+            let end = Position::of_slot(range.end() + 1);
+            let entries = keys.entries_from(first);
+            let entries = entries.take_while(|(position, _)| end.is_none_or(|end| *position < end));
+            let entries = entries.take(CLEARED_KEYS_MAX - found.len());
+            found.extend(entries.map(|(_, entry)| (number, entry.key.clone())));
+        }
+    }
+    found
+}

@@ -1,0 +1,119 @@
+//! Executes writes while the cluster follows other servers: see [`crate::following`].
+
+use resp::{Encoder, Protocol};
+
+use super::Store;
+use crate::data::key_slot;
+use crate::runtime::{Bound, CommandSpec, Effects, LOADING, READ_ONLY, WriteOutcome, command_keys};
+use crate::system::{Source, tables};
+
+/// The bytes of a reply that are enough to tell an error.
+const REPLY_BYTES_MAX: usize = 1 << 10;
+
+/// The most bytes of a key that a failure shows.
+const KEY_BYTES_SHOWN: usize = 64;
+
+impl Store {
+    /// Returns the servers that the cluster follows. A step that is still being applied does not show.
+    #[inline]
+    pub fn sources(&self) -> &[Source] {
+        self.state.sources()
+    }
+
+    /// Returns true while a full copy is incomplete.
+    pub fn is_loading(&self) -> bool {
+        self.state.is_loading()
+    }
+
+    /// Returns one of the [`LOGIN_SETTINGS`](crate::following::LOGIN_SETTINGS), if it is set.
+    pub fn source_login(&self, name: &str) -> Option<Vec<u8>> {
+        tables::SOURCE_LOGIN.get(self.state.system(), name.as_bytes())
+    }
+
+    /// Returns the reason why the step that would have given `token` to a source was undone.
+    pub fn step_failure(&self, source: usize, token: u64) -> Option<&str> {
+        self.state.step_failure(source, token)
+    }
+
+    #[cold]
+    pub(super) fn write_while_following(
+        &mut self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        effects: &mut dyn Effects,
+        out: &mut Encoder<'_>,
+    ) -> WriteOutcome {
+        if self.state.open_step().is_some() {
+            let outcome = self.write_of_source(spec, database, args, effects);
+            if outcome == WriteOutcome::Stopped {
+                let failure = format!("{}: {}", describe(spec, args), self.take_stop_error());
+                self.state.end_step(Some(failure));
+            }
+            return outcome;
+        }
+        match spec.bound {
+            _ if self.is_paused() => return self.execute_write(spec, database, args, effects, out),
+            _ if self.state.is_read_only_for(spec) => out.error(READ_ONLY),
+            Bound::Script if self.is_loading() => out.error(LOADING),
+            _ => return self.execute_write(spec, database, args, effects, out),
+        }
+        WriteOutcome::Done
+    }
+
+    /// Begins or continues a write of the open step. It has succeeded at the source, so an error
+    /// here stops the step.
+    fn write_of_source(
+        &mut self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        effects: &mut dyn Effects,
+    ) -> WriteOutcome {
+        let step = self.state.open_step_mut().expect("a step is open");
+        let (source, mut reply) = (step.source, std::mem::take(&mut step.reply));
+        let slots = &self.sources()[source].slots;
+        let is_master_of_cluster = !slots.is_all();
+        if is_master_of_cluster && !self.is_paused() {
+            let keys = command_keys(spec, args).unwrap_or_default();
+            let mut used = keys.into_iter().map(|place| key_slot(args[place]));
+            if let Some(slot) = used.find(|slot| !slots.contains(*slot)) {
+                return self.stop_step(format!("slot {slot} has moved to this master"));
+            }
+        }
+        let out = &mut Encoder::limited(&mut reply, Protocol::Resp2, REPLY_BYTES_MAX);
+        let outcome = self.execute_write(spec, database, args, effects, out);
+        // All masters of a cluster delete the same library, and only the first finds it.
+        let may_fail =
+            is_master_of_cluster && (spec.container, spec.name) == ("function", "delete");
+        if outcome == WriteOutcome::Done {
+            if let Some(error) = reply.strip_prefix(b"-").filter(|_| !may_fail) {
+                return self.stop_step(String::from_utf8_lossy(error.trim_ascii_end()).into());
+            }
+            reply.clear();
+        }
+        reply.shrink_to(REPLY_BYTES_MAX);
+        self.state.open_step_mut().expect("a step is open").reply = reply;
+        outcome
+    }
+
+    /// Undoes the open step.
+    fn stop_step(&mut self, error: String) -> WriteOutcome {
+        self.state.work().stop(error);
+        self.state.work().take_stop();
+        self.end_stopped()
+    }
+}
+
+/// Names a command and its first key.
+fn describe(spec: &CommandSpec, args: &[&[u8]]) -> String {
+    let name = spec.full_name().replace('|', " ").to_ascii_uppercase();
+    let places = command_keys(spec, args).unwrap_or_default();
+    match places.first().map(|place| args[*place]) {
+        Some(key) => format!(
+            "{name} {}",
+            key[..key.len().min(KEY_BYTES_SHOWN)].escape_ascii()
+        ),
+        None => name,
+    }
+}

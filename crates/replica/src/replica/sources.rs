@@ -1,0 +1,38 @@
+//! The shell's calls for the links to the servers that the cluster follows.
+
+use gateway::{SentStep, Step, StepOutcome};
+use group::Now;
+use kv::following::Source;
+
+use super::Replica;
+
+impl Replica {
+    /// Returns the servers that the cluster follows.
+    #[inline]
+    pub fn sources(&self) -> &[Source] {
+        self.group.store().sources()
+    }
+
+    /// Returns one of the [`LOGIN_SETTINGS`](kv::following::LOGIN_SETTINGS), if it is set.
+    pub fn source_login(&self, name: &str) -> Option<Vec<u8>> {
+        self.group.store().source_login(name)
+    }
+
+    /// Returns true if this node should run the links: it leads, and knows their latest positions.
+    pub fn runs_links(&self) -> bool {
+        let raft = self.group.raft();
+        raft.is_leader() && raft.has_applied_current_term() && !self.gateway.is_stopping()
+    }
+
+    /// Sends a step to the log. The error is the reason why the log cannot take it.
+    pub fn send_step(&mut self, now: Now, step: &Step) -> Result<SentStep, String> {
+        self.set_now(now);
+        self.node().send_step(step)
+    }
+
+    /// Returns the outcome of a step, once it is known. Ask after each [`drain`](Self::drain).
+    pub fn step_outcome(&mut self, sent: &SentStep) -> Option<StepOutcome> {
+        let is_within_entry = self.is_within_entry();
+        self.node().step_outcome(sent, is_within_entry)
+    }
+}

@@ -1,0 +1,119 @@
+//! Turns a command of the replication stream into a write of the log.
+
+use replica::{COMMANDS, DATABASE_COUNT, SourceWrites};
+
+use super::steps::End;
+
+/// The most bytes of a name that a failure shows.
+const NAME_BYTES_SHOWN: usize = 64;
+
+/// Adds a command to `writes`, unless it changes nothing. Fails if Quorate lacks it.
+pub(super) fn push(writes: &mut SourceWrites, selected: u32, args: &[&[u8]]) -> Result<(), End> {
+    let spec = COMMANDS.lookup_request(args);
+    let spec = spec.filter(|spec| spec.accepts_argument_count(args.len()));
+    match spec {
+        // PFCOUNT stores its estimate in Redis, and only reads here.
+        Some(spec) if spec.name == "pfcount" => {}
+        Some(spec) if spec.is_data_write() && matches!(spec.name, "xadd" | "xtrim") => {
+            writes.push(spec, database(selected)?, &without_limit(args));
+        }
+        Some(spec) if spec.is_data_write() => writes.push(spec, database(selected)?, args),
+        _ => {
+            let words: Vec<String> = args.iter().take(2).map(|word| shown(word)).collect();
+            let command = words.join(" ");
+            return Err(End::Stopped(format!(
+                "the source ran {command}, a command that Quorate lacks"
+            )));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn database(number: u32) -> Result<u8, End> {
+    let known = u8::try_from(number).ok().filter(|it| *it < DATABASE_COUNT);
+    known.ok_or_else(|| {
+        End::Stopped(format!(
+            "the source uses database {number}, and Quorate has {DATABASE_COUNT}"
+        ))
+    })
+}
+
+/// Drops the LIMIT of an XADD or XTRIM. Redis turns an approximate trim into an exact one for its
+/// replicas, and leaves that option in although it is then an error.
+fn without_limit<'a>(args: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    let is = |at: usize, word: &str| args.get(at).is_some_and(|arg| is(arg, word));
+    let mut at = 2;
+    while at + 1 < args.len() && !is(at, "limit") {
+        at += match () {
+            () if is(at, "maxlen") || is(at, "minid") => 2 + usize::from(is(at + 1, "=")),
+            () if is(at, "nomkstream") => 1,
+            () => return args.to_vec(),
+        };
+    }
+    match at + 1 < args.len() {
+        true => [&args[..at], &args[at + 2..]].concat(),
+        false => args.to_vec(),
+    }
+}
+
+/// Makes a FUNCTION LOAD or RESTORE replace its libraries. Other subcommands stay as they are.
+/// All masters of a cluster load the same libraries.
+pub(super) fn replacing<'a>(args: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    match *args {
+        [_, load, code] if is(load, "load") => vec![args[0], load, b"REPLACE", code],
+        [_, restore, payload, ref policy @ ..]
+            if is(restore, "restore") && policy.iter().all(|it| is(it, "append")) =>
+        {
+            vec![args[0], restore, payload, b"REPLACE"]
+        }
+        _ => args.to_vec(),
+    }
+}
+
+pub(super) fn is(arg: &[u8], word: &str) -> bool {
+    arg.eq_ignore_ascii_case(word.as_bytes())
+}
+
+pub(super) fn shown(name: &[u8]) -> String {
+    name[..name.len().min(NAME_BYTES_SHOWN)]
+        .escape_ascii()
+        .to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(line: &str) -> Vec<&[u8]> {
+        line.split(' ').map(str::as_bytes).collect()
+    }
+
+    #[test]
+    fn only_the_option_limit_is_dropped() {
+        for (sent, applied) in [
+            ("XTRIM k MAXLEN = 5 LIMIT 9", "XTRIM k MAXLEN = 5"),
+            (
+                "XADD k NOMKSTREAM MINID = 5 LIMIT 9 7-0 f v",
+                "XADD k NOMKSTREAM MINID = 5 7-0 f v",
+            ),
+            ("XADD k MAXLEN 5 7-0 LIMIT 9", "XADD k MAXLEN 5 7-0 LIMIT 9"),
+            ("XTRIM k MAXLEN 5", "XTRIM k MAXLEN 5"),
+        ] {
+            assert_eq!(without_limit(&words(sent)), words(applied));
+        }
+    }
+
+    #[test]
+    fn a_source_cannot_administer_the_cluster() {
+        for line in [
+            "REPLICAOF NO ONE",
+            "QUORATE SET maxmemory 1",
+            "ACL SETUSER a",
+            "GET",
+            "JSON.SET k",
+        ] {
+            let pushed = push(&mut SourceWrites::default(), 0, &words(line));
+            assert!(matches!(pushed, Err(End::Stopped(_))), "{line}");
+        }
+    }
+}

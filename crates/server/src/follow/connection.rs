@@ -1,0 +1,205 @@
+//! A blocking connection to a source, with or without TLS.
+
+use std::io::{self, BufRead, ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+
+use super::steps::{End, Steps};
+use crate::config::Address;
+use crate::net::tls_failures::tls_error_in_words;
+use crate::net::transport::server_name;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The silence after which a source counts as lost: Redis's default `repl-timeout`.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// The interval at which a waiting link checks whether it was replaced.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The most bytes of one read.
+const READ_BYTES: usize = 256 << 10;
+
+/// The longest reply of the handshake.
+const REPLY_BYTES_MAX: usize = 64 << 10;
+
+trait Stream: Read + Write {}
+
+impl<T: Read + Write> Stream for T {}
+
+/// A connection, and the bytes that have arrived but are not consumed.
+pub(super) struct Connection<'a> {
+    stream: Box<dyn Stream>,
+    steps: &'a Steps,
+    scratch: Vec<u8>,
+    buffer: Vec<u8>,
+    /// The consumed bytes at the start of `buffer`.
+    start: usize,
+    /// The time since which the link has waited in vain.
+    silent_since: Option<Instant>,
+    /// The reason why a read through [`BufRead`] has failed.
+    failure: Option<End>,
+}
+
+impl<'a> Connection<'a> {
+    pub(super) fn open(
+        address: &Address,
+        tls: Option<Arc<ClientConfig>>,
+        steps: &'a Steps,
+    ) -> Result<Self, End> {
+        let stream = connect(address, tls);
+        Ok(Connection {
+            stream: stream
+                .map_err(|error| End::Down(format!("cannot connect: {}", words(&error))))?,
+            steps,
+            scratch: vec![0; READ_BYTES],
+            buffer: Vec::new(),
+            start: 0,
+            silent_since: None,
+            failure: None,
+        })
+    }
+
+    pub(super) fn send(&mut self, args: &[&[u8]]) -> Result<(), End> {
+        let mut request = Vec::new();
+        resp::encode_request(&mut request, args);
+        let sent = self.stream.write_all(&request);
+        sent.and_then(|()| self.stream.flush()).map_err(lost)
+    }
+
+    /// Sends a command, and returns the first line of its reply.
+    pub(super) fn call(&mut self, args: &[&[u8]]) -> Result<String, End> {
+        self.send(args)?;
+        self.line()
+    }
+
+    /// Reads a line. It skips the empty lines with which a busy source keeps the connection alive.
+    pub(super) fn line(&mut self) -> Result<String, End> {
+        loop {
+            match self.pending().iter().position(|byte| *byte == b'\n') {
+                Some(end) => {
+                    let line = self.take(end + 1)?;
+                    if !line.trim_ascii().is_empty() {
+                        return Ok(String::from_utf8_lossy(line.trim_ascii()).into_owned());
+                    }
+                }
+                None if self.pending().len() > REPLY_BYTES_MAX => return Err(not_redis()),
+                None => _ = self.receive()?,
+            }
+        }
+    }
+
+    /// Reads exactly `count` bytes of a reply.
+    pub(super) fn take(&mut self, count: usize) -> Result<Vec<u8>, End> {
+        if count > REPLY_BYTES_MAX {
+            return Err(not_redis());
+        }
+        while self.pending().len() < count {
+            self.receive()?;
+        }
+        self.start += count;
+        Ok(self.buffer[self.start - count..self.start].to_vec())
+    }
+
+    /// Waits briefly for more bytes. Returns false if none came.
+    pub(super) fn receive(&mut self) -> Result<bool, End> {
+        if self.steps.is_replaced() {
+            return Err(End::Replaced);
+        }
+        self.buffer.drain(..std::mem::take(&mut self.start));
+        match self.stream.read(&mut self.scratch) {
+            Ok(0) => Err(lost(ErrorKind::UnexpectedEof.into())),
+            Ok(count) => {
+                self.buffer.extend_from_slice(&self.scratch[..count]);
+                self.silent_since = None;
+                Ok(true)
+            }
+            Err(error) if is_timeout(&error) => {
+                match self.silent_since.get_or_insert_with(Instant::now).elapsed() < SILENCE_MAX {
+                    true => Ok(false),
+                    false => Err(End::Down("the source has sent nothing for 60 s".to_owned())),
+                }
+            }
+            Err(error) => Err(lost(error)),
+        }
+    }
+
+    /// Takes the reason why a read through [`BufRead`] has failed.
+    pub(super) fn take_failure(&mut self) -> Option<End> {
+        self.failure.take()
+    }
+
+    pub(super) fn pending(&self) -> &[u8] {
+        &self.buffer[self.start..]
+    }
+}
+
+impl Read for Connection<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let count = self.fill_buf()?.read(out)?;
+        self.consume(count);
+        Ok(count)
+    }
+}
+
+impl BufRead for Connection<'_> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        while self.pending().is_empty() {
+            if let Err(end) = self.receive() {
+                self.failure = Some(end);
+                return Err(ErrorKind::ConnectionAborted.into());
+            }
+        }
+        Ok(self.pending())
+    }
+
+    fn consume(&mut self, count: usize) {
+        self.start += count;
+    }
+}
+
+fn connect(address: &Address, tls: Option<Arc<ClientConfig>>) -> io::Result<Box<dyn Stream>> {
+    let mut socket = Err(io::Error::other("the name has no address"));
+    for candidate in address.resolve()? {
+        socket = socket.or_else(|_| TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT));
+    }
+    let mut socket = socket?;
+    socket.set_nodelay(true)?;
+    socket.set_write_timeout(Some(SILENCE_MAX))?;
+    let Some(tls) = tls else {
+        socket.set_read_timeout(Some(POLL_INTERVAL))?;
+        return Ok(Box::new(socket));
+    };
+    let name = server_name(&address.to_string())?;
+    let mut session = ClientConnection::new(tls, name).map_err(io::Error::other)?;
+    socket.set_read_timeout(Some(CONNECT_TIMEOUT))?;
+    while session.is_handshaking() {
+        session.complete_io(&mut socket)?;
+    }
+    socket.set_read_timeout(Some(POLL_INTERVAL))?;
+    Ok(Box::new(StreamOwned::new(session, socket)))
+}
+
+pub(super) fn not_redis() -> End {
+    End::Down("the answer is not that of a Redis; check the port and tls-replication".to_owned())
+}
+
+fn lost(error: io::Error) -> End {
+    End::Down(format!("connection lost: {}", words(&error)))
+}
+
+fn is_timeout(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
+}
+
+fn words(error: &io::Error) -> String {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(cause) => tls_error_in_words(cause),
+        None if error.kind() == ErrorKind::UnexpectedEof => "closed by the source".to_owned(),
+        None if is_timeout(error) => "no answer in time".to_owned(),
+        None => error.to_string(),
+    }
+}

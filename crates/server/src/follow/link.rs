@@ -1,0 +1,161 @@
+//! One connection to a source, from the handshake to its end.
+//!
+//! The link announces no port of its own. A Sentinel would otherwise remember the cluster as a
+//! replica. After `REPLICAOF NO ONE` it would make the cluster follow again, and so erase it.
+
+use std::convert::Infallible;
+use std::path::PathBuf;
+
+use replica::following::{Link, Phase, Source, StreamPosition};
+use tracing::{error, info, warn};
+
+use super::connection::{Connection, not_redis};
+use super::steps::{End, Steps};
+use super::{copy, stream};
+use crate::config::Address;
+use crate::ports::tls;
+
+/// The most characters of a failure that the log keeps.
+const REASON_CHARS_MAX: usize = 400;
+
+const RESTORED: &str = "the cluster was restored from the data of another";
+
+/// The settings with which a link connects.
+pub(super) struct Login {
+    pub(super) user: Option<Vec<u8>>,
+    pub(super) password: Option<Vec<u8>>,
+    /// `None` without `tls-replication`.
+    pub(super) tls: Option<TlsFiles>,
+}
+
+/// This node's `tls-ca`, and its `tls-cert` with its `tls-key`.
+pub(super) struct TlsFiles {
+    pub(super) ca: Option<PathBuf>,
+    pub(super) identity: Option<(PathBuf, PathBuf)>,
+}
+
+/// Follows a source until the connection ends, and writes the reason into the log.
+pub(super) fn run(source: &Source, login: &Login, steps: &Steps) {
+    let Err(end) = follow(source, login, steps);
+    let link = match end {
+        End::Replaced => return,
+        End::Down(reason) => Link::Down(one_line(&reason)),
+        End::Stopped(reason) => Link::Stopped(one_line(&reason)),
+    };
+    let (address, reason) = (source.address(), link.reason());
+    if matches!(link, Link::Stopped(_)) {
+        error!(
+            source = address,
+            "following has stopped: {reason}; remove the cause and repeat REPLICAOF, or end with REPLICAOF NO ONE"
+        );
+    } else if link != source.progress.link {
+        warn!(source = address, "the link to the source is down: {reason}");
+    }
+    // If the report fails, the next link meets the same fault.
+    let _ = steps.report(steps.phase(), link);
+}
+
+fn follow(source: &Source, login: &Login, steps: &Steps) -> Result<Infallible, End> {
+    if steps.is_restored() {
+        return Err(End::Stopped(RESTORED.to_owned()));
+    }
+    let mut connection = connect(source, login, steps)?;
+    refuse_quorate(&mut connection)?;
+    // A server that lacks a capability ignores it.
+    connection.call(&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"])?;
+    let known = steps.phase().position();
+    let reply = match known {
+        Some(at) => {
+            let next = at.offset.saturating_add(1).to_string();
+            connection.call(&[b"PSYNC", &at.replication_id, next.as_bytes()])?
+        }
+        None => connection.call(&[b"PSYNC", b"?", b"-1"])?,
+    };
+    let id = |text: &str| <[u8; 40]>::try_from(text.as_bytes()).map_err(|_| not_redis());
+    let words: Vec<&str> = reply.split(' ').collect();
+    let position = match (&words[..], known) {
+        (["+CONTINUE"], Some(known)) => known,
+        // A replica that has become the master continues the stream under a new id.
+        (["+CONTINUE", new_id], Some(known)) => StreamPosition {
+            replication_id: id(new_id)?,
+            ..known
+        },
+        (["+FULLRESYNC", new_id, offset], _) => {
+            let position = StreamPosition {
+                replication_id: id(new_id)?,
+                offset: offset.parse().map_err(|_| not_redis())?,
+                database: 0,
+            };
+            info!(source = source.address(), "the source sends a full copy");
+            steps.report(steps.phase(), Link::Connecting)?;
+            copy::load(&mut connection, steps, position)?
+        }
+        _ => return Err(refusal("PSYNC", &reply)),
+    };
+    steps.report(Phase::Streaming(position), Link::Up)?;
+    info!(
+        source = source.address(),
+        offset = position.offset,
+        "following the source"
+    );
+    stream::follow(&mut connection, steps, position, !source.slots.is_all())
+}
+
+/// Connects and logs in.
+fn connect<'a>(source: &Source, login: &Login, steps: &'a Steps) -> Result<Connection<'a>, End> {
+    let tls = login.tls.as_ref().map(|files| {
+        let ca = files.ca.as_ref();
+        let ca =
+            ca.ok_or_else(|| "tls-replication needs the setting tls-ca on every node".to_owned())?;
+        let identity = files.identity.as_ref();
+        let identity = identity.map(|(cert, key)| (cert.as_path(), key.as_path()));
+        tls::source_link(ca, identity).map_err(|error| error.to_string())
+    });
+    let address = Address::new(&source.host, source.port);
+    let mut connection = Connection::open(&address, tls.transpose().map_err(End::Down)?, steps)?;
+    if let Some(password) = &login.password {
+        let mut auth = vec![&b"AUTH"[..]];
+        auth.extend(login.user.as_deref());
+        auth.push(password);
+        // The reply stays out of the log, because some servers repeat a command that they refuse.
+        if connection.call(&auth)? != "+OK" {
+            let reason = "the source refused the login; check masterauth and masteruser";
+            return Err(End::Down(reason.to_owned()));
+        }
+    }
+    Ok(connection)
+}
+
+/// A cluster that followed one of its own nodes would erase itself.
+fn refuse_quorate(connection: &mut Connection<'_>) -> Result<(), End> {
+    let head = connection.call(&[b"INFO", b"server"])?;
+    let Some(length) = head.strip_prefix('$') else {
+        // A user for replication need not have the right to INFO.
+        return head.starts_with('-').then_some(()).ok_or_else(not_redis);
+    };
+    let info = connection.take(length.parse().map_err(|_| not_redis())?)?;
+    match String::from_utf8_lossy(&info).contains("server_name:quorate") {
+        true => Err(End::Stopped(
+            "the source is a node of Quorate; copy a cluster with a backup".to_owned(),
+        )),
+        false => Ok(()),
+    }
+}
+
+fn refusal(command: &str, reply: &str) -> End {
+    match reply.strip_prefix('-') {
+        Some(error) if error.starts_with("NOAUTH") => {
+            End::Down("the source wants a password; give it with CONFIG SET masterauth".to_owned())
+        }
+        Some(error) => End::Down(format!("the source refused {command}: {error}")),
+        None => not_redis(),
+    }
+}
+
+/// Shortens a reason, and makes it fit into a line of INFO.
+fn one_line(reason: &str) -> String {
+    let chars = reason.chars().take(REASON_CHARS_MAX);
+    chars
+        .map(|it| if it.is_control() { ' ' } else { it })
+        .collect()
+}
