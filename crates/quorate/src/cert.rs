@@ -17,7 +17,7 @@ use rcgen::{
     KeyUsagePurpose,
 };
 use rustls::{
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName},
     sign::CertifiedKey,
 };
 use serde_json::json;
@@ -158,8 +158,8 @@ fn create_authority(pair: &Pair) -> Result<(), Failure> {
 }
 
 fn read_authority(pair: &Pair) -> Result<Issuer<'static, KeyPair>, Failure> {
-    let cert = CertificateDer::from_pem_file(&pair.cert).map_err(unusable(&pair.cert))?;
-    let key = PrivateKeyDer::from_pem_file(&pair.key).map_err(unusable(&pair.key))?;
+    let cert = server::pem_item::<CertificateDer<'_>>(&pair.cert).map_err(unusable(&pair.cert))?;
+    let key = server::pem_item::<PrivateKeyDer<'_>>(&pair.key).map_err(unusable(&pair.key))?;
     let signer = KeyPair::try_from(&key).map_err(unusable(&pair.key))?;
     let provider = rustls::crypto::ring::default_provider();
     // Refuses a key that belongs to another certificate.

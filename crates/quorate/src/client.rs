@@ -119,7 +119,14 @@ impl Connection {
             has_heard: false,
             send_timeout: timeout,
         };
-        connection.log_in(login, timeout)?;
+        match (connection.log_in(login, timeout), login.with_mark()) {
+            (Err(ClientError::Refused { reason, .. }), Some(marked))
+                if reason.starts_with("WRONGPASS") =>
+            {
+                connection.log_in(&marked, timeout)?
+            }
+            (outcome, _) => outcome?,
+        }
         Ok(connection)
     }
 

@@ -7,6 +7,7 @@ use std::{
 
 use clap::Args;
 use rustls::ClientConfig;
+use server::config::text_file::{self, MARK};
 
 use crate::{failure::Failure, transport};
 
@@ -23,10 +24,32 @@ pub(crate) struct Login {
     pub(crate) user: Option<Vec<u8>>,
     /// Password, if one is needed.
     pub(crate) password: Option<Vec<u8>>,
+    /// True if a byte order mark was taken off the password. A node keeps the mark of its
+    /// `requirepass-file`, so the password is also tried with it.
+    pub(crate) had_mark: bool,
     /// True if a node without a password gets a warning instead of a failure, as in redis-cli.
     pub(crate) is_password_optional: bool,
     pub(crate) is_resp3: bool,
     pub(crate) database: u32,
+}
+
+impl Login {
+    /// Takes the password from a line of a file.
+    pub(crate) fn set_password_line(&mut self, line: &[u8]) {
+        let password = line.strip_prefix(MARK.as_bytes());
+        self.had_mark = password.is_some();
+        self.password = Some(password.unwrap_or(line).to_vec());
+    }
+
+    /// Returns this login with the byte order mark back in its password, if it had one.
+    pub(crate) fn with_mark(&self) -> Option<Login> {
+        let password = self.password.as_deref().filter(|_| self.had_mark)?;
+        Some(Login {
+            password: Some([MARK.as_bytes(), password].concat()),
+            had_mark: false,
+            ..self.clone()
+        })
+    }
 }
 
 /// The flags of a login, named as redis-cli names them.
@@ -79,16 +102,20 @@ impl LoginArguments {
     ) -> Result<Login, Failure> {
         let of_environment = || password_variable("REDISCLI_AUTH", self.user.is_some());
         let of_file = self.pass_file.as_deref().map(read_password).transpose()?;
-        let of_flag = self.pass.clone().or(of_file).map(String::into_bytes);
+        let of_flag = self.pass.clone().map(String::into_bytes);
         let of_flag = of_flag.filter(|password| self.user.is_some() || !password.is_empty());
         let wants_tls = is_tls || self.tls || self.cacert.is_some();
-        Ok(Login {
+        let mut login = Login {
             tls: wants_tls.then(|| self.client_tls()).transpose()?,
             tls_name: self.sni.clone(),
             user: self.user.clone().map(String::into_bytes),
             password: of_flag.or(password).or_else(of_environment),
             ..Login::default()
-        })
+        };
+        if let Some(line) = of_file {
+            login.set_password_line(line.as_bytes());
+        }
+        Ok(login)
     }
 
     fn client_tls(&self) -> Result<Arc<ClientConfig>, Failure> {
@@ -114,12 +141,13 @@ pub(crate) fn password_variable(name: &str, has_user: bool) -> Option<Vec<u8>> {
     (has_user || !password.is_empty()).then(|| password.into_bytes())
 }
 
+/// Returns the first line of `--pass-file`, and warns about invisible characters in it.
 fn read_password(path: &Path) -> Result<String, Failure> {
-    let refuse =
-        |reason: &str| Failure::usage(format!("--pass-file: {}: {reason}", path.display()));
-    let text = std::fs::read_to_string(path).map_err(|error| refuse(&error.to_string()))?;
-    let password = text.lines().next().filter(|line| !line.is_empty());
-    password
-        .map(str::to_owned)
-        .ok_or_else(|| refuse("its first line is empty"))
+    let place = format!("--pass-file: {}", path.display());
+    let line = std::fs::read(path).and_then(|text| Ok(text_file::first_line(&text)?.to_owned()));
+    let line = line.map_err(|error| Failure::usage(format!("{place}: {error}")))?;
+    if let Some(warning) = text_file::password_warning(line.trim_start_matches(MARK)) {
+        eprintln!("quorate: warning: {place}: {warning}");
+    }
+    Ok(line)
 }

@@ -26,6 +26,7 @@ mod local;
 mod login;
 mod members;
 mod outcome;
+mod paths;
 mod point;
 mod progress;
 mod recover;
@@ -38,7 +39,7 @@ mod wal_tools;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 /// The text of `--version`. Scripts take the release from its first word.
 const VERSION: &str = concat!(
@@ -112,7 +113,8 @@ const _: () = assert!(
 fn main() -> ExitCode {
     end_at_first_panic();
     server::set_commit(env!("BUILD_COMMIT"));
-    let arguments = match Arguments::try_parse() {
+    let matches = paths::expanding_home(Arguments::command()).try_get_matches();
+    let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         Err(error) => return refuse(&error),
     };

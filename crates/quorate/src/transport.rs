@@ -9,7 +9,7 @@ use std::{
 
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
+    pki_types::{CertificateDer, ServerName},
 };
 
 use crate::failure::Failure;
@@ -116,8 +116,7 @@ pub(crate) fn client_tls(
         None => builder.with_no_client_auth(),
         Some((cert, key)) => {
             let chain = certificates(cert).map_err(|error| refuse("cert", cert, &error))?;
-            let private =
-                PrivateKeyDer::from_pem_file(key).map_err(|error| refuse("key", key, &error))?;
+            let private = server::pem_item(key).map_err(|error| refuse("key", key, &error))?;
             builder
                 .with_client_auth_cert(chain, private)
                 .map_err(|error| match (server::tls_error_in_words(&error), error) {
@@ -132,7 +131,7 @@ pub(crate) fn client_tls(
 fn certificates(
     path: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, rustls::pki_types::pem::Error> {
-    CertificateDer::pem_file_iter(path)?.collect()
+    server::pem_items(path)
 }
 
 /// Explains a failed handshake, with the flags that help.

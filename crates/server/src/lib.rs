@@ -69,7 +69,7 @@ pub use disk::{DiskError, OnFailure};
 pub use error::ServeError;
 pub use founding::{Start, StartOptions, found, has_data, prepare};
 pub use net::tls_failures::tls_error_in_words;
-pub use ports::tls::{chain_end, server_verifier, vouches_for};
+pub use ports::tls::{chain_end, pem_item, pem_items, server_verifier, vouches_for};
 pub use reactor::Stopper;
 pub use release::set_commit;
 pub use server::{Options, Server, check, check_certificate_files, is_running};
@@ -89,7 +89,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// If the node cannot start or continue. Print the error and exit with [`ServeError::exit_code`].
 pub fn serve(config: &Config, loader: Loader) -> Result<(), ServeError> {
     config::logging::init(config);
-    if let Some(warning) = config.password_warning() {
+    for warning in config.warnings() {
         tracing::warn!("{warning}");
     }
     os::signals::survive_sighup().map_err(ServeError::system("handle signals"))?;

@@ -16,6 +16,7 @@ mod check;
 mod cluster;
 mod derive;
 mod error;
+mod home;
 pub(crate) mod logging;
 mod print;
 mod redis;
@@ -23,8 +24,10 @@ pub(crate) mod reload;
 mod sentinel;
 mod source;
 mod table;
+pub mod text_file;
 pub(crate) mod user_files;
 pub mod value;
+mod warnings;
 
 use std::{
     collections::BTreeMap,
@@ -38,6 +41,7 @@ use self::table::settings;
 pub use self::{
     cluster::{Confirmation, EventClasses, EvictionPolicy, MemoryLimit, RedisMode},
     error::{ConfigError, Problem},
+    home::expand_home,
     sentinel::MasterName,
     source::Origin,
     table::Setting,
@@ -454,19 +458,6 @@ impl Config {
         self.advertise_client.is_none()
             && self.bind[0].is_wildcard()
             && self.client_address().is_loopback()
-    }
-
-    /// Returns a warning if the password file begins with a byte order mark. The mark stays in the
-    /// password, because existing passwords must not change.
-    pub fn password_warning(&self) -> Option<String> {
-        let (path, password) = (self.requirepass_file.as_ref()?, self.requirepass.as_ref()?);
-        password.expose().starts_with('\u{feff}').then(|| {
-            format!(
-                "requirepass-file: {}: begins with a byte order mark, which clients must send as \
-                 part of the password: to drop it, save the file as UTF-8 without BOM",
-                path.display()
-            )
-        })
     }
 
     pub fn has_client_tls(&self) -> bool {

@@ -8,7 +8,7 @@ use std::{
 
 use toml::de::{DeTable, DeValue};
 
-use super::{Config, ConfigError, Problem, Setting};
+use super::{Config, ConfigError, Problem, Setting, expand_home, text_file};
 
 /// The source of a setting's value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,16 +71,16 @@ impl Given {
         if self.name == self.setting.key || self.setting.value_name == "FILE" {
             return Ok(self.text.clone());
         }
-        let line = first_line(Path::new(&self.text)).map_err(refuse)?;
-        Ok(line.trim_start_matches('\u{feff}').to_owned())
+        let path = expand_home(Path::new(&self.text)).map_err(refuse)?;
+        let line = first_line(&path).map_err(refuse)?;
+        Ok(line.trim_start_matches(text_file::MARK).to_owned())
     }
 }
 
 /// Returns the first line of a file, or the reason why it has none.
 pub(super) fn first_line(path: &Path) -> Result<String, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
-    let line = text.lines().next().filter(|line| !line.is_empty());
-    Ok(line.ok_or("its first line is empty")?.to_owned())
+    let line = std::fs::read(path).and_then(|text| Ok(text_file::first_line(&text)?.to_owned()));
+    line.map_err(|error| error.to_string())
 }
 
 /// Returns the values of the environment, and then those of the flags.
@@ -123,8 +123,10 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<Result<Given, ConfigError>>, 
         path: path.to_owned(),
         reason,
     };
-    let bytes = std::fs::read(path).map_err(|error| unreadable(error.to_string()))?;
-    let text = decode(bytes).map_err(|reason| unreadable(reason.to_owned()))?;
+    let expanded = expand_home(path).map_err(unreadable)?;
+    let text = text_file::read(&expanded)
+        .and_then(|bytes| Ok(text_file::as_utf_8(&bytes)?.to_owned()))
+        .map_err(|error| unreadable(error.to_string()))?;
     let table = DeTable::parse(&text).map_err(|error| Problem::NotToml {
         path: path.to_owned(),
         line: error.span().map_or(1, |span| line_of(&text, span.start)),
@@ -162,19 +164,6 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<Result<Given, ConfigError>>, 
         })
     });
     Ok(values.collect())
-}
-
-/// Decodes a file as UTF-8 and strips a byte order mark.
-fn decode(bytes: Vec<u8>) -> Result<String, &'static str> {
-    if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
-        return Err("the file is in UTF-16: save it in UTF-8");
-    }
-    let text =
-        String::from_utf8(bytes).map_err(|_| "the file is not in UTF-8: save it as UTF-8")?;
-    Ok(match text.strip_prefix('\u{feff}') {
-        Some(rest) => rest.to_owned(),
-        None => text,
-    })
 }
 
 /// Converts a TOML value to flag syntax: comma-separated lists, and `key=value` for tables.

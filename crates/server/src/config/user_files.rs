@@ -14,9 +14,9 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use replica::{Replica, UserNews, UsersFile};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
-use crate::config::Config;
+use crate::config::{Config, Secret, text_file, warnings};
 
 /// The file in the data directory that holds a new password for the default user.
 const RESET_NAME: &str = "RESET-PASSWORD";
@@ -42,6 +42,7 @@ impl UserFiles {
         let mut watch = Watch {
             users: config.acl_file.clone().map(Watched::new),
             password: config.requirepass_file.clone().map(Watched::new),
+            first_password: config.requirepass.clone(),
             reset: Watched::new(config.data_dir.join(RESET_NAME)),
             news: sender,
             is_password_file_bad: Arc::default(),
@@ -99,6 +100,8 @@ fn parse_users(path: &Path, contents: Contents) -> Result<UsersFile, String> {
 struct Watch {
     users: Option<Watched>,
     password: Option<Watched>,
+    /// The password of the start, which has had its warning.
+    first_password: Option<Secret>,
     reset: Watched,
     news: Sender<UserNews>,
     is_password_file_bad: Arc<AtomicBool>,
@@ -145,7 +148,14 @@ impl Watch {
         self.is_password_file_bad
             .store(password.is_err(), Ordering::Relaxed);
         match password {
-            Ok(password) => self.tell(UserNews::Requirepass(password)),
+            Ok(password) => {
+                if self.first_password.as_ref().map(Secret::expose) != Some(&password)
+                    && let Some(warning) = warnings::of_password_file(&file.path, &password)
+                {
+                    warn!("{warning}");
+                }
+                self.tell(UserNews::Requirepass(password.into()));
+            }
             Err(error) => error!(
                 "cannot read the password from {}: {error}; the old one stays",
                 file.path.display()
@@ -165,6 +175,8 @@ impl Watch {
                 getrandom::fill(&mut token).map_err(|error| io::Error::other(error.to_string()))?;
                 // A file that stays would reset the user again at each start.
                 fs::remove_file(path)?;
+                self.warn_about_reset(&password);
+                let password = password.into();
                 Ok(UserNews::Reset { token, password })
             });
         match reset {
@@ -180,6 +192,22 @@ impl Watch {
                 "cannot read the password from {}: {error}; no user was changed",
                 path.display()
             ),
+        }
+    }
+
+    fn warn_about_reset(&self, password: &str) {
+        if let Some(warning) = text_file::password_warning(password) {
+            warn!("{}: {warning}", self.reset.path.display());
+        }
+        if let Some(file) = &self.password
+            && let Ok(text) = read(&file.path)
+            && text_file::first_line(&text).is_ok_and(|old| old != password)
+        {
+            warn!(
+                "{} still has the old password, which the tools send: write the new one into \
+                 requirepass-file on every node",
+                file.path.display()
+            );
         }
     }
 
@@ -232,20 +260,11 @@ fn read(path: &Path) -> Contents {
     }
 }
 
-/// Removes the byte order mark that some editors write, and refuses UTF-16. `requirepass-file` keeps
-/// its mark, because that is part of an existing password.
+/// `requirepass-file` does not pass through this, because its mark is part of an existing password.
 fn without_mark(contents: Contents) -> io::Result<Vec<u8>> {
-    match &contents?[..] {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] => {
-            Err(io::Error::other("the file is in UTF-16: save it in UTF-8"))
-        }
-        [0xef, 0xbb, 0xbf, text @ ..] | text => Ok(text.to_vec()),
-    }
+    Ok(text_file::without_mark(&contents?)?.to_vec())
 }
 
-fn first_line(bytes: Vec<u8>) -> io::Result<Vec<u8>> {
-    let text = String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8"))?;
-    let line = text.lines().next().filter(|line| !line.is_empty());
-    line.map(Vec::from)
-        .ok_or_else(|| io::Error::other("its first line is empty"))
+fn first_line(bytes: Vec<u8>) -> io::Result<String> {
+    Ok(text_file::first_line(&bytes)?.to_owned())
 }

@@ -440,7 +440,7 @@ impl Value for PathBuf {
         if text.is_empty() {
             Err("not a path".into())
         } else {
-            Ok(Self::from(text))
+            super::expand_home(text.as_ref())
         }
     }
 

@@ -6,6 +6,7 @@
 mod chain;
 mod expiry;
 mod metrics;
+mod pem_file;
 mod pinned;
 mod renewal;
 
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use rustls::CertificateError::{BadSignature, UnknownIssuer};
 use rustls::RootCertStore;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::pki_types::pem::{self, PemObject as _};
+use rustls::pki_types::pem;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
@@ -27,6 +28,7 @@ use crate::net::transport::{PeerTls, server_name};
 
 pub use self::chain::{chain_end, vouches_for};
 pub(crate) use self::metrics::CertificateMetrics;
+pub use self::pem_file::{pem_item, pem_items};
 pub use self::pinned::server_verifier;
 pub(crate) use self::renewal::{NodeTls, Renewal};
 
@@ -204,9 +206,7 @@ fn certificates(
     setting: &'static str,
     path: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, ServeError> {
-    let certificates = CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-        .map_err(|error| refuse(setting, path, &error))?;
+    let certificates = pem_items(path).map_err(|error| refuse(setting, path, &error))?;
     if certificates.is_empty() {
         return Err(refuse(setting, path, &"holds no certificate in PEM form"));
     }
@@ -214,7 +214,7 @@ fn certificates(
 }
 
 fn private_key(setting: &'static str, path: &Path) -> Result<PrivateKeyDer<'static>, ServeError> {
-    PrivateKeyDer::from_pem_file(path).map_err(|error| match error {
+    pem_item(path).map_err(|error| match error {
         pem::Error::NoItemsFound => refuse(setting, path, &"holds no unencrypted key in PEM form"),
         error => refuse(setting, path, &error),
     })

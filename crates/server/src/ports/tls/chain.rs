@@ -55,8 +55,8 @@ fn earliest_end<'a>(link: &Link<'a>, pool: &[&Link<'a>]) -> Option<(SystemTime, 
 
 /// Returns the certificates of a file. An unreadable file has none.
 fn read(path: &Path) -> Vec<Link<'_>> {
-    let certificates = CertificateDer::pem_file_iter(path).into_iter().flatten();
-    let certificates = certificates.map_while(Result::ok);
+    let text = super::pem_file::read(path).unwrap_or_default();
+    let certificates = CertificateDer::pem_slice_iter(&text).map_while(Result::ok);
     certificates.map(|der| Link { path, der }).collect()
 }
 
