@@ -36,6 +36,18 @@ def run(*command, code=0, **options):
     return result.stdout
 
 
+def json_of(output):
+    """Parses the document that follows the lines of progress."""
+    return json.loads(output[output.index("{"):])
+
+
+def check_notices(text):
+    """Checks for Lua, a crate, the C code within a crate, and the absence of the tests' crates."""
+    for part in ("Lua.org, PUC-Rio", "rustls 0.", "Apache License", "Microsoft Corporation, Daan Leijen"):
+        assert part in text, f"the notices lack {part}"
+    assert "proptest" not in text, "the notices name a crate of the tests"
+
+
 def wait_for(look, is_good=bool):
     return wait_until("a good result", look, is_good, PATIENCE_SECONDS, pause_seconds=0.2)
 
@@ -119,4 +131,4 @@ class LocalNode:
 
     def settle(self):
         """Waits until all nodes have caught up, and returns the status."""
-        return json.loads(self.tool("status", "--wait", "caught-up", "--json"))
+        return json_of(self.tool("status", "--wait", "caught-up", "--json"))

@@ -1,6 +1,5 @@
 """The Helm chart: its rendered objects, and real processes started from its pod template."""
 
-import json
 import os
 import re
 import shutil
@@ -8,7 +7,7 @@ import shutil
 import yaml
 
 from image import Container, Image
-from support import PACKAGING, QUORATE, Case, get, run, wait_for
+from support import PACKAGING, QUORATE, Case, get, json_of, run, wait_for
 
 CHART = PACKAGING / "helm/quorate"
 REQUIRED = {"image": {"repository": "quorate"}, "auth": {"existingSecret": "auth"}, "tls": {"existingSecret": "tls"}}
@@ -133,7 +132,7 @@ class Pods(Case):
         """Waits for a whole cluster of these ids, and checks that no earlier write is lost."""
         for pod in self.pods.values():
             self.wait_for_probe(pod, "readinessProbe", 200)
-        status = json.loads(self.pods[0].quorate("status", "--wait", "caught-up", "--json"))
+        status = json_of(self.pods[0].quorate("status", "--wait", "caught-up", "--json"))
         self.assertEqual(([node["node"] for node in status["nodes"]], status["voters"]), (ids, len(ids)))
         reply = self.pods[1].quorate("cli", "--cluster", f"{SERVICE}:6379", "--tls", "--cacert", "/certs/ca.crt",
                                      "-a", "secret", "incr", "checks")

@@ -49,6 +49,7 @@ class Status(Case):
         self.seen.tool("cli", input="set private-key private-value\n" * 50)
         self.browser.open(self.url)
         self.expect("healthy", "Serving: node", "3 of 3 voters answer, one may fail", "commands/s")
+        wait_for_text(lambda: " ".join(self.browser.text().split()), "keys 1 data ", " clients ", "s ago now")
         files = "".join(self.seen.get(path) for path in ("/", "/status.css", "/status.js"))
         self.assertLess(len(files), 30_000)
         self.assertNotIn("private", files + self.seen.get("/status.json"))

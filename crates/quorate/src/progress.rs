@@ -2,13 +2,19 @@
 
 use std::{
     io::{IsTerminal, Write},
+    os::fd::AsFd,
     time::{Duration, Instant},
 };
+
+pub(crate) use server::status::grouped;
 
 /// The update interval on a terminal.
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);
 /// The update interval for files and pipes.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Erases a terminal, and moves the cursor to its top.
+pub(crate) const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 /// A progress line. It does not appear for short tasks.
 pub(crate) struct Progress {
@@ -40,7 +46,15 @@ impl Progress {
         let line = line();
         // Progress that cannot be shown is no reason to stop.
         let _ = match self.is_terminal {
-            true => write!(std::io::stderr(), "\r\x1b[K{line}"),
+            true => {
+                // A line that wraps cannot be erased.
+                let room = terminal_width(std::io::stderr()).map_or(line.len(), |width| width - 1);
+                write!(
+                    std::io::stderr(),
+                    "\r\x1b[K{}",
+                    String::from_iter(line.chars().take(room))
+                )
+            }
             false => writeln!(std::io::stderr(), "{line}"),
         };
     }
@@ -60,17 +74,10 @@ impl Drop for Progress {
     }
 }
 
-/// A number with its digits in groups of three: 1,234,567.
-pub(crate) fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
+/// Returns the number of columns, at least 1, if `stream` is a terminal that knows its size.
+pub(crate) fn terminal_width(stream: impl AsFd) -> Option<usize> {
+    let size = rustix::termios::tcgetwinsize(stream).ok()?;
+    (size.ws_col > 0).then_some(size.ws_col.into())
 }
 
 /// Bytes in the largest unit of which there is at least one: 12.3 MiB.

@@ -17,11 +17,15 @@ use server::{
 };
 
 pub(crate) use self::survey::ask;
-use crate::{failure::Failure, health, local::ClusterArguments};
+use crate::{
+    failure::Failure,
+    health,
+    local::ClusterArguments,
+    progress::{CLEAR_SCREEN, Progress, terminal_width},
+};
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
-const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 /// The flags of `quorate status`.
 #[derive(Debug, Args)]
@@ -88,7 +92,7 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
     };
     let text = match arguments.json {
         true => format!("{:#}\n", status.to_json()),
-        false => status.to_text(),
+        false => text_of(&status),
     };
     stdout().write_all(text.as_bytes())?;
     if is_late {
@@ -100,12 +104,17 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
     Ok(ExitCode::from(u8::from(!status.is_healthy())))
 }
 
+/// A terminal gets the columns that fit, and a pipe gets all.
+fn text_of(status: &Status) -> String {
+    status.to_text_within(terminal_width(stdout()).unwrap_or(usize::MAX))
+}
+
 fn watch(mut look: impl FnMut() -> Status, is_json: bool) -> Result<ExitCode, Failure> {
     loop {
         let status = look();
         let text = match (is_json, stdout().is_terminal()) {
             (true, _) => status.to_json().to_string(),
-            (false, true) => format!("{CLEAR_SCREEN}{}", status.to_text()),
+            (false, true) => format!("{CLEAR_SCREEN}{}", text_of(&status)),
             (false, false) => status.to_text(),
         };
         writeln!(stdout(), "{text}")?;
@@ -123,13 +132,22 @@ fn wait(
     // Under load no follower is ever level with the leader. A node has caught up if it has applied
     // everything that was committed at the previous look.
     let mut goal = None;
+    let mut progress = Progress::new();
     loop {
         let status = look();
-        let has_caught_up = status.has_applied(goal.unwrap_or(status.commit()));
-        let is_met = status.is_healthy() && (condition == Condition::Ready || has_caught_up);
-        if is_met || started.elapsed() >= timeout {
-            return (status, !is_met);
+        let obstacle = match (status.is_healthy(), condition) {
+            (false, _) => Some(status.sentence()),
+            (true, Condition::Ready) => None,
+            (true, Condition::CaughtUp) => status.obstacle(goal.unwrap_or(status.commit())),
+        };
+        let Some(obstacle) = obstacle else {
+            return (status, false);
+        };
+        if started.elapsed() >= timeout {
+            return (status, true);
         }
+        let (spent, allowed) = (started.elapsed().as_secs(), timeout.as_secs());
+        progress.show(|| format!("waiting, {spent} of {allowed} s: {obstacle}"));
         goal = status.is_healthy().then(|| status.commit());
         thread::sleep(WAIT_INTERVAL);
     }

@@ -66,6 +66,8 @@ impl Status {
                 "disk_free_bytes": node.disk_free_bytes,
                 "memory_bytes": node.memory_bytes,
                 "memory_full": node.is_memory_full,
+                "keys": node.key_count,
+                "clients": node.client_count,
                 "data_bytes": node.data_bytes,
                 "max_memory_bytes": node.max_memory_bytes,
                 "certificate_expiry_timestamp_seconds": node.certificate_expiry_seconds,

@@ -2,6 +2,8 @@
 
 use replica::Traffic;
 
+use super::text::grouped;
+
 pub(super) const SAMPLE_SECONDS: u64 = 5;
 const SAMPLES_MAX: usize = 60;
 
@@ -28,31 +30,46 @@ impl Load {
         sum
     }
 
-    /// Returns the name, the newest value in words, and the samples of each series that has any.
-    pub(super) fn series(&self) -> impl Iterator<Item = (&'static str, String, &[u64])> {
-        let latency = |us: &u64| match us {
-            0 => "-".to_owned(),
-            _ => format!("{:.1} ms", us.div_ceil(100) as f64 / 10.0),
+    /// Returns each series that has samples.
+    pub(super) fn series(&self) -> impl Iterator<Item = Series<'_>> {
+        let series = |name, samples, text| Series {
+            name,
+            samples,
+            text,
         };
         [
-            (
+            series(
                 "commands/s",
-                self.commands.first().map(u64::to_string),
-                &self.commands,
+                &self.commands[..],
+                grouped as fn(u64) -> String,
             ),
-            (
-                "errors/s",
-                self.errors.first().map(u64::to_string),
-                &self.errors,
-            ),
-            (
-                "p99 latency",
-                self.p99_us.first().map(latency),
-                &self.p99_us,
-            ),
+            series("errors/s", &self.errors[..], grouped),
+            series("p99 latency", &self.p99_us[..], latency_text),
         ]
         .into_iter()
-        .filter_map(|(name, newest, samples)| Some((name, newest?, samples.as_slice())))
+        .filter(|series| !series.samples.is_empty())
+    }
+}
+
+/// One measure of the load.
+pub(super) struct Series<'a> {
+    pub(super) name: &'static str,
+    /// Newest first. Invariant: not empty.
+    pub(super) samples: &'a [u64],
+    /// Formats a sample with its unit.
+    pub(super) text: fn(u64) -> String,
+}
+
+impl Series<'_> {
+    pub(super) fn newest(&self) -> String {
+        (self.text)(self.samples[0])
+    }
+}
+
+fn latency_text(us: u64) -> String {
+    match us {
+        0 => "-".to_owned(),
+        _ => format!("{:.1} ms", us.div_ceil(100) as f64 / 10.0),
     }
 }
 

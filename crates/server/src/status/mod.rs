@@ -7,6 +7,7 @@
 //! The descriptions serve monitoring only: no decision of a replica reads them.
 
 mod events;
+mod fit;
 mod json;
 mod load;
 mod node_info;
@@ -24,7 +25,7 @@ use self::load::Load;
 pub use self::node_info::{LongScript, MemberInfo, NodeInfo};
 pub(crate) use self::observer::Observer;
 pub(crate) use self::published::{Published, Snapshot};
-pub use self::text::aligned;
+pub use self::text::{aligned, grouped};
 use crate::config::Address;
 use crate::os::clock::wall_ms;
 
@@ -99,14 +100,30 @@ impl Status {
     /// Returns true if every node answers, is ready, and has applied the log up to `index`, and no
     /// change of the members is pending.
     pub fn has_applied(&self, index: u64) -> bool {
-        let has_applied = |node: &NodeInfo| {
-            node.applied >= index && node.state.as_deref().is_none_or(|state| state == "ready")
+        self.obstacle(index).is_none()
+    }
+
+    /// Returns the first reason why [`Status::has_applied`] is false.
+    pub fn obstacle(&self, index: u64) -> Option<String> {
+        let of_row = |row: &Row| {
+            let name = match (row.id, &row.address) {
+                (Some(id), _) => format!("node {id}"),
+                (None, Some(address)) => address.to_string(),
+                (None, None) => "a node".to_owned(),
+            };
+            let node = match &row.node {
+                Ok(node) => node,
+                Err(absence) => return Some(format!("{name}: {absence}")),
+            };
+            if node.applied < index {
+                let (applied, index) = (grouped(node.applied), grouped(index));
+                return Some(format!("{name} has applied {applied} of {index} entries"));
+            }
+            let state = node.state.as_deref().filter(|state| *state != "ready");
+            state.map(|state| format!("{name}: {state}"))
         };
-        self.changes().is_empty()
-            && self
-                .rows
-                .iter()
-                .all(|row| row.node.as_ref().is_ok_and(has_applied))
+        let of_nodes = self.rows.iter().find_map(of_row);
+        of_nodes.or_else(|| self.changes().into_iter().next())
     }
 
     fn nodes(&self) -> impl Iterator<Item = &NodeInfo> {
@@ -210,7 +227,8 @@ impl Status {
         Load::sum(self.nodes().map(|node| &node.load))
     }
 
-    fn sentence(&self) -> String {
+    /// Returns the verdict in one line.
+    pub fn sentence(&self) -> String {
         if let Some(outage) = &self.outage {
             return format!("Not serving: this node is {outage}");
         }

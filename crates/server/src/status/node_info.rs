@@ -29,6 +29,8 @@ pub struct NodeInfo {
     pub is_changing: bool,
     /// The script that holds up its clients.
     pub script: Option<LongScript>,
+    /// True if it speaks TLS to other nodes.
+    pub has_peer_tls: Option<bool>,
     pub(crate) cluster_name: String,
     /// Wall-clock time of its start.
     pub(crate) started_ms: u64,
@@ -63,6 +65,8 @@ pub struct NodeInfo {
     pub(super) damage_count: u64,
     pub(super) memory_bytes: Option<u64>,
     pub(super) is_memory_full: bool,
+    pub(super) key_count: Option<u64>,
+    pub(super) client_count: Option<u64>,
     pub(super) data_bytes: Option<u64>,
     pub(super) max_memory_bytes: Option<u64>,
     /// True if it has evicted keys and can evict more. Older releases report only the first.
@@ -135,6 +139,7 @@ impl NodeInfo {
                 .collect(),
             is_changing: text("members_changing") == "1",
             script,
+            has_peer_tls: number("node_peer_tls").map(|flag| flag == 1),
             cluster_name: text("cluster_name").to_owned(),
             started_ms: number("started_ms").unwrap_or(0),
             disk_free_bytes: number("node_disk_free_bytes"),
@@ -162,6 +167,8 @@ impl NodeInfo {
             damage_count: number("node_damage_found").unwrap_or(0),
             memory_bytes: number("node_memory_bytes"),
             is_memory_full: text("node_memory_full") == "1",
+            key_count: number("node_keys"),
+            client_count: number("node_clients"),
             data_bytes: number("node_data_bytes"),
             max_memory_bytes: number("node_max_memory_bytes").filter(|bytes| *bytes != 0),
             is_evicting: number("node_keys_evicted").unwrap_or(0) > 0

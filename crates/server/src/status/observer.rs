@@ -20,6 +20,7 @@ use crate::status::Snapshot;
 pub(crate) struct Observer {
     data_dir: PathBuf,
     admin_address: Option<Address>,
+    has_peer_tls: bool,
     certificates: CertificateMetrics,
     events: EventLog,
     sampler: Sampler,
@@ -39,6 +40,7 @@ impl Observer {
         Observer {
             data_dir: config.data_dir.clone(),
             admin_address: admin.first().and_then(|bound| page_address(config, *bound)),
+            has_peer_tls: config.has_peer_tls(),
             certificates: certificates.clone(),
             events: EventLog::default(),
             sampler: Sampler::default(),
@@ -151,6 +153,9 @@ impl Observer {
             ("node_damage_found", Some(snapshot.snapshots.damage_found)),
             ("node_memory_bytes", Some(snapshot.host.rss_bytes)),
             ("node_memory_full", Some(metrics.memory_full.into())),
+            ("node_keys", Some(metrics.keys)),
+            ("node_clients", Some(metrics.clients)),
+            ("node_peer_tls", Some(self.has_peer_tls.into())),
             ("node_data_bytes", Some(metrics.data_bytes)),
             ("node_max_memory_bytes", Some(metrics.max_memory_bytes)),
             ("node_keys_evicted", Some(metrics.keys_evicted)),

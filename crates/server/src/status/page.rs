@@ -1,9 +1,9 @@
 //! The status page. The server renders all of it; the script only fetches it again.
 //!
-//! The admin port has no login, so the page shows no keys, values or user names. Every text that
+//! The admin port has no login, so the page shows no names of keys or users, and no values. Every text that
 //! comes from a node passes through [`escape`].
 
-use super::load::SAMPLE_SECONDS;
+use super::load::{SAMPLE_SECONDS, Series};
 use super::problems::TROUBLESHOOTING_URL;
 use super::text::{COLUMNS, clock_text, duration_text};
 use super::{Absence, Row, Status};
@@ -46,6 +46,7 @@ pub(crate) fn render(status: &Status, own: Option<u64>) -> String {
     let sections = [
         section("Problems", "ul", &problems(status)) + &help,
         section("Nodes", "table", &nodes(status)) + &notes,
+        section("Data and clients", "dl", &totals(status)),
         section(&format!("Load in the last {span}"), "div", &charts(status)),
         section("Recent events", "ol", &events(status)),
     ];
@@ -127,24 +128,39 @@ fn node(status: &Status, row: &Row) -> String {
     format!("<tr class=\"{tone}\">{names}{details}</tr>")
 }
 
+fn totals(status: &Status) -> String {
+    let totals = status.totals().into_iter();
+    totals
+        .map(|(name, value)| format!("<div><dt>{name}</dt><dd>{value}</dd></div>"))
+        .collect()
+}
+
 fn charts(status: &Status) -> String {
-    let load = status.load();
-    let figures = load.series().map(|(name, value, samples)| {
-        let peak = samples.iter().copied().fold(1, u64::max) as f64;
-        let width = samples.len();
-        // Each sample is a step, so that a single one is visible too.
-        let steps = samples.iter().zip((0..width).rev()).map(|(sample, x)| {
-            let y = CHART_HEIGHT * (1.0 - *sample as f64 / peak);
-            format!("{},{y:.1} {x},{y:.1} ", x + 1)
-        });
-        format!(
-            "<figure><figcaption>{name} <strong>{value}</strong></figcaption>\
-             <svg aria-hidden=\"true\" viewBox=\"0 0 {width} {CHART_HEIGHT}\" \
-             preserveAspectRatio=\"none\"><polyline points=\"{}\"/></svg></figure>",
-            steps.collect::<String>()
-        )
+    status.load().series().map(chart).collect()
+}
+
+/// Draws a series from its oldest sample to its newest, on a scale from 0 to its peak.
+fn chart(series: Series<'_>) -> String {
+    let peak = series.samples.iter().copied().fold(1, u64::max);
+    let width = series.samples.len();
+    // Each sample is a step, so that a single one is visible too.
+    let steps = series.samples.iter().zip((0..width).rev());
+    let steps = steps.map(|(sample, x)| {
+        let y = CHART_HEIGHT * (1.0 - *sample as f64 / peak as f64);
+        format!("{},{y:.1} {x},{y:.1} ", x + 1)
     });
-    figures.collect()
+    format!(
+        "<figure><figcaption>{name} <strong>{newest}</strong></figcaption>\
+         <p class=\"scale\"><span>{peak}</span> <span>0</span></p>\
+         <svg aria-hidden=\"true\" viewBox=\"0 0 {width} {CHART_HEIGHT}\" \
+         preserveAspectRatio=\"none\"><polyline points=\"{points}\"/></svg>\
+         <p class=\"time\"><span>{span} ago</span> <span>now</span></p></figure>",
+        name = series.name,
+        newest = series.newest(),
+        peak = (series.text)(peak),
+        points = steps.collect::<String>(),
+        span = duration_text(width as u64 * SAMPLE_SECONDS),
+    )
 }
 
 fn events(status: &Status) -> String {

@@ -374,3 +374,89 @@ fn a_long_script_is_one_problem_with_the_remedy_that_still_works() {
         assert!(status.sentence().starts_with("Serving") && !status.has_applied(0));
     }
 }
+
+#[test]
+fn every_face_shows_keys_data_and_clients() {
+    let status = three(
+        "node_keys:1\nnode_clients:2",
+        "raft_applied_index:11\nnode_keys:1234\nnode_clients:3\nnode_data_bytes:1536\n\
+         node_max_memory_bytes:1048576",
+    );
+    let text = status.to_text();
+    assert!(
+        text.contains("\nkeys 1,234, data 1.5KiB of 1.0MiB, clients 5\n"),
+        "{text}"
+    );
+    let page = page::render(&status, None);
+    for shown in [
+        "keys</dt><dd>1,234<",
+        "data</dt><dd>1.5KiB of",
+        "clients</dt><dd>5<",
+    ] {
+        assert!(page.contains(shown), "{page}");
+    }
+    let node = &status.to_json()["nodes"][1];
+    assert_eq!([&node["keys"], &node["clients"]], [1234, 3]);
+    assert!(
+        !three("", "").to_text().contains("keys"),
+        "older nodes report none"
+    );
+}
+
+#[test]
+fn a_chart_names_its_peak_and_its_span() {
+    let page = page::render(
+        &three("load_commands:7,2500,0\nload_p99_us:0,2048", ""),
+        None,
+    );
+    for shown in [
+        "<strong>7<",
+        "<span>2,500</span> <span>0<",
+        "<span>2.1 ms<",
+        "15s ago",
+    ] {
+        assert!(page.contains(shown), "{page}");
+    }
+}
+
+#[test]
+fn a_terminal_gets_no_line_that_it_would_break() {
+    let fields = "node_state:catching up\nnode_memory_bytes:999999999\nquorate_version:10.20.30\n\
+                  node_disk_free_bytes:999999999999\nraft_commit_index:123456789012\n\
+                  event_0:1 node 1 restarted with version 10.20.30, and this text needs more room";
+    for host in [
+        "127.0.0.1",
+        "quorate-0.quorate-peers.shop.svc.cluster.local",
+    ] {
+        let mut rows = vec![node(1, fields), node(2, fields), down(3)];
+        rows[2].node = Err(Absence::Unreachable("a long reason ".repeat(6)));
+        for row in &mut rows {
+            row.address = Some(Address::new(host, 6379));
+        }
+        let status = Status::new(rows);
+        for width in [60, 80, 100] {
+            let text = status.to_text_within(width);
+            let fits = |line: &str| line.len() <= width || line.trim().starts_with("https://");
+            assert!(text.lines().all(fits), "{text}");
+            for kept in ["ROLE", "catching up", &host[..9], "quorate replace-node 3"] {
+                assert!(text.contains(kept), "{kept} is not in {text}");
+            }
+        }
+        assert_eq!(status.to_text_within(500), status.to_text());
+        assert!(status.to_text_within(0).contains("leader"));
+    }
+}
+
+#[test]
+fn the_obstacle_names_the_node() {
+    let obstacle = |status: Status| status.obstacle(10).unwrap_or_default();
+    assert_eq!(obstacle(three("", "")), "");
+    let behind = three("", "raft_applied_index:7");
+    assert_eq!(obstacle(behind), "node 2 has applied 7 of 10 entries");
+    assert_eq!(
+        obstacle(three("", "node_state:disk full")),
+        "node 2: disk full"
+    );
+    let missing = Status::new(vec![node(1, ""), down(3)]);
+    assert_eq!(obstacle(missing), "node 3: unreachable (refused)");
+}

@@ -1,6 +1,7 @@
 //! The status for a terminal, and the table cells that the page shares with it.
 
 use super::events::Event;
+use super::fit;
 use super::problems::TROUBLESHOOTING_URL;
 use super::{NodeInfo, Row, Status};
 use crate::config::ByteSize;
@@ -28,8 +29,13 @@ const BASIC_COLUMNS: usize = 9;
 const EVENTS_SHOWN: usize = 5;
 
 impl Status {
-    /// Returns the output of `quorate status`.
+    /// Returns the output of `quorate status` for a pipe, with all columns.
     pub fn to_text(&self) -> String {
+        self.to_text_within(usize::MAX)
+    }
+
+    /// Returns the output for a terminal of `width` characters.
+    pub fn to_text_within(&self, width: usize) -> String {
         let mut table = vec![COLUMNS.map(str::to_uppercase).to_vec()];
         table.extend(self.rows.iter().map(|row| self.cells(row)));
         if self.nodes().all(|node| node.state.is_none()) {
@@ -37,28 +43,66 @@ impl Status {
                 .iter_mut()
                 .for_each(|cells| cells.truncate(BASIC_COLUMNS));
         }
-        let mut lines = vec![self.sentence()];
-        lines.extend(self.notes());
+        let mut text = fit::table(table, width);
+        for line in self.lines(width) {
+            text.push_str(&line);
+            text.push('\n');
+        }
+        text
+    }
+
+    /// Returns the lines below the table.
+    fn lines(&self, width: usize) -> Vec<String> {
+        let wrap = |line: String| fit::wrapped(&line, width, 2);
+        let mut lines = vec![wrap(self.sentence())];
+        lines.extend(self.notes().into_iter().map(wrap));
         let problems = self.problems();
         for problem in &problems {
-            lines.push(problem.headline());
-            lines.push(format!("  {}: {}", problem.advice, problem.command));
+            lines.push(wrap(problem.headline()));
+            let advice = wrap(format!("  {}:", problem.advice));
+            lines.push(fit::with_whole(advice, &problem.command, width));
         }
-        lines.extend(
-            (!problems.is_empty()).then(|| format!("Troubleshooting: {TROUBLESHOOTING_URL}")),
-        );
+        if !problems.is_empty() {
+            let label = "Troubleshooting:".to_owned();
+            lines.push(fit::with_whole(label, TROUBLESHOOTING_URL, width));
+        }
         let load = self.load();
-        let load: Vec<String> = load
-            .series()
-            .map(|(name, value, _)| format!("{name} {value}"))
-            .collect();
-        lines.extend((!load.is_empty()).then(|| load.join(", ")));
+        let load = load.series().map(|series| (series.name, series.newest()));
+        for figures in [self.totals(), load.collect()] {
+            let figures = figures
+                .iter()
+                .map(|(name, value)| format!("{name} {value}"));
+            let line = figures.collect::<Vec<_>>().join(", ");
+            lines.extend((!line.is_empty()).then(|| wrap(line)));
+        }
         if !self.events().is_empty() {
             lines.push("\nRecent events:".to_owned());
         }
         let events = self.events().iter().take(EVENTS_SHOWN);
-        lines.extend(events.map(|event| format!("  {}  {}", self.time_of(event), event.text)));
-        format!("{}{}\n", aligned(&table), lines.join("\n"))
+        lines.extend(events.map(|it| wrap(format!("  {}  {}", self.time_of(it), it.text))));
+        lines
+    }
+
+    /// Returns the keys and the data of the most current node, and the clients of all nodes.
+    pub(super) fn totals(&self) -> Vec<(&'static str, String)> {
+        let Some(newest) = self.nodes().max_by_key(|node| node.applied) else {
+            return Vec::new();
+        };
+        let data = newest
+            .data_bytes
+            .map(|bytes| match newest.max_memory_bytes {
+                Some(limit) => format!("{} of {}", size_text(bytes), size_text(limit)),
+                None => size_text(bytes),
+            });
+        let clients = self.nodes().filter_map(|node| node.client_count);
+        [
+            ("keys", newest.key_count.map(grouped)),
+            ("data", data),
+            ("clients", clients.reduce(u64::saturating_add).map(grouped)),
+        ]
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)))
+        .collect()
     }
 
     /// Returns a cell for each of [`COLUMNS`], or three cells for a node without a description.
@@ -111,6 +155,19 @@ pub fn aligned(lines: &[Vec<String>]) -> String {
         let cells: Vec<String> = line.iter().zip(&widths).map(padded).collect();
         text.push_str(cells.join("  ").trim_end());
         text.push('\n');
+    }
+    text
+}
+
+/// Formats a number with its digits in groups of three: 1,234,567.
+pub fn grouped(number: u64) -> String {
+    let digits = number.to_string();
+    let mut text = String::new();
+    for (at, digit) in digits.chars().enumerate() {
+        if at > 0 && (digits.len() - at).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
     }
     text
 }
