@@ -4,6 +4,7 @@
 //! chunks over its client port. The file keeps its checksums, so it can be verified anywhere later.
 
 use std::{
+    io::Read,
     path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
@@ -34,6 +35,9 @@ const SCRIPT_PATIENCE: Duration = Duration::from_secs(5);
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// The interval between progress updates while the node writes the snapshot.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The ACL rules that a backup needs.
+const RIGHTS: &str = "%R~* +exists +info +save +cluster|nodes +quorate|backup";
 
 /// The suffix of an incomplete file.
 const PARTIAL_SUFFIX: &str = ".partial";
@@ -85,7 +89,7 @@ struct Offer {
 /// Takes or checks a backup.
 pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
     if let Some(BackupCommand::Verify { file, format }) = &arguments.command {
-        let report = verify(&StdVfs::new(), file).map_err(Failure::running)?;
+        let report = verify_named(file)?;
         return describe(file, &report, *format);
     }
     let to = arguments.to.as_deref().unwrap_or(Path::new("."));
@@ -105,6 +109,38 @@ pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
     let file = unused_name(file);
     let report = fetch(connection, offer, &file)?;
     describe(&file, &report, arguments.format)
+}
+
+/// Verifies a file that the user has named. Points to `import` if Redis wrote it.
+pub(crate) fn verify_named(file: &Path) -> Result<Report, Failure> {
+    verify(&StdVfs::new(), file).map_err(|error| match is_of_redis(file) {
+        true => about(
+            file,
+            format!(
+                "holds data of Redis, and is no backup of Quorate: start a cluster, then run \
+                 `quorate import {}`",
+                file.display()
+            ),
+        ),
+        false => Failure::running(error),
+    })
+}
+
+/// Returns true for an RDB file, an append-only file, and a directory of such files.
+fn is_of_redis(path: &Path) -> bool {
+    let mut head = Vec::new();
+    // An unreadable file has no head, and keeps its own error.
+    let _ = std::fs::File::open(path).and_then(|file| file.take(6).read_to_end(&mut head));
+    let mut entries = std::fs::read_dir(path).into_iter().flatten().flatten();
+    ["REDIS", "VALKEY", "*", "#TS:"]
+        .iter()
+        .any(|magic| head.starts_with(magic.as_bytes()))
+        || entries.any(|entry| {
+            entry
+                .file_name()
+                .as_encoded_bytes()
+                .ends_with(b".aof.manifest")
+        })
 }
 
 /// Summarises a valid backup in one line.
@@ -369,6 +405,11 @@ fn accepted(
                 address: connection.address().clone(),
             }))
         }
+        Some(error) if error.starts_with(b"NOPERM") => Err(Failure::running(format!(
+            "{} does not let this user take a backup: choose another --user, or allow it with \
+             ACL SETUSER NAME {RIGHTS}",
+            connection.address()
+        ))),
         Some(error) => Err(Failure::running(format!(
             "{} refused {what}: {}",
             connection.address(),

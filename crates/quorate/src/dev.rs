@@ -10,6 +10,7 @@ mod ports;
 mod watch;
 
 use std::{
+    io::Write,
     path::PathBuf,
     process::ExitCode,
     sync::{
@@ -71,8 +72,15 @@ pub(crate) fn run(arguments: &DevArguments) -> Result<ExitCode, Failure> {
             .map_err(|error| Failure::running(format!("cannot handle signals: {error}")))?;
     }
     let plan = Plan::make(arguments)?;
+    if plan.nodes[0].arguments.only_prints() {
+        return plan.print_configurations();
+    }
     plan.check_ports()?;
     plan.check_data()?;
+    if plan.nodes[0].arguments.only_checks() {
+        writeln!(std::io::stdout(), "the configuration is good")?;
+        return Ok(ExitCode::SUCCESS);
+    }
     plan.create_directory()?;
     plan.found()?;
     let outcome = run_plan(&plan, arguments.restart, &stop);

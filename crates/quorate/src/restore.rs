@@ -5,10 +5,13 @@
 //! refuses nodes that start empty or from another backup. Two such nodes could otherwise form a
 //! majority and serve the wrong data.
 
-use std::{collections::BTreeMap, fs, path::Path, path::PathBuf, process::ExitCode, sync::Arc};
+use std::{
+    collections::BTreeMap, fs, io::Write, path::Path, path::PathBuf, process::ExitCode, sync::Arc,
+};
 
 use clap::Args;
 use raft::NodeId;
+use rustix::fs::{Access, access};
 use serde_json::json;
 use server::{config::Config, write_charter};
 use snapshot::{Directory, Meta, Reader, Report, Writer, verify};
@@ -16,7 +19,7 @@ use vfs::{StdVfs, Vfs};
 use wal::{Charter, DataDir};
 
 use crate::{
-    backup::{about, about_usage},
+    backup::{about, about_usage, verify_named},
     failure::Failure,
     outcome::{Format, cluster_id},
     progress::{Progress, bytes_text, grouped},
@@ -28,6 +31,9 @@ const SNAPSHOTS_NAME: &str = "snapshots";
 
 /// Arguments of `quorate restore`: the backup, and the settings with which the node will start.
 #[derive(Debug, Args)]
+#[command(mut_arg("check", |arg| {
+    arg.help("Check the settings, the backup and the data directory, and write nothing")
+}))]
 pub(crate) struct RestoreArguments {
     /// The backup.
     #[arg(value_name = "FILE")]
@@ -44,10 +50,17 @@ pub(crate) struct RestoreArguments {
 /// Makes the data directory of one node of a new cluster.
 pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
     let config = arguments.serve.load_from_environment()?;
+    if arguments.serve.only_prints() {
+        std::io::stdout().write_all(config.to_toml().as_bytes())?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    for warning in config.warnings() {
+        eprintln!("quorate: warning: {warning}");
+    }
     let file = &arguments.file;
     let vfs: Arc<dyn Vfs> = Arc::new(StdVfs::new());
     check_directory(&config.data_dir)?;
-    let report = verify(vfs.as_ref(), file).map_err(Failure::running)?;
+    let report = verify_named(file)?;
     let members: BTreeMap<NodeId, String> = config
         .members()
         .into_iter()
@@ -67,13 +80,15 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
         head,
         ..report.meta
     };
-    if let Err(failure) = make_directory(&vfs, file, stripped, &config, &meta) {
+    if !arguments.serve.only_checks()
+        && let Err(failure) = make_directory(&vfs, file, stripped, &config, &meta)
+    {
         // Any leftover file is incomplete and cannot be mistaken for a state.
         let _ = fs::remove_dir(config.data_dir.join(SNAPSHOTS_NAME));
         let _ = fs::remove_dir(&config.data_dir);
         return Err(failure);
     }
-    describe(&config, &meta, &members, arguments.format)
+    describe(&config, &meta, &members, arguments)
 }
 
 /// Loads a backup and removes its users.
@@ -112,8 +127,11 @@ fn cluster_of(config: &Config, report: &Report) -> u64 {
     })
 }
 
-/// Refuses a directory that holds anything.
+/// Refuses a directory that holds anything, or that this user cannot create.
 fn check_directory(dir: &Path) -> Result<(), Failure> {
+    let nearest = dir.ancestors().find(|path| path.is_dir());
+    access(nearest.unwrap_or(Path::new(".")), Access::WRITE_OK)
+        .map_err(|error| about_usage(dir, format!("cannot be written: {error}")))?;
     match fs::read_dir(dir).map(Iterator::count) {
         Ok(0) => Ok(()),
         Ok(_) => Err(about_usage(
@@ -171,7 +189,7 @@ fn describe(
     config: &Config,
     meta: &Meta,
     members: &BTreeMap<NodeId, String>,
-    format: Format,
+    arguments: &RestoreArguments,
 ) -> Result<ExitCode, Failure> {
     let summary = replica::summary(&meta.head).map_err(Failure::running)?;
     let mut text = format!(
@@ -184,19 +202,25 @@ fn describe(
     );
     let others = members.keys().filter(|id| id.0 != config.node_id);
     let others: Vec<String> = others.map(|id| id.0.to_string()).collect();
-    if !others.is_empty() {
-        text.push_str(&format!(
-            "; restore the same file for node {} before any of them is started",
-            others.join(" and node ")
-        ));
+    let is_written = !arguments.serve.only_checks();
+    if !is_written {
+        text.insert_str(0, "nothing was written; a restore would create ");
+    } else {
+        if !others.is_empty() {
+            text.push_str(&format!(
+                "; restore the same file for node {} before any of them is started",
+                others.join(" and node ")
+            ));
+        }
+        text.push_str("; then start it with `quorate serve` with the same settings");
     }
-    text.push_str("; then start it with `quorate serve` with the same settings");
     let json = json!({
         "data_dir": config.data_dir.to_string_lossy(),
         "cluster": cluster_id(meta.cluster),
         "node": config.node_id,
         "keys": summary.keys,
         "index": meta.index,
+        "written": is_written,
     });
-    format.print(text, json)
+    arguments.format.print(text, json)
 }

@@ -44,6 +44,16 @@ impl ServeArguments {
         changed
     }
 
+    /// Returns true if `--check` is given. Nothing may be started or written then.
+    pub(crate) fn only_checks(&self) -> bool {
+        self.check
+    }
+
+    /// Returns true if `--print-config` is given. It overrides `--check`.
+    pub(crate) fn only_prints(&self) -> bool {
+        self.print_config
+    }
+
     /// Loads the configuration, reading variables through `environment`.
     pub(crate) fn load(
         &self,
@@ -219,7 +229,7 @@ pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
 /// Names each mistake in a line of its own, and starts nothing.
 fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     let (config, errors) = arguments.load_all();
-    if let Some(warning) = config.password_warning() {
+    for warning in config.warnings() {
         eprintln!("quorate: warning: {warning}");
     }
     let mut lines: Vec<String> = errors.iter().map(ToString::to_string).collect();

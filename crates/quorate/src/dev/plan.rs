@@ -4,6 +4,7 @@ use std::{
     io::Write,
     net::TcpListener,
     path::{Path, PathBuf},
+    process::ExitCode,
     time::Duration,
 };
 
@@ -190,6 +191,20 @@ impl Plan {
                 self.directory.display()
             );
         }
+    }
+
+    /// Prints the settings of each node.
+    pub(super) fn print_configurations(&self) -> Result<ExitCode, Failure> {
+        for node in &self.nodes {
+            let config = node.arguments.load(|_| None).map_err(Failure::usage)?;
+            writeln!(
+                std::io::stdout(),
+                "# Node {}\n{}",
+                node.id,
+                config.to_toml()
+            )?;
+        }
+        Ok(ExitCode::SUCCESS)
     }
 
     /// Prints the nodes and suggests next steps.
