@@ -219,6 +219,10 @@ impl Admin {
         &self.addresses[0]
     }
 
+    pub(crate) fn login(&self) -> &Login {
+        &self.login
+    }
+
     fn call(&self, address: &Address, args: &[&str]) -> Result<Value, CallError> {
         let mut connection = Connection::open(address, &self.login, CONNECT_TIMEOUT)
             .map_err(CallError::BeforeSent)?;

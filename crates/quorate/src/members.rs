@@ -2,6 +2,7 @@
 //! `replace-node`.
 
 mod majority;
+mod start_line;
 
 use std::{
     process::ExitCode,
@@ -158,9 +159,8 @@ fn await_node(
     no_wait: bool,
 ) -> Result<String, Failure> {
     eprintln!(
-        "node {id} is expected at {address}; start it there with {settings}, or with\n  \
-         quorate serve --join {} --peer-bind {address} --data-dir DIR",
-        admin.seed()
+        "node {id} is expected at {address}; start it there with {settings}, or with\n  {}",
+        start_line::start_line(admin.seed(), address, admin.login())
     );
     if no_wait {
         return Ok(format!("node {id} is added"));
