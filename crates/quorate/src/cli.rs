@@ -23,9 +23,11 @@ use std::{
     time::Duration,
 };
 
+use server::config::text_file::without_mark;
+
 pub(crate) use self::arguments::CliArguments;
 use self::{
-    execute::execute,
+    execute::{execute, repeat},
     line::Line,
     scan::{Measure, Scan},
     session::{PIPELINE_BYTES_MAX, Session},
@@ -87,20 +89,6 @@ pub(crate) fn run(arguments: &CliArguments) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Executes a line `count` times, or for ever if that is negative. Stops at Ctrl-C, and when no node answers.
-fn repeat(session: &mut Session, line: &Line, count: i64, pause: Duration) -> Result<(), Failure> {
-    for round in 0..u64::try_from(count).unwrap_or(u64::MAX) {
-        if round > 0 {
-            if session.has_ended() {
-                break;
-            }
-            std::thread::sleep(pause);
-        }
-        execute(session, line.clone())?;
-    }
-    Ok(())
-}
-
 /// Executes lines from standard input until it ends. Pipelines commands while more input is
 /// buffered.
 fn run_pipe(session: &mut Session) -> Result<(), Failure> {
@@ -108,11 +96,11 @@ fn run_pipe(session: &mut Session) -> Result<(), Failure> {
     let mut commands = Vec::new();
     let mut bytes_pending = 0;
     let mut bytes = Vec::new();
+    let unreadable =
+        |error| Failure::running(format!("cannot read commands from standard input: {error}"));
     loop {
         bytes.clear();
-        let count = input.read_until(b'\n', &mut bytes).map_err(|error| {
-            Failure::running(format!("cannot read commands from standard input: {error}"))
-        })?;
+        let count = input.read_until(b'\n', &mut bytes).map_err(unreadable)?;
         if count == 0 {
             break;
         }
@@ -128,7 +116,15 @@ fn run_pipe(session: &mut Session) -> Result<(), Failure> {
             session.execute_all(std::mem::take(&mut commands))?;
             bytes_pending = 0;
         }
-        match Line::parse(&bytes) {
+        // Files that were joined by `cat` have a byte order mark each.
+        let line = match without_mark(&bytes) {
+            Ok(line) => line,
+            Err(error) => {
+                session.execute_all(commands)?;
+                return Err(unreadable(error));
+            }
+        };
+        match Line::parse(line) {
             Line::Empty => {}
             Line::Command(command) => {
                 commands.push(command);

@@ -88,6 +88,12 @@ impl Cluster {
         true
     }
 
+    /// Forgets all nodes and the connection. The next one goes to `address`.
+    pub(crate) fn start_over_at(&mut self, address: Address) {
+        (self.addresses, self.last) = (vec![address], 0);
+        (self.connection, self.was_reached) = (None, false);
+    }
+
     /// The connection, if there is one.
     pub(crate) fn connection(&mut self) -> Option<&mut Connection> {
         self.connection.as_mut()

@@ -1,6 +1,7 @@
 //! Tests non-interactive `quorate cli` and `quorate status` against mock servers.
 
 mod options;
+mod terminal;
 
 use std::{
     collections::BTreeMap,

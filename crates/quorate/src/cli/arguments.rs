@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::{ArgAction, ArgGroup, Args};
-use server::config::Address;
+use server::config::{Address, text_file};
 
 use super::{
     output::{Format, Style},
@@ -288,7 +288,7 @@ impl CliArguments {
         };
         login.user = login.user.or_else(|| uri?.user.clone());
         if self.askpass {
-            login.password = Some(password::ask().map_err(unreadable_input)?);
+            login.set_password_line(&password::ask().map_err(unreadable_input)?);
         }
         let addresses = self.addresses(uri.map(|uri| &uri.address), &mut login)?;
         let mut cluster = Cluster::new(addresses, login);
@@ -364,7 +364,7 @@ impl CliArguments {
         }
         if let Some(path) = &self.eval {
             let unreadable = |error| Failure::usage(format!("--eval: {}: {error}", path.display()));
-            let script = std::fs::read(path).map_err(unreadable)?;
+            let script = text_file::read(path).map_err(unreadable)?;
             let comma = args.iter().position(|arg| arg == b",");
             let key_count = comma.unwrap_or(args.len());
             if let Some(comma) = comma {

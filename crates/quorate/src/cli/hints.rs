@@ -5,7 +5,7 @@ use super::line::PLAIN_WORDS;
 /// Returns the syntax of the missing arguments, which is shown dimmed after the cursor.
 pub(super) fn hint(line: &str) -> Option<String> {
     let is_word_open = !line.ends_with(' ');
-    let words: Vec<&str> = line.split_whitespace().collect();
+    let words = words_after_count(line);
     let name = words.first()?;
     let (syntax, typed) = match replica::COMMANDS.lookup(name.as_bytes()) {
         Some(spec) if spec.subcommands.is_empty() => (spec.arguments, words.len() - 1),
@@ -29,6 +29,14 @@ pub(super) fn hint(line: &str) -> Option<String> {
     }
     let gap = if is_word_open { " " } else { "" };
     Some(format!("{gap}{missing}"))
+}
+
+/// Splits a line into words, and drops a repeat count.
+pub(super) fn words_after_count(line: &str) -> Vec<&str> {
+    let words = line.split_whitespace();
+    words
+        .skip_while(|word| word.parse::<i64>().is_ok())
+        .collect()
 }
 
 /// Drops the first `typed` arguments from a syntax. Stops at an optional one, because only the
@@ -75,7 +83,7 @@ pub(super) fn shortened(hint: &str, columns: usize) -> String {
 pub(super) fn complete(line: &str) -> (usize, Vec<String>) {
     let start = line.rfind(' ').map_or(0, |space| space + 1);
     let word = &line[start..];
-    let before: Vec<&str> = line[..start].split_whitespace().collect();
+    let before = words_after_count(&line[..start]);
     let names: Vec<&str> = match before.as_slice() {
         [] => replica::COMMANDS
             .all()
@@ -117,6 +125,7 @@ mod tests {
     fn a_hint_is_what_is_still_missing() {
         assert_eq!(hint("get").as_deref(), Some(" key"));
         assert_eq!(hint("get ").as_deref(), Some("key"));
+        assert_eq!(hint("5 get ").as_deref(), Some("key"));
         assert_eq!(hint("get k"), None);
         assert_eq!(hint("put k").as_deref(), Some(" value"));
         assert!(hint("set k v").is_some_and(|hint| hint.starts_with(" [")));

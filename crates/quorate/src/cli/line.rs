@@ -1,7 +1,9 @@
 //! Parses a line into a Redis command or a plain word.
 //!
-//! The plain words are `put KEY VALUE`, `delete KEY...`, `list [PREFIX]`, `help [COMMAND]`, `quit`
-//! and `exit`. Only `quit` is also a Redis command, with the same meaning.
+//! [`PLAIN_WORDS`] lists the plain words. Only `quit` is also a Redis command, with the same
+//! meaning.
+
+use server::config::Address;
 
 /// A word that is not a Redis command.
 pub(super) struct PlainWord {
@@ -26,6 +28,16 @@ pub(super) const PLAIN_WORDS: &[PlainWord] = &[
         name: "list",
         arguments: "[prefix]",
         summary: "List keys (SCAN)",
+    },
+    PlainWord {
+        name: "connect",
+        arguments: "host port",
+        summary: "Switch to another node",
+    },
+    PlainWord {
+        name: "clear",
+        arguments: "",
+        summary: "Clear the screen",
     },
     PlainWord {
         name: "help",
@@ -53,21 +65,33 @@ pub(super) enum Line {
     Wrong(String),
     /// A command for the cluster, answered by one reply.
     Command(Command),
+    /// A command with the number of times to send it, which is at least 1.
+    Repeated(i64, Command),
     /// A command that streams messages until it is interrupted.
     Subscription(Command),
     /// Lists the keys with a prefix.
     List(Vec<u8>),
     /// Shows help on a topic, or general help.
     Help(Vec<String>),
+    Connect(Address),
+    Clear,
     Quit,
 }
 
 impl Line {
-    /// Reads a line, quoted as in redis-cli.
+    /// Reads a line as redis-cli does: with its quotes, and with a count before the command.
     pub(super) fn parse(line: &[u8]) -> Self {
-        match resp::split_args(line) {
-            Ok(args) => Self::of_args(args),
-            Err(_) => Self::Wrong("Invalid argument(s): quotes do not match".into()),
+        let Ok(mut args) = resp::split_args(line) else {
+            return Self::Wrong("Invalid argument(s): quotes do not match".into());
+        };
+        let count = args.first().filter(|_| args.len() > 1);
+        let Some(count) = count.and_then(|word| str::from_utf8(word).ok()?.parse().ok()) else {
+            return Self::of_args(args);
+        };
+        match Self::of_args(args.split_off(1)) {
+            _ if count < 1 => Self::Wrong("a repeat count is 1 or more: 5 INCR visits".into()),
+            Self::Command(command) => Self::Repeated(count, command),
+            once => once,
         }
     }
 
@@ -79,6 +103,11 @@ impl Line {
         let word = String::from_utf8_lossy(word).to_ascii_lowercase();
         match (word.as_str(), args.len()) {
             ("quit" | "exit", 1) => Self::Quit,
+            ("clear", 1) => Self::Clear,
+            ("connect", _) => address_of(&args[1..]).map_or_else(
+                || Self::Wrong("connect takes a host and a port: connect HOST PORT".into()),
+                Self::Connect,
+            ),
             ("put", 3) => Self::Command(renamed(args, "SET")),
             ("put", _) => Self::Wrong("put takes a key and a value: put KEY VALUE".into()),
             ("delete", 2..) => Self::Command(renamed(args, "DEL")),
@@ -97,6 +126,20 @@ impl Line {
             }
             _ => Self::Command(args),
         }
+    }
+}
+
+/// Reads `HOST PORT` or `HOST:PORT`.
+fn address_of(words: &[Vec<u8>]) -> Option<Address> {
+    let text = |word| str::from_utf8(word).ok();
+    match words {
+        [address] => text(address)?.parse().ok(),
+        [host, port] => {
+            // Parsing checks the host.
+            let address = Address::new(text(host)?, text(port)?.parse().ok()?);
+            address.to_string().parse().ok()
+        }
+        _ => None,
     }
 }
 

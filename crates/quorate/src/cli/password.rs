@@ -3,6 +3,7 @@
 use std::io::{self, BufRead};
 
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use server::config::text_file;
 
 /// Reads one line of standard input. A terminal gets a prompt, and does not echo the line.
 pub(super) fn ask() -> io::Result<Vec<u8>> {
@@ -18,5 +19,8 @@ pub(super) fn ask() -> io::Result<Vec<u8>> {
     if let Some(before) = &terminal {
         tcsetattr(&input, OptionalActions::Now, before)?;
     }
-    line.unwrap_or_else(|| Err(io::Error::other("no password was entered")))
+    let line = line.unwrap_or_else(|| Err(io::Error::other("no password was entered")))?;
+    // This refuses UTF-16. The login takes a mark off by itself.
+    text_file::without_mark(&line)?;
+    Ok(line.strip_suffix(b"\r").unwrap_or(&line).to_vec())
 }

@@ -6,6 +6,7 @@ use rustyline::{
     CompletionType, Config, Context, Editor, Helper, completion::Completer, error::ReadlineError,
     highlight::Highlighter, hint::Hinter, history::FileHistory, validate::Validator,
 };
+use server::config::expand_home;
 
 use super::{execute::execute, hints, line::Line, session::Session, text::Colours};
 use crate::failure::Failure;
@@ -64,7 +65,7 @@ pub(super) fn run(session: &mut Session) -> Result<(), Failure> {
 
 fn history_path() -> Option<PathBuf> {
     if let Some(path) = std::env::var_os(HISTORY_VARIABLE) {
-        return (!path.is_empty()).then(|| path.into());
+        return expand_home(path.as_ref()).ok().filter(|_| !path.is_empty());
     }
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty())?;
     Some(PathBuf::from(home).join(".quorate_history"))
@@ -73,8 +74,7 @@ fn history_path() -> Option<PathBuf> {
 /// Returns true if the line must stay out of the history, by redis-cli's rules.
 fn holds_password(line: &str) -> bool {
     let line = line.to_ascii_lowercase();
-    let words: Vec<&str> = line.split_whitespace().collect();
-    match words.as_slice() {
+    match hints::words_after_count(&line).as_slice() {
         ["auth", ..] | ["acl", "setuser" | "deluser", ..] => true,
         ["hello", rest @ ..] => rest.contains(&"auth"),
         ["config", "set", rest @ ..] => rest.contains(&"requirepass"),
@@ -165,6 +165,7 @@ mod tests {
     #[test]
     fn passwords_are_not_kept() {
         assert!(holds_password("AUTH secret"));
+        assert!(holds_password("2 auth secret"));
         assert!(holds_password("hello 3 auth me secret"));
         assert!(holds_password("config set requirepass x"));
         assert!(!holds_password("set auth x"));

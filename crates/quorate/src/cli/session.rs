@@ -134,7 +134,7 @@ impl Session {
 
     /// Returns true if Ctrl-C was pressed, or no node could be reached.
     pub(super) fn has_ended(&self) -> bool {
-        self.was_interrupted || self.patience.is_zero()
+        self.was_interrupted || self.interrupted.load(Ordering::Relaxed) || self.patience.is_zero()
     }
 
     pub(super) fn style(&self) -> &Style {
@@ -182,6 +182,29 @@ impl Session {
         Ok(())
     }
 
+    /// Leaves the current node for `address`, even if that does not answer: later commands are
+    /// meant for it. Only nodes of the current cluster get the password.
+    pub(super) fn switch_to(&mut self, address: Address) -> Result<(), Failure> {
+        if !self.cluster.addresses().contains(&address) {
+            let login = self.cluster.login_mut();
+            login.user = None;
+            if login.password.take().is_some() {
+                self.notice(&format!(
+                    "{address} is not a known node, so it gets no password: log in with AUTH"
+                ));
+            }
+        }
+        if std::mem::take(&mut self.is_in_transaction) {
+            self.notice("the transaction was discarded; begin again with MULTI");
+        }
+        self.cluster.start_over_at(address);
+        (self.is_for_one_node, self.patience) = (true, Duration::ZERO);
+        match self.connect() {
+            Ok(()) => Ok(()),
+            Err(error) => self.print_failure(&error.to_string()),
+        }
+    }
+
     /// Reports a lost connection and any state lost with it, then switches to another node.
     pub(super) fn lose_connection(&mut self, reason: &str) {
         self.notice(reason);
@@ -191,9 +214,12 @@ impl Session {
         self.cluster.abandon();
     }
 
-    /// Runs `work` with Ctrl-C setting a flag instead of ending the process.
+    /// Runs `work` with Ctrl-C setting a flag instead of ending the process. Calls may be nested.
     pub(super) fn interruptible<T>(&mut self, work: impl FnOnce(&mut Self, &AtomicBool) -> T) -> T {
         let interrupted = Arc::clone(&self.interrupted);
+        if !self.dies_of_interrupt.load(Ordering::Relaxed) {
+            return work(self, &interrupted);
+        }
         interrupted.store(false, Ordering::Relaxed);
         self.dies_of_interrupt.store(false, Ordering::Relaxed);
         let result = work(self, &interrupted);
@@ -240,6 +266,7 @@ impl Session {
         if commands.is_empty() {
             return Ok(());
         }
+        self.was_interrupted = false;
         let started = Instant::now();
         let mut answers: Vec<Option<Answer>> = Vec::new();
         answers.resize_with(commands.len(), || None);

@@ -6,6 +6,9 @@ use kv::CommandSpec;
 
 use super::line::PLAIN_WORDS;
 
+/// The width of the list of commands, unless the terminal is narrower.
+const HELP_WIDTH: usize = 96;
+
 /// Colours text if colours are enabled.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Colours {
@@ -50,9 +53,9 @@ impl Colours {
 }
 
 /// The text of `help`, `help COMMAND` and `help GROUP`.
-pub(super) fn help(words: &[String], colours: Colours) -> String {
+pub(super) fn help(words: &[String], colours: Colours, width: usize) -> String {
     let Some(first) = words.first() else {
-        return overview(colours);
+        return overview(colours, width.min(HELP_WIDTH));
     };
     let spec = replica::COMMANDS.lookup(first.as_bytes());
     if let Some(spec) = spec {
@@ -86,13 +89,14 @@ pub(super) fn help(words: &[String], colours: Colours) -> String {
     text
 }
 
-fn overview(colours: Colours) -> String {
+fn overview(colours: Colours, width: usize) -> String {
     let mut text =
         String::from("Type any Redis command listed below, or one of these shortcuts:\n\n");
     for word in PLAIN_WORDS {
         let syntax = format!("{} {}", word.name, word.arguments);
         text.push_str(&format!("  {syntax:24} {}\n", word.summary));
     }
+    text.push_str("\nA number before a command repeats it: 5 INCR visits\n");
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for spec in replica::COMMANDS.all() {
         groups
@@ -102,7 +106,7 @@ fn overview(colours: Colours) -> String {
     }
     for (group, names) in groups {
         text.push_str(&format!("\n{}\n", colours.strong(group)));
-        text.push_str(&wrapped(&names, 96));
+        text.push_str(&wrapped(&names, width));
     }
     text.push_str("\n`help COMMAND` explains a command, `help GROUP` lists a group.\n");
     text
@@ -169,11 +173,11 @@ mod tests {
 
     #[test]
     fn help_knows_commands_groups_and_plain_words() {
-        assert!(help(&["get".into()], PLAIN).starts_with("GET key\n"));
-        assert!(help(&["@string".into()], PLAIN).contains("  SET "));
-        assert!(help(&["put".into()], PLAIN).starts_with("put key value\n"));
-        assert!(help(&[], PLAIN).contains("\nstring\n"));
-        assert!(help(&["nonsense".into()], PLAIN).contains("`help` lists the groups"));
+        assert!(help(&["get".into()], PLAIN, 80).starts_with("GET key\n"));
+        assert!(help(&["@string".into()], PLAIN, 80).contains("  SET "));
+        assert!(help(&["put".into()], PLAIN, 80).starts_with("put key value\n"));
+        assert!(help(&[], PLAIN, 80).contains("\nstring\n"));
+        assert!(help(&["nonsense".into()], PLAIN, 80).contains("`help` lists the groups"));
     }
 
     #[test]

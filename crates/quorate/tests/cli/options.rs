@@ -178,10 +178,17 @@ fn pipe_counts_replies_and_stops_at_a_broken_request() {
         (run.code, &run.stdout[..]),
         (1, "errors: 1, replies: 3002\n")
     );
+    assert_eq!(run.stderr, "line 21002, wrong: ERR unknown command\n");
+    let run = pipe("get k\r\n\r\nset k \"v\r\ndel k\r\n");
+    let said = "at line 3, after 1 replies: Protocol error: unbalanced quotes";
+    assert!(run.code == 1 && run.stderr.contains(said), "{run:?}");
     assert_eq!(pipe("get k\n").code, 0);
     let run = pipe("get k\n*2\r\n$3\r\ndel\r\n$1\r\n");
     assert!(
-        run.code == 1 && run.stderr.contains("after 1 replies"),
+        run.code == 1
+            && run
+                .stderr
+                .contains("at line 2, after 1 replies: the request is cut off"),
         "{run:?}"
     );
     assert!(server.requests_named("del").is_empty());
