@@ -10,6 +10,9 @@ image:
 replicas: 3
 # The first pods, which found the cluster. Further pods join it. Never raise this afterwards.
 founders: 3
+# RollingUpdate restarts the pods one by one. The chart refuses it if that would stop a second pod.
+# OnDelete restarts none: a pod gets the new settings when you delete it. Use it to repair a pod.
+updateStrategy: RollingUpdate
 
 auth:
   # Required: a Secret with the clients' password under the key `password`.

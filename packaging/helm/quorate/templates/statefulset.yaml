@@ -10,6 +10,13 @@ spec:
   # No pod is ready without a quorum, so an ordered start would never get past the first.
   podManagementPolicy: Parallel
   minReadySeconds: 10
+  {{- if eq (.Values.updateStrategy | default "RollingUpdate") "RollingUpdate" }}
+  {{- include "quorate.guard" . }}
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
+  {{- else }}
+  # Kubernetes refuses OnDelete unless the old value of rollingUpdate is removed.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  {{- end }}
   selector:
     matchLabels:
       {{- include "quorate.selector" . | nindent 6 }}
