@@ -5,7 +5,7 @@ import re
 import yaml
 
 from image import Container, Image
-from support import PACKAGING, QUORATE, Case, attempt, run, wait_for
+from support import PACKAGING, QUORATE, Case, attempt, check_notices, run, wait_for
 
 
 class Containers(Case):
@@ -19,6 +19,9 @@ class Containers(Case):
     def test_the_labels_name_the_release_and_the_commit(self):
         labels = dict(label.removeprefix("org.opencontainers.image.").replace('"', "").split("=") for label in self.image.all("LABEL"))
         self.assertEqual("quorate {version} (commit {revision})\n".format(**labels), run(QUORATE, "--version"))
+
+    def test_the_image_carries_the_notices(self):
+        check_notices((self.image.root / "usr/share/doc/quorate/NOTICES").read_text())
 
     def test_any_user_id_runs_the_image_but_not_without_a_password(self):
         self.assertEqual(self.image.all("RUN") + self.image.all("ADD"), [], "the build needs no network")

@@ -10,7 +10,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from support import DOCS, PACKAGING, QUORATE, Case, Host, attempt, run, wait_for_text
+from support import DOCS, PACKAGING, QUORATE, Case, Host, attempt, check_notices, run, wait_for_text
 
 PATH = "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 CONFIG = "/etc/quorate/quorate.toml"
@@ -51,9 +51,9 @@ class Machine:
         wait_for_text(lambda: attempt(*self.enter, "quorate status").stdout, *parts)
 
 
-def guide(heading):
-    """Returns the shell commands under a heading of the installation guide."""
-    section = (DOCS / "starting/install.md").read_text().split(f"# {heading}\n")[1].split("\n##")[0]
+def guide(heading, page="starting/install.md"):
+    """Returns the shell commands under a heading of the manual."""
+    section = (DOCS / page).read_text().split(f"# {heading}\n")[1].split("\n##")[0]
     return re.findall(r"```sh\n(.*?)```", section, re.S)
 
 
@@ -65,6 +65,9 @@ class Debian(Case):
         new, tree = Path(built.strip()).rename(cls.packages / "new.deb"), cls.packages / "tree"
         run("dpkg-deb", "--raw-extract", new, tree)
         run("sed", "-i", "s/^Version: .*/&~old/", tree / "DEBIAN/control")
+        # Releases up to 0.2.0 have their units in /lib.
+        (tree / "usr/lib").rename(tree / "lib")
+        run("sed", "-i", "s| usr/lib/| lib/|", tree / "DEBIAN/md5sums")
         if old := os.environ.get("QUORATE_OLD_PROGRAM"):
             run("install", "--strip", old, tree / "usr/bin/quorate")
         if old and "--check" not in run(old, "serve", "--help"):
@@ -91,6 +94,7 @@ class Debian(Case):
         self.assertEqual(machine.sh(f"stat -c '%a %U:%G' {CONFIG} /var/lib/quorate"),
                          "640 root:quorate\n750 quorate:quorate\n")
         self.check_files(machine)
+        self.check_lost_password(machine)
         self.assertRegex(machine.sh(*guide("Rehearse a full disk")), "(?s)DISKFULL.*ALARM.*\nOK\n")
 
         machine.sh("echo 'bind = \"127.0.0.1:6380\"' >/etc/quorate/second.toml; systemctl start quorate@second")
@@ -109,10 +113,13 @@ class Debian(Case):
 
     def check_files(self, machine):
         units = "quorate.service quorate@a.service quorate-backup.service quorate-backup.timer"
+        self.assertEqual(machine.sh("(dpkg --verify quorate; dpkg --listfiles quorate) | grep -E 'missing|^/lib'", code=1), "")
+        machine.sh("systemctl is-enabled quorate; cat /etc/systemd/system/multi-user.target.wants/quorate.service")
+        check_notices(machine.sh("cat /usr/share/doc/quorate/copyright"))
         self.assertNotIn("quorate", machine.sh(f"systemd-analyze verify --man=no {units}"))
         self.assertIn("good", machine.sh("""install -d -o quorate /var/lib/quorate-backups
             setpriv --reuid quorate --regid quorate --init-groups \
-              $(sed -n 's/^ExecStart=//p' /lib/systemd/system/quorate-backup.service)"""))
+              $(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/quorate-backup.service)"""))
         machine.sh("systemd-analyze security --offline=yes --threshold=20 quorate.service")
         self.assertIn(r"election\-timeout", machine.sh("zcat /usr/share/man/man1/quorate-serve.1.gz"))
         self.assertEqual(machine.sh("bash", input="""
@@ -122,6 +129,16 @@ class Debian(Case):
         settings = machine.sh("""sed 's/^# \\(.* = "[a-z0-9][^|]*$\\)/\\1/' /usr/share/quorate/quorate.toml >sample.toml
             quorate serve --config sample.toml --print-config""")
         self.assertRegex(settings, "election-timeout = .*sample.toml")
+
+    def check_lost_password(self, machine):
+        """Follows the manual's recipe, and leaves the node without a password again."""
+        machine.sh(f"""cp {CONFIG} before.toml; echo old | install -g quorate -m 640 /dev/stdin /etc/quorate/password
+            echo 'requirepass-file = "/etc/quorate/password"' >>{CONFIG}; systemctl restart quorate
+            quorate status --wait ready; quorate cli config set requirepass lost""")
+        machine.wait_for_status("refuses the password")
+        machine.sh(*guide("The password is lost", "operating/users.md"))
+        machine.wait_for_status("Serving")
+        machine.sh(f"quorate cli config set requirepass ''; cat before.toml >{CONFIG}")
 
     def test_a_taken_port_is_named_and_the_installation_succeeds(self):
         machine = Machine(self, "busy")

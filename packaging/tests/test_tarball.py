@@ -2,7 +2,7 @@
 
 import os
 
-from support import PACKAGING, QUORATE, Case, run
+from support import PACKAGING, QUORATE, Case, check_notices, run
 
 
 class Tarball(Case):
@@ -18,6 +18,7 @@ class Tarball(Case):
         self.assertEqual(run("sha256sum", "--check", "SHA256SUMS", cwd=self.directory), f"{name}.tar.gz: OK\n")
         run("tar", "xf", f"{name}.tar.gz", cwd=self.directory)
         self.assertEqual(run(self.directory / name / "quorate", "--version"), version)
+        check_notices((self.directory / name / "NOTICES").read_text())
 
     def test_a_dynamic_program_is_not_packed_as_static(self):
         self.assertIn("is not static", self.build("x86_64-unknown-linux-musl", code=1))

@@ -41,8 +41,8 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
     ("tests/upgrade/run", Ci("tests/upgrade/run\n")),
     ("apt install ./quorate_", Test(DEBIAN_TEST, "--install")),
     (
-        "echo 'new password' | sudo",
-        Test("crates/quorate/tests/serve/users.rs", "RESET-PASSWORD"),
+        "echo 'new password' ",
+        Test(DEBIAN_TEST, "The password is lost"),
     ),
     (
         "quorate import --follow --from redis://redis.internal",
