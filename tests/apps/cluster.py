@@ -28,12 +28,17 @@ def node_id(node):
     return NODES.index(node) + 1
 
 
+def sentinel_port(node: int) -> int:
+    return node + 20_000
+
+
 class Cluster:
-    def __init__(self, folder):
+    def __init__(self, folder, has_sentinel_ports=False):
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
             set_flags, up = 0x8914, 1
             fcntl.ioctl(any_socket, set_flags, struct.pack("16sH14x", b"lo", up))
         self.folder = folder
+        self.has_sentinel_ports = has_sentinel_ports
         self.processes = {}
         self.kills = 0
         self.start(*NODES)
@@ -42,6 +47,8 @@ class Cluster:
         """Starts nodes and waits until they serve reads."""
         for node in nodes:
             command = serve_command(os.environ["QUORATE"], node_id(node), node, PEER_PORTS, self.folder / f"data-{node}")
+            if self.has_sentinel_ports:
+                command += ["--sentinel-bind", f"127.0.0.1:{sentinel_port(node)}"]
             # An overloaded machine must not look like a lost quorum.
             self.processes[node] = Process([*command, "--request-timeout", "60s"], self.folder / f"node-{node}.log")
         for node in nodes:
