@@ -42,6 +42,10 @@
 //!
 //! Hash fields expire in the same way and count towards the same limit.
 //!
+//! # Changes
+//! [`Store::record_changes`] makes a node record each write as plain commands, for replicas that run
+//! Redis. A row's [`Propagation`] chooses the form of these commands.
+//!
 //! # Scope
 //! Crate `replica` declares and executes the commands about connections, nodes and the cluster. It
 //! adds their rows with [`CommandTable::extended`]. This crate does no I/O.
@@ -59,12 +63,12 @@ pub use commands::{DATA_COMMANDS, by_id, lookup, lookup_request};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_slot};
 pub use data::{compression, tree};
 pub use runtime::{
-    AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, CommandTable,
-    Deprecation, EVICT_PER_ENTRY_MAX, EXPIRE_PER_ENTRY_MAX, Effects, Estimate, FEATURE_LEVEL,
-    Footprint, Group, Handler, KeysError, Kill, KillableScript, OUT_OF_MEMORY, OUT_OF_ROOM,
-    PausedCommand, Pop, PopId, ReadContext, ReadEnv, ReadHandler, ReadOutcome, ReadWait, Trace,
-    Verdict, WAIT_NOTE, WaitEvent, WaitingClient, WriteContext, WriteHandler, WriteOutcome,
-    command_keys, command_keys_and_flags,
+    AclCategories, ArgumentsLevel, Bound, CHANGES_BYTES_MAX, ChangesLost, CommandFlags, CommandId,
+    CommandSpec, CommandTable, Deprecation, EVICT_PER_ENTRY_MAX, EXPIRE_PER_ENTRY_MAX, Effects,
+    Estimate, FEATURE_LEVEL, Footprint, Group, Handler, KeysError, Kill, KillableScript,
+    OUT_OF_MEMORY, OUT_OF_ROOM, PausedCommand, Pop, PopId, Propagation, ReadContext, ReadEnv,
+    ReadHandler, ReadOutcome, ReadWait, Trace, Verdict, WAIT_NOTE, WaitEvent, WaitingClient,
+    WriteContext, WriteHandler, WriteOutcome, command_keys, command_keys_and_flags,
 };
 pub use runtime::{error_text, users};
 pub use store::{

@@ -5,8 +5,9 @@ use rdb::{Completeness, Decoder, Element, Malformed, Writer, crc64};
 use resp::Encoder;
 
 use crate::data::{Expiry, KeyEvent, Value};
-use crate::runtime::{ReadContext, WriteContext};
+use crate::runtime::{ChangeWriter, ReadContext, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
+use crate::types::stream::changes::entries_from;
 use crate::types::string::STRING_BYTES_MAX;
 use crate::work::{meter, steps};
 
@@ -109,13 +110,36 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     match &mut value {
         // The payload was validated above.
         Some(_) => drop(add_elements(payload, &mut value)),
-        None => value = piece,
+        None => value = piece.take(),
     }
     if let Some(value) = value {
         out.integer(value.element_count() as i64);
         let expiry = Expiry::At(context.now_ms().saturating_add(KEPT_MS));
         context.set(event, key, value, expiry);
     }
+    context.propagate(|changes| match &piece {
+        Some(piece) => propagate_piece(changes, key, piece, count as usize),
+        None => changes.value(key),
+    });
+}
+
+/// Sends replicas a piece that was added to `count` elements, and the key's new expiry.
+fn propagate_piece(changes: &mut ChangeWriter<'_>, key: &[u8], piece: &Value, count: usize) {
+    match piece {
+        Value::List(list) => changes.command_with(&[b"RPUSH", key], list.range(0..list.len())),
+        Value::Set(set) => changes.command_with(&[b"SADD", key], set.iter()),
+        Value::SortedSet(zset) => {
+            changes.scores(key, zset.range(0..zset.len()).map(|(member, _)| member));
+        }
+        Value::Hash(hash) => {
+            let fields = hash.at(0).iter().map(|(field, _)| field);
+            changes.field_values(key, &Vec::from_iter(fields));
+        }
+        // No command can make a deleted entry pending, so a piece with groups sends the whole value.
+        Value::Stream(stream) if stream.groups().len() == 0 => entries_from(changes, key, count),
+        Value::Stream(_) | Value::String(_) => return changes.value(key),
+    }
+    changes.expiry(key);
 }
 
 /// Adds the elements of a payload to a key, and creates the key if necessary. A full copy of a

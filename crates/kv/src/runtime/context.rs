@@ -10,6 +10,7 @@ use std::ops::Range;
 use resp::Encoder;
 
 use super::budget::Budget;
+use super::changes::Change;
 use super::state::State;
 use super::waits::{Pop, ReadWait, Request, WaitEvent, WaitingClient};
 use crate::data::{DataType, Database, Entry, Expiry, Garbage, KeyEvent, NewValue, Updated, Value};
@@ -306,7 +307,7 @@ impl<'a> WriteContext<'a> {
             meter::charge_stored(bytes.len());
         }
         let is_new = self.changing(key).set(key, value, expiry, version, time_ms);
-        self.notify_expired();
+        self.changed(key, Some(Change::Value));
         if is_new {
             self.notify(KeyEvent::New, key);
         }
@@ -338,7 +339,8 @@ impl<'a> WriteContext<'a> {
     ) -> Option<R> {
         let (version, time_ms) = (self.version, self.expired_by_ms());
         let updated = self.changing(key).update(key, version, time_ms, change);
-        self.notify_expired();
+        let is_changed = updated.as_ref().is_some_and(|it| it.event.is_some());
+        self.changed(key, is_changed.then_some(Change::Value));
         let Updated {
             result,
             event,
@@ -414,7 +416,7 @@ impl<'a> WriteContext<'a> {
     pub(crate) fn remove(&mut self, event: KeyEvent, key: &[u8]) -> bool {
         let time_ms = self.expired_by_ms();
         let is_removed = self.changing(key).remove(key, time_ms);
-        self.notify_expired();
+        self.changed(key, is_removed.then_some(Change::Value));
         if is_removed {
             self.notify(event, key);
         }
@@ -425,7 +427,7 @@ impl<'a> WriteContext<'a> {
     pub(crate) fn take(&mut self, event: KeyEvent, key: &[u8]) -> Option<Entry> {
         let time_ms = self.expired_by_ms();
         let taken = self.changing(key).take(key, time_ms);
-        self.notify_expired();
+        self.changed(key, taken.is_some().then_some(Change::Value));
         if taken.is_some() {
             self.notify(event, key);
         }
@@ -443,7 +445,7 @@ impl<'a> WriteContext<'a> {
         let (version, time_ms) = (self.version, self.expired_by_ms());
         let database = self.changing(key);
         let is_there = database.set_expire_at(key, expire_at, version, time_ms);
-        self.notify_expired();
+        self.changed(key, is_there.then_some(Change::Expiry));
         if is_there {
             let is_set = expire_at.is_some();
             self.notify(
@@ -458,18 +460,23 @@ impl<'a> WriteContext<'a> {
         is_there
     }
 
-    /// Raises events for the expired keys that the last change removed.
+    /// Reports the expired keys that the last access removed, and records its change.
     #[inline]
-    fn notify_expired(&mut self) {
-        if self.state.database(self.database).has_expired() {
-            self.notify_each_expired();
+    fn changed(&mut self, key: &[u8], change: Option<Change>) {
+        // Both cases are rare, and share one branch.
+        if self.state.database(self.database).has_expired() | self.is_recording() {
+            self.report_change(key, change);
         }
     }
 
     #[cold]
-    fn notify_each_expired(&mut self) {
+    fn report_change(&mut self, key: &[u8], change: Option<Change>) {
         for key in self.state.database_mut(self.database).take_expired() {
+            self.state.record_removal(self.database, &key);
             self.notify(KeyEvent::Expired, &key);
+        }
+        if let Some(change) = change.filter(|_| self.is_recording()) {
+            self.state.record_change(self.database, key, change);
         }
     }
 
@@ -545,6 +552,10 @@ impl<'a> WriteContext<'a> {
 
     /// Publishes a message. Returns the number of receivers on this node.
     pub(crate) fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) -> i64 {
+        self.state.record_result(self.database, |changes| {
+            let name: &[u8] = if sharded { b"SPUBLISH" } else { b"PUBLISH" };
+            changes.command(&[name, channel, message]);
+        });
         let Some(journal) = self.state.unit.journal() else {
             return self.effects.publish(sharded, channel, message);
         };

@@ -9,12 +9,14 @@
 //! | `memory` | the memory limit and eviction |
 //! | `following` | the sources of a cluster that follows other servers |
 //! | `scripts`, `users` | running scripts and access rules, which can name any row |
+//! | `changes` | each write as commands for replicas that run Redis |
 //! | `waits`, `trace` | the queues of waiting clients; the inner steps of a command |
 //!
 //! These parts form one layer because they name each other. A row holds a handler, a handler gets
 //! the state, and the state's scripts and users look up rows.
 
 mod budget;
+mod changes;
 mod command;
 mod context;
 mod following;
@@ -30,11 +32,13 @@ mod waits;
 
 pub use self::budget::Estimate;
 pub(crate) use self::budget::{Budget, argument_steps};
+pub(crate) use self::changes::ChangeWriter;
+pub use self::changes::{CHANGES_BYTES_MAX, ChangesLost};
 pub(crate) use self::command::row;
 pub use self::command::{
     AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, CommandTable,
-    Deprecation, Footprint, Group, Handler, KeysError, ReadHandler, WriteHandler, command_keys,
-    command_keys_and_flags, error_text,
+    Deprecation, Footprint, Group, Handler, KeysError, Propagation, ReadHandler, WriteHandler,
+    command_keys, command_keys_and_flags, error_text,
 };
 pub use self::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 pub(crate) use self::context::{Replied, typed};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use siphasher::sip::SipHasher13;
 
+use super::changes::Changes;
 use super::command::CommandTable;
 use super::following::Following;
 use super::memory::MemoryLimit;
@@ -76,6 +77,7 @@ pub(crate) struct State {
     pub(super) served_time_us: Cell<u64>,
     pub(crate) paused_script: PausedScript,
     pub(crate) waits: Waits,
+    pub(crate) changes: Changes,
     /// The inner steps of the current command, if a client watches.
     pub(crate) trace: RefCell<Option<Trace>>,
 }
@@ -114,6 +116,7 @@ impl State {
             served_time_us: Cell::new(0),
             paused_script: PausedScript::default(),
             waits: Waits::default(),
+            changes: Changes::default(),
             trace: RefCell::default(),
         }
     }
@@ -156,13 +159,15 @@ impl State {
         let version = self.current_version();
         let (mut left, first) = (EXPIRE_PER_ENTRY_MAX, self.first_expiring_database());
         while left > 0 {
-            let due =
-                |(_, database): &(u8, &mut Database)| database.next_expiry().unwrap_or(u64::MAX);
+            let due = |(_, database): &(u8, &Database)| database.next_expiry().unwrap_or(u64::MAX);
             // On a tie, the lower database number wins.
-            let databases = (0..).zip(&mut self.databases).skip(first);
-            let Some((number, database)) = databases.min_by_key(due) else {
+            let databases = (0..).zip(&self.databases).skip(first);
+            let Some((number, _)) = databases.min_by_key(due) else {
                 return;
             };
+            self.record(number, |changes| changes.first_expired(left));
+            self.release_changes();
+            let database = &mut self.databases[usize::from(number)];
             let Some(removed) = database.remove_first_expired(version, self.time_ms, left) else {
                 return;
             };
@@ -224,6 +229,7 @@ impl State {
                 Some(journal) => journal.flush(number, database, bytes),
                 None => database.clear(),
             }
+            self.record_result(number, |changes| changes.command(&[b"FLUSHDB", b"ASYNC"]));
         }
         meter::free(|| self.tidy());
     }
@@ -235,6 +241,9 @@ impl State {
         self.databases.swap(usize::from(first), usize::from(second));
         self.waits.note_changes(first);
         self.waits.note_changes(second);
+        self.record_result(first, |changes| {
+            changes.command_with(&[b"SWAPDB"], [first, second].map(|it| it.to_string()));
+        });
     }
 
     pub(crate) fn reload_settings(&mut self) {

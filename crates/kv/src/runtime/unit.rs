@@ -28,6 +28,11 @@ impl Unit {
     pub(super) fn journal(&mut self) -> Option<&mut Journal> {
         self.journal.as_deref_mut()
     }
+
+    /// Returns true during a transaction, and while the unit can be undone.
+    pub(super) fn is_open(&self) -> bool {
+        self.is_transaction || self.journal.is_some()
+    }
 }
 
 impl State {
@@ -73,6 +78,7 @@ impl State {
         let is_done = journal.commit(&mut self.databases, effects, count);
         if is_done {
             (self.unit.budget, self.unit.journal) = (None, None);
+            self.release_changes();
         }
         is_done
     }
@@ -94,6 +100,7 @@ impl State {
             self.waits.forget_command(self.unit.changed_count);
         }
         self.unit.journal = None;
+        self.changes.undo();
         true
     }
 
@@ -140,5 +147,6 @@ impl State {
     fn begin_journal(&mut self) {
         self.unit.journal = Some(Box::new(Journal::new()));
         self.unit.changed_count = self.waits.changed_count();
+        self.changes.begin_journal();
     }
 }

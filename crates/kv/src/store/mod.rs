@@ -2,6 +2,7 @@
 //!
 //! `execute` runs a command, and `unit` ends it. `waits` then serves the waiting clients.
 
+mod changes;
 mod execute;
 mod following;
 mod limits;

@@ -40,6 +40,7 @@ impl Store {
             if !self.state.commit(effects, true) {
                 return self.pause_at(Ending::Commit);
             }
+            self.state.release_changes();
             effects.command_done();
         }
         self.settle(effects)
@@ -64,7 +65,7 @@ impl Store {
         let ended = meter::run(resumed.unwrap_or(start), || {
             meter::charge(argument_steps(args));
             let context = WriteContext::new(&mut self.state, database, version, effects);
-            handler(&mut context.pausable(may_pause), args, out);
+            context.pausable(may_pause).call((spec, handler), args, out);
         });
         if self.state.budget().is_none() {
             let end = ended.expect("no limit stops an unlimited meter");

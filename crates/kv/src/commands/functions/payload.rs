@@ -61,11 +61,11 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     let Some(payload) = payload::open(args[2]) else {
         return out.error("ERR DUMP payload version or checksum are wrong");
     };
-    let loaded = match functions::read(&payload) {
-        Ok(sources) => load_all(context.state(), &sources, policy),
-        Err(error) => Err(format!("ERR {error}").into_bytes()),
+    let sources = match functions::read(&payload) {
+        Ok(sources) => sources,
+        Err(error) => return out.error(format!("ERR {error}")),
     };
-    match loaded {
+    match load_all(context.state(), &sources, policy) {
         Ok(libraries) => {
             if policy == Policy::Flush {
                 forget_all(context);
@@ -73,6 +73,12 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
             for library in libraries {
                 keep(context, library);
             }
+            // The payload may have a version that the replica does not read.
+            context.propagate(|changes| {
+                let payload = functions::dump(sources.iter().map(Vec::as_slice));
+                let policy = args.get(3).copied().unwrap_or(b"APPEND");
+                changes.command(&[b"FUNCTION", b"RESTORE", &payload, policy]);
+            });
             out.ok();
         }
         Err(error) => out.error(error),

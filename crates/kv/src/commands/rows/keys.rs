@@ -5,7 +5,7 @@ use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{
     access, category, command, help_row, keys, keys_after, noted, subcommand, unknown_keys,
 };
-use crate::runtime::{AclCategories, Bound, CommandSpec, Group};
+use crate::runtime::{AclCategories, Bound, CommandSpec, Group, Propagation};
 use crate::syntax::KeySpec;
 
 /// Begins the row of a command on keys of any type.
@@ -36,6 +36,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [key ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(keys::del),
     row(201, "unlink", -2, "4.0.0")
         .flags(&[WRITE, FAST])
@@ -47,6 +48,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [key ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(keys::unlink),
     row(202, "exists", -2, "1.0.0")
         .flags(&[READONLY, FAST])
@@ -75,6 +77,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key newkey",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(keys::rename),
     row(205, "renamenx", 3, "1.0.0")
         .flags(&[WRITE, FAST])
@@ -85,6 +88,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key newkey",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(keys::renamenx),
     row(206, "copy", -3, "6.2.0")
         .flags(&[WRITE, DENYOOM])
@@ -97,6 +101,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1), values being shared until one is changed",
             "source destination [DB destination-db] [REPLACE]",
         )
+        .propagates(Propagation::Request)
         .writes(keys::copy),
     row(207, "move", 3, "1.0.0")
         .flags(&[WRITE, FAST])
@@ -107,6 +112,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key db",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(keys::move_),
     row(208, "touch", -2, "3.2.1")
         .flags(&[READONLY, FAST])

@@ -3,7 +3,7 @@
 use crate::commands::{dump, settings};
 use crate::runtime::row::flag::{ADMIN, DENYOOM, NOSCRIPT, STALE, WRITE};
 use crate::runtime::row::{access, category, command, keys, subcommand};
-use crate::runtime::{Bound, CommandSpec, Group};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
 /// The rows of this family, numbers 750 to 799.
 pub(crate) static ROWS: &[CommandSpec] = &[command(750, "quorate", -2)
@@ -36,6 +36,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(750, "quorate", -2)
                 "O(N), N being the number of elements",
                 "key count serialized-value",
             )
+            .propagates(Propagation::Stated)
             .writes(dump::upload),
         super::sources::FOLLOW,
         super::sources::SOURCES,

@@ -5,7 +5,7 @@ use crate::runtime::row::flag::{
     DENYOOM, MOVABLEKEYS, NO_MANDATORY_KEYS, NOSCRIPT, READONLY, SKIP_MONITOR, STALE, WRITE,
 };
 use crate::runtime::row::{access, category, command, counted_keys, noted, subcommand};
-use crate::runtime::{Bound, CommandFlags, CommandSpec, Group};
+use crate::runtime::{Bound, CommandFlags, CommandSpec, Group, Propagation};
 
 /// Begins the row of a subcommand of FUNCTION.
 const fn function_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -89,6 +89,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "serialized-value [FLUSH | APPEND | REPLACE]",
                 )
                 .level(2)
+                .propagates(Propagation::Stated)
                 .writes(functions::restore),
         ]),
     command(805, "script", -2)

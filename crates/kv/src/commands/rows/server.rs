@@ -3,7 +3,7 @@
 use crate::commands::server_data;
 use crate::runtime::row::flag::{ADMIN, FAST, LOADING, NOSCRIPT, READONLY, STALE, WRITE};
 use crate::runtime::row::{access, category, command, keys, subcommand};
-use crate::runtime::{Bound, CommandSpec, Group};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
 /// Numbers 400 to 499.
 pub(crate) static ROWS: &[CommandSpec] = &[
@@ -37,6 +37,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "[ASYNC | SYNC]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(server_data::flushall),
     command(421, "memory", -2)
         .in_group(Group::Server, "4.0.0")

@@ -12,6 +12,6 @@ pub(crate) use self::footprint::possible_keys;
 pub use self::request_keys::{KeysError, command_keys, command_keys_and_flags};
 pub use self::spec::{
     AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
-    Handler, ReadHandler, WriteHandler,
+    Handler, Propagation, ReadHandler, WriteHandler,
 };
 pub use self::table::CommandTable;

@@ -4,7 +4,7 @@ use std::any::Any;
 
 use super::spec::{
     AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
-    Handler, ReadHandler, WriteHandler,
+    Handler, Propagation, ReadHandler, WriteHandler,
 };
 use crate::syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec, legacy_range};
 
@@ -45,6 +45,7 @@ pub const fn subcommand(
         arguments: "",
         handler: Handler::Session,
         bound: Bound::Unknown,
+        propagation: Propagation::Results,
         session: None,
         feature_level: 1,
         counted_from: 1,
@@ -320,6 +321,11 @@ impl CommandSpec {
 
     pub const fn bound(mut self, bound: Bound) -> Self {
         self.bound = bound;
+        self
+    }
+
+    pub const fn propagates(mut self, propagation: Propagation) -> Self {
+        self.propagation = propagation;
         self
     }
 

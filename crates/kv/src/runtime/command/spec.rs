@@ -279,6 +279,20 @@ pub enum Bound {
     Exempt,
 }
 
+/// The form in which a write reaches replicas that run Redis. A write that changes nothing sends nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Propagation {
+    /// The result of each change: a key's whole value, its expiry or its removal. This is right for
+    /// any command, but too costly for a small change of a large value.
+    #[default]
+    Results,
+    /// The request itself. Redis 7.0 must know all its arguments, and reach the same data without
+    /// the time, a random choice or a wait.
+    Request,
+    /// The commands that the handler states with `WriteContext::propagate`.
+    Stated,
+}
+
 /// One row of the command table.
 #[derive(Debug)]
 pub struct CommandSpec {
@@ -319,6 +333,7 @@ pub struct CommandSpec {
     /// The code that executes the command.
     pub handler: Handler,
     pub bound: Bound,
+    pub propagation: Propagation,
     /// The schedule and handler of a session command. Only the session layer knows their type.
     pub session: Option<&'static (dyn Any + Send + Sync)>,
     /// The least feature level of a cluster that serves the command.

@@ -236,6 +236,8 @@ impl State {
         }
         let (number, key) = self.choose_victim()?;
         self.database_mut(number).restore(&key, None);
+        self.record_removal(number, &key);
+        self.release_changes();
         self.waits.note_change(number, &key);
         self.memory.evictions_left -= 1;
         *self.memory.evicted_count.get_mut() += 1;

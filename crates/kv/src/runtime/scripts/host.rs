@@ -406,11 +406,8 @@ impl Target for Applied<'_, '_> {
             return out.error(self.state().memory_error());
         }
         if let Handler::Write(handler) = spec.handler {
-            handler(
-                &mut self.context.in_database(database).pausable(may_pause),
-                args,
-                out,
-            );
+            let mut context = self.context.in_database(database).pausable(may_pause);
+            context.call((spec, handler), args, out);
         }
     }
 

@@ -6,8 +6,8 @@ use super::note::{UnblockReply, WaitNote};
 use crate::commands::by_id;
 use crate::data::Key;
 use crate::runtime::{
-    CommandId, CommandSpec, Cursor, Effects, Estimate, Handler, PopId, WaitEvent, WaitingClient,
-    WriteContext,
+    CommandId, CommandSpec, Cursor, Effects, Estimate, Handler, PopId, Propagation, WaitEvent,
+    WaitingClient, WriteContext,
 };
 use crate::store::Store;
 use crate::system::{
@@ -347,6 +347,7 @@ impl Store {
             && let Some(parcel) = record.parcel
         {
             let version = self.state.current_version();
+            self.state.begin_changes(Propagation::Stated);
             let context =
                 &mut WriteContext::new(&mut self.state, record.database, version, effects);
             match &parcel {
@@ -354,6 +355,7 @@ impl Store {
                 Parcel::Moved(moved) => list::move_back(moved, context),
                 Parcel::SortedSet(popped) => zset::return_members(popped, context),
             }
+            self.state.end_changes();
         }
     }
 

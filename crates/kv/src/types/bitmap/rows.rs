@@ -3,7 +3,7 @@
 use super::{commands, field};
 use crate::runtime::row::flag::{DENYOOM, FAST, WRITE};
 use crate::runtime::row::{access, category, keys, noted};
-use crate::runtime::{Bound, CommandSpec, Group};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
 /// Begins the row of a command on bitmaps, which came with level 2.
 const fn command(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -24,6 +24,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key offset value",
         )
         .bound(Bound::Length(commands::setbit_length))
+        .propagates(Propagation::Request)
         .writes(commands::setbit),
     command(1401, "getbit", 3, "2.2.0")
         .flags(&[FAST])
@@ -58,6 +59,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the length of all strings",
             "<AND | OR | XOR | NOT> destkey key [key ...]",
         )
+        .propagates(Propagation::Request)
         .writes(commands::bitop),
     command(1405, "bitfield", -2, "3.2.0")
         .flags(&[WRITE, DENYOOM])
@@ -73,6 +75,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
              SAT | FAIL>] <SET encoding offset value | INCRBY encoding offset increment> ...]]",
         )
         .bound(Bound::Length(field::length))
+        .propagates(Propagation::Request)
         .writes(field::bitfield),
     command(1406, "bitfield_ro", -2, "6.0.0")
         .flags(&[FAST])

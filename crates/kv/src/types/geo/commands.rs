@@ -32,7 +32,9 @@ pub(super) fn geoadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
             .map(|it| it.score())
             .map_err(|error| error.to_string())
     };
-    add(context, args[1], options, places.as_chunks().0, parse, out);
+    let (places, _) = places.as_chunks();
+    add(context, args[1], options, places, parse, out);
+    context.propagate(|changes| changes.scores(args[1], places.iter().map(|place| place[2])));
 }
 
 /// `GEOPOS key [member [member ...]]`

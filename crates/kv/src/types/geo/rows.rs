@@ -3,7 +3,7 @@
 use super::{commands, search};
 use crate::runtime::row::flag::{DENYOOM, MOVABLEKEYS, WRITE};
 use crate::runtime::row::{access, category, command, keys, keys_after};
-use crate::runtime::{Bound, CommandSpec, Group};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 use crate::syntax::KeySpec;
 
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -31,6 +31,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(commands::geoadd),
     row(1601, "geopos", -2, "3.2.0")
         .docs(

@@ -62,6 +62,7 @@ pub(crate) fn hsetnx(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         }
         (is_new, is_new.then_some(HSET))
     });
+    context.propagate(|changes| changes.field_values(args[1], &args[2..3]));
     if let Ok(is_new) = updated {
         out.integer(i64::from(is_new));
     }
@@ -73,6 +74,7 @@ pub(crate) fn hdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     context.update_each(args, HDEL, out, |hash: &mut HashValue, field| {
         hash.remove(field, now_ms)
     });
+    context.propagate(|changes| changes.field_times(args[1], &args[2..]));
 }
 
 /// `HGETDEL key FIELDS numfields field [field ...]`, of Redis 8.
@@ -127,6 +129,7 @@ pub(super) fn update_fields(
         }
     });
     task.finish(context.work(), (done, is_changed));
+    context.propagate(|changes| changes.field_times(key, fields));
 }
 
 /// Reads `FIELDS numfields field [field ...]`.

@@ -21,6 +21,7 @@ pub(crate) fn hincrby(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         hash.set_and_keep_time(args[2], after.to_string().as_bytes(), now_ms);
         (Ok(after), Some(KeyEvent::Hash("hincrby")))
     });
+    context.propagate(|changes| changes.field_values(args[1], &args[2..3]));
     match updated {
         Ok(Ok(after)) => out.integer(after),
         Ok(Err(error)) => out.error(error),
@@ -49,6 +50,7 @@ pub(crate) fn hincrbyfloat(context: &mut WriteContext<'_>, args: &[&[u8]], out: 
         hash.set_and_keep_time(args[2], text.as_bytes(), now_ms);
         (Ok(text), Some(KeyEvent::Hash("hincrbyfloat")))
     });
+    context.propagate(|changes| changes.field_values(args[1], &args[2..3]));
     match updated {
         Ok(Ok(text)) => out.bulk(text.as_bytes()),
         Ok(Err(error)) => out.error(error),

@@ -182,6 +182,10 @@ pub(crate) fn hsetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     if updated.is_err() || task.finish(context.work(), ()).is_none() {
         return;
     }
+    context.propagate(|changes| {
+        let fields = Vec::from_iter(pairs.iter().map(|[field, _]| *field));
+        changes.field_values(args[1], &fields);
+    });
     if matches!(setting.expiry, Expiry::At(time) if time > now_ms) {
         context.notify(HEXPIRE, args[1]);
     }

@@ -3,7 +3,7 @@
 use super::{commands, counters, expire, get_set_expire, random};
 use crate::runtime::row::flag::{DENYOOM, FAST, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, keys};
-use crate::runtime::{Bound, CommandSpec, Group};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
 /// A command on the hash at the first argument.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -24,6 +24,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key field value [field value ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::hset),
     row(1001, "hsetnx", 4, "2.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -34,6 +35,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key field value",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(commands::hsetnx),
     row(1002, "hmset", -4, "2.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -44,6 +46,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key field value [field value ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::hmset)
     .deprecated("4.0.0", "`HSET` with multiple field-value pairs"),
     row(1003, "hget", 3, "2.0.0")
@@ -73,6 +76,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key field [field ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(commands::hdel),
     row(1007, "hlen", 2, "2.0.0")
         .flags(&[READONLY, FAST])
@@ -117,6 +121,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key field increment",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(counters::hincrby),
     row(1013, "hincrbyfloat", 4, "2.6.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -127,6 +132,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key field increment",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Stated)
         .writes(counters::hincrbyfloat),
     row(1014, "hrandfield", -2, "6.2.0")
         .docs(
@@ -153,6 +159,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key FIELDS numfields field [field ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(commands::hgetdel),
     row(1017, "hexpire", -6, "7.4.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -163,6 +170,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(expire::hexpire),
     row(1018, "hpexpire", -6, "7.4.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -173,6 +181,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(expire::hpexpire),
     row(1019, "hexpireat", -6, "7.4.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -183,6 +192,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(expire::hexpireat),
     row(1020, "hpexpireat", -6, "7.4.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -193,6 +203,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(expire::hpexpireat),
     row(1021, "httl", -5, "7.4.0")
         .flags(&[FAST])
@@ -237,6 +248,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key FIELDS numfields field [field ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(expire::hpersist),
     row(1026, "hgetex", -5, "8.0.0")
         .flags(&[WRITE, FAST])
@@ -247,6 +259,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] FIELDS numfields field [field ...]",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Stated)
         .writes(get_set_expire::hgetex),
     row(1027, "hsetex", -6, "8.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -257,5 +270,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(get_set_expire::hsetex),
 ];

@@ -3,7 +3,7 @@
 use super::{commands, debug};
 use crate::runtime::row::flag::{ADMIN, DENYOOM, FAST, READONLY, WRITE};
 use crate::runtime::row::{access, category, keys, noted};
-use crate::runtime::{CommandSpec, Group};
+use crate::runtime::{CommandSpec, Group, Propagation};
 
 /// Begins the row of a command on HyperLogLogs, which came with level 2.
 const fn command(id: u16, name: &'static str, arity: i32) -> CommandSpec {
@@ -23,6 +23,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1) for each element",
             "key [element [element ...]]",
         )
+        .propagates(Propagation::Request)
         .writes(commands::pfadd),
     command(1501, "pfcount", -2)
         .flags(&[READONLY])

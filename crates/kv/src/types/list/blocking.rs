@@ -72,6 +72,10 @@ fn take(
             elements,
         };
         remove(context, key, range, end.popped(), out);
+        context.propagate(|changes| {
+            let count = popped.elements.len().to_string();
+            changes.command(&[end.pop_command(), key, count.as_bytes()]);
+        });
         return context.hand_out(Parcel::List(popped), out);
     }
     if !context.wait(keys, until_ms) {
@@ -134,5 +138,9 @@ pub(crate) fn return_elements(popped: &Popped, context: &mut WriteContext<'_>) {
         let elements = popped.elements.iter().rev();
         elements.for_each(|element| list.push(popped.end, element));
         ((), Some(popped.end.pushed()))
+    });
+    context.propagate(|changes| {
+        let head = [popped.end.push_command(), &popped.key];
+        changes.command_with(&head, popped.elements.iter().rev());
     });
 }

@@ -67,4 +67,9 @@ pub(crate) fn move_back(moved: &Moved, context: &mut WriteContext<'_>) {
         list.push(*from, &moved.element);
         ((), Some(from.pushed()))
     });
+    context.propagate(|changes| {
+        let count: &[u8] = if *to == End::Left { b"1" } else { b"-1" };
+        changes.command(&[b"LREM", destination, count, &moved.element]);
+        changes.command(&[from.push_command(), source, &moved.element]);
+    });
 }

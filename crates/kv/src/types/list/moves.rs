@@ -63,6 +63,9 @@ pub(super) fn move_element(
         };
         remove(context, source, range, from.popped(), out);
     }
+    context.propagate(|changes| {
+        changes.command(&[b"LMOVE", source, destination, from.name(), to.name()]);
+    });
     out.bulk(&element);
 }
 

@@ -3,7 +3,7 @@
 use super::{blocking, commands, moves, search};
 use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, NOSCRIPT, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, keys};
-use crate::runtime::{Bound, CommandSpec, Group};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
 /// Begins the row of a command on lists.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -24,6 +24,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key element [element ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::lpush),
     row(901, "rpush", -3, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -34,6 +35,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key element [element ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::rpush),
     row(902, "lpushx", -3, "2.2.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -44,6 +46,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key element [element ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::lpushx),
     row(903, "rpushx", -3, "2.2.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -54,6 +57,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key element [element ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::rpushx),
     row(904, "lpop", -2, "1.0.0")
         .flags(&[WRITE, FAST])
@@ -64,6 +68,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [count]",
         )
         .bound(Bound::Count)
+        .propagates(Propagation::Request)
         .writes(commands::lpop),
     row(905, "rpop", -2, "1.0.0")
         .flags(&[WRITE, FAST])
@@ -74,6 +79,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [count]",
         )
         .bound(Bound::Count)
+        .propagates(Propagation::Request)
         .writes(commands::rpop),
     row(906, "llen", 2, "1.0.0")
         .flags(&[READONLY, FAST])
@@ -92,6 +98,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key index element",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::lset),
     row(909, "lrange", 4, "1.0.0")
         .docs(
@@ -109,6 +116,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key start stop",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::ltrim),
     row(911, "lrem", 4, "1.0.0")
         .flags(&[WRITE])
@@ -119,6 +127,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key count element",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Request)
         .writes(search::lrem),
     row(912, "linsert", 5, "2.2.0")
         .flags(&[WRITE, DENYOOM])
@@ -129,6 +138,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key <BEFORE | AFTER> pivot element",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Request)
         .writes(search::linsert),
     row(913, "lpos", -3, "6.0.6")
         .docs(
@@ -146,6 +156,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "source destination <LEFT | RIGHT> <LEFT | RIGHT>",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Request)
         .writes(moves::lmove),
     row(915, "rpoplpush", 3, "1.2.0")
         .flags(&[WRITE, DENYOOM])
@@ -157,6 +168,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "source destination",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Request)
         .writes(moves::rpoplpush),
     row(916, "lmpop", -4, "7.0.0")
         .flags(&[WRITE, MOVABLEKEYS])
@@ -167,6 +179,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Request)
         .writes(moves::lmpop),
     row(917, "blpop", -3, "2.0.0")
         .flags(&[WRITE, NOSCRIPT, BLOCKING])
@@ -177,6 +190,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [key ...] timeout",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(blocking::blpop),
     row(918, "brpop", -3, "2.0.0")
         .flags(&[WRITE, NOSCRIPT, BLOCKING])
@@ -187,6 +201,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [key ...] timeout",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(blocking::brpop),
     row(919, "blmove", 6, "6.2.0")
         .flags(&[WRITE, DENYOOM, NOSCRIPT, BLOCKING])
@@ -197,6 +212,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Stated)
         .writes(blocking::blmove),
     row(920, "brpoplpush", 4, "2.2.0")
         .flags(&[WRITE, DENYOOM, NOSCRIPT, BLOCKING])
@@ -208,6 +224,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "source destination timeout",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Stated)
         .writes(blocking::brpoplpush),
     row(921, "blmpop", -5, "7.0.0")
         .flags(&[WRITE, BLOCKING, MOVABLEKEYS])
@@ -218,5 +235,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Stated)
         .writes(blocking::blmpop),
 ];

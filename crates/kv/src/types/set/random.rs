@@ -28,7 +28,9 @@ pub(crate) fn spop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         Ok(None) => return out.null(),
         Err(_) => return,
     };
-    let (mut task, (mut picks, mut length)) = context.task::<(Picks, usize)>();
+    let (mut task, (mut picks, mut length, mut removed)) =
+        context.task::<(Picks, usize, Vec<Vec<u8>>)>();
+    let is_recording = context.is_recording();
     task.once(|| length = set.len());
     picks.draw(&mut task, context.seed(0), count.unwrap_or(1), length);
     if count.is_some() {
@@ -41,12 +43,15 @@ pub(crate) fn spop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         for place in picks.places[mirror(part, &all)].iter().rev() {
             let member = set.at(*place).unwrap_or_default().into_owned();
             set.remove(&member);
+            removed.extend(is_recording.then_some(member));
         }
         true
     };
     let updated = context.update_in_parts(&mut task, args[1], all.clone(), SPOP, out, remove);
     updated.expect("the key holds a set");
-    task.finish(context.work(), (picks, length));
+    if let Some((_, _, removed)) = task.finish(context.work(), (picks, length, removed)) {
+        context.propagate(|changes| changes.command_with(&[b"SREM", args[1]], removed));
+    }
 }
 
 fn reply_members(task: &mut Task, set: &SetValue, places: &[usize], out: &mut Encoder<'_>) {

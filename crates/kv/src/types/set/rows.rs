@@ -3,7 +3,7 @@
 use super::{algebra, commands, random};
 use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, keys};
-use crate::runtime::{Bound, CommandSpec, Group};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
     command(id, name, arity)
@@ -26,6 +26,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key member [member ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::sadd),
     row(1101, "srem", -3, "1.0.0")
         .flags(&[WRITE, FAST])
@@ -36,6 +37,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key member [member ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::srem),
     row(1102, "smove", 4, "1.0.0")
         .flags(&[WRITE, FAST])
@@ -46,6 +48,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "source destination member",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::smove),
     row(1103, "scard", 2, "1.0.0")
         .flags(&[READONLY, FAST])
@@ -91,6 +94,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [count]",
         )
         .bound(Bound::Count)
+        .propagates(Propagation::Stated)
         .writes(random::spop),
     row(1109, "srandmember", -2, "1.0.0")
         .tips(RANDOM)
@@ -118,6 +122,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N) of the smallest set, for each set",
             "destination key [key ...]",
         )
+        .propagates(Propagation::Request)
         .writes(algebra::sinterstore),
     row(1112, "sintercard", -3, "7.0.0")
         .flags(&[READONLY, MOVABLEKEYS])
@@ -149,6 +154,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N) of all sets",
             "destination key [key ...]",
         )
+        .propagates(Propagation::Request)
         .writes(algebra::sunionstore),
     row(1115, "sdiff", -2, "1.0.0")
         .flags(&[READONLY])
@@ -171,5 +177,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N) of all sets",
             "destination key [key ...]",
         )
+        .propagates(Propagation::Request)
         .writes(algebra::sdiffstore),
 ];

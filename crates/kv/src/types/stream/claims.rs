@@ -2,6 +2,7 @@
 
 use resp::Encoder;
 
+use super::changes;
 use super::xgroup::CONSUMER_CREATED;
 use crate::data::values::stream::{Consumer, Delivery, Group, StreamId, reply_entry};
 use crate::data::{KeyEvent, Stream};
@@ -242,6 +243,7 @@ fn update_as_consumer(
     });
     if is_new == Some(true) {
         context.notify(CONSUMER_CREATED, args[1]);
+        context.propagate(|it| changes::new_consumer(it, args[1], args[2], args[3]));
     }
 }
 
@@ -272,7 +274,18 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         });
     });
     claim.reply(&mut task, context, args[1], &claimed, out);
-    task.finish(context.work(), (ids, claimed));
+    let Some((ids, claimed)) = task.finish(context.work(), (ids, claimed)) else {
+        return;
+    };
+    context.propagate(|it| {
+        let stream = it.lookup::<Stream>(args[1]);
+        let is_gone = |id: &StreamId| stream.is_some_and(|stream| stream.get(*id).is_none());
+        let gone = ids.into_iter().filter(is_gone);
+        changes::deliveries(it, args[1], args[2], claimed.into_iter().chain(gone));
+        if claim.last_id > StreamId::MIN {
+            changes::group_position(it, args[1], args[2]);
+        }
+    });
 }
 
 /// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`
@@ -308,7 +321,10 @@ pub(super) fn xautoclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
     });
     claim.reply(&mut task, context, args[1], &walked.claimed, out);
     reply_ids(&mut task, &walked.gone, out);
-    task.finish(context.work(), walked);
+    if let Some(Walked { claimed, gone, .. }) = task.finish(context.work(), walked) {
+        let ids = claimed.into_iter().chain(gone);
+        context.propagate(|it| changes::deliveries(it, args[1], args[2], ids));
+    }
 }
 
 /// The arguments of XAUTOCLAIM: how to claim, the first id, and the greatest number of entries.

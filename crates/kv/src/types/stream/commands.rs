@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use resp::Encoder;
 
+use super::changes;
 use super::trim::{NewId, Options};
 use crate::data::values::stream::{Counters, StreamId};
 use crate::data::{KeyEvent, Stream};
@@ -43,6 +44,8 @@ pub(super) fn xadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         let garbage = (trimmed > 0).then(|| stream.remove_first(trimmed));
         (garbage, Some(KeyEvent::Stream("xadd")))
     });
+    let is_trimmed = matches!(garbage, Ok(Some(_)));
+    context.propagate(|it| changes::entry(it, args[1], (id, fields), is_trimmed));
     if let Ok(Some(garbage)) = garbage {
         context.discard(garbage);
         context.notify(KeyEvent::Stream("xtrim"), args[1]);
@@ -100,6 +103,7 @@ pub(super) fn xtrim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
             context.discard(garbage);
         }
     }
+    context.propagate(|it| changes::trim(it, args[1]));
     out.integer(count as i64);
 }
 
@@ -129,6 +133,11 @@ pub(super) fn xsetid(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let updated = context.update(args[1], out, |stream: &mut Stream| {
         stream.set_counters(counters);
         ((), Some(KeyEvent::Stream("xsetid")))
+    });
+    context.propagate(|it| match counters.last_id < before.last_deleted {
+        // Redis refuses such an id since version 7.2.
+        true => it.value(args[1]),
+        false => changes::counters(it, args[1]),
     });
     if updated.is_ok() {
         out.ok();

@@ -1,5 +1,6 @@
 //! The commands on streams.
 
+pub(crate) mod changes;
 mod claims;
 mod commands;
 mod info;

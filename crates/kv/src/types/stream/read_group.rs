@@ -4,13 +4,14 @@ use std::ops::Range;
 
 use resp::Encoder;
 
+use super::changes;
 use super::claims::{no_group, reply_by_id, touch};
 use super::ranges::reply_in_parts;
 use super::read::{begin_stream, begin_streams};
 use super::xgroup::CONSUMER_CREATED;
 use crate::data::values::stream::{Delivery, Group, Progress, StreamId};
 use crate::data::{KeyEvent, Stream, Variant as _};
-use crate::runtime::{Replied, WriteContext};
+use crate::runtime::{ChangeWriter, Replied, WriteContext};
 use crate::syntax::{Member, StreamRequest, or_reply};
 use crate::work::steps;
 
@@ -36,6 +37,29 @@ impl Found {
         match self {
             Found::New(places) => places.len(),
             Found::Pending(ids) => ids.len(),
+        }
+    }
+
+    /// Sends replicas the deliveries after the first `skipped` ones.
+    fn propagate(
+        &self,
+        it: &mut ChangeWriter<'_>,
+        key: &[u8],
+        member: &Member<'_>,
+        skipped: usize,
+    ) {
+        match self {
+            Found::New(places) if places.len() > skipped => {
+                if let Some(stream) = it.lookup::<Stream>(key).filter(|_| member.acknowledges) {
+                    let entries = stream.range(places.start + skipped..places.end);
+                    changes::deliveries(it, key, member.group, entries.map(|(id, _)| id));
+                }
+                changes::group_position(it, key, member.group);
+            }
+            Found::New(_) => {}
+            Found::Pending(ids) => {
+                changes::deliveries(it, key, member.group, ids[skipped..].iter().copied());
+            }
         }
     }
 }
@@ -162,7 +186,7 @@ fn deliver(
     asked: Asked,
     found: &mut Option<Found>,
 ) {
-    let now_ms = context.now_ms();
+    let (now_ms, count_before) = (context.now_ms(), found.as_ref().map_or(0, Found::len));
     let is_new = context.try_update(key, |stream: &mut Stream| {
         let Some(group) = stream.groups().get(member.group) else {
             return (false, None);
@@ -171,7 +195,7 @@ fn deliver(
         match asked {
             Asked::New => {
                 if let Some(more) = deliver_new(stream, group, consumer, count, member, now_ms) {
-                    let start = more.start - found.as_ref().map_or(0, Found::len);
+                    let start = more.start - count_before;
                     *found = Some(Found::New(start..more.end));
                 }
             }
@@ -193,6 +217,10 @@ fn deliver(
     });
     if is_new == Some(true) {
         context.notify(CONSUMER_CREATED, key);
+        context.propagate(|it| changes::new_consumer(it, key, member.group, member.consumer));
+    }
+    if let Some(found) = found {
+        context.propagate(|it| found.propagate(it, key, member, count_before));
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{claims, commands, info, pending, ranges, read, read_group, xgroup};
 use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, help_row, keys, noted, subcommand};
-use crate::runtime::{Bound, CommandSpec, Group};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 use crate::syntax::{BeginSearch, FindKeys, KeySpec};
 
 /// Begins the row of a command on streams.
@@ -46,6 +46,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(commands::xadd),
     row(1301, "xlen", 2, "5.0.0")
         .flags(&[READONLY, FAST])
@@ -75,6 +76,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key id [id ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::xdel),
     row(1305, "xtrim", -4, "5.0.0")
         .flags(&[WRITE])
@@ -86,6 +88,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(commands::xtrim),
     row(1306, "xsetid", -3, "5.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -95,6 +98,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]",
         )
+        .propagates(Propagation::Stated)
         .writes(commands::xsetid),
     row(1307, "xread", -4, "5.0.0")
         .flags(&[READONLY, BLOCKING, MOVABLEKEYS])
@@ -118,6 +122,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(log N)",
                     "key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]",
                 )
+                .propagates(Propagation::Request)
                 .writes(xgroup::create),
             xgroup_row(1310, "createconsumer", 5, "6.2.0")
                 .flags(&[WRITE, DENYOOM])
@@ -127,6 +132,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(log N)",
                     "key group consumer",
                 )
+                .propagates(Propagation::Request)
                 .writes(xgroup::create_consumer),
             xgroup_row(1311, "delconsumer", 5, "5.0.0")
                 .flags(&[WRITE])
@@ -136,11 +142,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(M log N), M being the number of its pending entries",
                     "key group consumer",
                 )
+                .propagates(Propagation::Request)
                 .writes(xgroup::delete_consumer),
             xgroup_row(1312, "destroy", 4, "5.0.0")
                 .flags(&[WRITE])
                 .keys(&[keys(2, 0, 1, access::CUT)])
                 .docs("Removes a consumer group.", "O(log N)", "key group")
+                .propagates(Propagation::Request)
                 .writes(xgroup::destroy),
             help_row(1313, "xgroup", Group::Stream, "5.0.0").level(2).categories(&[category::STREAM]),
             xgroup_row(1314, "setid", -5, "5.0.0")
@@ -151,6 +159,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(log N)",
                     "key group <id | $> [ENTRIESREAD entries-read]",
                 )
+                .propagates(Propagation::Request)
                 .writes(xgroup::setid),
         ]),
     row(1315, "xreadgroup", -7, "5.0.0")
@@ -162,6 +171,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Stated)
         .writes(read_group::xreadgroup),
     row(1316, "xack", -4, "5.0.0")
         .flags(&[WRITE, FAST])
@@ -172,6 +182,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key group id [id ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(pending::xack),
     row(1317, "xpending", -3, "5.0.0")
         .tips(&["nondeterministic_output"])
@@ -190,6 +201,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of ids",
             "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
         )
+        .propagates(Propagation::Stated)
         .writes(claims::xclaim),
     row(1319, "xautoclaim", -6, "6.2.0")
         .flags(&[WRITE, FAST])
@@ -200,6 +212,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of entries looked at, ten times COUNT at most",
             "key group consumer min-idle-time start [COUNT count] [JUSTID]",
         )
+        .propagates(Propagation::Stated)
         .writes(claims::xautoclaim),
     command(1320, "xinfo", -2)
         .level(2)

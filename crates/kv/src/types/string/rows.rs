@@ -3,7 +3,7 @@
 use super::{commands, counters, increx, lcs, ranges};
 use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, keys, noted};
-use crate::runtime::{Bound, CommandSpec, Group};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
 /// Begins the row of a command on strings.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -123,6 +123,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key value [key value ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::mset),
     row(110, "msetnx", -3, "1.0.1")
         .flags(&[WRITE, DENYOOM])
@@ -134,6 +135,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key value [key value ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::msetnx),
     row(111, "append", 3, "2.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -144,6 +146,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key value",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(ranges::append),
     row(112, "strlen", 2, "2.2.0")
         .flags(&[READONLY, FAST])
@@ -175,18 +178,21 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key offset value",
         )
         .bound(Bound::Length(ranges::setrange_length))
+        .propagates(Propagation::Request)
         .writes(ranges::setrange),
     row(116, "incr", 2, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
         .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs("Adds one to the integer at a key.", "O(1)", "key")
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(counters::incr),
     row(117, "decr", 2, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
         .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs("Takes one from the integer at a key.", "O(1)", "key")
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(counters::decr),
     row(118, "incrby", 3, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -197,6 +203,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key increment",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(counters::incrby),
     row(119, "decrby", 3, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -207,6 +214,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key decrement",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(counters::decrby),
     row(120, "incrbyfloat", 3, "2.6.0")
         .flags(&[WRITE, DENYOOM, FAST])

@@ -68,6 +68,13 @@ fn take(
         let Some((_, members)) = task.finish(context.work(), (removal, members)) else {
             return;
         };
+        context.propagate(|changes| {
+            let name = match end {
+                End::Min => b"ZPOPMIN",
+                End::Max => b"ZPOPMAX",
+            };
+            changes.command(&[name, key, members.len().to_string().as_bytes()]);
+        });
         let popped = PoppedMembers {
             key: key.to_vec(),
             end,
@@ -94,5 +101,9 @@ pub(crate) fn return_members(popped: &PoppedMembers, context: &mut WriteContext<
             }
         }
         ((), is_changed.then_some(KeyEvent::SortedSet("zadd")))
+    });
+    context.propagate(|changes| {
+        let members = popped.members.iter().map(|(member, _)| &member[..]);
+        changes.scores(&popped.key, members);
     });
 }

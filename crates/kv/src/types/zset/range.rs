@@ -252,6 +252,14 @@ fn remove(
     task.once(|| removal = Removal::new(zset, bounds.places(zset)));
     removal.run(context, &mut task, args[1], KeyEvent::SortedSet(event));
     if let Some(removal) = task.finish(context.work(), removal) {
+        // A range of names among unequal scores differs between implementations.
+        context.propagate(|changes| {
+            let ranks = [removal.places.start, removal.places.end - 1];
+            changes.command_with(
+                &[b"ZREMRANGEBYRANK", args[1]],
+                ranks.map(|it| it.to_string()),
+            );
+        });
         out.integer(removal.places.len() as i64);
     }
 }

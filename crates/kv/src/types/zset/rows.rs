@@ -3,7 +3,7 @@
 use super::{algebra, blocking, commands, pop, range, walk};
 use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, NOSCRIPT, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, keys};
-use crate::runtime::{Bound, CommandSpec, Group};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
     command(id, name, arity)
@@ -23,6 +23,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::zadd),
     row(1201, "zincrby", 4, "1.2.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -33,6 +34,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key increment member",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::zincrby),
     row(1202, "zrem", -3, "1.2.0")
         .flags(&[WRITE, FAST])
@@ -43,6 +45,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key member [member ...]",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Request)
         .writes(commands::zrem),
     row(1203, "zcard", 2, "1.2.0")
         .flags(&[READONLY, FAST])
@@ -161,6 +164,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key start stop",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Request)
         .writes(range::zremrangebyrank),
     row(1218, "zremrangebyscore", 4, "1.2.0")
         .flags(&[WRITE])
@@ -171,6 +175,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key min max",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Request)
         .writes(range::zremrangebyscore),
     row(1219, "zremrangebylex", 4, "2.8.9")
         .flags(&[WRITE])
@@ -181,6 +186,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key min max",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Stated)
         .writes(range::zremrangebylex),
     row(1220, "zpopmin", -2, "5.0.0")
         .flags(&[WRITE, FAST])
@@ -191,6 +197,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [count]",
         )
         .bound(Bound::Count)
+        .propagates(Propagation::Request)
         .writes(pop::zpopmin),
     row(1221, "zpopmax", -2, "5.0.0")
         .flags(&[WRITE, FAST])
@@ -201,6 +208,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [count]",
         )
         .bound(Bound::Count)
+        .propagates(Propagation::Request)
         .writes(pop::zpopmax),
     row(1222, "zmpop", -4, "7.0.0")
         .flags(&[WRITE, MOVABLEKEYS])
@@ -211,6 +219,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "numkeys key [key ...] MIN|MAX [COUNT count]",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Request)
         .writes(pop::zmpop),
     row(1223, "zscan", -3, "2.8.0")
         .tips(&["nondeterministic_output"])
@@ -234,7 +243,7 @@ row(1227, "zinter", -3, "6.2.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[counted_
 row(1228, "zinterstore", -4, "2.0.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(&[keys(1, 0, 1, access::OVERWRITE), counted_keys(2, 1, access::READ)]).docs("Stores the members that all sorted sets have.","O(N) of the smallest sorted set, for each","destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]").writes(algebra::zinterstore),
 row(1229, "zintercard", -3, "7.0.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[counted_keys(1, 1, access::READ)]).docs("Counts the members that all sorted sets have.","O(N) of the smallest sorted set, for each","numkeys key [key ...] [LIMIT limit]").reads(algebra::zintercard),
 row(1230, "zdiff", -3, "6.2.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[counted_keys(1, 1, access::READ)]).docs("Replies the members that only the first sorted set has.","O(N) of the first sorted set, for each","numkeys key [key ...] [WITHSCORES]").reads(algebra::zdiff),
-row(1231, "zdiffstore", -4, "6.2.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(&[keys(1, 0, 1, access::OVERWRITE), counted_keys(2, 1, access::READ)]).docs("Stores the members that only the first sorted set has.","O(N) of the first sorted set, for each","destination numkeys key [key ...]").writes(algebra::zdiffstore),
+row(1231, "zdiffstore", -4, "6.2.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(&[keys(1, 0, 1, access::OVERWRITE), counted_keys(2, 1, access::READ)]).docs("Stores the members that only the first sorted set has.","O(N) of the first sorted set, for each","destination numkeys key [key ...]").propagates(Propagation::Request).writes(algebra::zdiffstore),
     row(1240, "bzpopmin", -3, "5.0.0")
         .flags(&[WRITE, NOSCRIPT, FAST, BLOCKING])
         .keys(&[keys(1, -2, 1, access::TAKE)])
@@ -244,6 +253,7 @@ row(1231, "zdiffstore", -4, "6.2.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(
             "key [key ...] timeout",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(blocking::bzpopmin),
     row(1241, "bzpopmax", -3, "5.0.0")
         .flags(&[WRITE, NOSCRIPT, FAST, BLOCKING])
@@ -254,6 +264,7 @@ row(1231, "zdiffstore", -4, "6.2.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(
             "key [key ...] timeout",
         )
         .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
         .writes(blocking::bzpopmax),
     row(1242, "bzmpop", -5, "7.0.0")
         .flags(&[WRITE, BLOCKING, MOVABLEKEYS])
@@ -264,5 +275,6 @@ row(1231, "zdiffstore", -4, "6.2.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(
             "timeout numkeys key [key ...] MIN|MAX [COUNT count]",
         )
         .bound(Bound::Values)
+        .propagates(Propagation::Stated)
         .writes(blocking::bzmpop),
 ];

@@ -51,6 +51,13 @@ impl HashValue {
         fields.map(move |(field, value)| (field, value, times.and_then(|times| times.of(field))))
     }
 
+    /// Returns the fields that have expired and are not removed yet, in the order of their removal.
+    pub(crate) fn expired_fields(&self, time_ms: u64) -> impl Iterator<Item = &[u8]> {
+        let times = self.expiring().map(|expiring| &expiring.times);
+        let timed = (0..).map_while(move |place| times?.at(place));
+        timed.map_while(move |(field, time)| (time <= time_ms).then_some(field))
+    }
+
     /// Sets a field and removes its expiry. Returns true if the field is new.
     pub(crate) fn set(&mut self, field: &[u8], value: &[u8], time_ms: u64) -> bool {
         let Some(expiring) = self.expiring_mut() else {

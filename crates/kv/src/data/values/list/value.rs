@@ -69,6 +69,30 @@ impl End {
             End::Right => "rpop",
         })
     }
+
+    /// Returns the word for this end in LMOVE.
+    pub(crate) fn name(self) -> &'static [u8] {
+        match self {
+            End::Left => b"LEFT",
+            End::Right => b"RIGHT",
+        }
+    }
+
+    /// Returns the command that adds elements here.
+    pub(crate) fn push_command(self) -> &'static [u8] {
+        match self {
+            End::Left => b"LPUSH",
+            End::Right => b"RPUSH",
+        }
+    }
+
+    /// Returns the command that removes elements here.
+    pub(crate) fn pop_command(self) -> &'static [u8] {
+        match self {
+            End::Left => b"LPOP",
+            End::Right => b"RPOP",
+        }
+    }
 }
 
 impl List {

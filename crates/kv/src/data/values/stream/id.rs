@@ -1,5 +1,7 @@
 //! Ids of entries: a time in milliseconds and a sequence number, `1700000000000-0`.
 
+use std::fmt;
+
 use resp::Encoder;
 
 use crate::syntax::{parse_cursor, parse_integer};
@@ -96,6 +98,12 @@ impl StreamId {
             length += part.len();
         }
         out.bulk(&text[..length]);
+    }
+}
+
+impl fmt::Display for StreamId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}-{}", self.time_ms(), self.sequence())
     }
 }
 

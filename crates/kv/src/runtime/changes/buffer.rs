@@ -1,0 +1,143 @@
+//! Holds recorded commands in RESP, and adds SELECT, MULTI and EXEC.
+
+use resp::encode_request;
+use thiserror::Error;
+
+/// The default limit on recorded changes that are not taken yet.
+pub const CHANGES_BYTES_MAX: usize = 256 << 20;
+
+/// At least the bytes that RESP adds to a word, or to a list of words.
+const FRAME_BYTES: usize = 16;
+
+/// The capacity that the buffer of a unit keeps for the next one.
+const KEPT_BYTES_MAX: usize = 64 << 10;
+
+/// The recorded changes have outgrown their limit, and are dropped. Every replica needs a full copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+#[error("the changes for replicas of Redis have outgrown their buffer")]
+pub struct ChangesLost;
+
+/// The commands of finished units, and those of the running unit.
+#[derive(Debug)]
+pub(super) struct Buffer {
+    /// The commands of finished units.
+    released: Vec<u8>,
+    /// The database that a replica has selected after `released`.
+    selected: Option<u8>,
+    /// A finished unit did not fit. Later units are dropped too, until the caller learns of it.
+    is_lost: bool,
+    /// The commands of the running unit, without its first SELECT.
+    pending: Vec<u8>,
+    unit: Progress,
+    /// The length of `pending` and the unit's progress when its journal began.
+    mark: (usize, Progress),
+    /// The limit on `released` and `pending` together.
+    bytes_max: usize,
+}
+
+/// The facts about the commands of the running unit.
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    command_count: usize,
+    first_database: u8,
+    last_database: u8,
+    /// A command did not fit. That does no harm if the unit is undone.
+    is_lost: bool,
+}
+
+impl Buffer {
+    pub(super) fn set_bytes_max(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max;
+    }
+
+    /// Adds a command to the running unit.
+    pub(super) fn push(&mut self, database: u8, words: &[&[u8]]) {
+        let bytes = words.iter().map(|word| word.len() + FRAME_BYTES);
+        if !self.admit(bytes.sum()) {
+            return;
+        }
+        if self.unit.command_count == 0 {
+            self.unit.first_database = database;
+        } else if self.unit.last_database != database {
+            select(database, &mut self.pending);
+        }
+        self.unit.last_database = database;
+        self.unit.command_count += 1;
+        encode_request(&mut self.pending, words);
+    }
+
+    /// Returns true if `bytes` more fit. Otherwise the unit is lost.
+    pub(super) fn admit(&mut self, bytes: usize) -> bool {
+        let used = self.released.len() + self.pending.len();
+        self.unit.is_lost |= self.is_lost || used.saturating_add(bytes) > self.bytes_max;
+        !self.unit.is_lost
+    }
+
+    pub(super) fn mark(&mut self) {
+        self.mark = (self.pending.len(), self.unit);
+    }
+
+    /// Drops the commands since [`Buffer::mark`].
+    pub(super) fn roll_back(&mut self) {
+        self.pending.truncate(self.mark.0);
+        self.unit = self.mark.1;
+    }
+
+    /// Ends the running unit. Several commands become a transaction, so that no reader sees a part.
+    pub(super) fn release(&mut self) {
+        let unit = std::mem::take(&mut self.unit);
+        if unit.is_lost {
+            (self.is_lost, self.released, self.selected) = (true, Vec::new(), None);
+        } else if unit.command_count > 0 {
+            if self.selected != Some(unit.first_database) {
+                select(unit.first_database, &mut self.released);
+            }
+            self.selected = Some(unit.last_database);
+            if unit.command_count > 1 {
+                encode_request(&mut self.released, &["MULTI"]);
+                encode_request(&mut self.pending, &["EXEC"]);
+            }
+            self.released.extend_from_slice(&self.pending);
+        }
+        self.pending.clear();
+        self.pending.shrink_to(KEPT_BYTES_MAX);
+    }
+
+    /// Returns the commands of all finished units.
+    pub(super) fn take(&mut self) -> Result<Vec<u8>, ChangesLost> {
+        match std::mem::take(&mut self.is_lost) {
+            true => Err(ChangesLost),
+            false => Ok(std::mem::take(&mut self.released)),
+        }
+    }
+
+    /// Makes the next unit begin with SELECT.
+    pub(super) fn forget_selection(&mut self) {
+        self.selected = None;
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Buffer {
+            bytes_max: self.bytes_max,
+            ..Buffer::default()
+        };
+    }
+}
+
+impl Default for Buffer {
+    fn default() -> Self {
+        Buffer {
+            released: Vec::new(),
+            selected: None,
+            is_lost: false,
+            pending: Vec::new(),
+            unit: Progress::default(),
+            mark: Default::default(),
+            bytes_max: CHANGES_BYTES_MAX,
+        }
+    }
+}
+
+fn select(database: u8, out: &mut Vec<u8>) {
+    encode_request(out, &["SELECT", itoa::Buffer::new().format(database)]);
+}

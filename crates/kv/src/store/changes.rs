@@ -1,0 +1,48 @@
+//! The changes for replicas that run Redis, as the store's caller sees them.
+
+use super::Store;
+use crate::runtime::ChangesLost;
+
+/// Recording belongs to this node alone. It changes no state, reply, charge or pause, and a new or
+/// loaded store does not record.
+impl Store {
+    /// Starts or stops recording every write as commands for Redis. Call it between entries.
+    ///
+    /// The commands begin with SELECT. Stopping drops the commands that were not taken.
+    pub fn record_changes(&mut self, is_recording: bool) {
+        self.state.changes.set_recording(is_recording);
+    }
+
+    /// Makes the commands of the next write begin with SELECT, for a replica that joins here. Take
+    /// the earlier commands first.
+    pub fn restart_changes(&mut self) {
+        self.state.changes.restart();
+    }
+
+    /// Includes the expiries of hash fields, which need Redis 7.4 or Valkey 9. Without them, a
+    /// replica keeps a field until its HDEL arrives.
+    pub fn record_field_times(&mut self, has_field_times: bool) {
+        self.state.changes.set_field_times(has_field_times);
+    }
+
+    /// Limits the changes that are not taken yet. The default is
+    /// [`CHANGES_BYTES_MAX`](crate::CHANGES_BYTES_MAX).
+    pub fn limit_changes(&mut self, bytes_max: usize) {
+        self.state.changes.set_bytes_max(bytes_max);
+    }
+
+    /// Returns the commands since the last call, in RESP. They cover all finished commands,
+    /// transactions and scripts, and no part of an unfinished one.
+    ///
+    /// # Errors
+    /// Fails once if the commands have outgrown their limit. Recording then goes on with SELECT.
+    pub fn take_changes(&mut self) -> Result<Vec<u8>, ChangesLost> {
+        self.state.release_changes();
+        self.state.changes.take()
+    }
+
+    #[inline]
+    pub fn is_recording_changes(&self) -> bool {
+        self.state.changes.is_recording()
+    }
+}
