@@ -2,6 +2,7 @@
 
 mod allocations;
 mod budget;
+mod changes;
 mod determinism;
 mod dump;
 mod events;

@@ -4,5 +4,5 @@ mod execution;
 mod limits;
 mod properties;
 mod requests;
-mod syntax;
+pub(crate) mod syntax;
 mod world;

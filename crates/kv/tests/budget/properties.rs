@@ -57,7 +57,7 @@ fn charges(execution: &Execution) -> (u64, u64) {
 }
 
 #[test]
-fn charges_do_not_depend_on_layout_sharing_pauses_or_the_client() {
+fn charges_do_not_depend_on_layout_sharing_pauses_recording_or_the_client() {
     let mut worlds = BTreeMap::new();
     check_all(|spec, cases, complaints| {
         let world = worlds.entry(spec.group);
@@ -76,6 +76,7 @@ fn charges_do_not_depend_on_layout_sharing_pauses_or_the_client() {
             let expected = charges(&execute(&mut world.replica, request, mode));
 
             loaded.replica.steps_per_turn = 1;
+            loaded.replica.store.record_changes(true);
             let silent = execute_with(&mut loaded.replica, request, mode, false, &mut |it| it());
 
             unshared.replica.steps_per_turn = 5_000;

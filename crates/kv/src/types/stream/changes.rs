@@ -40,7 +40,10 @@ pub(crate) fn entries_from(changes: &mut ChangeWriter<'_>, key: &[u8], first: us
         let fields = fields.iter().flat_map(|(name, value)| [name, value]);
         changes.command_with(&[b"XADD", key, id.to_string().as_bytes()], fields);
     }
-    counters(changes, key);
+    // An import knows the true counters only in its last piece.
+    if stream.counters().entries_added >= stream.len() as u64 {
+        counters(changes, key);
+    }
 }
 
 /// Sends the numbers that XSETID sets.

@@ -1,0 +1,9 @@
+//! The changes that a store records for replicas that run Redis.
+
+mod examples;
+mod generator;
+mod nodes;
+mod picture;
+mod replay;
+
+use crate::budget::syntax;

@@ -1,0 +1,139 @@
+//! Reads a server's data with plain commands, in a form that is equal for all implementations.
+//!
+//! The differential test of crate `quorate` uses this file too.
+
+use std::collections::BTreeMap;
+
+use resp::Value;
+
+use super::generator::DATABASES;
+
+/// The fields of XINFO STREAM FULL that a replica must have.
+const STREAM_FIELDS: [&str; 11] = [
+    "length",
+    "last-generated-id",
+    "max-deleted-entry-id",
+    "entries-added",
+    "entries",
+    "groups",
+    "name",
+    "last-delivered-id",
+    "entries-read",
+    "pending",
+    "consumers",
+];
+
+/// The text of every key and of the function libraries.
+pub(crate) type Picture = BTreeMap<String, String>;
+
+/// The times that a picture includes, apart from those of keys.
+#[derive(Clone, Copy)]
+pub(crate) struct Times {
+    pub(crate) of_fields: bool,
+    pub(crate) of_deliveries: bool,
+}
+
+/// Takes a picture. `ask` executes a command in a database, and returns its reply in RESP2.
+pub(crate) fn picture(times: Times, mut ask: impl FnMut(&str, &[&str]) -> Value) -> Picture {
+    let mut picture = Picture::new();
+    for database in DATABASES {
+        let mut ask = |words: &[&str]| ask(database, words);
+        for key in texts(&ask(&["KEYS", "*"])) {
+            let expiry = text(&ask(&["PEXPIRETIME", &key]));
+            let value = value(&key, times, &mut ask);
+            picture.insert(format!("{database} {key}"), format!("{expiry} {value}"));
+        }
+    }
+    let libraries = ask(DATABASES[0], &["FUNCTION", "LIST", "WITHCODE"]);
+    let sources = items(&libraries).iter().filter_map(|it| items(it).last());
+    picture.insert("libraries".into(), sorted(sources.map(text)));
+    picture
+}
+
+/// Returns a line for each key in which a replica differs from its source.
+pub(crate) fn differences(source: &Picture, replica: &Picture) -> Vec<String> {
+    let only_there = replica.keys().filter(|key| !source.contains_key(*key));
+    let keys = source.keys().chain(only_there);
+    keys.map(|key| (key, source.get(key), replica.get(key)))
+        .filter(|(_, expected, found)| expected != found)
+        .map(|(key, expected, found)| {
+            format!("{key}:\n  source  {expected:?}\n  replica {found:?}")
+        })
+        .collect()
+}
+
+fn value(key: &str, times: Times, ask: &mut impl FnMut(&[&str]) -> Value) -> String {
+    let kind = text(&ask(&["TYPE", key]));
+    let value = match kind.as_str() {
+        "string" => text(&ask(&["GET", key])),
+        "list" => text(&ask(&["LRANGE", key, "0", "-1"])),
+        "set" => sorted(texts(&ask(&["SMEMBERS", key]))),
+        "zset" => {
+            let pairs = texts(&ask(&["ZRANGE", key, "0", "-1", "WITHSCORES"]));
+            // Versions of Redis print scores differently, and some drop the sign of zero.
+            let score = |text: &str| text.parse::<f64>().map(|score| score + 0.0);
+            let pairs = pairs.chunks_exact(2).map(|it| (&it[0], score(&it[1])));
+            format!("{:?}", Vec::from_iter(pairs))
+        }
+        "hash" => {
+            let pairs = texts(&ask(&["HGETALL", key]));
+            sorted(pairs.chunks_exact(2).map(|pair| {
+                let question = ["HPEXPIRETIME", key, "FIELDS", "1", &pair[0]];
+                let time = times.of_fields.then(|| text(&ask(&question)));
+                format!("{pair:?} {}", time.unwrap_or_default())
+            }))
+        }
+        "stream" => stream(&ask(&["XINFO", "STREAM", key, "FULL", "COUNT", "0"]), times),
+        _ => String::new(),
+    };
+    format!("{kind} {value}")
+}
+
+/// Shows a stream, a group or a consumer.
+fn stream(info: &Value, times: Times) -> String {
+    let field = |pair: &[Value]| {
+        let (name, parts) = (text(&pair[0]), items(&pair[1]).iter());
+        let value = match name.as_str() {
+            "groups" | "consumers" => parts.map(|it| stream(it, times)).collect(),
+            "pending" => parts.map(|it| delivery(it, times)).collect(),
+            _ => text(&pair[1]),
+        };
+        let is_compared = STREAM_FIELDS.contains(&name.as_str());
+        is_compared.then(|| format!("{name}=({value}) "))
+    };
+    items(info).chunks_exact(2).filter_map(field).collect()
+}
+
+/// Shows a pending entry. Its time and its count come last.
+fn delivery(delivery: &Value, times: Times) -> String {
+    let mut parts = texts(delivery);
+    // Redis 8.8 has added a fifth part.
+    parts.truncate(4);
+    if !times.of_deliveries {
+        parts.remove(parts.len() - 2);
+    }
+    format!("{parts:?}")
+}
+
+fn sorted(texts: impl IntoIterator<Item = String>) -> String {
+    let mut texts = Vec::from_iter(texts);
+    texts.sort();
+    texts.join(", ")
+}
+
+fn items(value: &Value) -> &[Value] {
+    value.as_slice().unwrap_or_default()
+}
+
+fn texts(value: &Value) -> Vec<String> {
+    items(value).iter().map(text).collect()
+}
+
+fn text(value: &Value) -> String {
+    match (value, value.as_bytes()) {
+        (Value::Array(_), _) => format!("[{}]", texts(value).join(" ")),
+        (Value::Integer(number), _) => number.to_string(),
+        (_, Some(bytes)) => bytes.escape_ascii().to_string(),
+        _ => format!("{value:?}"),
+    }
+}
