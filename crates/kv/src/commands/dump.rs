@@ -5,7 +5,7 @@ use rdb::{Completeness, Decoder, Element, Malformed, Writer, crc64};
 use resp::Encoder;
 
 use crate::data::{Expiry, KeyEvent, Value};
-use crate::runtime::{ChangeWriter, ReadContext, WriteContext};
+use crate::runtime::{ChangeWriter, Propagation, ReadContext, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
 use crate::types::stream::changes::entries_from;
 use crate::types::string::STRING_BYTES_MAX;
@@ -110,21 +110,51 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     match &mut value {
         // The payload was validated above.
         Some(_) => drop(add_elements(payload, &mut value)),
-        None => value = piece.take(),
+        None => value = piece,
     }
     if let Some(value) = value {
         out.integer(value.element_count() as i64);
         let expiry = Expiry::At(context.now_ms().saturating_add(KEPT_MS));
         context.set(event, key, value, expiry);
     }
-    context.propagate(|changes| match &piece {
-        Some(piece) => propagate_piece(changes, key, piece, count as usize),
-        None => changes.value(key),
-    });
+    context.propagate(|changes| propagate_piece(changes, key, payload, count as usize));
 }
 
-/// Sends replicas a piece that was added to `count` elements, and the key's new expiry.
-fn propagate_piece(changes: &mut ChangeWriter<'_>, key: &[u8], piece: &Value, count: usize) {
+/// Adds the elements of a payload to a key, and creates the key if necessary. A full copy of a
+/// source builds large values this way.
+pub(super) fn extend(
+    context: &mut WriteContext<'_>,
+    key: &[u8],
+    payload: &[u8],
+    out: &mut Encoder<'_>,
+) {
+    meter::charge(payload.len() / 16);
+    let Some(payload) = payload::open(payload) else {
+        return out.error(WRONG_FOOTER);
+    };
+    context.state_mut().begin_changes(Propagation::Stated);
+    let mut value = context.take(KeyEvent::Hidden, key).map(|entry| entry.value);
+    let count = value.as_ref().map_or(0, Value::element_count);
+    let is_added = add_elements(payload, &mut value);
+    match value.filter(|_| is_added) {
+        Some(value) => context.set(KeyEvent::Generic("restore"), key, value, Expiry::Clear),
+        // The error undoes the step.
+        None => return out.error(BAD_FORMAT),
+    }
+    context.propagate(|changes| propagate_piece(changes, key, payload, count));
+    out.ok();
+}
+
+/// Sends replicas a piece that was added to `count` elements, and the key's new expiry. The whole
+/// value after each piece would take quadratic time.
+fn propagate_piece(changes: &mut ChangeWriter<'_>, key: &[u8], payload: Payload<'_>, count: usize) {
+    let mut piece = None;
+    if count > 0 {
+        add_elements(payload, &mut piece);
+    }
+    let Some(piece) = &piece else {
+        return changes.value(key);
+    };
     match piece {
         Value::List(list) => changes.command_with(&[b"RPUSH", key], list.range(0..list.len())),
         Value::Set(set) => changes.command_with(&[b"SADD", key], set.iter()),
@@ -140,28 +170,6 @@ fn propagate_piece(changes: &mut ChangeWriter<'_>, key: &[u8], piece: &Value, co
         Value::Stream(_) | Value::String(_) => return changes.value(key),
     }
     changes.expiry(key);
-}
-
-/// Adds the elements of a payload to a key, and creates the key if necessary. A full copy of a
-/// source builds large values this way.
-pub(super) fn extend(
-    context: &mut WriteContext<'_>,
-    key: &[u8],
-    payload: &[u8],
-    out: &mut Encoder<'_>,
-) {
-    meter::charge(payload.len() / 16);
-    let Some(payload) = payload::open(payload) else {
-        return out.error(WRONG_FOOTER);
-    };
-    let mut value = context.take(KeyEvent::Hidden, key).map(|entry| entry.value);
-    let is_added = add_elements(payload, &mut value);
-    match value.filter(|_| is_added) {
-        Some(value) => context.set(KeyEvent::Generic("restore"), key, value, Expiry::Clear),
-        // The error undoes the step.
-        None => return out.error(BAD_FORMAT),
-    }
-    out.ok();
 }
 
 /// Builds the value of a payload. Returns `None` if the command pauses.

@@ -1,8 +1,9 @@
 //! The exact commands that a replica gets. The log time begins at 1,000,000.
 
+use kv::following::advance_args;
 use kv::{ChangesLost, WaitNote};
 
-use super::generator::{Unit, words};
+use super::generator::{Command, Unit, words};
 use super::nodes::{Mirror, Source, args_of, picture_of, read, show};
 
 /// Returns a source whose replica has selected database 0.
@@ -237,4 +238,30 @@ fn a_later_piece_of_an_upload_sends_only_its_elements() {
         let [source, replica] = stores.map(|store| picture_of(store, true));
         assert_eq!(source, replica);
     }
+}
+
+#[test]
+fn the_writes_of_a_followed_server_pass_through() {
+    let source = &mut source();
+    run(source, "RPUSH piece a b");
+    let payload = read(&mut source.store, 0, &[b"DUMP", b"piece"]);
+    let mut extend = words(" EXTEND list");
+    extend.push(payload.as_bytes().expect("a payload").to_vec());
+    expect(source, &[("REPLICAOF 127.0.0.1 1", "")]);
+    let step = |source: &mut Source, writes: Vec<Command>| {
+        let progress = &source.store.sources()[0].progress;
+        let mut commands = vec![advance_args(0, progress.token, progress).to_vec()];
+        commands.extend(writes);
+        let database = "0";
+        source.apply(&Unit { database, commands });
+        taken(source)
+    };
+    assert!(step(source, vec![extend.clone()]).starts_with("RESTORE list 0 "));
+    let extended = step(source, vec![extend]);
+    assert_eq!(extended, "MULTI; RPUSH list a b; PERSIST list; EXEC");
+    // Only the followed server decides that a key has expired.
+    let late = step(source, vec![words("SET k 1 PXAT 1"), words("INCR k")]);
+    assert_eq!(late, "MULTI; SET k 1 PXAT 1; INCR k; EXEC");
+    let failed = step(source, vec![words("INCR k"), words("INCR list")]);
+    assert_eq!(failed, "");
 }

@@ -1,7 +1,8 @@
 //! A store that records its changes, and a store that stands for its replica.
 
 use kv::{
-    CommandFlags, Effects, ReadEnv, ReadOutcome, Store, Verdict, WaitId, WaitNote, WriteOutcome,
+    CommandFlags, CommandSpec, Effects, ReadEnv, ReadOutcome, Store, Verdict, WaitId, WaitNote,
+    WriteOutcome,
 };
 use resp::{Encoder, Protocol, ReplyParser, Value};
 
@@ -53,12 +54,12 @@ impl Source {
         if is_transaction {
             let mut estimate = kv::Estimate::default();
             for args in unit.commands.iter().map(args_of) {
-                estimate.add(spec_of(&args), &args);
+                estimate.add(write_of(&args), &args);
             }
             self.store.begin_transaction_of(&estimate);
         }
         for args in unit.commands.iter().map(args_of) {
-            let spec = spec_of(&args);
+            let spec = write_of(&args);
             let outcome = self
                 .in_turns(|store, effects, out| store.write(spec, database, &args, effects, out));
             if outcome == WriteOutcome::Stopped {
@@ -117,6 +118,14 @@ impl Source {
                 self.store.decide_script(Verdict::Proceed);
             }
         }
+    }
+}
+
+/// Finds a write. The step of a followed server has no name.
+fn write_of(args: &[&[u8]]) -> &'static CommandSpec {
+    match args[0] {
+        b"" => &kv::following::STEP,
+        _ => spec_of(args),
     }
 }
 

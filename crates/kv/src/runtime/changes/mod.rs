@@ -49,7 +49,7 @@ impl Changes {
     /// Switching off drops the changes that were not taken.
     pub(crate) fn set_recording(&mut self, is_recording: bool) {
         if is_recording != self.is_recording {
-            self.is_recording = is_recording;
+            (self.is_recording, self.propagation) = (is_recording, Propagation::Results);
             self.buffer.clear();
         }
     }
@@ -152,7 +152,8 @@ impl WriteContext<'_> {
 }
 
 impl State {
-    /// Begins or continues a command, or other code that changes keys.
+    /// Begins or continues a command, or other code that changes keys. A handler may call this to
+    /// overrule its row.
     pub(crate) fn begin_changes(&mut self, propagation: Propagation) {
         self.changes.propagation = propagation;
         self.changes.is_changed &= self.work.has_task();
@@ -202,11 +203,10 @@ impl State {
     /// Lets `write` add commands, if this node records. No replica has the system database.
     pub(super) fn record(&mut self, database: u8, write: impl FnOnce(&mut ChangeWriter<'_>)) {
         if self.changes.is_recording && database != SYSTEM_DATABASE {
-            let time_ms = self.time_ms();
             let writer = &mut ChangeWriter::new(
                 &mut self.changes.buffer,
                 (database, &self.databases[usize::from(database)]),
-                time_ms,
+                self.expired_by_ms,
                 self.changes.has_field_times,
             );
             meter::free(|| write(writer));

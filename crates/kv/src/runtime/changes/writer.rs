@@ -14,6 +14,7 @@ pub(crate) struct ChangeWriter<'a> {
     buffer: &'a mut Buffer,
     number: u8,
     database: &'a Database,
+    /// The time by which keys and fields have expired for the running write.
     time_ms: u64,
     has_field_times: bool,
 }
