@@ -64,6 +64,8 @@ pub struct Reader<R> {
     dialect: Dialect,
     version: u32,
     database: u32,
+    /// The expiry of the next key.
+    expires_at_ms: Option<i64>,
     decoder: Decoder,
     properties: BTreeMap<Vec<u8>, Vec<u8>>,
     has_checksum: bool,
@@ -103,6 +105,7 @@ impl<R: BufRead> Reader<R> {
             dialect,
             version,
             database: 0,
+            expires_at_ms: None,
             decoder: Decoder::new(dialect),
             properties: BTreeMap::new(),
             has_checksum: false,
@@ -134,7 +137,6 @@ impl<R: BufRead> Reader<R> {
     /// Returns the next item, or `None` after a correct checksum. Then the source stands at the
     /// first byte after the file.
     pub fn next_item(&mut self) -> Result<Option<Item>, RdbError> {
-        let mut expires_at_ms = None;
         loop {
             let at = self.input.position();
             match self.input.byte()? {
@@ -143,9 +145,9 @@ impl<R: BufRead> Reader<R> {
                 // Seconds, then milliseconds since 1970.
                 253 => {
                     let seconds = i32::from_le_bytes(self.input.array()?);
-                    expires_at_ms = Some(i64::from(seconds) * 1000);
+                    self.expires_at_ms = Some(i64::from(seconds) * 1000);
                 }
-                252 => expires_at_ms = Some(i64::from_le_bytes(self.input.array()?)),
+                252 => self.expires_at_ms = Some(i64::from_le_bytes(self.input.array()?)),
                 // The numbers of keys and of expiring keys in the database.
                 251 => self.input.skip_numbers(2)?,
                 250 => self.read_property()?,
@@ -176,9 +178,10 @@ impl<R: BufRead> Reader<R> {
                         self.input.skip(4)?;
                         module::skip_parts(&mut self.input)?;
                     }
+                    return Ok(Some(Item::Skipped("module metadata")));
                 }
                 242 if self.dialect == Dialect::Redis => self.decoder.template(&mut self.input)?,
-                encoding => return self.key(at, encoding, expires_at_ms).map(Some),
+                encoding => return self.key(at, encoding).map(Some),
             }
         }
     }
@@ -239,7 +242,7 @@ impl<R: BufRead> Reader<R> {
         Ok(number as u32)
     }
 
-    fn key(&mut self, at: u64, encoding: u8, expires_at_ms: Option<i64>) -> Result<Item, RdbError> {
+    fn key(&mut self, at: u64, encoding: u8) -> Result<Item, RdbError> {
         let Some(kind) = self.decoder.kind(encoding) else {
             // The offset of the type byte is more useful than that of the value.
             return Err(RdbError::new(
@@ -255,7 +258,7 @@ impl<R: BufRead> Reader<R> {
         let key = Key {
             database: self.database,
             name: name.bytes().to_vec(),
-            expires_at_ms,
+            expires_at_ms: self.expires_at_ms.take(),
             kind,
             encoding,
         };

@@ -9,6 +9,7 @@
 
 mod large;
 mod masters;
+mod server;
 
 use std::{
     collections::BTreeMap,
@@ -21,6 +22,7 @@ use resp::{Value, encode_request};
 pub(crate) use self::masters::Masters;
 use super::{
     record::{self, Record},
+    tally::{CHANGED_TYPE, GONE},
     target::{Target, error_text},
     url::RedisUrl,
 };
@@ -401,9 +403,6 @@ fn portions(found: Vec<Found>) -> impl Iterator<Item = Vec<Found>> {
         (!keys.is_empty()).then_some(keys)
     })
 }
-
-const GONE: &str = "it was deleted before it could be read";
-const CHANGED_TYPE: &str = "its type changed while it was read";
 
 fn open(url: &RedisUrl, database: u32) -> Result<Connection, ClientError> {
     let of_environment = || password_variable("QUORATE_FROM_PASSWORD", url.user.is_some());

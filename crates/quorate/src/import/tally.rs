@@ -9,19 +9,34 @@ const FAILURES_TOLD_MAX: usize = 10;
 /// The longest key shown in an example.
 const KEY_SHOWN_MAX: usize = 64;
 
-/// Counts of keys by outcome.
+/// The most distinct omissions that are described.
+const OMISSIONS_TOLD_MAX: usize = 100;
+
+/// Reasons to skip a key that lose nothing: the user keeps it, or it has expired or was deleted.
+pub(crate) const EXISTS: &str = "it exists, and is kept";
+pub(crate) const GONE: &str = "it was deleted before it could be read";
+/// The reason to skip a key that was overwritten, or that the source refuses to read.
+pub(crate) const CHANGED_TYPE: &str = "its type changed while it was read";
+
+/// Counts of keys by outcome, and everything else that the summary reports.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) imported: u64,
     pub(crate) imported_bytes: u64,
     /// Keys that had expired before they could be imported.
     pub(crate) expired: u64,
+    pub(crate) libraries: u64,
+    pub(crate) users: u64,
     /// Skipped keys by unsupported type.
     by_type: BTreeMap<String, u64>,
     /// Skipped keys by other reason.
     by_reason: BTreeMap<String, u64>,
-    /// Keys that were imported with a difference.
-    notes: BTreeMap<&'static str, u64>,
+    /// Skipped data other than whole keys, by description.
+    omissions: BTreeMap<String, u64>,
+    /// Libraries and users of the cluster that stay as they are.
+    kept: Vec<String>,
+    /// Signs that the source changed during the import.
+    writes: Vec<String>,
     /// Failures by error reply, with an example key.
     failures: BTreeMap<String, (u64, String)>,
     failed: u64,
@@ -39,9 +54,22 @@ impl Tally {
         *self.by_type.entry(kind.to_owned()).or_default() += 1;
     }
 
-    /// Counts a key that was imported with a difference.
-    pub(crate) fn note(&mut self, what: &'static str) {
-        *self.notes.entry(what).or_default() += 1;
+    /// Counts skipped data other than a whole key. `what` names it and gives the reason.
+    pub(crate) fn omit(&mut self, mut what: String) {
+        if self.omissions.len() >= OMISSIONS_TOLD_MAX && !self.omissions.contains_key(&what) {
+            what = "other data".to_owned();
+        }
+        *self.omissions.entry(what).or_default() += 1;
+    }
+
+    /// Names a library or user of the cluster that stays as it is.
+    pub(crate) fn keep(&mut self, what: String) {
+        self.kept.push(what);
+    }
+
+    /// Records a sign that the source changed during the import.
+    pub(crate) fn note_writes(&mut self, what: String) {
+        self.writes.push(what);
     }
 
     /// Counts a key that was skipped for a reason other than its type.
@@ -69,6 +97,20 @@ impl Tally {
         self.failed
     }
 
+    pub(crate) fn has_missed_writes(&self) -> bool {
+        !self.writes.is_empty()
+    }
+
+    /// Returns true if the copy lacks data for another reason than writes to the source.
+    pub(crate) fn has_skipped(&self) -> bool {
+        let is_loss = |reason: &String| match reason.as_str() {
+            EXISTS | GONE => false,
+            CHANGED_TYPE => !self.has_missed_writes(),
+            _ => true,
+        };
+        !self.by_type.is_empty() || !self.omissions.is_empty() || self.by_reason.keys().any(is_loss)
+    }
+
     /// Returns the number of keys with any outcome.
     pub(crate) fn all(&self) -> u64 {
         let skipped: u64 = self.by_type.values().chain(self.by_reason.values()).sum();
@@ -82,6 +124,10 @@ impl Tally {
             "expired": self.expired,
             "skipped": self.all() - self.imported - self.expired - self.failed,
             "failed": self.failed,
+            "libraries": self.libraries,
+            "users": self.users,
+            "skipped_other": self.omissions,
+            "source_changed": self.has_missed_writes(),
         })
     }
 
@@ -108,6 +154,22 @@ impl fmt::Display for Summary<'_> {
             self.time.as_secs_f64(),
             grouped(per_second(tally.imported, self.time))
         )?;
+        for (count, one, many) in [
+            (tally.libraries, "function library", "function libraries"),
+            (tally.users, "user", "users"),
+        ] {
+            match count {
+                0 => {}
+                1 => writeln!(formatter, "imported  1 {one}")?,
+                _ => writeln!(formatter, "imported  {} {many}", grouped(count))?,
+            }
+        }
+        for what in &tally.kept {
+            writeln!(formatter, "kept      {what} of the cluster")?;
+        }
+        for what in &tally.writes {
+            writeln!(formatter, "changed   {what}")?;
+        }
         if tally.expired > 0 {
             writeln!(formatter, "expired   {}", keys(tally.expired))?;
         }
@@ -118,8 +180,11 @@ impl fmt::Display for Summary<'_> {
                 "skipped   {count} of type {kind}: the cluster does not have this type"
             )?;
         }
-        for (what, count) in &tally.notes {
-            writeln!(formatter, "note      {}: {what}", keys(*count))?;
+        for (what, count) in &tally.omissions {
+            match count {
+                1 => writeln!(formatter, "skipped   {what}")?,
+                _ => writeln!(formatter, "skipped   {} times {what}", grouped(*count))?,
+            }
         }
         for (reason, count) in &tally.by_reason {
             writeln!(formatter, "skipped   {}: {reason}", keys(*count))?;

@@ -13,11 +13,11 @@ use resp::{Value, encode_request};
 
 use super::{
     record::{self, Record},
-    tally::Tally,
+    tally::{EXISTS, Tally},
 };
 use crate::{
     client::{ClientError, Connection},
-    cluster::Cluster,
+    cluster::{CONNECT_TIMEOUT, Cluster},
     failure::Failure,
 };
 
@@ -31,8 +31,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay before a temporary failure is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Why a key is not imported with `--keep`.
-const EXISTS: &str = "it exists, and is kept";
+/// A request that only Quorate knows.
+const PROBE: [&str; 2] = ["QUORATE", "HELP"];
 
 /// The policy for keys that already exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,6 +116,23 @@ impl Target {
         }
     }
 
+    /// Refuses addresses at which another server answers, because a retry may go to any of them.
+    pub(crate) fn check_is_quorate(&mut self) -> Result<(), Failure> {
+        let given = self.cluster.addresses().to_vec();
+        let connection = connect(&mut self.cluster, self.patience)?;
+        let reply = ask(connection, &PROBE)?;
+        judge_probe(connection, &reply)?;
+        for address in given.iter().filter(|it| *it != self.cluster.address()) {
+            // A node may be down, or too slow to answer.
+            if let Ok(mut other) = Connection::open(address, self.cluster.login(), CONNECT_TIMEOUT)
+                && let Ok(reply) = other.call(&PROBE, CONNECT_TIMEOUT)
+            {
+                judge_probe(&other, &reply)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that the databases exist, and that they are empty unless `--keep` or `--replace` was
     /// given.
     pub(crate) fn prepare(&mut self, databases: &BTreeSet<u32>) -> Result<(), Failure> {
@@ -187,6 +204,11 @@ impl Target {
 
     pub(crate) fn existing(&self) -> Existing {
         self.existing
+    }
+
+    /// Returns the name under which the import logs in, unless it is the default user.
+    pub(crate) fn user(&self) -> Option<&[u8]> {
+        self.cluster.login().user.as_deref()
     }
 
     /// Counts a key that exists and is kept.
@@ -364,6 +386,21 @@ impl Target {
             self.pending.pop_front();
         }
         Ok(hindrance)
+    }
+}
+
+/// Redis refuses an unknown command before it looks at rights, so NOPERM comes from Quorate.
+fn judge_probe(connection: &Connection, reply: &Value) -> Result<(), Failure> {
+    let address = connection.address().clone();
+    match reply {
+        Value::Array(_) => Ok(()),
+        Value::Error(text) if text.starts_with(b"NOPERM") || text.starts_with(b"LOADING") => Ok(()),
+        Value::Error(text) if text.starts_with(b"NOAUTH") => {
+            Err(Failure::usage(ClientError::NeedsPassword { address }))
+        }
+        _ => Err(Failure::usage(format!(
+            "{address} is not a node of Quorate, nothing was imported: name the cluster with --cluster HOST:PORT"
+        ))),
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Needs `redis-server` in the PATH; each test says that it was skipped otherwise.
 
+mod complete;
+
 use std::{
     collections::BTreeMap,
     fs,
@@ -186,7 +188,7 @@ fn a_file_with_every_type_and_sixteen_databases() {
         &output,
         &[
             "imported  57 keys (",
-            "skipped   1 of type function library",
+            "imported  1 function library",
             "failed    0 keys in all",
         ],
     );
@@ -299,6 +301,9 @@ fn expired_keys_and_missing_databases_are_counted() {
     redis.save();
     let cluster = Cluster::start(&Plan::of(1));
     let output = import_file(&redis.file(), &[], &cluster);
+    assert_eq!(output.code, 1, "{output:?}");
+    assert!(output.stderr.contains("--allow-skipped"), "{output:?}");
+    let output = import_file(&redis.file(), &["--replace", "--allow-skipped"], &cluster);
     assert_imported(
         &output,
         &[
@@ -447,7 +452,14 @@ fn a_running_redis_under_load() {
                 number += 1;
             }
         });
-        let output = import(&["--from", &format!("redis://127.0.0.1:{port}")], &cluster);
+        let output = import(
+            &[
+                "--from",
+                &format!("redis://127.0.0.1:{port}"),
+                "--allow-writes",
+            ],
+            &cluster,
+        );
         is_over.store(true, std::sync::atomic::Ordering::Relaxed);
         writer.join().expect("the writer does not panic");
         output
@@ -652,6 +664,7 @@ fn import_into(
     let server = FakeServer::start(move |words| match words[0].as_str() {
         "SET" => answer(count.fetch_add(1, Ordering::Relaxed), words),
         "CLUSTER" => Reply::text("-ERR no\r\n"),
+        "QUORATE" => Reply::text("*0\r\n"),
         _ => Reply::text("+OK\r\n"),
     });
     let output = import_from(&path, flag, server.port);
@@ -675,6 +688,7 @@ fn keys_expire_by_the_clock_of_the_cluster_and_not_by_this_one() {
         let server = FakeServer::start(move |words| match words[0].as_str() {
             "TIME" => Reply::text(&format!("*2\r\n$2\r\n{cluster_s}\r\n$1\r\n0\r\n")),
             "CLUSTER" => Reply::text("-ERR no\r\n"),
+            "QUORATE" => Reply::text("*0\r\n"),
             _ => Reply::text("+OK\r\n"),
         });
         let output = import_from(&path, "--replace", server.port);
@@ -713,6 +727,7 @@ fn large_values_of_a_running_redis_are_handed_on_before_more_are_read() {
             Reply::text("+OK\r\n")
         }
         "CLUSTER" => Reply::text("-ERR no\r\n"),
+        "QUORATE" => Reply::text("*0\r\n"),
         _ => Reply::text("+OK\r\n"),
     });
     let from = format!("redis://127.0.0.1:{}/0", source.port);

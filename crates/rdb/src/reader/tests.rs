@@ -186,6 +186,7 @@ fn libraries_are_items_and_data_of_modules_is_skipped() {
     let expected = vec![
         Seen::Library("#!lua name=f".to_owned()),
         Seen::Skipped("module data"),
+        Seen::Skipped("module metadata"),
         string(0, "s", "v", Some(1)),
     ];
     assert_eq!(read(&file).unwrap(), expected);

@@ -1,0 +1,159 @@
+//! Reads what a source holds beside its keys, and notices writes during the import.
+
+use std::collections::BTreeMap;
+
+use kv::CommandFlags;
+use resp::Value;
+
+use super::Source;
+use crate::{
+    failure::Failure,
+    import::{definitions::libraries_in, tally::Tally, target::error_text},
+    progress::grouped,
+};
+
+/// The fields of a source's INFO at one moment.
+#[derive(Debug, Default)]
+pub(crate) struct Activity(BTreeMap<String, String>);
+
+impl Source {
+    /// Returns the sources of the function libraries. Libraries that cannot be read are counted.
+    pub(crate) fn libraries(&mut self, tally: &mut Tally) -> Result<Vec<Vec<u8>>, Failure> {
+        let dump = self.ask_server(&["FUNCTION", "DUMP"])?;
+        if let Some(sources) = libraries_in(&dump) {
+            return Ok(sources);
+        }
+        // Redis before 7.0 has no functions, and a later one may refuse the command.
+        let count = self.info(&["memory"])?.number("number_of_libraries");
+        if count.is_some_and(|count| count > 0) {
+            let reason = match dump.as_error() {
+                Some(_) => error_text(&dump),
+                None => "their format is unknown".to_owned(),
+            };
+            let address = &self.url.address;
+            tally.omit(format!("the function libraries of {address}: {reason}"));
+        }
+        Ok(Vec::new())
+    }
+
+    /// Returns the lines of ACL LIST, or the reason why there are none.
+    pub(crate) fn users(&mut self) -> Result<Result<Vec<Vec<u8>>, String>, Failure> {
+        let reply = self.ask_server(&["ACL", "LIST"])?;
+        let Some(lines) = reply.as_slice() else {
+            let (address, text) = (&self.url.address, error_text(&reply));
+            return Ok(Err(format!("{address} refused ACL LIST: {text}")));
+        };
+        let lines = lines.iter().filter_map(Value::as_bytes);
+        Ok(Ok(lines.map(Vec::from).collect()))
+    }
+
+    pub(crate) fn activity(&mut self) -> Result<Activity, Failure> {
+        self.info(&["server", "persistence", "commandstats"])
+    }
+
+    /// Tells the tally if the source has changed since `before`.
+    pub(crate) fn report_writes(
+        &mut self,
+        before: &Activity,
+        tally: &mut Tally,
+    ) -> Result<(), Failure> {
+        let now = self.activity()?;
+        let address = &self.url.address;
+        if now.0.get("run_id") != before.0.get("run_id") {
+            tally.note_writes(format!("{address} restarted during the import"));
+            return Ok(());
+        }
+        match now.writes_since(before) {
+            Some(0) => {}
+            Some(count) => tally.note_writes(format!(
+                "{address} received writes during the import (about {})",
+                grouped(count)
+            )),
+            None => eprintln!("note: {address} does not show if it was written to meanwhile"),
+        }
+        Ok(())
+    }
+
+    /// Redis before 7.0 takes only one section at a time.
+    fn info(&mut self, sections: &[&str]) -> Result<Activity, Failure> {
+        let mut activity = Activity::default();
+        for section in sections {
+            let reply = self.ask_server(&["INFO", section])?;
+            activity.add(&String::from_utf8_lossy(
+                reply.as_bytes().unwrap_or_default(),
+            ));
+        }
+        Ok(activity)
+    }
+
+    fn ask_server(&mut self, words: &[&str]) -> Result<Value, Failure> {
+        self.insist(0, |source| {
+            Ok(source.connection.call(words, super::REPLY_TIMEOUT)?)
+        })
+    }
+}
+
+impl Activity {
+    fn add(&mut self, info: &str) {
+        let fields = info.lines().filter_map(|line| line.split_once(':'));
+        let fields = fields.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        self.0.extend(fields);
+    }
+
+    /// Counts the changes. A save resets Redis's own count, and then the calls of write commands
+    /// stand in for it. These include calls that changed nothing. Neither counts expired keys.
+    fn writes_since(&self, before: &Activity) -> Option<u64> {
+        let saves = ["rdb_saves", "rdb_last_save_time", "rdb_bgsave_in_progress"];
+        let has_saved = saves.iter().any(|it| self.0.get(*it) != before.0.get(*it));
+        let changes = |activity: &Activity| activity.number("rdb_changes_since_last_save");
+        let counted = changes(self).zip(changes(before)).filter(|_| !has_saved);
+        counted
+            .and_then(|(now, before)| now.checked_sub(before))
+            .or_else(|| Some(self.write_calls()?.abs_diff(before.write_calls()?)))
+    }
+
+    /// Sums lines such as `cmdstat_set:calls=12,usec=40`. Commands of modules count as writes.
+    fn write_calls(&self) -> Option<u64> {
+        let lines = self.0.iter().filter_map(|(name, fields)| {
+            let name = name.strip_prefix("cmdstat_")?;
+            let calls = fields.strip_prefix("calls=")?.split(',').next()?;
+            let is_write = match replica::COMMANDS.lookup_full_name(name.as_bytes()) {
+                Some(spec) => spec.flags.contains(CommandFlags::WRITE),
+                None => name != "replconf" && !name.contains('|'),
+            };
+            calls
+                .parse()
+                .ok()
+                .map(|calls| if is_write { calls } else { 0 })
+        });
+        lines.reduce(u64::saturating_add)
+    }
+
+    fn number(&self, name: &str) -> Option<u64> {
+        self.0.get(name)?.parse().ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn activity(changes: u64, saves: u64, sets: u64, gets: u64) -> Activity {
+        let mut activity = Activity::default();
+        activity.add(&format!(
+            "rdb_changes_since_last_save:{changes}\r\nrdb_saves:{saves}\r\n\
+             cmdstat_set:calls={sets},usec=1\r\ncmdstat_get:calls={gets},usec=1\r\n"
+        ));
+        activity
+    }
+
+    #[test]
+    fn a_save_hides_no_write_and_is_none() {
+        let before = activity(5, 1, 10, 0);
+        assert_eq!(activity(5, 1, 12, 9).writes_since(&before), Some(0));
+        assert_eq!(activity(8, 1, 12, 9).writes_since(&before), Some(3));
+        assert_eq!(activity(5, 2, 17, 9).writes_since(&before), Some(7));
+        assert_eq!(activity(0, 2, 10, 9).writes_since(&before), Some(0));
+        assert_eq!(Activity::default().writes_since(&before), None);
+    }
+}
