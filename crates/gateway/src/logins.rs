@@ -65,7 +65,8 @@ impl Node<'_> {
         let access = &mut self.gateway.access;
         if access.rounds.has_caught_up() {
             // The next change, of another node, may hide that this node's own was applied.
-            access.sources.pending(users, requirepass);
+            let level = self.group.machine().feature_level();
+            access.sources.pending(users, requirepass, level);
         }
     }
 

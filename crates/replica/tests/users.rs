@@ -399,3 +399,33 @@ fn an_old_copy_of_a_file_undoes_nothing_and_a_revert_does() {
     assert_eq!(users_after(2, "user new"), "[ann default new]");
     assert_eq!(users_after(1, "user old"), "[ann default old]");
 }
+
+#[test]
+fn rules_that_an_old_node_cannot_read_wait_for_feature_level_5() {
+    let mut world = World::ready_with(1, |config| config.feature_level_max = 4);
+    let refused = "-ERR Error in ACL SETUSER modifier";
+    let later = ["+replconf", "-@json", "(+cluster|slot-stats)", "alldbs"];
+    let lines = later.map(|rule| format!("ACL SETUSER ann {rule}"));
+    let admin = visit(&mut world, 1, &lines.each_ref().map(|it| (&**it, refused)));
+    for text in ["user old +get", "user new +@all -xdelex"] {
+        let file = Ok(UsersFile::parse(&replica::COMMANDS, text.as_bytes()).expect("a good file"));
+        let news = UserNews::File { file, request: 0 };
+        world.replica(1).user_news(news);
+        world.run_ms(100);
+    }
+    assert_eq!(ask(&mut world, admin, "ACL USERS"), "[default old]");
+
+    expect(
+        &mut world,
+        admin,
+        &[("CONFIG SET feature-level-max 0", "OK")],
+    );
+    world.run_ms(3_000);
+    assert_eq!(ask(&mut world, admin, "ACL USERS"), "[default new]");
+    expect(&mut world, admin, &lines.each_ref().map(|it| (&**it, "OK")));
+    expect(
+        &mut world,
+        admin,
+        &[("ACL SETUSER ann +replconff", refused)],
+    );
+}

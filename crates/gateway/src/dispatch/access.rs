@@ -202,14 +202,15 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<Taken, Result<Option<Change>, Vec<u8>>> {
-        let has_users = self.group.machine().feature_level() >= CHANGE.feature_level;
+        let level = self.group.machine().feature_level();
+        let has_users = level >= CHANGE.feature_level;
         let words = args.iter().map(|arg| arg.to_vec());
         let change = match (spec.container, spec.name) {
             ("acl", "setuser") => {
                 if has_users && args[2] == DEFAULT_NAME {
                     self.send_requirepass();
                 }
-                hide_passwords(&commands::COMMANDS, args)
+                hide_passwords(&commands::COMMANDS, level, args)
             }
             ("acl", "deluser") if has_users => Ok(words.collect()),
             ("acl", "load") if self.gateway.access.sources.has_file() => {
@@ -219,7 +220,10 @@ impl Node<'_> {
                     .delay
                     .map_or(0, |delay| delay.file_request);
                 match self.gateway.access.sources.file_for(request) {
-                    Some(Ok(file)) => Ok(words.chain(file.to_args()).collect()),
+                    Some(Ok(file)) => match file.refusal_at(level) {
+                        None => Ok(words.chain(file.to_args()).collect()),
+                        Some(reason) => Err(format!("ERR {reason}; no user was changed").into()),
+                    },
                     Some(Err(error)) => Err(format!("ERR {error}; no user was changed").into()),
                     None => {
                         self.gateway.sessions.stall(client);

@@ -47,7 +47,12 @@ impl Node<'_> {
             return;
         }
         let (users, requirepass) = (self.group.store().users(), self.gateway.requirepass());
-        let changes = self.gateway.access.sources.pending(users, requirepass);
+        let level = self.group.machine().feature_level();
+        let changes = self
+            .gateway
+            .access
+            .sources
+            .pending(users, requirepass, level);
         for args in Vec::from_iter(changes.iter().map(NodeChange::to_args)) {
             self.gateway.send_user_change(&args);
             self.gateway.access.next_offer_us = now_us + self.gateway.timeout_us();

@@ -33,6 +33,8 @@ pub(crate) struct Sources {
     digests: [Option<Sha256>; 2],
     /// The log has taken the last contents, or has passed over them.
     is_file_settled: bool,
+    /// The last contents wait for a higher feature level, and a warning has said so.
+    is_file_early: bool,
     /// The number of the last ACL LOAD, and of the last for which the file was read.
     requested: u64,
     answered: u64,
@@ -47,7 +49,7 @@ impl Sources {
         match &file {
             Ok(file) if self.digests[0] != Some(file.digest()) => {
                 self.digests = [Some(file.digest()), self.digests[0]];
-                self.is_file_settled = false;
+                (self.is_file_settled, self.is_file_early) = (false, false);
             }
             Ok(_) => {}
             Err(error) => tracing::error!("{error}; no user was changed"),
@@ -71,6 +73,7 @@ impl Sources {
         &mut self,
         users: &Users,
         requirepass: Option<Sha256>,
+        feature_level: u32,
     ) -> Vec<NodeChange<'_>> {
         let mut changes = Vec::new();
         if let Some(own) = requirepass
@@ -94,7 +97,11 @@ impl Sources {
         {
             let previous = self.digests[1];
             self.is_file_settled = !users.takes_file(file.digest(), previous);
-            if !self.is_file_settled {
+            if let Some(reason) = file.refusal_at(feature_level) {
+                if !std::mem::replace(&mut self.is_file_early, true) {
+                    tracing::warn!("{reason}; the file waits for that level");
+                }
+            } else if !self.is_file_settled {
                 changes.push(NodeChange::File(file, previous));
             } else if users.files().last() == Some(&file.digest()) {
                 tracing::info!("the users of acl-file are in the log");

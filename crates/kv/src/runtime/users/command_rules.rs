@@ -3,8 +3,8 @@
 //! The rules are kept as a list, and the last that covers a command decides. So `+@read` also covers the reads that a
 //! later release adds.
 
-use super::is_one_word;
 use super::user::RuleError;
+use super::{is_one_word, later_names};
 use crate::runtime::{AclCategories, CommandSpec, CommandTable};
 
 /// The command rules of one selector.
@@ -24,6 +24,9 @@ enum Target {
     Command(&'static CommandSpec),
     /// A command with this first argument.
     FirstArgument(&'static CommandSpec, Vec<u8>),
+    /// One of the [`later_names`] in lower case, and its meaning if this release has one. Rules are
+    /// simplified by the name alone, so that all releases store the same list.
+    Later(Vec<u8>, Option<Box<Target>>),
 }
 
 impl CommandRules {
@@ -81,6 +84,21 @@ impl CommandRules {
 
 impl Target {
     fn parse(table: &CommandTable, allows: bool, name: &[u8]) -> Result<Target, RuleError> {
+        let known = Target::of_table(table, allows, name);
+        if !later_names::is_later(name) {
+            return known;
+        }
+        let meaning = match later_names::is_listed(name) {
+            true => known.ok(),
+            false => Some(known?),
+        };
+        Ok(Target::Later(
+            name.to_ascii_lowercase(),
+            meaning.map(Box::new),
+        ))
+    }
+
+    fn of_table(table: &CommandTable, allows: bool, name: &[u8]) -> Result<Target, RuleError> {
         if let Some(category) = name.strip_prefix(b"@") {
             let category = AclCategories::by_redis_name(category);
             return category.map(Target::Category).ok_or(RuleError::UnknownName);
@@ -119,12 +137,15 @@ impl Target {
                         .get(1)
                         .is_some_and(|arg| arg.eq_ignore_ascii_case(first))
             }
+            Target::Later(_, meaning) => meaning.as_ref().is_some_and(|it| it.covers(spec, args)),
         }
     }
 
     /// Returns true if this covers every request that `other` covers.
     fn contains(&self, other: &Target) -> bool {
         match other {
+            Target::Later(theirs, _) => matches!(self, Target::Later(own, _) if own == theirs),
+            _ if matches!(self, Target::Later(..)) => false,
             Target::Category(theirs) => matches!(self, Target::Category(own) if own == theirs),
             Target::Command(spec) => family(spec).all(|spec| self.covers(spec, &[])),
             Target::FirstArgument(spec, first) => self.covers(spec, &[b"", first]),
@@ -134,6 +155,7 @@ impl Target {
     /// Returns false if no request is covered by both.
     fn may_overlap(&self, other: &Target) -> bool {
         match (self, other) {
+            (Target::Later(..), _) | (_, Target::Later(..)) => true,
             (Target::Category(_), Target::Category(_)) => true,
             (Target::FirstArgument(spec, first), other)
             | (other, Target::FirstArgument(spec, first)) => other.covers(spec, &[b"", first]),
@@ -150,6 +172,7 @@ impl Target {
             }
             Target::Command(spec) => spec.full_name().as_bytes().into(),
             Target::FirstArgument(spec, first) => [spec.name.as_bytes(), b"|", first].concat(),
+            Target::Later(name, _) => name.clone(),
         }
     }
 }

@@ -5,18 +5,27 @@ use std::collections::BTreeMap;
 use thiserror::Error;
 
 use super::password::Sha256;
-use super::user::{RuleError, User, join_selectors};
+use super::selector::Selector;
+use super::user::{RuleError, User, join_selectors, level_of, parts_of};
 use super::{DEFAULT_NAME, is_one_word};
 use crate::runtime::CommandTable;
+
+/// The longest word that an error quotes.
+const WORD_BYTES_MAX: usize = 80;
+
+/// The beginnings of rules that are plain words.
+const KEYWORD_STEMS: [&str; 8] = ["all", "cle", "noc", "nop", "res", "san", "ski", "of"];
 
 /// The users of a file, with their passwords hashed.
 #[derive(Clone, Debug)]
 pub struct UsersFile {
     users: BTreeMap<Vec<u8>, User>,
     digest: Sha256,
+    /// The first line with a rule that old nodes cannot read, and the feature level that it needs.
+    later_rule: Option<(usize, u32)>,
 }
 
-/// The first fault of a file. It quotes no rule, because a mistyped rule may be a password.
+/// The first fault of a file. It quotes no word that may be a password.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum FileError {
@@ -26,9 +35,9 @@ pub enum FileError {
     /// The line of this number repeats a name.
     #[error("line {0} names a user for the second time")]
     Duplicate(usize),
-    /// A rule is wrong: the number of its line, its number in the line, and its fault.
-    #[error("line {0}, rule {1}: {2}")]
-    Rule(usize, usize, RuleError),
+    /// A rule is wrong: the number of its line, and the rule with its fault.
+    #[error("line {0}, {1}")]
+    Rule(usize, String),
     /// The file is empty, as it is for a moment while it is overwritten.
     #[error("it names no user")]
     Empty,
@@ -40,7 +49,7 @@ impl UsersFile {
     /// # Errors
     /// If any line is wrong.
     pub fn parse(table: &CommandTable, text: &[u8]) -> Result<UsersFile, FileError> {
-        let mut users = BTreeMap::new();
+        let (mut users, mut later_rule) = (BTreeMap::new(), None);
         for (number, line) in (1..).zip(text.split(|&byte| byte == b'\n')) {
             let words = line.split(u8::is_ascii_whitespace);
             let words: Vec<&[u8]> = words.filter(|word| !word.is_empty()).collect();
@@ -51,8 +60,11 @@ impl UsersFile {
             };
             let mut user = User::new(name);
             for (place, rule) in (1..).zip(join_selectors(rules)) {
-                user.apply(table, &rule)
-                    .map_err(|error| FileError::Rule(number, place, error))?;
+                user.apply(table, &rule).map_err(|error| {
+                    FileError::Rule(number, describe(table, place, &rule, error))
+                })?;
+                let level = level_of(&rule);
+                later_rule = later_rule.or((level > 0).then_some((number, level)));
             }
             if users.insert(name.to_vec(), user).is_some() {
                 return Err(FileError::Duplicate(number));
@@ -63,6 +75,7 @@ impl UsersFile {
             false => Ok(UsersFile {
                 users,
                 digest: Sha256::of(text),
+                later_rule,
             }),
         }
     }
@@ -70,6 +83,14 @@ impl UsersFile {
     /// The digest of the file's text.
     pub fn digest(&self) -> Sha256 {
         self.digest
+    }
+
+    /// Returns the reason why a cluster at this feature level cannot take the file, if there is one.
+    pub fn refusal_at(&self, feature_level: u32) -> Option<String> {
+        let (line, needed) = self.later_rule.filter(|(_, it)| *it > feature_level)?;
+        Some(format!(
+            "line {line} of acl-file needs feature level {needed}, this cluster runs at {feature_level}"
+        ))
     }
 
     /// Returns true if the file keeps clients without a password out.
@@ -87,4 +108,23 @@ impl UsersFile {
             .flat_map(|(name, user)| [name.clone(), user.encode()]);
         std::iter::once(self.digest.as_bytes().into()).chain(users)
     }
+}
+
+/// Names a wrong rule by its place in the line, and by its wrong word if that is no password.
+fn describe(table: &CommandTable, place: usize, rule: &[u8], error: RuleError) -> String {
+    let mut selector = Selector::default();
+    let mut parts = parts_of(rule).into_iter();
+    let part = parts.find(|part| selector.apply(table, part).is_err());
+    let word = part.as_deref().unwrap_or(rule);
+    let bare = word.strip_prefix(b"(").unwrap_or(word);
+    let is_like_keyword = bare.iter().all(|it| it.is_ascii_lowercase() || *it == b'-')
+        && KEYWORD_STEMS
+            .iter()
+            .any(|it| bare.starts_with(it.as_bytes()));
+    let is_rule = matches!(bare, [b'+' | b'-' | b'~' | b'%' | b'&' | b'@', ..]);
+    if (is_rule || is_like_keyword || error == RuleError::Databases) && !word.contains(&b' ') {
+        let shown = word[..word.len().min(WORD_BYTES_MAX)].escape_ascii();
+        return format!("rule {place} `{shown}`: {error}");
+    }
+    format!("rule {place} (not shown, because it may be a password): {error}")
 }

@@ -11,6 +11,7 @@ mod change;
 mod command_rules;
 mod denial;
 mod file;
+mod later_names;
 mod password;
 mod request;
 mod selector;

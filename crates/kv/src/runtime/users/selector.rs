@@ -50,6 +50,9 @@ impl Selector {
             b"resetchannels" => (self.has_all_channels, self.channels) = (false, Vec::new()),
             b"allcommands" | b"+@all" => self.commands = CommandRules::all(true),
             b"nocommands" | b"-@all" => self.commands = CommandRules::all(false),
+            // Valkey lists this rule for every user.
+            b"alldbs" => {}
+            b"resetdbs" | [b'd', b'b', b'=', ..] => return Err(RuleError::Databases),
             [b'~' | b'%', ..] if self.has_all_keys => return Err(RuleError::AfterAllKeys),
             [b'~', ..] => self.add_keys(Access::all(), &rule[1..])?,
             [b'%', b'r', b'~', ..] => self.add_keys(Access::READ, &rule[3..])?,

@@ -81,7 +81,7 @@ fn the_stored_forms_are_pinned() {
 }
 
 #[test]
-fn a_wrong_file_is_refused_by_line_without_quoting_it() {
+fn a_wrong_file_is_refused_by_line_and_word_without_quoting_a_password() {
     let error = |text: &str| {
         UsersFile::parse(&TABLE, text.as_bytes())
             .expect_err(text)
@@ -89,8 +89,24 @@ fn a_wrong_file_is_refused_by_line_without_quoting_it() {
     };
     assert_eq!(
         error("# users\r\n\r\nuser a on hunter2"),
-        "line 3, rule 2: Syntax error"
+        "line 3, rule 2 (not shown, because it may be a password): Syntax error"
     );
+    for (rule, told) in [
+        ("+gte", "`+gte`: Unknown command"),
+        ("+json.gte", "`+json.gte`: Unknown command"),
+        ("-@jsno", "`-@jsno`: Unknown command"),
+        ("(~a +config|gte)", "`+config|gte`: Unknown command"),
+        ("allkey", "`allkey`: Syntax error"),
+        ("db=1,2", "`db=1,2`: Rules for databases"),
+        ("(~a >secret)", "(not shown"),
+        ("#secret", "(not shown"),
+    ] {
+        let found = error(&format!("user a on {rule}"));
+        assert!(
+            found.starts_with(&format!("line 1, rule 2 {told}")),
+            "{found}"
+        );
+    }
     assert_eq!(
         error("user a\nuser a"),
         "line 2 names a user for the second time"
@@ -98,12 +114,27 @@ fn a_wrong_file_is_refused_by_line_without_quoting_it() {
     assert_eq!(error("user"), "line 1 must begin with `user` and a name");
     assert_eq!(
         error("user a (+get"),
-        "line 1, rule 1: Unmatched parenthesis in acl selector"
+        "line 1, rule 1 `(+get`: Unmatched parenthesis in acl selector"
     );
     assert_eq!(error("\n"), "it names no user");
 }
 
+#[test]
+fn a_rule_for_a_missing_command_is_stored_and_holds_once_the_command_exists() {
+    static NEWER: CommandTable =
+        crate::DATA_COMMANDS.extended(&[&[command(499, "commandlog", -1)]]);
+    let old = user("alldbs +@all -COMMANDLOG -@json +@read -ft.config|set");
+    let rules = "user u off resetchannels +@all -commandlog -@json +@read -ft.config|set";
+    assert_eq!(old.describe(), rules.as_bytes());
+    let new = User::decode(&NEWER, b"u", &old.encode());
+    assert_eq!(new.encode(), old.encode());
+    let spec = NEWER.lookup(b"commandlog").expect("a command");
+    assert!(new.check(spec, &[b"commandlog"]).is_err());
+}
+
 const TARGETS: &[&str] = &[
+    "json.get",
+    "@search",
     "@all",
     "@read",
     "@admin",

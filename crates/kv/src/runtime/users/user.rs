@@ -6,7 +6,7 @@ use thiserror::Error;
 use super::denial::{Denial, Reason};
 use super::password::Sha256;
 use super::selector::Selector;
-use super::{DEFAULT_NAME, UserId, request};
+use super::{DEFAULT_NAME, UserId, later_names, request};
 use crate::runtime::{CommandSpec, CommandTable};
 
 /// A user. A new one is off and has no password and no rights.
@@ -62,6 +62,9 @@ pub enum RuleError {
     /// A selector has no end.
     #[error("Unmatched parenthesis in acl selector")]
     OpenSelector,
+    /// The rule limits a user to some databases, as Valkey 9.1 can.
+    #[error("Rules for databases are not supported")]
+    Databases,
 }
 
 impl User {
@@ -299,6 +302,26 @@ fn selector_of<'a>(
     let mut selector = Selector::default();
     rules.try_for_each(|rule| selector.apply(table, rule))?;
     Ok(selector)
+}
+
+/// Returns the rules within a selector's parentheses, or else the rule itself.
+pub(super) fn parts_of(rule: &[u8]) -> Vec<Vec<u8>> {
+    match rule {
+        [b'(', inner @ .., b')'] => resp::split_args(inner).unwrap_or_default(),
+        _ => vec![rule.to_vec()],
+    }
+}
+
+/// Returns the feature level from which all nodes can read a valid rule.
+pub(super) fn level_of(rule: &[u8]) -> u32 {
+    let is_later = |part: &Vec<u8>| match &part[..] {
+        [b'+' | b'-', name @ ..] => later_names::is_later(name),
+        word => word.eq_ignore_ascii_case(b"alldbs"),
+    };
+    match parts_of(rule).iter().any(is_later) {
+        true => later_names::LEVEL,
+        false => 0,
+    }
 }
 
 /// Joins the words from `(` to `)` into one rule. A selector without an end is left as its first word.
