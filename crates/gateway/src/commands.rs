@@ -53,6 +53,7 @@ pub(crate) use admission::{
 };
 pub(crate) use client::{close_idle, unblocked_wait};
 
+pub use config::NodeParameter;
 pub(crate) use config::{apply_local_config, check_config};
 
 pub(crate) use password::{is_wrong_login, log_denial};

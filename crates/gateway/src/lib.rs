@@ -56,7 +56,7 @@ pub use client::{
     AFTER_ENTRY, BACKUP_PIECE_BYTES_MAX, BackupAnswer, BackupRequest, BackupStep, ClientId,
     ClientInfo, ClientPort, HostStats, Shutdown, Witness,
 };
-pub use commands::COMMANDS;
+pub use commands::{COMMANDS, NodeParameter};
 pub use errors::Failure;
 pub use metrics::Metrics;
 pub use node::{Gateway, GroupRequest, Node, TurnOutput};

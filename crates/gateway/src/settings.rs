@@ -6,6 +6,8 @@ use bytes::Bytes;
 use group::Config;
 use kv::{CommandId, Setting};
 
+use crate::session::output_limits::{ClassLimits, OutputLimits};
+
 /// This node's current settings. CONFIG SET edits a copy, and installs it only if all arguments are
 /// valid.
 #[derive(Clone, Debug)]
@@ -33,6 +35,8 @@ pub(crate) struct Settings {
     pub(crate) acl_log_entries_max: usize,
     /// `tracking-table-max-keys`: the most keys remembered for client-side caching; 0 means no limit.
     pub(crate) tracked_keys_max: usize,
+    /// `client-output-buffer-limit`: the unread output at which clients are disconnected.
+    pub(crate) class_limits: ClassLimits,
     /// Hints that were set, by name. They have no effect.
     pub(crate) hints: BTreeMap<&'static str, String>,
     /// `feature-level-max`: the highest feature level to which this node raises the cluster while it
@@ -45,6 +49,18 @@ impl Settings {
         Settings {
             requirepass: password(config.requirepass.as_deref().unwrap_or_default().as_bytes()),
             clients_max: config.clients_max,
+            class_limits: ClassLimits::new(OutputLimits::new(config.output_bytes_max)),
+            feature_level_max: config.feature_level_max,
+            ..Settings::default()
+        }
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Settings {
+            requirepass: None,
+            clients_max: usize::MAX,
             clients_possible: usize::MAX,
             busy_reply_threshold_ms: 5_000,
             idle_seconds_max: 0,
@@ -53,8 +69,9 @@ impl Settings {
             latency_threshold_ms: 0,
             acl_log_entries_max: 128,
             tracked_keys_max: 1_000_000,
+            class_limits: ClassLimits::new(OutputLimits::new(usize::MAX)),
             hints: BTreeMap::new(),
-            feature_level_max: config.feature_level_max,
+            feature_level_max: 0,
         }
     }
 }

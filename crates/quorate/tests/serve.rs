@@ -404,7 +404,7 @@ fn config_get_shows_the_settings_of_the_node() {
     wait_until("the mode is in the log", || {
         get("redis-mode").contains("standalone")
     });
-    let limits = "normal 0 1048576 60 slave 0 0 0 pubsub 67108864 1048576 60";
+    let limits = "normal 0 1048576 60 slave 268435456 67108864 60 pubsub 67108864 1048576 60";
     for (name, value) in [
         ("unixsocket", "q.sock"),
         ("unixsocketperm", "770"),

@@ -39,7 +39,7 @@ mod replica;
 pub use gateway::{
     ACL_REASONS, AFTER_ENTRY, BACKUP_PIECE_BYTES_MAX, Backlog, BackupAnswer, BackupRequest,
     BackupStep, COMMANDS, ClientId, ClientInfo, ClientPort, ClusterSetting, HostStats, Latencies,
-    Metrics, OutputLimits, RECEIPT_BYTES_MAX, Shutdown, Traffic, UserNews, Witness,
+    Metrics, NodeParameter, OutputLimits, RECEIPT_BYTES_MAX, Shutdown, Traffic, UserNews, Witness,
 };
 pub use gateway::{SentStep, SourceWrites, Step, StepOutcome};
 pub use group::entry::features::{FeatureLevelError, FeatureLevels};

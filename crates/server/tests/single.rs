@@ -359,3 +359,51 @@ fn a_shutdown_command_stops_the_node_in_order() {
     node.join().expect("an orderly stop");
     assert_eq!(client.try_receive(), None);
 }
+
+#[test]
+fn output_limits_come_from_the_parameters_and_from_config_set() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let given = "timeout=300,client-output-buffer-limit=pubsub 1mb 0 0";
+    let node = Node::start(&config(dir.path(), &[("parameters", given)]), options());
+    let (mut admin, name) = (node.client(), "client-output-buffer-limit");
+    let mut shows = |name, value| {
+        let shown = admin.call(&["CONFIG", "GET", name]);
+        assert_eq!(shown, Value::Array(vec![bulk(name), bulk(value)]));
+    };
+    shows("timeout", "300");
+    let limits = "normal 0 16777216 60 slave 268435456 67108864 60 pubsub 1048576 0 0";
+    shows(name, limits);
+    for wrong in ["normal 1 1", "master 0 0 0", "normal 0 0 0 pubsub x 0 0"] {
+        let reply = node.client().call(&["CONFIG", "SET", name, wrong]);
+        assert!(reply.as_error().is_some(), "{wrong}");
+    }
+    shows(name, limits);
+
+    // The reply is larger than the buffers of a socket, and the soft limit is off.
+    assert_eq!(admin.call(&["CONFIG", "SET", name, "normal 1mb 0 0"]), ok());
+    admin.call(&["SETRANGE", "big", "15000000", "x"]);
+    let mut reader = node.client();
+    assert_eq!(reader.call(&["CLIENT", "SETNAME", "reader"]), ok());
+    reader.send(&["GET", "big"]);
+    wait_until("the reader is disconnected", || {
+        let list = admin.call(&["CLIENT", "LIST"]);
+        !String::from_utf8_lossy(list.as_bytes().expect("a list")).contains("name=reader")
+    });
+}
+
+#[test]
+fn used_memory_reaches_maxmemory_exactly_when_the_cluster_is_full() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = Node::start(&config(dir.path(), &[]), options());
+    let mut client = node.client();
+    assert_eq!(client.call(&["CONFIG", "SET", "maxmemory", "100000"]), ok());
+    for round in 0..12 {
+        let info = client.call(&["INFO", "memory"]);
+        let info = String::from_utf8_lossy(info.as_bytes().expect("a text")).into_owned();
+        let used = info.lines().find_map(|it| it.strip_prefix("used_memory:"));
+        let used: u64 = used.expect("the field").parse().expect("a number");
+        assert!(round > 0 || used < 1_000, "{used} bytes without keys");
+        let reply = client.call(&["SET", &round.to_string(), &"x".repeat(10_000)]);
+        assert_eq!(reply.as_error().is_some(), used > 100_000, "{used} bytes");
+    }
+}

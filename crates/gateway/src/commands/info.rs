@@ -211,14 +211,17 @@ fn clients(node: &Node, fields: &mut Fields) {
 fn memory(node: &Node, fields: &mut Fields) {
     let store = node.group.store();
     let host = node.gateway.host();
-    let peak = host.rss_peak_bytes.max(host.rss_bytes);
     let clients = client_bytes(node);
     let overhead = clients + store.keyspace_bytes() as u64;
     let dataset = store.data_bytes();
-    fields.add_bytes("used_memory", host.rss_bytes);
+    // Alerts compare `used_memory` with `maxmemory`, so it is the count that the limit applies to.
+    // Dashboards divide by it.
+    let used = dataset.max(1);
+    let peak = host.rss_peak_bytes.max(host.rss_bytes).max(used);
+    fields.add_bytes("used_memory", used);
     fields.add_bytes("used_memory_rss", host.rss_bytes);
     fields.add_bytes("used_memory_peak", peak);
-    let peak_percentage = percentage(host.rss_bytes, peak);
+    let peak_percentage = percentage(used, peak);
     fields.add(
         "used_memory_peak_perc",
         format_args!("{peak_percentage:.2}%"),
@@ -231,8 +234,7 @@ fn memory(node: &Node, fields: &mut Fields) {
         "used_memory_dataset_perc",
         format_args!("{dataset_percentage:.2}%"),
     );
-    let not_counted = host.rss_bytes.saturating_sub(dataset);
-    fields.add("mem_not_counted_for_evict", not_counted);
+    fields.add("mem_not_counted_for_evict", 0);
     fields.add_bytes("total_system_memory", host.system_memory_bytes);
     fields.add_bytes("used_memory_lua", 0);
     let scripts = store.script_count();

@@ -250,7 +250,11 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         hosts.join(" ").into_bytes()
     }),
     numeric!("busy-reply-threshold", busy_reply_threshold_ms, 0, i64::MAX),
-    configured("client-output-buffer-limit", ""),
+    settable(
+        "client-output-buffer-limit",
+        |node| node.gateway.settings.class_limits.to_string().into_bytes(),
+        |settings, text| Ok(settings.class_limits.set(text)?),
+    ),
     hint("client-query-buffer-limit", "1073741824", Unit::Bytes),
     fixed("cluster-announce-ip", announced_host),
     fixed("cluster-announce-port", announced_port),
@@ -435,6 +439,19 @@ pub(super) fn named() -> impl Iterator<Item = (&'static str, &'static Parameter)
 /// The parameter of a name in any case, and that name.
 pub(super) fn find(name: &[u8]) -> Option<(&'static str, &'static Parameter)> {
     named().find(|(known, _)| known.as_bytes().eq_ignore_ascii_case(name))
+}
+
+/// Sets a parameter that takes effect on this node alone. The error is the reason.
+pub(super) fn set_local(settings: &mut Settings, name: &str, text: &str) -> Result<(), String> {
+    // These have settings of their own.
+    let is_reserved = |name| ["requirepass", "maxclients", "feature-level-max"].contains(&name);
+    match find(name.as_bytes()).map(|(_, it)| (it.name, &it.kind)) {
+        Some((name, Kind::Settable { set, .. })) if !is_reserved(name) => {
+            set(settings, text.as_bytes()).map_err(String::from)
+        }
+        Some((name, _)) if is_reserved(name) => Err("it has a setting of its own".to_owned()),
+        _ => Err("CONFIG SET cannot change it for one node".to_owned()),
+    }
 }
 
 #[cfg(test)]

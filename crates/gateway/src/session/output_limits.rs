@@ -1,6 +1,9 @@
 //! The limits on a client's unread output. The replica and the shell both ask here.
 
+use std::fmt;
 use std::ops::Range;
+
+use kv::number::{parse_integer, parse_size};
 
 use crate::client::HostStats;
 
@@ -35,8 +38,18 @@ pub(crate) fn one_reply_bytes_max(host: &HostStats, data_bytes: u64) -> usize {
 #[derive(Clone, Copy, Debug)]
 pub struct OutputLimits {
     bytes_max: usize,
+    /// True if `bytes_max` disconnects any client, and not only a subscriber.
+    is_hard_for_replies: bool,
     soft_bytes_max: usize,
     soft_us: u64,
+}
+
+/// The limits of each class of clients: Redis's `client-output-buffer-limit`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClassLimits {
+    pub(crate) normal: OutputLimits,
+    pub(crate) replica: OutputLimits,
+    pub(crate) subscriber: OutputLimits,
 }
 
 /// The state of a client's unread output after a write to its socket.
@@ -57,6 +70,7 @@ impl OutputLimits {
     pub fn new(bytes_max: usize) -> Self {
         OutputLimits {
             bytes_max,
+            is_hard_for_replies: false,
             soft_bytes_max: usize::MAX,
             soft_us: u64::MAX,
         }
@@ -72,9 +86,9 @@ impl OutputLimits {
     }
 
     /// Judges the bytes that the socket did not take. Messages arrive even if a subscriber does not read, so
-    /// they have a hard limit. A reply may have any size, as long as the client keeps reading.
+    /// they have a hard limit. By default a reply may have any size, as long as the client keeps reading.
     pub fn judge(self, unread_bytes: usize, has_read: bool, is_subscriber: bool) -> Backlog {
-        if is_subscriber && unread_bytes > self.bytes_max {
+        if (is_subscriber || self.is_hard_for_replies) && unread_bytes > self.bytes_max {
             Backlog::TooLarge
         } else if unread_bytes <= self.soft_bytes_max {
             Backlog::Small
@@ -110,5 +124,73 @@ impl OutputLimits {
 
     fn reply_bytes_max(self) -> usize {
         self.bytes_max.saturating_mul(REPLY_FACTOR)
+    }
+}
+
+impl ClassLimits {
+    /// Gives clients the limits of the configuration, and replicas those of Redis.
+    pub(crate) fn new(limits: OutputLimits) -> Self {
+        ClassLimits {
+            normal: limits,
+            replica: OutputLimits::new(256 << 20).with_soft_limit(64 << 20, 60_000_000),
+            subscriber: limits,
+        }
+    }
+
+    /// Applies groups of class, hard limit, soft limit and seconds. A limit of 0 is none. The error
+    /// has Redis's words.
+    pub(crate) fn set(&mut self, text: &[u8]) -> Result<(), &'static str> {
+        let words = text.split(|byte| *byte == b' ');
+        let words: Vec<&[u8]> = words.filter(|word| !word.is_empty()).collect();
+        let (groups, []) = words.as_chunks() else {
+            return Err("Wrong number of arguments in buffer limit configuration.");
+        };
+        for [class, hard, soft, seconds] in groups {
+            let limits = match &class.to_ascii_lowercase()[..] {
+                b"normal" => &mut self.normal,
+                b"replica" | b"slave" => &mut self.replica,
+                b"pubsub" => &mut self.subscriber,
+                _ => return Err("Invalid client class specified in buffer limit configuration."),
+            };
+            let bytes = |text| match parse_size(text).ok()? {
+                0 => Some(usize::MAX),
+                bytes => usize::try_from(bytes).ok(),
+            };
+            let seconds = parse_integer(seconds).and_then(|it| u64::try_from(it).ok());
+            let (Some(hard), Some(soft), Some(seconds)) = (bytes(hard), bytes(soft), seconds)
+            else {
+                return Err(
+                    "Error in hard, soft or soft_seconds setting in buffer limit configuration.",
+                );
+            };
+            *limits = OutputLimits {
+                bytes_max: hard,
+                is_hard_for_replies: true,
+                soft_bytes_max: soft,
+                soft_us: seconds.saturating_mul(1_000_000),
+            };
+        }
+        Ok(())
+    }
+}
+
+/// The value of CONFIG GET.
+impl fmt::Display for ClassLimits {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shown = |bytes: usize| if bytes == usize::MAX { 0 } else { bytes };
+        for (name, limits, is_hard) in [
+            ("normal", self.normal, self.normal.is_hard_for_replies),
+            (" slave", self.replica, true),
+            (" pubsub", self.subscriber, true),
+        ] {
+            let hard = if is_hard { shown(limits.bytes_max) } else { 0 };
+            let seconds = match limits.soft_us {
+                u64::MAX => 0,
+                soft_us => soft_us / 1_000_000,
+            };
+            let soft = shown(limits.soft_bytes_max);
+            write!(formatter, "{name} {hard} {soft} {seconds}")?;
+        }
+        Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use crate::client::{ClientId, ClientInfo};
 use crate::node::{Gateway, Node};
 use crate::session::Session;
+use crate::session::output_limits::OutputLimits;
 use crate::session::tracker::Mode;
 use crate::stats::Traffic;
 
@@ -95,6 +96,15 @@ impl Gateway {
                     .as_ref()
                     .is_some_and(|it| it.mode == Mode::Broadcast)
         })
+    }
+
+    /// Returns the limits on the unread output of subscribers, or of other clients.
+    #[inline]
+    pub fn client_output_limits(&self, is_subscriber: bool) -> OutputLimits {
+        match is_subscriber {
+            true => self.settings.class_limits.subscriber,
+            false => self.settings.class_limits.normal,
+        }
     }
 
     /// Sets the number of clients that the limit of open files allows.

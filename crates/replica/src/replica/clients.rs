@@ -1,6 +1,6 @@
 //! The shell's calls about the connections of clients. The gateway does the work.
 
-use gateway::{BackupAnswer, ClientId, ClientInfo};
+use gateway::{BackupAnswer, ClientId, ClientInfo, NodeParameter, OutputLimits};
 use group::Now;
 
 use super::Replica;
@@ -42,6 +42,17 @@ impl Replica {
     #[inline]
     pub fn client_is_subscriber(&self, client: ClientId) -> bool {
         self.gateway.client_is_subscriber(client)
+    }
+
+    /// Returns the limits on the unread output of subscribers, or of other clients.
+    #[inline]
+    pub fn client_output_limits(&self, is_subscriber: bool) -> OutputLimits {
+        self.gateway.client_output_limits(is_subscriber)
+    }
+
+    /// Sets the limits on unread output, and then the parameters of this node's configuration.
+    pub fn configure_node(&mut self, limits: OutputLimits, parameters: &[NodeParameter]) {
+        self.gateway.configure_node(limits, parameters)
     }
 
     /// Reports how many clients the limit of open files allows.

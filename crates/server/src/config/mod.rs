@@ -42,6 +42,7 @@ pub use self::{
     cluster::{Confirmation, EventClasses, EvictionPolicy, MemoryLimit, RedisMode},
     error::{ConfigError, Problem},
     home::expand_home,
+    redis::Parameters,
     sentinel::MasterName,
     source::Origin,
     table::Setting,
@@ -189,6 +190,11 @@ settings! {
 
     /// Time that a client may stay above `client-output-soft-limit`.
     "client-output-soft-time" client_output_soft_time: Duration, "DURATION", "60s";
+
+    /// Parameters that CONFIG SET changes on one node, set at each start: `timeout`, `slowlog-*`,
+    /// `latency-monitor-threshold`, `busy-reply-threshold`, `acllog-max-len`,
+    /// `tracking-table-max-keys` and `client-output-buffer-limit`.
+    "parameters" parameters: Parameters, "NAME=VALUE,...", "";
 
     /// Name by which Sentinel clients ask for the cluster. Use the same on all nodes.
     "sentinel-master-name" sentinel_master_name: MasterName, "NAME", "mymaster";

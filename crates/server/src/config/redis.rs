@@ -1,19 +1,51 @@
-//! Settings under Redis's names and in its syntax, for CONFIG GET.
+//! Settings under Redis's names and in its syntax, for CONFIG GET and CONFIG SET.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use replica::NodeParameter;
+
+use super::value::Value;
 use super::{Config, LogLevel, TlsClientAuth};
+
+/// The value of the setting `parameters`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Parameters {
+    text: String,
+    checked: Vec<NodeParameter>,
+}
+
+impl Parameters {
+    pub(crate) fn checked(&self) -> &[NodeParameter] {
+        &self.checked
+    }
+}
+
+impl Value for Parameters {
+    fn parse(text: &str) -> Result<Self, String> {
+        let parts = text.split(',').filter(|part| !part.trim().is_empty());
+        let checked = parts.map(|part| {
+            let (name, value) = part
+                .split_once('=')
+                .ok_or("not a list of parameters: write NAME=VALUE, such as timeout=300")?;
+            NodeParameter::parse(name.trim(), value.trim())
+                .map_err(|reason| format!("not valid for {}: {reason}", name.trim()))
+        });
+        Ok(Parameters {
+            checked: checked.collect::<Result<_, String>>()?,
+            text: text.to_owned(),
+        })
+    }
+
+    fn print(&self) -> Option<String> {
+        self.text.print().filter(|_| !self.checked.is_empty())
+    }
+}
 
 impl Config {
     /// Returns the parameters whose settings the replica does not otherwise see.
     pub(crate) fn redis_parameters(&self) -> BTreeMap<&'static str, String> {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
-        let (hard, soft) = (self.client_output_limit.0, self.client_output_soft_limit.0);
-        let seconds = self.client_output_soft_time.as_secs();
-        // Only subscribers are disconnected at the hard limit.
-        let limits =
-            format!("normal 0 {soft} {seconds} slave 0 0 0 pubsub {hard} {soft} {seconds}");
         let level = match self.log_level {
             LogLevel::Error | LogLevel::Warn => "warning",
             LogLevel::Info => "notice",
@@ -29,7 +61,6 @@ impl Config {
         let mode = self.unixsocketperm.map(|mode| format!("{:o}", mode.0));
         let values = [
             ("aclfile", path(&self.acl_file)),
-            ("client-output-buffer-limit", Some(limits)),
             ("loglevel", Some(level.into())),
             ("protected-mode", Some(protected.into())),
             ("tls-auth-clients", Some(client_auth.into())),

@@ -38,7 +38,6 @@ pub(crate) struct Clients {
     readable: VecDeque<usize>,
     /// Slots with a deadline: lingering, closing, or above the soft limit.
     watched: Vec<usize>,
-    limits: OutputLimits,
     tls: Option<Arc<rustls::ServerConfig>>,
     tls_failures: TlsFailures,
     pub(crate) receipts: Receipts,
@@ -71,16 +70,11 @@ enum Fate {
 }
 
 impl Clients {
-    pub(crate) fn new(
-        limits: OutputLimits,
-        tls: Option<Arc<rustls::ServerConfig>>,
-        receipts: Receipts,
-    ) -> Clients {
+    pub(crate) fn new(tls: Option<Arc<rustls::ServerConfig>>, receipts: Receipts) -> Clients {
         Clients {
             connections: Vec::new(),
             readable: VecDeque::new(),
             watched: Vec::new(),
-            limits,
             tls,
             tls_failures: TlsFailures::default(),
             receipts,
@@ -181,7 +175,6 @@ impl Clients {
         now: Now,
         id: ClientId,
     ) {
-        let limits = self.limits;
         let found = self.connections.get_mut(id.slot()).and_then(Option::as_mut);
         let Some(connection) = found.filter(|connection| connection.id == id) else {
             return;
@@ -202,6 +195,7 @@ impl Clients {
             }
             Ok(()) => {
                 let is_subscriber = replica.client_is_subscriber(id);
+                let limits = replica.client_output_limits(is_subscriber);
                 connection.judge_output(waiting, sent, is_subscriber, limits, now)
             }
         };
@@ -244,7 +238,8 @@ impl Clients {
                 return false;
             };
             let is_finished = connection.is_read_closed && replica.client_is_idle(connection.id);
-            if is_finished || connection.is_overdue(self.limits, now) {
+            let limits = replica.client_output_limits(replica.client_is_subscriber(connection.id));
+            if is_finished || connection.is_overdue(limits, now) {
                 debug!(client = ?connection.id, "a connection is over, or has run out of time");
                 self.end(registry, replica, slot);
                 return false;

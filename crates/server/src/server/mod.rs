@@ -247,6 +247,7 @@ impl Server {
             clock.now(),
         )?;
         replica.configure_cluster(config.cluster_settings());
+        replica.configure_node(output_limits(config), config.parameters.checked());
         replica.log_recovered(&places);
         let receipts = match has_real_files {
             true => Receipts::open(&config.data_dir, directory, &mut replica),
@@ -328,7 +329,7 @@ impl Server {
             clock,
             serves_clients_from_us,
             replica,
-            clients: Clients::new(output_limits(config), bound.tls.clients.clone(), receipts),
+            clients: Clients::new(bound.tls.clients.clone(), receipts),
             client_listeners,
             peers,
             peer_listeners: register(&poll, bound.peers, |_| Source::PeerListener)?,
