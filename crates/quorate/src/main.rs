@@ -16,6 +16,7 @@ mod cert;
 mod cli;
 mod client;
 mod cluster;
+mod convert_config;
 mod dev;
 mod failure;
 mod generate;
@@ -88,8 +89,10 @@ enum Command {
     Transfer(members::NodeArguments),
     /// Create a certificate authority and certificates for the nodes.
     Cert(cert::CertArguments),
-    /// Import keys from an RDB file or a running Redis.
+    /// Import the data of Redis, from its files or while it runs.
     Import(import::ImportArguments),
+    /// Translate a redis.conf into settings and users.
+    ConvertConfig(convert_config::ConvertArguments),
     /// Back up a running cluster, or verify a backup.
     Backup(backup::BackupArguments),
     /// Create a new cluster from a backup.
@@ -135,6 +138,7 @@ fn main() -> ExitCode {
         Command::Transfer(arguments) => members::transfer(&arguments),
         Command::Cert(arguments) => cert::run(&arguments),
         Command::Import(arguments) => import::run(&arguments),
+        Command::ConvertConfig(arguments) => convert_config::run(&arguments),
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Restore(arguments) => restore::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
@@ -175,13 +179,30 @@ fn refuse(error: &clap::Error) -> ExitCode {
     let reason = text.lines().take_while(|line| !line.trim().is_empty());
     let reason = reason.map(str::trim).collect::<Vec<_>>().join(" ");
     let reason = reason.strip_prefix("error: ").unwrap_or(&reason);
-    match suggestion(error) {
-        Some(meant) => eprintln!("quorate: {reason}; did you mean '{meant}'?"),
-        None => {
+    match (redis_advice(error), suggestion(error)) {
+        (Some(advice), Some(meant)) => {
+            eprintln!("quorate: {reason}; {advice}; did you mean '{meant}'?")
+        }
+        (Some(advice), _) => eprintln!("quorate: {reason}; {advice}"),
+        (None, Some(meant)) => eprintln!("quorate: {reason}; did you mean '{meant}'?"),
+        (None, None) => {
             eprintln!("quorate: {reason}; see 'quorate help' or add --help after the subcommand")
         }
     }
     ExitCode::from(2)
+}
+
+/// Returns advice for a command line that was meant for redis-server.
+fn redis_advice(error: &clap::Error) -> Option<String> {
+    let usage = error.get(ContextKind::Usage)?.to_string();
+    let argument = match error.kind() {
+        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand)?,
+        ErrorKind::UnknownArgument if usage.contains(" serve") || usage.contains("<COMMAND>") => {
+            error.get(ContextKind::InvalidArg)?
+        }
+        _ => return None,
+    };
+    convert_config::advice::for_argument(&argument.to_string())
 }
 
 /// Returns the subcommand, flag or value that a wrong command line probably meant.

@@ -13,6 +13,7 @@ use rustix::process::{Signal, getpid, kill_process};
 use server::config::{Config, ConfigError, Setting};
 
 use crate::{
+    convert_config::advice,
     failure::Failure,
     join::{JoinArguments, Prepared},
 };
@@ -195,6 +196,13 @@ impl FromArgMatches for ServeArguments {
 
 /// Runs a node until it is told to stop.
 pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
+    if let Some(advice) = arguments
+        .config_file()
+        .as_deref()
+        .and_then(advice::for_file)
+    {
+        return Err(Failure::usage(advice));
+    }
     if arguments.check && !arguments.print_config {
         return check(arguments);
     }

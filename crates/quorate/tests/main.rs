@@ -6,6 +6,7 @@ mod clients_fred;
 mod clients_redis;
 mod clocks;
 mod config;
+mod convert_config;
 mod damage;
 mod dev;
 mod differential;

@@ -1,0 +1,142 @@
+//! Converts the directives that have one equal setting or parameter.
+
+use std::collections::BTreeMap;
+
+use server::config::ByteSize;
+
+use super::{
+    conversion::{
+        Conversion,
+        Reason::{Differs, Needless},
+    },
+    lines::{Line, Lines},
+};
+
+const IS_DEFAULT: &str = "This is Quorate's default too.";
+
+/// Directives whose value needs no translation: the name, the setting, and the default of both.
+const EQUAL: [(&str, &str, &str); 6] = [
+    ("maxclients", "max-clients", "10000"),
+    ("maxmemory-policy", "maxmemory-policy", "noeviction"),
+    ("lfu-log-factor", "lfu-log-factor", "10"),
+    ("lfu-decay-time", "lfu-decay-time", "1"),
+    ("notify-keyspace-events", "notify-keyspace-events", ""),
+    ("unixsocketperm", "unixsocketperm", "0"),
+];
+
+/// The names of each directive that goes into the setting `parameters`, and its default.
+const PARAMETERS: [(&[&str], &str); 7] = [
+    (&["timeout"], "0"),
+    (
+        &[
+            "slowlog-log-slower-than",
+            "commandlog-execution-slower-than",
+        ],
+        "10000",
+    ),
+    (
+        &["slowlog-max-len", "commandlog-slow-execution-max-len"],
+        "128",
+    ),
+    (&["latency-monitor-threshold"], "0"),
+    (&["busy-reply-threshold", "lua-time-limit"], "5000"),
+    (&["acllog-max-len"], "128"),
+    (&["tracking-table-max-keys"], "1000000"),
+];
+
+pub(super) fn convert(lines: &mut Lines, conversion: &mut Conversion) -> Result<(), String> {
+    for (name, key, default) in EQUAL {
+        let Some(line) = lines.take(&[name]) else {
+            continue;
+        };
+        match line.value()? {
+            value if value.eq_ignore_ascii_case(default) => {
+                conversion.note(&line, Needless(IS_DEFAULT));
+            }
+            value => conversion.set(key, value.to_owned(), &[&line]),
+        }
+    }
+    if let Some(line) = lines.take(&["maxmemory"]) {
+        let size = kv::number::parse_size(line.value()?.as_bytes());
+        let size = ByteSize(size.map_err(|reason| line.error(reason))? as u64);
+        conversion.set("maxmemory", size.to_string(), &[&line]);
+    }
+    convert_logging(lines, conversion)?;
+    convert_parameters(lines, conversion)
+}
+
+/// Chooses what a node says it is. Clients of a single Redis expect a master at their one address.
+/// Clients of a cluster or of Sentinels expect one master among its replicas.
+pub(super) fn convert_mode(
+    lines: &mut Lines,
+    has_sentinel: bool,
+    conversion: &mut Conversion,
+) -> Result<(), String> {
+    let line = lines.take(&["cluster-enabled"]);
+    let is_cluster = line.as_ref().map_or(Ok(false), Line::is_yes)?;
+    let mode = match is_cluster || has_sentinel {
+        true => "cluster",
+        false => "standalone",
+    };
+    conversion.set("redis-mode", mode.to_owned(), &Vec::from_iter(&line));
+    Ok(())
+}
+
+fn convert_logging(lines: &mut Lines, conversion: &mut Conversion) -> Result<(), String> {
+    if let Some(line) = lines.take(&["loglevel"]) {
+        let level = match line.value()?.to_ascii_lowercase().as_str() {
+            // Quorate's `trace` is far more than Redis's `debug`.
+            "debug" | "verbose" => "debug",
+            "notice" => "info",
+            "warning" => "warn",
+            "nothing" => "error",
+            _ => return Err(line.error("Redis has no such level")),
+        };
+        conversion.set("log-level", level.to_owned(), &[&line]);
+    }
+    if let Some(line) = lines.take(&["log-format"]) {
+        let is_json = line.value()?.eq_ignore_ascii_case("json");
+        let format = if is_json { "json" } else { "text" };
+        conversion.set("log-format", format.to_owned(), &[&line]);
+    }
+    Ok(())
+}
+
+fn convert_parameters(lines: &mut Lines, conversion: &mut Conversion) -> Result<(), String> {
+    let mut given: Vec<(&str, Line)> = Vec::new();
+    for (names, default) in PARAMETERS {
+        match lines.take(names) {
+            Some(line) if line.value()? == default => conversion.note(&line, Needless(IS_DEFAULT)),
+            line => given.extend(line.map(|line| (names[0], line))),
+        }
+    }
+    let limits = "client-output-buffer-limit";
+    for line in lines.take_all(limits) {
+        let has_own_normal = given.iter().any(|(_, it)| it.text().contains("normal"));
+        match line.text() == "normal 0 0 0" && !has_own_normal {
+            true => conversion.note(
+                &line,
+                Needless("Quorate only disconnects a client that leaves 16 MiB unread and reads nothing for a minute."),
+            ),
+            false => given.push((limits, line)),
+        }
+    }
+    let mut values: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    let mut sources = Vec::new();
+    for (name, line) in &given {
+        match replica::NodeParameter::parse(name, &line.text()) {
+            Ok(_) => {
+                values.entry(name).or_default().push(line.text());
+                sources.push(line);
+            }
+            Err(reason) => conversion.note(line, Differs(&format!("It is left out: {reason}"))),
+        }
+    }
+    if !values.is_empty() {
+        let pairs = values
+            .iter()
+            .map(|(name, it)| format!("{name}={}", it.join(" ")));
+        conversion.set("parameters", Vec::from_iter(pairs).join(", "), &sources);
+    }
+    Ok(())
+}
