@@ -6,6 +6,7 @@
 
 mod definitions;
 mod files;
+mod follow;
 mod live;
 mod record;
 mod tally;
@@ -63,6 +64,13 @@ pub(crate) struct ImportArguments {
     /// Leave keys, libraries and users that exist as they are.
     #[arg(long)]
     keep: bool,
+    /// Make the cluster a read-only replica of --from, wait until it keeps up, and compare both
+    /// sides. This erases the cluster's keys, so it needs --replace if there are any.
+    #[arg(long, conflicts_with_all = ["file", "keep", "rate", "allow_writes"])]
+    follow: bool,
+    /// If --follow finds both sides equal: make the source refuse writes, and the cluster take them.
+    #[arg(long, requires = "follow")]
+    cutover: bool,
     /// Copy the users of --from too, except the default user.
     #[arg(long, conflicts_with = "file")]
     users: bool,
@@ -83,6 +91,9 @@ pub(crate) struct ImportArguments {
 }
 
 pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
+    if let (true, Some(url)) = (arguments.follow, &arguments.from) {
+        return follow::run(arguments, url);
+    }
     let existing = match (arguments.replace, arguments.keep) {
         (true, _) => Existing::Replace,
         (_, true) => Existing::Keep,

@@ -46,7 +46,7 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
     ),
     (
         "quorate import --follow --from redis://redis.internal",
-        Test("crates/quorate/tests/following/mod.rs", "mod replicaof"),
+        Test("crates/quorate/tests/following/import.rs", "--cutover"),
     ),
     ("docker ", Needs("a container engine")),
     ("helm ", Needs("Kubernetes")),

@@ -1,5 +1,6 @@
 //! A cluster that follows a real Redis. Each test says that it was skipped if there is none.
 
+mod import;
 mod replicaof;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

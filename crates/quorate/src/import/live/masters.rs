@@ -5,23 +5,25 @@ use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 use server::config::Address;
 
 use super::{REPLY_TIMEOUT, Source};
-use crate::{failure::Failure, import::url::RedisUrl};
+use crate::{client::Connection, failure::Failure, import::url::RedisUrl};
 
 const SLOT_COUNT: usize = 16_384;
+
+type Slots = Vec<RangeInclusive<usize>>;
 
 /// A master, as CLUSTER NODES shows it.
 #[derive(Debug, PartialEq, Eq)]
 struct Master {
     /// `None`: the node that was asked.
     address: Option<Address>,
-    slots: Vec<RangeInclusive<usize>>,
+    slots: Slots,
     is_gone: bool,
 }
 
 /// The servers that hold the keys between them: the source alone, or all masters of its cluster.
 pub(crate) struct Masters {
     pub(crate) sources: Vec<Source>,
-    /// The initial assignment of slots, if there are several masters.
+    /// The initial assignment of slots, if the source is a cluster.
     map: Option<Map>,
 }
 
@@ -75,11 +77,46 @@ impl Masters {
                 )));
             }
         }
-        let has_several = sources.len() > 1;
         Ok(Self {
             sources,
-            map: has_several.then_some(map),
+            map: Some(map),
         })
+    }
+
+    /// Opens one more connection to each master, and returns it with that master's slots.
+    pub(crate) fn connect_each(&self) -> Result<Vec<(Connection, Slots)>, Failure> {
+        let masters = || self.map.iter().flat_map(Map::values);
+        let connect = |source: &Source| {
+            let named = masters().find(|it| it.address.as_ref() == Some(source.address()));
+            let master = named.or_else(|| masters().find(|it| it.address.is_none()));
+            let slots = master.map_or_else(|| vec![0..=SLOT_COUNT - 1], |it| it.slots.clone());
+            Ok((
+                super::open(&source.url, 0).map_err(Failure::running)?,
+                slots,
+            ))
+        };
+        let mut all: Vec<_> = self
+            .sources
+            .iter()
+            .map(connect)
+            .collect::<Result<_, Failure>>()?;
+        all.sort_by_key(|(_, slots)| slots.first().map(|range| *range.start()));
+        Ok(all)
+    }
+
+    /// Like [`Masters::check`], for masters that the cluster has followed for any length of time.
+    pub(crate) fn check_followed(&mut self) -> Result<(), Failure> {
+        for source in self.sources.iter_mut().filter(|_| self.map.is_some()) {
+            // The idle connection may have timed out.
+            source.select(0)?;
+            if source.moves_slots()? {
+                return Err(Failure::running(format!(
+                    "slots of {} are being moved: when that is done, repeat the import with --replace",
+                    source.address()
+                )));
+            }
+        }
+        self.check()
     }
 
     /// Looks whether the slots are where they were. Keys that moved during the import may have been missed.
@@ -150,7 +187,7 @@ fn masters(nodes: &str) -> Map {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
             Some(first.parse().ok()?..=last.parse().ok()?)
         });
-        let slots: Vec<RangeInclusive<usize>> = slots.collect();
+        let slots: Slots = slots.collect();
         let has = |flag| flags.split(',').any(|it| it == flag);
         if !has("master") || slots.is_empty() {
             return None;

@@ -1,0 +1,183 @@
+//! `quorate import --follow`: makes the cluster follow a Redis, and checks the result.
+//!
+//! The cluster's leader does the copying, so this program may end at any time. A second run finds
+//! the same links and goes on. It waits until the cluster keeps up, and compares both sides while
+//! the writers still run. Only then does `--cutover` stop them.
+
+mod compare;
+mod cutover;
+mod digest;
+mod links;
+mod sides;
+
+use std::{process::ExitCode, time::Duration};
+
+use self::{
+    compare::Comparison,
+    sides::{Master, Quorate, Sides},
+};
+use super::{
+    ImportArguments, definitions,
+    live::Masters,
+    target::{Existing, Target},
+    url::RedisUrl,
+    users_to_copy,
+};
+use crate::{
+    cluster::Cluster,
+    failure::Failure,
+    login::password_variable,
+    progress::{bytes_text, grouped},
+};
+
+/// A smaller backlog is unlikely to outlast a change of the leader under load.
+const BACKLOG_BYTES_MIN: u64 = 16 << 20;
+
+pub(super) fn run(arguments: &ImportArguments, url: &RedisUrl) -> Result<ExitCode, Failure> {
+    if url.database.is_some() {
+        return Err(Failure::usage(
+            "--follow copies all databases: remove /DB from the URL",
+        ));
+    }
+    let patience = Duration::from_secs(arguments.patience);
+    let (addresses, login) = arguments.cluster.resolve()?;
+    let cluster = || Cluster::new(addresses.clone(), login.clone());
+    let existing = match arguments.replace {
+        true => Existing::Replace,
+        false => Existing::Keep,
+    };
+    let mut target = Target::new(cluster(), existing, patience, None);
+    let mut masters = Masters::open(url, patience)?;
+    target.check_is_quorate()?;
+    let users = users_to_copy(&mut masters, arguments.users)?;
+    let connected = masters.connect_each()?.into_iter();
+    let mut sides = Sides {
+        masters: connected
+            .map(|(connection, slots)| Master::new(connection, slots))
+            .collect(),
+        quorate: Quorate::new(cluster(), patience),
+    };
+    if arguments.cutover {
+        cutover::check(&mut sides)?;
+    }
+    start(&mut sides, url, arguments.replace)?;
+    links::catch_up(&mut sides)?;
+    definitions::send_users(&mut target, &users)?;
+    if target.tally.has_skipped() && !arguments.allow_skipped {
+        let skipped = &target.tally.to_json()["skipped_other"];
+        return Err(Failure::running(format!(
+            "not all users were copied: {skipped}; the cluster still follows (--allow-skipped goes on without them)"
+        )));
+    }
+    let mut comparison = Comparison::of(&mut sides)?;
+    let mut pause = None;
+    if arguments.cutover && comparison.is_equal() {
+        links::catch_up(&mut sides)?;
+        pause = cutover::run(&mut sides, &mut comparison, &mut masters)?;
+    } else {
+        masters.check_followed()?;
+    }
+    report(arguments, &sides, &comparison, (target.tally.users, pause))
+}
+
+/// Makes the cluster follow the masters, unless that would erase data that the user has not given up.
+fn start(sides: &mut Sides, url: &RedisUrl, replaces: bool) -> Result<(), Failure> {
+    let links = links::list(&mut sides.quorate)?;
+    let mut follows_them = links.len() == sides.masters.len();
+    for master in &mut sides.masters {
+        let info = master.info("replication")?;
+        let address = master.address().to_string();
+        if links.is_empty() && cutover::is_fenced(master)? {
+            return Err(Failure::usage(format!(
+                "{address} refuses writes since a cutover, so its data may be outdated; nothing was changed; \
+                 to copy it all the same, set its min-replicas-to-write to 0"
+            )));
+        }
+        // A promoted replica continues the stream of its master.
+        let ids = ["master_replid", "master_replid2"].map(|name| info.get(name));
+        let is_its = |link: &links::Link| link.address == address || ids.contains(&Some(&link.id));
+        follows_them &= links.iter().any(is_its);
+        let backlog = info.get("repl_backlog_size").and_then(|it| it.parse().ok());
+        if let Some(bytes) = backlog.filter(|bytes| *bytes < BACKLOG_BYTES_MIN) {
+            eprintln!(
+                "note: repl-backlog-size of {address} is {}: a break of the link that misses more needs a new full copy",
+                bytes_text(bytes)
+            );
+        }
+    }
+    if !follows_them && !replaces {
+        refuse_to_erase(&mut sides.quorate, &links)?;
+    }
+    let of_environment = || password_variable("QUORATE_FROM_PASSWORD", url.user.is_some());
+    let password = url
+        .password
+        .clone()
+        .or_else(of_environment)
+        .unwrap_or_default();
+    sides
+        .quorate
+        .set_login(url.user.as_deref().unwrap_or_default(), &password)?;
+    let mut words = vec!["QUORATE".to_owned(), "FOLLOW".to_owned()];
+    for master in &sides.masters {
+        let address = master.address();
+        words.extend([
+            address.host.clone(),
+            address.port.to_string(),
+            master.slots_text(),
+        ]);
+    }
+    sides.quorate.call(&words).map(drop)
+}
+
+fn refuse_to_erase(quorate: &mut Quorate, links: &[links::Link]) -> Result<(), Failure> {
+    let reason = match links.first() {
+        Some(link) => format!("follows {}", link.address),
+        None => match quorate.key_counts()?.values().sum() {
+            0 => return Ok(()),
+            count => format!("holds {} keys", grouped(count)),
+        },
+    };
+    Err(Failure::usage(format!(
+        "the cluster {reason}, and --follow erases all its keys and functions; nothing was changed; \
+         add --replace to allow that"
+    )))
+}
+
+fn report(
+    arguments: &ImportArguments,
+    sides: &Sides,
+    comparison: &Comparison,
+    (user_count, pause): (u64, Option<Duration>),
+) -> Result<ExitCode, Failure> {
+    let addresses = sides.masters.iter().map(|it| it.address().to_string());
+    let addresses: Vec<String> = addresses.collect();
+    let mut lines = comparison.lines();
+    if user_count > 0 {
+        lines.push(format!("imported  users: {}", grouped(user_count)));
+    }
+    lines.push(match pause {
+        Some(pause) => format!(
+            "cutover   the cluster takes writes, after a pause of {} ms; {} refuses them until its \
+             min-replicas-to-write is set back",
+            pause.as_millis(),
+            addresses.join(", ")
+        ),
+        None => format!(
+            "follows   {}; the cluster is read-only until --cutover or REPLICAOF NO ONE",
+            addresses.join(", ")
+        ),
+    });
+    let mut json = comparison.to_json();
+    json["sources"] = addresses.into();
+    json["users"] = user_count.into();
+    json["following"] = pause.is_none().into();
+    json["pause_ms"] = pause.map(|pause| pause.as_millis() as u64).into();
+    arguments.format.print(lines.join("\n"), json)?;
+    match comparison.is_equal() {
+        true => Ok(ExitCode::SUCCESS),
+        false => Err(Failure::running(
+            "the cluster differs from its source, so do not switch to it; for a new full copy, send \
+             REPLICAOF NO ONE and repeat the import with --replace",
+        )),
+    }
+}

@@ -1,0 +1,91 @@
+//! A digest of a DUMP payload that does not depend on its encoding.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use rdb::{Decoder, Element, Malformed};
+
+/// The header of a HyperLogLog: its mark, its encoding, and its cached estimate.
+const SKETCH_HEADER_BYTES: usize = 16;
+const REGISTER_COUNT: usize = 1 << 14;
+
+/// Returns `None` for a payload that cannot be read.
+///
+/// The digest leaves out what a replica need not share: the fields that expire before `horizon_ms`,
+/// and the times, counts and idle consumers of a stream's groups.
+pub(super) fn digest(payload: &[u8], horizon_ms: u64) -> Option<u64> {
+    let payload = rdb::payload::open(payload)?;
+    let (&encoding, mut rest) = payload.contents.split_first()?;
+    let mut decoder = Decoder::new(payload.dialect);
+    let (mut sum, mut place) = (hash(decoder.kind(encoding)?.name()), 0_u64);
+    let mut entries = Vec::new();
+    let read = decoder.value::<_, Malformed>(encoding, &mut rest, &mut |element| {
+        place += 1;
+        sum = sum.wrapping_add(match element {
+            Element::String(bytes) => registers(bytes).map_or_else(|| hash(bytes), hash),
+            Element::Item(item) => hash((place, item)),
+            Element::Member(member) => hash(member),
+            // Adding zero turns -0 into 0.
+            Element::Scored(member, score) => hash((member, (score + 0.0).to_bits())),
+            Element::Field {
+                expires_at_ms: Some(at),
+                ..
+            } if at < horizon_ms => 0,
+            Element::Field {
+                name,
+                value,
+                expires_at_ms,
+            } => hash((name, value, expires_at_ms)),
+            Element::Entry { id, fields } => {
+                entries.push(id);
+                hash((id, fields))
+            }
+            Element::Stream(state) => hash(state.last_id),
+            // Redis before 7.0 keeps a deleted entry pending when it is claimed.
+            Element::Pending { id, .. } if entries.binary_search(&id).is_err() => 0,
+            Element::Group { name, last_id, .. } => hash((name, last_id)),
+            Element::Pending {
+                group,
+                consumer,
+                id,
+                ..
+            } => hash((group, consumer, id)),
+            Element::Consumer { .. } | Element::Module(_) => 0,
+        });
+        Ok(())
+    });
+    read.ok().map(|_| sum)
+}
+
+pub(super) fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Returns the registers of a HyperLogLog. Servers differ in their cached estimate, and in the size
+/// at which they leave the sparse encoding. Source: the comment that begins Redis's `hyperloglog.c`.
+fn registers(string: &[u8]) -> Option<Vec<u8>> {
+    let (header, body) = string.split_at_checked(SKETCH_HEADER_BYTES)?;
+    let mut registers = Vec::new();
+    match header.strip_prefix(b"HYLL")?[0] {
+        0 if body.len() == REGISTER_COUNT * 6 / 8 => {
+            for bytes in body.chunks_exact(3) {
+                let four = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0]);
+                registers.extend([0, 6, 12, 18].map(|shift| (four >> shift) as u8 & 0x3f));
+            }
+        }
+        1 => {
+            let mut bytes = body.iter().map(|byte| usize::from(*byte));
+            while let Some(byte) = bytes.next().filter(|_| registers.len() <= REGISTER_COUNT) {
+                let (value, repeats) = match byte >> 6 {
+                    0 => (0, byte),
+                    1 => (0, (byte & 0x3f) << 8 | bytes.next()?),
+                    _ => ((byte >> 2 & 0x1f) + 1, byte & 3),
+                };
+                registers.extend(std::iter::repeat_n(value as u8, repeats + 1));
+            }
+        }
+        _ => return None,
+    }
+    (registers.len() == REGISTER_COUNT).then_some(registers)
+}
