@@ -1,6 +1,6 @@
 //! `REPLICAOF`.
 
-use harness::{Cluster, Plan, Redis, text, wait_until};
+use harness::{Cluster, Connection, Plan, Redis, text, wait_until};
 use resp::Value;
 
 use super::{SOURCE, Writer, assert_equal, await_field, await_offset, contents, info, run};
@@ -134,4 +134,36 @@ fn a_promoted_replica_takes_the_place_of_its_master() {
     );
     await_field(&mut quorate, "master_link_error", "a node of Quorate");
     assert_eq!(text(&run(&mut quorate, "GET n")), "3");
+}
+
+#[test]
+fn an_interrupted_copy_starts_again_and_no_client_sees_a_part() {
+    let slow = ["--rdb-key-save-delay", "500000", "--rdbcompression", "no"];
+    let Some(redis) = Redis::start(&[&SOURCE[..], &slow].concat()) else {
+        return;
+    };
+    let mut source = redis.connect();
+    run(&mut source, "DEBUG POPULATE 100 key 100000");
+    let mut cluster = Cluster::start(&Plan::of(1));
+    let mut quorate = cluster.node(1).connect();
+    run(&mut quorate, &format!("REPLICAOF 127.0.0.1 {}", redis.port));
+    await_field(&mut quorate, "db0", "keys=");
+    cluster.node_mut(1).kill();
+    cluster.node_mut(1).start();
+    let mut quorate = harness::poll("the node listens", || {
+        Connection::open(cluster.node(1).port).ok()
+    });
+    await_field(&mut quorate, "loading", "1");
+    assert!(text(&cluster.node(1).ask(&["DBSIZE"])).starts_with("LOADING"));
+
+    for line in [
+        "CONFIG SET rdb-key-save-delay 0",
+        "FLUSHALL",
+        "SET only 1",
+        "CLIENT KILL TYPE replica",
+    ] {
+        run(&mut source, line);
+    }
+    await_offset(&mut source, &mut quorate);
+    assert_equal(&contents(&mut source, &[0]), &contents(&mut quorate, &[0]));
 }

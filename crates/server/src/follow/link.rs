@@ -18,6 +18,10 @@ use crate::ports::tls;
 /// The most characters of a failure that the log keeps.
 const REASON_CHARS_MAX: usize = 400;
 
+/// The newest Valkey whose files [`rdb`] reads. Valkey sends an older format to a replica that names
+/// no version, and breaks off at a hash whose fields expire.
+const VALKEY_VERSION: &[u8] = b"10.0.0";
+
 const RESTORED: &str = "the cluster was restored from the data of another";
 
 /// The settings with which a link connects.
@@ -61,7 +65,8 @@ fn follow(source: &Source, login: &Login, steps: &Steps) -> Result<Infallible, E
     }
     let mut connection = connect(source, login, steps)?;
     refuse_quorate(&mut connection)?;
-    // A server that lacks a capability ignores it.
+    // A server ignores or refuses what it does not know, and neither matters.
+    connection.call(&[b"REPLCONF", b"version", VALKEY_VERSION])?;
     connection.call(&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"])?;
     let known = steps.phase().position();
     let reply = match known {
