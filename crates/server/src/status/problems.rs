@@ -329,7 +329,8 @@ fn clock(node: &NodeInfo) -> Option<Problem> {
 fn failed_source(node: &NodeInfo) -> Option<Problem> {
     Some(Severity::Alarm.problem(
         format!("the link to {}", node.failed_source.as_ref()?),
-        "The cluster lacks that source's latest writes. Remove the cause, and repeat REPLICAOF",
+        "The cluster is read-only, and lacks that source's latest writes. Remove the cause and repeat \
+         REPLICAOF, or end with REPLICAOF NO ONE. For details",
         "quorate cli quorate sources",
     ))
 }
