@@ -17,6 +17,7 @@
 //! | `commands/` | session commands, which concern the connection, the node or the cluster |
 //! | `logins/` | logs clients in, and out again when the users change |
 //! | `node` | the gateway's state |
+//! | `eviction` | reports of reads, and the leader's victims, under an LRU or LFU policy |
 //! | `blocked/` | clients that wait for keys, streams, copies or a deferred command |
 //! | `watch/` | subscribers, monitors, client-side caches, and the events of a Sentinel |
 //! | `users/` | confirmations of logins, and the users of this node's files |
@@ -39,6 +40,7 @@ mod client;
 mod commands;
 mod dispatch;
 mod errors;
+mod eviction;
 mod logins;
 mod metrics;
 mod node;

@@ -14,6 +14,7 @@ use resp::Encoder;
 use crate::blocked::{BlockedClients, Blocking};
 use crate::client::{BackupRequest, ClientId, HostStats, Shutdown};
 use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
+use crate::eviction::{VictimWriter, report_reads};
 use crate::outbox::Outbox;
 use crate::outbox::reads::Reads;
 use crate::session::blocked::Deferred;
@@ -70,6 +71,7 @@ pub struct Gateway {
     backups: Vec<BackupRequest>,
     /// The number of the last batch that carries the members' free memory.
     room_sequence: u64,
+    victim_writer: VictimWriter,
     /// True while the node stops: it takes no more input from clients.
     is_stopping: bool,
     /// The paused script, with the time at which it first paused.
@@ -142,6 +144,7 @@ impl Gateway {
             blocked: BlockedClients::new(&config),
             backups: Vec::new(),
             room_sequence: 0,
+            victim_writer: VictimWriter::default(),
             is_stopping: false,
             busy: None,
             pause: None,
@@ -240,6 +243,13 @@ impl Gateway {
             self.room_sequence = outbox.next_sequence();
             outbox.push_own(QUORATE_SET, room.to_args().iter().map(Vec::as_slice));
         }
+    }
+
+    /// Does the periodic work of an LRU or LFU policy. CLIENT PAUSE stops the writes, which could evict.
+    pub(crate) fn tick_eviction(&mut self, group: &Group, may_write: bool) {
+        report_reads(group, &mut self.messages);
+        let may_write = may_write && self.pause_in_force().is_none();
+        self.victim_writer.tick(group, &mut self.outbox, may_write);
     }
 
     /// Notes the bytes that wait to be sent to a peer.

@@ -157,6 +157,7 @@ impl Node<'_> {
         if let Some(room) = room.filter(|_| !self.group.consensus().disk_full) {
             self.gateway.write_memory_room(room);
         }
+        self.gateway.tick_eviction(self.group, may_write);
         self.gateway.end_overdue_pause();
         self.gateway.sessions.wake_stalled();
     }

@@ -67,8 +67,8 @@ pub use runtime::{
     CommandSpec, CommandTable, Deprecation, EVICT_PER_ENTRY_MAX, EXPIRE_PER_ENTRY_MAX, Effects,
     Estimate, FEATURE_LEVEL, Footprint, Group, Handler, KeysError, Kill, KillableScript,
     OUT_OF_MEMORY, OUT_OF_ROOM, PausedCommand, Pop, PopId, Propagation, ReadContext, ReadEnv,
-    ReadHandler, ReadOutcome, ReadWait, Trace, Verdict, WAIT_NOTE, WaitEvent, WaitingClient,
-    WriteContext, WriteHandler, WriteOutcome, command_keys, command_keys_and_flags,
+    ReadHandler, ReadOutcome, ReadWait, Trace, Verdict, VictimChooser, WAIT_NOTE, WaitEvent,
+    WaitingClient, WriteContext, WriteHandler, WriteOutcome, command_keys, command_keys_and_flags,
 };
 pub use runtime::{error_text, users};
 pub use store::{
@@ -79,8 +79,9 @@ pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};
 pub use system::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,
-    MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, NOTIFY_KEYSPACE_EVENTS,
-    Notifications, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting, WaitId, is_panic_caught,
+    LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom,
+    NOTIFY_KEYSPACE_EVENTS, Notifications, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting,
+    VictimChange, Victims, WaitId, is_panic_caught,
 };
 
 /// Following a Redis or Valkey: `REPLICAOF`.

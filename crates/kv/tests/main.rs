@@ -30,5 +30,6 @@ mod streams;
 mod strings;
 mod support;
 mod tree_memory;
+mod usage;
 mod versions;
 mod waits;

@@ -111,8 +111,8 @@ fn a_full_store_refuses_growth_and_lets_clients_make_room() {
         ("DEL big", ":1|"),
         ("SET k v", "+OK|"),
     ]);
-    let refusal = replica.run("QUORATE SET maxmemory-policy allkeys-lru");
-    assert!(refusal.contains("volatile-ttl, volatile-random, allkeys-random (no LRU"));
+    let refusal = replica.run("QUORATE SET maxmemory-policy allkeys-fifo");
+    assert!(refusal.contains("allkeys-random, volatile-lru, allkeys-lru"));
 }
 
 #[test]

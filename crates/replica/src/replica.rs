@@ -123,6 +123,7 @@ impl Replica {
             PeerMessage::StateHash(told) => self.group.on_state_hash(from, told),
             PeerMessage::DiskState(state) => self.group.on_disk_state(from, state),
             PeerMessage::MemoryRoom(bytes) => self.group.on_memory_report(from, bytes),
+            PeerMessage::ReadReport(report) => self.group.store().merge_read_report(&report),
             PeerMessage::AskSubscribers(ask) => self.node().on_ask_subscribers(from, &ask),
             PeerMessage::Subscribers(answer) => self.node().on_subscribers(from, &answer),
             PeerMessage::Stopping(stopping) => self.group.peer_stops(from, stopping),

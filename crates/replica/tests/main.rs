@@ -7,6 +7,7 @@ mod cluster;
 mod common;
 mod consistency;
 mod copies;
+mod eviction;
 mod exactly_once;
 mod feature_levels;
 mod following;

@@ -491,6 +491,10 @@ fn frames(version: u32) -> Vec<(&'static str, Frame)> {
         frames.extend([
             ("memory-room", other(PeerMessage::MemoryRoom(5_000_000_000))),
             ("memory-full", other(PeerMessage::MemoryRoom(0))),
+            (
+                "read-report",
+                other(PeerMessage::ReadReport("0123456789".into())),
+            ),
         ]);
     }
     frames

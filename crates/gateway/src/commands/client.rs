@@ -178,8 +178,8 @@ fn no_evict(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder
     out.ok();
 }
 
-/// `CLIENT NO-TOUCH <ON | OFF>`. Kept and shown; reads never change a key's age here, since it would
-/// be a change that did not go through the log.
+/// `CLIENT NO-TOUCH <ON | OFF>`. It covers only reads, because other replicas know nothing of a
+/// write's session.
 fn no_touch(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let Some(on) = switch(args[2], "on", "off") else {
         return out.error(SYNTAX);

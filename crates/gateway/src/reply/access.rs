@@ -25,6 +25,7 @@ impl Runner<'_> {
         let (Some(session), Some(spec)) = (session, COMMANDS.by_id(command.id)) else {
             return true;
         };
+        store.set_no_touch(session.no_touch);
         if store.is_paused() || spec.flags.contains(CommandFlags::NO_AUTH) {
             return true;
         }

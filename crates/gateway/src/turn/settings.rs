@@ -14,7 +14,7 @@ impl Node<'_> {
         }
         let level = self.group.machine().feature_level();
         let settings = self.gateway.changed_settings(self.group);
-        let settings = settings.filter(|it| it.setting.feature_level <= level);
+        let settings = settings.filter(|it| it.setting.level_of(it.value) <= level);
         let pairs = settings.flat_map(|it| {
             [
                 format!("{CONFIGURED_PREFIX}{}", it.setting.name),

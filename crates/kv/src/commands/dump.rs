@@ -5,7 +5,7 @@ use rdb::{Completeness, Decoder, Element, Malformed, Writer, crc64};
 use resp::Encoder;
 
 use crate::data::{Expiry, KeyEvent, Value};
-use crate::runtime::{ChangeWriter, Propagation, ReadContext, WriteContext};
+use crate::runtime::{ChangeWriter, Propagation, ReadContext, StatedUse, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
 use crate::types::stream::changes::entries_from;
 use crate::types::string::STRING_BYTES_MAX;
@@ -50,7 +50,6 @@ pub(crate) fn dump(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
 }
 
 /// `RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]`.
-/// IDLETIME and FREQ are ignored, because there is no LRU or LFU eviction.
 pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (key, payload) = (args[1], args[3]);
     let options = or_reply!(out, Options::parse(&args[4..]));
@@ -78,7 +77,13 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
             context.discard(value.into_garbage());
             context.remove(KeyEvent::DEL, key);
         }
-        _ => context.set(KeyEvent::Generic("restore"), key, value, expiry),
+        _ => {
+            context.set(KeyEvent::Generic("restore"), key, value, expiry);
+            if let Some(stated) = options.stated_use {
+                let database = context.database_number();
+                context.state().note_stated_use(database, key, stated);
+            }
+        }
     }
     out.ok();
 }
@@ -293,6 +298,7 @@ struct Options {
     replace: bool,
     /// The time to live is a point in time.
     is_absolute: bool,
+    stated_use: Option<StatedUse>,
 }
 
 impl Options {
@@ -305,17 +311,19 @@ impl Options {
             let mut number = |range: std::ops::RangeInclusive<i64>, error| {
                 let number = args.next().and_then(|text| parse_integer(text));
                 let number = number.ok_or(errors::NOT_AN_INTEGER)?;
-                range.contains(&number).then_some(()).ok_or(error)
+                range.contains(&number).then_some(number).ok_or(error)
             };
             if option.eq_ignore_ascii_case(b"replace") {
                 options.replace = true;
             } else if option.eq_ignore_ascii_case(b"absttl") {
                 options.is_absolute = true;
             } else if option.eq_ignore_ascii_case(b"idletime") && has_value && !has_frequency {
-                number(0..=i64::MAX, INVALID_IDLE_TIME)?;
+                let seconds = number(0..=i64::MAX, INVALID_IDLE_TIME)?;
+                options.stated_use = Some(StatedUse::IdleSeconds(seconds as u64));
                 has_idle_time = true;
             } else if option.eq_ignore_ascii_case(b"freq") && has_value && !has_idle_time {
-                number(0..=255, INVALID_FREQUENCY)?;
+                let counter = number(0..=255, INVALID_FREQUENCY)?;
+                options.stated_use = Some(StatedUse::Frequency(counter as u8));
                 has_frequency = true;
             } else {
                 return Err(errors::SYNTAX);

@@ -124,7 +124,7 @@ fn time_generic(
     unit: Unit,
     out: &mut Encoder<'_>,
 ) {
-    let Some(entry) = context.entry(args[1]) else {
+    let Some(entry) = context.peek(args[1]) else {
         return out.integer(-2);
     };
     let Some(expire_at) = entry.expire_at() else {

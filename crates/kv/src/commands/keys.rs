@@ -28,10 +28,25 @@ pub(crate) fn unlink(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 
 /// `EXISTS key [key ...]`: a key that is named twice counts twice.
 pub(crate) fn exists(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    count_keys(context, args, out, |_| {});
+}
+
+/// `TOUCH key [key ...]`: counts as EXISTS does, and uses the keys, also under CLIENT NO-TOUCH.
+pub(crate) fn touch(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    count_keys(context, args, out, |key| context.touch(key));
+}
+
+/// Replies with the number of keys that exist, and calls `found` for each.
+fn count_keys(
+    context: &ReadContext<'_>,
+    args: &[&[u8]],
+    out: &mut Encoder<'_>,
+    found: impl Fn(&[u8]),
+) {
     let (mut task, mut present) = context.task::<i64>();
     task.repeat(1..args.len(), steps::LOOKUP, |part| {
         for key in &args[part] {
-            present += i64::from(context.get(key).is_some());
+            present += i64::from(context.peek(key).inspect(|_| found(key)).is_some());
         }
     });
     if let Some(present) = task.finish(context.work(), present) {
@@ -39,17 +54,12 @@ pub(crate) fn exists(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
     }
 }
 
-/// `TOUCH key [key ...]`: counts as EXISTS does. There is no time of last access to change.
-pub(crate) fn touch(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    exists(context, args, out);
-}
-
 /// `TYPE key`
 pub(crate) fn type_(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     out.simple(
         context
-            .get(args[1])
-            .map_or("none", |value| value.type_name()),
+            .peek(args[1])
+            .map_or("none", |entry| entry.value.type_name()),
     );
 }
 

@@ -9,6 +9,10 @@ use crate::syntax::{errors, is_flush_mode, or_reply, parse_integer};
 use crate::system::DATABASE_COUNT;
 use crate::work::steps;
 
+/// The end of Redis's errors for OBJECT FREQ and OBJECT IDLETIME.
+const SWITCHING: &str = "Please note that when switching between policies at runtime LRU and LFU \
+    data will take some time to adjust.";
+
 /// `DBSIZE`
 pub(crate) fn dbsize(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut Encoder<'_>) {
     out.integer(context.database().keys().key_count() as i64);
@@ -67,36 +71,44 @@ pub(crate) fn spublish(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
 
 /// `OBJECT ENCODING key`
 pub(crate) fn object_encoding(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    match context.get(args[2]) {
-        Some(value) => out.bulk(value.encoding().as_bytes()),
+    match context.peek(args[2]) {
+        Some(entry) => out.bulk(entry.value.encoding().as_bytes()),
         None => out.null(),
     }
 }
 
-/// `OBJECT FREQ key`: there is no LFU policy, so this returns Redis's error for that case.
+/// `OBJECT FREQ key`: the key's LFU counter at this node.
 pub(crate) fn object_freq(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    match context.get(args[2]) {
-        Some(_) => out.error(
-            "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please \
-             note that when switching between policies at runtime LRU and LFU data will take some \
-             time to adjust.",
-        ),
-        None => out.null(),
+    let (state, database, key) = (context.state(), context.database_number(), args[2]);
+    if context.peek(key).is_none() {
+        return out.null();
+    }
+    match state.frequency(database, key, context.now_ms()) {
+        Some(counter) => out.integer(counter.into()),
+        None => out.error(format!(
+            "ERR An LFU maxmemory policy is not selected, access frequency not tracked. {SWITCHING}"
+        )),
     }
 }
 
-/// `OBJECT IDLETIME key`: always 0. Reads must not change the state, or replicas would diverge.
+/// `OBJECT IDLETIME key`: the seconds since the last use. It is 0 under a policy that notes no use.
 pub(crate) fn object_idletime(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    match context.get(args[2]) {
-        Some(_) => out.integer(0),
-        None => out.null(),
+    let (state, database, key) = (context.state(), context.database_number(), args[2]);
+    if context.peek(key).is_none() {
+        return out.null();
+    }
+    match state.frequency(database, key, context.now_ms()) {
+        Some(_) => out.error(format!(
+            "ERR An LFU maxmemory policy is selected, idle time not tracked. {SWITCHING}"
+        )),
+        None => out.integer(state.idle_seconds(database, key, context.now_ms()) as i64),
     }
 }
 
 /// `OBJECT REFCOUNT key`
 pub(crate) fn object_refcount(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    match context.get(args[2]) {
-        Some(value) => out.integer(value.reference_count()),
+    match context.peek(args[2]) {
+        Some(entry) => out.integer(entry.value.reference_count()),
         None => out.null(),
     }
 }
@@ -113,7 +125,7 @@ pub(crate) fn memory_usage(context: &ReadContext<'_>, args: &[&[u8]], out: &mut 
             _ => return out.error(errors::SYNTAX),
         }
     }
-    match context.entry(args[2]) {
+    match context.peek(args[2]) {
         Some(entry) => out.integer(entry.used_bytes() as i64),
         None => out.null(),
     }
@@ -121,7 +133,7 @@ pub(crate) fn memory_usage(context: &ReadContext<'_>, args: &[&[u8]], out: &mut 
 
 /// `DEBUG OBJECT key`: the fields that Redis shows, and the version.
 pub(crate) fn debug_object(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(Entry { value, version, .. }) = context.entry(args[2]) else {
+    let Some(Entry { value, version, .. }) = context.peek(args[2]) else {
         return out.error(errors::NO_SUCH_KEY);
     };
     out.simple(&format!(
@@ -162,7 +174,8 @@ pub(crate) fn debug_digest(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut
 /// `DEBUG DIGEST-VALUE key [key ...]`: a digest of each value, or zeros for a missing key.
 pub(crate) fn debug_digest_value(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     context.reply_each(&args[2..], out, |key, out| {
-        let digest = context.get(key).map(Digest::of_value).unwrap_or_default();
+        let value = context.peek(key).map(|entry| &entry.value);
+        let digest = value.map(Digest::of_value).unwrap_or_default();
         out.bulk(digest.to_string().as_bytes());
     });
 }

@@ -12,7 +12,7 @@ use crate::system::{CONFIGURED_PREFIX, Decimal, Setting, tables};
 /// A value marked with [`CONFIGURED_PREFIX`] takes effect only if it differs from the last such
 /// value. So an unchanged configuration file never undoes a CONFIG SET.
 pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if context.state_mut().set_room(args) {
+    if context.state_mut().set_room(args) || context.state_mut().change_victims(args) {
         return out.ok();
     }
     let pairs = &args[2..];
@@ -30,12 +30,13 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
             let before = &b"ERR Unknown option or number of arguments for CONFIG SET - '"[..];
             return out.error([before, pair[0], b"'"].concat());
         };
+        let needed =
+            (setting.parse(pair[1])).map_or(setting.feature_level, |it| setting.level_of(it));
         let parsed = match changes.iter().any(|(other, ..)| other.name == setting.name) {
             true => Err("duplicate parameter".into()),
-            // An older release refuses the name at this same point.
-            false if setting.feature_level > level => Err(format!(
-                "it needs feature level {}, this cluster runs at {level}",
-                setting.feature_level
+            // An older release refuses the name or the value at this same point.
+            false if needed > level => Err(format!(
+                "it needs feature level {needed}, this cluster runs at {level}"
             )),
             false => setting.parse(pair[1]),
         };

@@ -174,8 +174,27 @@ impl<'a> ReadContext<'a> {
         typed(self.get(key), out)
     }
 
-    /// The entry of a key. Counts as a hit or a miss.
+    /// The entry of a key. Counts as a hit or a miss, and as a use of the key.
     pub(crate) fn entry(&self, key: &[u8]) -> Option<&'a Entry> {
+        let entry = self.peek(key);
+        if self.state.notes_use() && entry.is_some() && !self.state.is_no_touch() {
+            self.touch(key);
+        }
+        entry
+    }
+
+    /// Notes a use of an existing key, for the LRU and LFU policies.
+    pub(crate) fn touch(&self, key: &[u8]) {
+        // A paused read looks its keys up again in each turn.
+        if !self.work().has_task() {
+            self.state
+                .note_read(self.database, key, self.now_ms(), self.env.seed);
+        }
+    }
+
+    /// Like [`ReadContext::entry`], but does not count as a use. It serves commands that only inspect a key.
+    #[inline]
+    pub(crate) fn peek(&self, key: &[u8]) -> Option<&'a Entry> {
         charge_key(key);
         let entry = self.database().raw(key).filter(|entry| self.shows(entry));
         if let (Some(entry), Some(budget)) = (entry, self.budget) {
@@ -307,6 +326,7 @@ impl<'a> WriteContext<'a> {
             meter::charge_stored(bytes.len());
         }
         let is_new = self.changing(key).set(key, value, expiry, version, time_ms);
+        self.note_use(key, is_new);
         self.changed(key, Some(Change::Value));
         if is_new {
             self.notify(KeyEvent::New, key);
@@ -347,6 +367,7 @@ impl<'a> WriteContext<'a> {
             is_created,
             is_removed,
         } = updated?;
+        self.note_use(key, is_created);
         if let Some(event) = event {
             if is_created {
                 self.notify(KeyEvent::New, key);
@@ -416,6 +437,7 @@ impl<'a> WriteContext<'a> {
     pub(crate) fn remove(&mut self, event: KeyEvent, key: &[u8]) -> bool {
         let time_ms = self.expired_by_ms();
         let is_removed = self.changing(key).remove(key, time_ms);
+        self.note_use(key, false);
         self.changed(key, is_removed.then_some(Change::Value));
         if is_removed {
             self.notify(event, key);
@@ -427,6 +449,7 @@ impl<'a> WriteContext<'a> {
     pub(crate) fn take(&mut self, event: KeyEvent, key: &[u8]) -> Option<Entry> {
         let time_ms = self.expired_by_ms();
         let taken = self.changing(key).take(key, time_ms);
+        self.note_use(key, false);
         self.changed(key, taken.is_some().then_some(Change::Value));
         if taken.is_some() {
             self.notify(event, key);
@@ -445,6 +468,7 @@ impl<'a> WriteContext<'a> {
         let (version, time_ms) = (self.version, self.expired_by_ms());
         let database = self.changing(key);
         let is_there = database.set_expire_at(key, expire_at, version, time_ms);
+        self.note_use(key, false);
         self.changed(key, is_there.then_some(Change::Expiry));
         if is_there {
             let is_set = expire_at.is_some();
@@ -458,6 +482,14 @@ impl<'a> WriteContext<'a> {
             );
         }
         is_there
+    }
+
+    /// Notes a change of a key, for the LRU and LFU policies.
+    #[inline]
+    fn note_use(&self, key: &[u8], is_new: bool) {
+        if self.state.notes_use() {
+            self.state.note_write(self.database, key, is_new);
+        }
     }
 
     /// Reports the expired keys that the last access removed, and records its change.
@@ -594,6 +626,9 @@ impl<'a> WriteContext<'a> {
             .live(key, self.expired_by_ms());
         if let (Some(entry), Some(budget)) = (entry, self.budget()) {
             budget.credit(database, entry);
+        }
+        if self.state.notes_use() && entry.is_some() {
+            self.state.note_write(database, key, false);
         }
         entry
     }

@@ -6,7 +6,7 @@
 //! | `context`, `tables` | a handler's access to keys and to system tables |
 //! | `state` | the databases, and the caches of system tables |
 //! | `unit`, `budget`, `journal` | the limits of a command, transaction or script, and its undo |
-//! | `memory` | the memory limit and eviction |
+//! | `memory` | the memory limit, eviction, and the use of keys |
 //! | `following` | the sources of a cluster that follows other servers |
 //! | `scripts`, `users` | running scripts and access rules, which can name any row |
 //! | `changes` | each write as commands for replicas that run Redis |
@@ -43,7 +43,8 @@ pub use self::command::{
 pub use self::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 pub(crate) use self::context::{Replied, typed};
 pub(crate) use self::following::{LOADING, READ_ONLY};
-pub use self::memory::{EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY, OUT_OF_ROOM};
+pub(crate) use self::memory::StatedUse;
+pub use self::memory::{EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY, OUT_OF_ROOM, VictimChooser};
 pub use self::scripts::{Kill, KillableScript, PausedCommand, Verdict};
 pub(crate) use self::scripts::{Limits, Run, Runner};
 pub use self::state::{EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL};

@@ -91,7 +91,7 @@ impl State {
         (applied, time_ms): (u64, u64),
     ) -> Self {
         let system = System::of(&databases);
-        State {
+        let mut state = State {
             users: Users::of(commands, system),
             settings: SettingValues::of(system),
             memory: MemoryLimit::of(system),
@@ -118,7 +118,9 @@ impl State {
             waits: Waits::default(),
             changes: Changes::default(),
             trace: RefCell::default(),
-        }
+        };
+        state.follow_policy();
+        state
     }
 
     /// Sets the secret that orders keys. This drops all keys.
@@ -231,6 +233,7 @@ impl State {
             }
             self.record_result(number, |changes| changes.command(&[b"FLUSHDB", b"ASYNC"]));
         }
+        self.forget_flushed();
         meter::free(|| self.tidy());
     }
 
@@ -248,6 +251,8 @@ impl State {
 
     pub(crate) fn reload_settings(&mut self) {
         self.settings = SettingValues::of(self.system());
+        self.follow_policy();
+        self.drop_unused_victims();
     }
 
     /// Refills the caches of the system tables that a command can change.

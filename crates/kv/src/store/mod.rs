@@ -3,6 +3,7 @@
 //! `execute` runs a command, and `unit` ends it. `waits` then serves the waiting clients.
 
 mod changes;
+mod eviction;
 mod execute;
 mod following;
 mod limits;
@@ -108,6 +109,7 @@ impl Store {
         self.state.advance(index, time_ms);
         self.expired.clear();
         self.state.expire_due(&mut self.expired);
+        self.state.forget_expired(&self.expired);
         let evicted = self.state.evict_before_entry();
         self.expired.extend(evicted);
         if !buggify::point(Point::FreeingPutOff) {

@@ -8,17 +8,20 @@ mod count;
 mod fields;
 mod notifications;
 mod parcel;
+mod policy;
 mod room;
 pub(crate) mod scripts;
 mod settings;
 mod sources;
 mod table;
 pub(crate) mod tables;
+mod victims;
 mod wait;
 
 pub(crate) use self::count::{counter_of, is_bookkeeping};
 pub use self::notifications::Notifications;
 pub(crate) use self::parcel::{ELEMENT_BYTES, Moved, Parcel, Popped, PoppedMembers};
+pub(crate) use self::policy::{Order, Policy, USE_POLICY_LEVEL};
 pub use self::room::{MEMORY_ROOM_LEVEL, MemoryRoom};
 pub use self::scripts::is_panic_caught;
 pub(crate) use self::scripts::{
@@ -28,11 +31,14 @@ pub(crate) use self::scripts::{
 };
 pub(crate) use self::settings::{BUDGET_LEVEL, SettingValues};
 pub use self::settings::{
-    COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, MAXMEMORY,
-    MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting,
+    COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, LFU_DECAY_TIME,
+    LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS, REDIS_MODE,
+    SCRIPT_STEPS_MAX, SETTINGS, Setting,
 };
 pub use self::sources::{Link, Phase, Progress, Slots, Source, StreamPosition};
 pub(crate) use self::table::{Decimal, System, Table, TableKey, TableValue};
+pub(crate) use self::victims::{VICTIMS_MAX, Victim};
+pub use self::victims::{VictimChange, Victims};
 pub(crate) use self::wait::Record;
 pub use self::wait::WaitId;
 

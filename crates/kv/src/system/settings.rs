@@ -4,6 +4,7 @@
 //! numbers, so that commands read them without a lookup.
 
 use super::notifications::Notifications;
+use super::policy::{POLICY_NAMES, Policy, USE_POLICY_LEVEL};
 use super::table::System;
 use super::tables;
 use crate::syntax::{parse_integer, parse_size};
@@ -13,14 +14,6 @@ pub const CONFIGURED_PREFIX: &str = "configured:";
 
 /// The lowest feature level at which commands have a budget.
 pub(crate) const BUDGET_LEVEL: u32 = 5;
-
-/// The values of `maxmemory-policy`. The state holds the index of the name.
-const POLICIES: &[&str] = &[
-    "noeviction",
-    "volatile-ttl",
-    "volatile-random",
-    "allkeys-random",
-];
 
 /// A setting of the whole cluster.
 #[derive(Debug)]
@@ -99,9 +92,27 @@ pub const MAXMEMORY_POLICY: Setting = Setting {
     feature_level: 2,
     index: 2,
     syntax: Syntax::Choice {
-        words: POLICIES,
-        note: " (no LRU or LFU: reads are not in the log, so replicas cannot agree on which keys are in use)",
+        words: POLICY_NAMES,
+        note: " (LRU and LFU need feature level 5)",
     },
+};
+
+/// Slows the rise of the LFU counters: the higher it is, the more uses one step takes.
+pub const LFU_LOG_FACTOR: Setting = Setting {
+    name: "lfu-log-factor",
+    default: 10,
+    feature_level: USE_POLICY_LEVEL,
+    index: 8,
+    syntax: Syntax::Count { least: 0 },
+};
+
+/// The minutes after which an LFU counter falls by one; 0 means never.
+pub const LFU_DECAY_TIME: Setting = Setting {
+    name: "lfu-decay-time",
+    default: 1,
+    feature_level: USE_POLICY_LEVEL,
+    index: 9,
+    syntax: Syntax::Count { least: 0 },
 };
 
 /// The events that are published to subscribers.
@@ -147,6 +158,8 @@ pub const SETTINGS: &[Setting] = &[
     CONFIRM_BLOCKING_POPS,
     COMMAND_STEPS_MAX,
     COMMAND_BYTES_MAX,
+    LFU_LOG_FACTOR,
+    LFU_DECAY_TIME,
 ];
 
 impl Setting {
@@ -186,6 +199,15 @@ impl Setting {
                 Ok(index as u64)
             }
             Syntax::EventClasses => Ok(Notifications::parse(text)?.bits),
+        }
+    }
+
+    /// Returns the lowest feature level at which this value can be set.
+    pub fn level_of(&self, value: u64) -> u32 {
+        let is_policy = self.index == MAXMEMORY_POLICY.index;
+        match is_policy && Policy::of(value).is_some_and(Policy::follows_use) {
+            true => USE_POLICY_LEVEL,
+            false => self.feature_level,
         }
     }
 

@@ -6,6 +6,7 @@ use super::room::MemoryRoom;
 use super::settings::CONFIGURED_PREFIX;
 use super::sources::Source;
 use super::table::{Decimal, Table};
+use super::victims::Victims;
 use super::wait::WaitId;
 
 /// The scope of records that apply to the whole cluster.
@@ -26,6 +27,10 @@ pub(crate) const CONFIGURED: Table<Cluster, [u8], Decimal> = Table::new(CONFIGUR
 pub(crate) const MEMORY_ROOM: Table<Cluster, (), MemoryRoom> = Table::new("memory:room");
 /// The size that scripts and consumer groups may reach. It exists while the store is full.
 pub(crate) const MEMORY_CEILING: Table<Cluster, (), u64> = Table::new("memory:ceiling");
+/// The keys that an LRU or LFU policy evicts next.
+pub(crate) const VICTIMS: Table<Slot, (), Victims> = Table::new("memory:victims");
+/// The index of the first of those victims that eviction has not passed.
+pub(crate) const NEXT_VICTIM: Table<Slot, (), u64> = Table::new("memory:next-victim");
 
 /// The source of each script, by its digest.
 pub(crate) const SCRIPTS: Table<Cluster, [u8], [u8]> = Table::new("script:");

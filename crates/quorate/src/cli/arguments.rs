@@ -237,7 +237,7 @@ impl CliArguments {
             ),
             (
                 *hotkeys,
-                "--hotkeys: no node counts the reads of a key; try --bigkeys",
+                "--hotkeys: use redis-cli, with an LFU policy, or try --bigkeys",
             ),
             (
                 *insecure,
@@ -249,7 +249,7 @@ impl CliArguments {
             ),
             (
                 lru_test.is_some(),
-                "--lru-test: there is no LRU policy to test; nothing was written",
+                "--lru-test: use redis-cli, with an LRU policy; nothing was written",
             ),
             (
                 *latency_dist,

@@ -99,7 +99,7 @@ fn a_wrong_option_is_one_line_and_nothing_is_sent() {
         ("--rdb dump.rdb", "quorate backup"),
         ("--cluster check", "quorate status"),
         ("--cluster call 127.0.0.1:1 ping", "quorate cli -h HOST"),
-        ("--lru-test 100", "no LRU policy"),
+        ("--lru-test 100", "use redis-cli"),
         ("-X tag set k v", "no argument"),
     ] {
         let run = one_shot(&server, &words(line));

@@ -36,6 +36,8 @@ macro_rules! cluster_value {
 
 cluster_value!(MemoryLimit, "maxmemory", size_in_bytes);
 cluster_value!(EvictionPolicy, "maxmemory-policy", <String as Value>::parse);
+cluster_value!(LogFactor, "lfu-log-factor", count);
+cluster_value!(DecayTime, "lfu-decay-time", count);
 cluster_value!(
     EventClasses,
     "notify-keyspace-events",
@@ -53,6 +55,10 @@ fn yes_or_no(text: &str) -> Result<String, String> {
     .to_owned())
 }
 
+fn count(text: &str) -> Result<String, String> {
+    Ok(<u32 as Value>::parse(text)?.to_string())
+}
+
 fn size_in_bytes(text: &str) -> Result<String, String> {
     Ok(ByteSize::parse(text)?.0.to_string())
 }
@@ -63,6 +69,8 @@ impl Config {
         let settings = [
             self.maxmemory.as_ref().map(|it| &it.1),
             self.maxmemory_policy.as_ref().map(|it| &it.1),
+            self.lfu_log_factor.as_ref().map(|it| &it.1),
+            self.lfu_decay_time.as_ref().map(|it| &it.1),
             self.notify_keyspace_events.as_ref().map(|it| &it.1),
             self.redis_mode.as_ref().map(|it| &it.1),
             self.confirm_blocking_pops.as_ref().map(|it| &it.1),

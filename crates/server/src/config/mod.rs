@@ -39,7 +39,9 @@ use replica::FeatureLevels;
 
 use self::table::settings;
 pub use self::{
-    cluster::{Confirmation, EventClasses, EvictionPolicy, MemoryLimit, RedisMode},
+    cluster::{
+        Confirmation, DecayTime, EventClasses, EvictionPolicy, LogFactor, MemoryLimit, RedisMode,
+    },
     error::{ConfigError, Problem},
     home::expand_home,
     redis::Parameters,
@@ -160,11 +162,18 @@ settings! {
     "memory-reserve" memory_reserve: Option<ByteSize>, "SIZE", "";
 
     /// Limit for the data of the cluster; 0 for none. Use about 40 % of a node's memory. Like the next
-    /// four settings, it takes effect when it has changed and this node leads.
+    /// six settings, it takes effect when it has changed and this node leads.
     "maxmemory" maxmemory: Option<MemoryLimit>, "SIZE", "";
 
-    /// Keys to evict above `maxmemory`: noeviction, volatile-ttl, volatile-random or allkeys-random.
+    /// Keys to evict above `maxmemory`: noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru,
+    /// volatile-lfu, volatile-random or volatile-ttl.
     "maxmemory-policy" maxmemory_policy: Option<EvictionPolicy>, "POLICY", "";
+
+    /// Slows the rise of the LFU counters, as in Redis (10 unless set).
+    "lfu-log-factor" lfu_log_factor: Option<LogFactor>, "FACTOR", "";
+
+    /// Minutes after which an LFU counter falls by one; 0 for never (1 unless set).
+    "lfu-decay-time" lfu_decay_time: Option<DecayTime>, "MINUTES", "";
 
     /// Keyspace events that the cluster publishes, in Redis's letters, such as Ex.
     "notify-keyspace-events" notify_keyspace_events: Option<EventClasses>, "CLASSES", "";

@@ -174,6 +174,7 @@ pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError
             has_waiting_clients: it.has_waiting_clients,
         }),
         Body::MemoryRoom(bytes) => PeerMessage::MemoryRoom(bytes),
+        Body::ReadReport(report) => PeerMessage::ReadReport(report),
         Body::KillScript(script) => PeerMessage::KillScript(script),
         Body::AskCopies(it) => PeerMessage::AskCopies(AskCopies {
             until: LogIndex(it.until),
@@ -313,6 +314,7 @@ pub(super) fn message_body(message: &PeerMessage) -> Body {
             has_waiting_clients: stopping.has_waiting_clients,
         }),
         PeerMessage::MemoryRoom(bytes) => Body::MemoryRoom(*bytes),
+        PeerMessage::ReadReport(report) => Body::ReadReport(report.clone()),
         PeerMessage::KillScript(script) => Body::KillScript(*script),
         PeerMessage::AskCopies(asked) => Body::AskCopies(wire::AskCopies {
             until: asked.until.0,
@@ -440,6 +442,7 @@ fn raft_from_wire(body: Body) -> Result<Message, DecodeError> {
         | Body::Stopping(_)
         | Body::KillScript(_)
         | Body::MemoryRoom(_)
+        | Body::ReadReport(_)
         | Body::AskCopies(_)
         | Body::AskSubscribers(_)
         | Body::Subscribers(_)

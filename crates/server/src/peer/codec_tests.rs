@@ -219,7 +219,16 @@ fn copies() -> impl Strategy<Value = PeerMessage> {
     });
     let kill = any::<u64>().prop_map(PeerMessage::KillScript);
     let room = any::<u64>().prop_map(PeerMessage::MemoryRoom);
-    prop_oneof![copies, asked, kill, room, ask_subscribers, subscribers]
+    let reads = any::<Vec<u8>>().prop_map(|report| PeerMessage::ReadReport(report.into()));
+    prop_oneof![
+        copies,
+        asked,
+        kill,
+        room,
+        reads,
+        ask_subscribers,
+        subscribers
+    ]
 }
 
 fn clocks() -> impl Strategy<Value = PeerMessage> {

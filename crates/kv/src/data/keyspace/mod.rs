@@ -181,6 +181,10 @@ impl Keyspace {
         }
     }
 
+    pub(crate) fn position(&self, key: &[u8]) -> Position {
+        self.placement.position(key)
+    }
+
     /// Returns an entry found by [`Keyspace::find`].
     pub(crate) fn entry(&self, place: Place) -> &Entry {
         self.directory.get(place.segment).entry(place.rank)

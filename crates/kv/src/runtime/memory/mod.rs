@@ -10,21 +10,35 @@
 //!
 //! A command, a script and a transaction are each one *unit*. The limit is checked when a unit
 //! begins, and keys are evicted when it ends. No unit is cut off halfway or sees a key vanish.
+//!
+//! The LRU and LFU policies depend on reads, which are not in the log. Each node notes the [`usage`] of
+//! keys. The leader's [`chooser`] ranks a [`sample`] of them, and writes the coldest to the log.
+//! Eviction takes them from that replicated [`queue`].
 
+mod chooser;
 mod groups;
+mod queue;
 mod reserve;
+mod sample;
+mod usage;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use script::Flags;
 
+use self::queue::Queue;
+use self::usage::Usage;
 use super::command::{CommandFlags, CommandId, CommandSpec};
 use super::context::Effects;
 use super::state::State;
 use crate::data::{Database, Entry, KEY_BYTES, Key, KeyEvent, Keyspace, Position, Random};
 use crate::system::{
-    DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, System, tables,
+    DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, Order, Policy,
+    System, tables,
 };
+
+pub use self::chooser::VictimChooser;
+pub(crate) use self::usage::StatedUse;
 
 /// The reply to a write that is refused because the data exceeds `maxmemory`.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -41,11 +55,6 @@ pub const EVICT_PER_ENTRY_MAX: usize = 1_000;
 /// Random keys that `volatile-random` tries before it uses the index of expiries.
 const SAMPLES_MAX: usize = 4;
 
-/// The stored values of `maxmemory-policy`.
-const VOLATILE_TTL: u64 = 1;
-const VOLATILE_RANDOM: u64 = 2;
-const ALLKEYS_RANDOM: u64 = 3;
-
 /// The limit's bookkeeping. Snapshots are taken between entries, and keep only the system database.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryLimit {
@@ -53,6 +62,11 @@ pub(crate) struct MemoryLimit {
     room: Option<MemoryRoom>,
     /// A copy of the ceiling in the system database: see [`reserve`].
     ceiling: Option<u64>,
+    queue: Queue,
+    /// Exists under an LRU or LFU policy.
+    usage: Option<Box<RefCell<Usage>>>,
+    /// The client of the current read has set CLIENT NO-TOUCH.
+    is_no_touch: Cell<bool>,
     /// The room was not used up at the last check in this entry, and only SETs have run since.
     has_room: bool,
     /// A unit has begun and not ended.
@@ -72,6 +86,7 @@ impl MemoryLimit {
         MemoryLimit {
             room: tables::MEMORY_ROOM.get(system, &()),
             ceiling: tables::MEMORY_CEILING.get(system, &()),
+            queue: Queue::of(system),
             ..MemoryLimit::default()
         }
     }
@@ -81,7 +96,9 @@ impl State {
     /// Returns the number of keys that hold the limit's state. Counts of keys omit them, because no client
     /// has made them.
     pub(crate) fn bookkeeping_key_count(&self) -> usize {
-        usize::from(self.memory.room.is_some()) + usize::from(self.memory.ceiling.is_some())
+        usize::from(self.memory.room.is_some())
+            + usize::from(self.memory.ceiling.is_some())
+            + self.memory.queue.record_count()
     }
 
     pub(crate) fn evicted_count(&self) -> &Cell<u64> {
@@ -238,15 +255,19 @@ impl State {
         self.database_mut(number).restore(&key, None);
         self.record_removal(number, &key);
         self.release_changes();
+        self.forget_use(number, &key);
         self.waits.note_change(number, &key);
         self.memory.evictions_left -= 1;
         *self.memory.evicted_count.get_mut() += 1;
         Some((number, key))
     }
 
-    fn choose_victim(&self) -> Option<(u8, Key)> {
-        let policy = self.setting(&MAXMEMORY_POLICY);
-        if policy == VOLATILE_TTL {
+    fn choose_victim(&mut self) -> Option<(u8, Key)> {
+        let policy = self.policy()?;
+        if let Some(victim) = self.pop_victim(policy) {
+            return Some(victim);
+        }
+        if policy.order == Order::Expiry {
             let first = |number| Some((self.database(number).volatile().first()?, number));
             let ((_, key), number) = (0..DATABASE_COUNT).filter_map(first).min()?;
             return Some((number, key.clone()));
@@ -255,9 +276,9 @@ impl State {
         let random = &mut Random(self.seed(self.current_version(), draw));
         let number = self.random_database(random)?;
         let database = self.database(number);
-        let key = match policy {
-            VOLATILE_RANDOM => random_volatile_key(database, random)?,
-            _ => &random_entry(database.keys(), random)?.key,
+        let key = match policy.is_volatile {
+            true => random_volatile_key(database, random)?,
+            false => &random_entry(database.keys(), random)?.key,
         };
         Some((number, key.clone()))
     }
@@ -277,11 +298,16 @@ impl State {
 
     /// Returns the number of keys that the policy may evict from a database.
     fn candidate_count(&self, number: u8) -> usize {
-        match self.setting(&MAXMEMORY_POLICY) {
-            VOLATILE_TTL | VOLATILE_RANDOM => self.database(number).volatile().len(),
-            ALLKEYS_RANDOM => self.database(number).keys().key_count(),
-            _ => 0,
+        match self.policy() {
+            Some(policy) if policy.is_volatile => self.database(number).volatile().len(),
+            Some(_) => self.database(number).keys().key_count(),
+            None => 0,
         }
+    }
+
+    /// Returns `None` for `noeviction`.
+    fn policy(&self) -> Option<Policy> {
+        Policy::of(self.setting(&MAXMEMORY_POLICY))
     }
 }
 

@@ -1,0 +1,111 @@
+//! The replicated queue of victims, from which an LRU or LFU policy evicts.
+//!
+//! The leader fills the queue ahead of need, so eviction never waits for it. If a burst of writes
+//! empties the queue, the policy evicts random keys until the next list arrives.
+
+use crate::data::{Entry, Key};
+use crate::runtime::State;
+use crate::system::{Policy, System, USE_POLICY_LEVEL, Victim, VictimChange, Victims, tables};
+use crate::work::meter;
+
+/// A copy of the queue in the system database.
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    /// Invariant: the records exist if and only if the list is not empty.
+    victims: Victims,
+    /// The index of the next victim.
+    next: usize,
+}
+
+impl Queue {
+    pub(super) fn of(system: System<'_>) -> Queue {
+        Queue {
+            victims: tables::VICTIMS.get(system, &()).unwrap_or_default(),
+            next: tables::NEXT_VICTIM.get(system, &()).unwrap_or(0) as usize,
+        }
+    }
+
+    pub(super) fn record_count(&self) -> usize {
+        2 * usize::from(!self.victims.list.is_empty())
+    }
+
+    pub(super) fn victims(&self) -> &Victims {
+        &self.victims
+    }
+
+    pub(super) fn next(&self) -> usize {
+        self.next
+    }
+}
+
+impl State {
+    /// Applies the change of [`VictimChange::to_args`]. Returns false for any other QUORATE SET.
+    pub(crate) fn change_victims(&mut self, args: &[&[u8]]) -> bool {
+        let change = VictimChange::of_args(args);
+        let Some(change) = change.filter(|_| self.feature_level() >= USE_POLICY_LEVEL) else {
+            return false;
+        };
+        // The policy may have changed while the entry was on its way.
+        if !self.policy().is_some_and(Policy::follows_use) {
+            return true;
+        }
+        let queue = &mut self.memory.queue;
+        match change {
+            VictimChange::Replace(victims) => *queue = Queue { victims, next: 0 },
+            VictimChange::Spare(indexes) => {
+                for index in indexes {
+                    if let Some(victim) = queue.victims.list.get_mut(usize::from(index)) {
+                        *victim = Victim::SPARED;
+                    }
+                }
+            }
+        }
+        self.store_queue();
+        true
+    }
+
+    /// Removes the queue if the policy has no use for it.
+    pub(crate) fn drop_unused_victims(&mut self) {
+        if self.memory.queue.record_count() > 0 && !self.policy().is_some_and(Policy::follows_use) {
+            self.memory.queue = Queue::default();
+            meter::free(|| self.store_queue());
+        }
+    }
+
+    /// Takes the next victim that may still be evicted.
+    pub(super) fn pop_victim(&mut self, policy: Policy) -> Option<(u8, Key)> {
+        let Queue { victims, next } = &self.memory.queue;
+        let mut rest = (*next..).zip(victims.list.get(*next..).filter(|it| !it.is_empty())?);
+        let found = rest.find_map(|(index, victim)| {
+            let entry = self.queued_entry(*victim, policy)?;
+            Some((index, (victim.database(), entry.key.clone())))
+        });
+        let (index, victim) = found.unzip();
+        let next = index.map_or(victims.list.len(), |index| index + 1);
+        self.memory.queue.next = next;
+        self.set_record(&tables::NEXT_VICTIM, &(), Some(&(next as u64)));
+        victim
+    }
+
+    /// Returns the entry of a victim in the queue, unless it was spared, written or removed.
+    pub(super) fn queued_entry(&self, victim: Victim, policy: Policy) -> Option<&Entry> {
+        if victim == Victim::SPARED {
+            return None;
+        }
+        let keys = self.database(victim.database()).keys();
+        let (position, entry) = keys.entries_from(victim.position()).next()?;
+        let is_victim = Victim::new(victim.database(), position) == victim
+            && entry.version <= self.memory.queue.victims.version
+            && (entry.expire_at.is_some() || !policy.is_volatile);
+        is_victim.then_some(entry)
+    }
+
+    fn store_queue(&mut self) {
+        let queue = std::mem::take(&mut self.memory.queue);
+        let exists = queue.record_count() > 0;
+        let next = queue.next as u64;
+        self.set_record(&tables::VICTIMS, &(), exists.then_some(&queue.victims));
+        self.set_record(&tables::NEXT_VICTIM, &(), exists.then_some(&next));
+        self.memory.queue = queue;
+    }
+}
