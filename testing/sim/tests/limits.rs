@@ -52,6 +52,12 @@ fn maxmemory_refuses_writes_and_evicts_keys() {
     });
 }
 
+/// The clients of these runs switch between all volatile policies, including LRU and LFU.
+#[test]
+fn evictions_follow_changing_policies() {
+    meet(&[Condition::Eviction], &[], |counts| counts.evicted > 0);
+}
+
 #[test]
 fn a_node_without_free_memory_makes_the_cluster_refuse_writes() {
     let conditions = [Condition::Every(8, FaultClass::MemoryShort)];

@@ -47,6 +47,8 @@ pub enum Condition {
     FewBytes,
     /// Clients set `maxmemory`.
     Maxmemory,
+    /// Clients also set `maxmemory-policy`.
+    Eviction,
 }
 
 /// Returns true if the run of this seed meets all conditions.
@@ -81,5 +83,6 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Condition::FewSteps => workload.limits.steps,
         Condition::FewBytes => workload.limits.bytes,
         Condition::Maxmemory => workload.limits.memory,
+        Condition::Eviction => workload.limits.evicts,
     })
 }

@@ -55,7 +55,13 @@ impl Author<'_> {
             line += &format!(" maxmemory {bytes}");
         }
         if limits.evicts {
-            let policies = ["noeviction", "volatile-ttl", "volatile-random"];
+            let policies = [
+                "noeviction",
+                "volatile-ttl",
+                "volatile-random",
+                "volatile-lru",
+                "volatile-lfu",
+            ];
             line += &format!(" maxmemory-policy {}", self.dice.pick(&policies));
         }
         words(&line)
