@@ -12,7 +12,7 @@
 //!
 //! | folder | holds | add here |
 //! |---|---|---|
-//! | `store` | [`Store`]: applies entries, serves waiting clients, makes snapshots | |
+//! | `store` | [`Store`]: applies entries, serves waiting clients, makes snapshots and RDB files | |
 //! | `commands` | commands on any key, scripts, settings; the table of all commands | a general command |
 //! | `types` | the commands of each type, one folder each | a command of one type |
 //! | `runtime` | the contexts of handlers, rows, budget, undo, memory limit, users | |
@@ -83,6 +83,12 @@ pub use system::{
     NOTIFY_KEYSPACE_EVENTS, Notifications, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting,
     VictimChange, Victims, WaitId, is_panic_caught,
 };
+
+/// Writes the data as an RDB file. See [`export::Export`].
+pub mod export {
+    pub use crate::store::{Affected, BlockKeys, Contents, Export, KeyReader, Survey};
+    pub use rdb::{Sink, Target};
+}
 
 /// Following a Redis or Valkey: `REPLICAOF`.
 ///

@@ -4,7 +4,8 @@
 //! Redis uses RDB for its files, for replication, and for DUMP and RESTORE. A [`Decoder`] reads the
 //! value of one key and yields its elements one by one. So a value of any size needs memory for
 //! only one part. [`Writer`] writes the simplest encoding of each type, which every Redis since 7.0
-//! reads. [`payload`] has the frame that DUMP puts around a value.
+//! reads. [`payload`] has the frame that DUMP puts around a value. [`FileWriter`] writes a whole file
+//! for a [`Target`].
 //!
 //! The bytes come through the trait [`Input`]: from a slice, or from a file. [`reader`] reads
 //! whole files, with their databases, expiries and function libraries, from the caller's source.
@@ -21,6 +22,7 @@ mod crc64;
 mod decoder;
 mod element;
 mod encoding;
+mod file_writer;
 pub mod functions;
 mod hash;
 mod input;
@@ -33,6 +35,7 @@ mod pieces;
 pub mod reader;
 mod stream;
 mod stream_writer;
+mod target;
 mod text;
 mod writer;
 
@@ -40,8 +43,10 @@ pub use crc64::crc64;
 pub use decoder::{Completeness, Decoder};
 pub use element::{Element, StreamId, StreamState};
 pub use encoding::{Dialect, Kind};
+pub use file_writer::{ConsumerHead, FileWriter, GroupHead, KeyHead, PendingEntry, Sink};
 pub use input::Input;
 pub use malformed::Malformed;
 pub use pieces::Pieces;
+pub use target::Target;
 pub use text::{STRING_BYTES_MAX, Text};
 pub use writer::Writer;

@@ -5,6 +5,7 @@
 mod changes;
 mod eviction;
 mod execute;
+mod export;
 mod following;
 mod limits;
 mod parts;
@@ -28,9 +29,11 @@ use crate::data::{Database, Key, KeyEvent, rolling, state_hash};
 use crate::runtime::{CommandTable, State, empty_databases};
 
 pub use self::execute::Suspended;
+pub use self::export::{Affected, Contents, Export, Survey};
 pub use self::parts::PARTS_KEPT_MS;
 pub use self::snapshot::{
-    BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, SnapshotLoader,
+    BLOCK_BYTES_TARGET, BlockKeys, Blocks, DecodedBlock, Frozen, KeyReader, LoadError,
+    SnapshotLoader,
 };
 pub use self::waits::{UnblockReply, WaitNote};
 

@@ -52,6 +52,12 @@ impl<S, K: TableKey + ?Sized, V: TableValue + ?Sized> Table<S, K, V> {
         V::decode(StringValue::of(&entry.value)?)
     }
 
+    /// Returns the encoded key and the value of an entry, if it belongs to this table.
+    pub(crate) fn record<'a>(&self, entry: &'a Entry) -> Option<(&'a [u8], V::Owned)> {
+        let key = entry.key.strip_prefix(self.prefix.as_bytes())?;
+        Some((key, self.decode(entry)?))
+    }
+
     pub(crate) fn name(&self, key: &K) -> Name {
         let mut name = Name::from_slice(self.prefix.as_bytes());
         key.append_to(&mut name);

@@ -1,10 +1,11 @@
 //! An immutable view of the data set, and its blocks.
 
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::block::{BlockWriter, Encoding, compress};
-use crate::data::{Compressor, FrozenKeyspace, FrozenSegment, state_hash};
+use crate::data::{Compressor, Entry, FrozenKeyspace, FrozenSegment, state_hash};
 
 /// The first feature level at which all members read compressed blocks.
 const COMPRESSION_LEVEL: u32 = 3;
@@ -58,12 +59,29 @@ impl Frozen {
 
     /// Computes the [`Store::state_hash`](crate::Store::state_hash) of this view, reading all keys.
     pub fn state_hash(&self) -> u64 {
+        state_hash(self.applied, self.time_ms, self.entries())
+    }
+
+    /// Returns all entries, each with its database.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (u8, &Entry)> {
         let databases = (0..).zip(&self.databases);
-        let entries = databases.flat_map(|(number, database)| {
+        databases.flat_map(|(number, database)| {
             let entries = database.entries();
             entries.map(move |entry| (number, entry))
-        });
-        state_hash(self.applied, self.time_ms, entries)
+        })
+    }
+
+    /// Visits the entries until `visit` breaks, and releases each segment after its last entry.
+    pub(crate) fn consume(
+        mut self,
+        mut visit: impl FnMut(u8, &Entry) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        for (number, database) in (0..).zip(&mut self.databases) {
+            for segment in std::iter::from_fn(|| database.take_shelf()).flatten() {
+                (0..segment.len()).try_for_each(|rank| visit(number, segment.entry(rank)))?;
+            }
+        }
+        ControlFlow::Continue(())
     }
 
     /// Returns uncompressed blocks of about [`BLOCK_BYTES_TARGET`](crate::BLOCK_BYTES_TARGET), for

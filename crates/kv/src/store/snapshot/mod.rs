@@ -49,10 +49,12 @@
 
 mod block;
 mod frozen;
+mod keys;
 mod loader;
 
 pub use self::block::{BLOCK_BYTES_TARGET, DecodedBlock};
 pub use self::frozen::{Blocks, Frozen};
+pub use self::keys::{BlockKeys, KeyReader};
 pub use self::loader::{LoadError, SnapshotLoader};
 
 #[cfg(test)]

@@ -150,7 +150,12 @@ pub(crate) fn encode_library(functions: &[Function], source: &[u8]) -> Vec<u8> {
 /// Returns the source of a stored library, or nothing if there is none.
 pub(crate) fn source_of(system: System<'_>, library: &[u8]) -> Vec<u8> {
     let value = tables::LIBRARIES.get(system, library).unwrap_or_default();
-    decode(&value).map_or(Vec::new(), |(_, source)| source.into())
+    source_in(&value).unwrap_or_default().into()
+}
+
+/// Returns the source in the record of a library.
+pub(crate) fn source_in(record: &[u8]) -> Option<&[u8]> {
+    decode(record).map(|(_, source)| source)
 }
 
 /// Decodes the record of a library.

@@ -19,7 +19,7 @@ use super::settings::BUDGET_LEVEL;
 pub(crate) use self::catalogue::Catalogue;
 pub use self::guard::is_panic_caught;
 pub(crate) use self::library::{
-    ENGINE, LOAD_STEPS_MAX, Library, encode_library, read_first_line, source_of,
+    ENGINE, LOAD_STEPS_MAX, Library, encode_library, read_first_line, source_in, source_of,
 };
 pub(crate) use self::source::{parse_first_line, refusal};
 

@@ -1,0 +1,195 @@
+//! The first pass of an export.
+
+use std::collections::BTreeMap;
+
+use rdb::Target;
+
+use super::Contents;
+use crate::data::{Entry, Stream, Value};
+use crate::store::snapshot::{BlockKeys, Frozen};
+use crate::system::scripts::source_in;
+use crate::system::{DATABASE_COUNT, Parcel, Record, SYSTEM_DATABASE, tables};
+
+/// The facts about a state that a file needs before its keys.
+#[derive(Debug)]
+pub struct Survey {
+    contents: Contents,
+    time_ms: u64,
+    counts: [Counts; DATABASE_COUNT as usize],
+    /// The source of each library, by name.
+    libraries: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// Each parcel and its database, by the encoded id of its wait.
+    parcels: BTreeMap<Vec<u8>, (u8, Parcel)>,
+    field_expiries: Option<Affected>,
+    active_times: Option<Affected>,
+}
+
+/// The sizes of a database.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Counts {
+    pub(super) keys: u64,
+    pub(super) expiries: u64,
+}
+
+/// The keys that have something that not every target holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Affected {
+    pub key_count: u64,
+    /// The database and the name of the first of them.
+    pub example: (u8, Vec<u8>),
+}
+
+impl Survey {
+    /// Begins the survey of a state whose log time is `time_ms`.
+    pub fn new(contents: Contents, time_ms: u64) -> Self {
+        Survey {
+            contents,
+            time_ms,
+            counts: Default::default(),
+            libraries: BTreeMap::new(),
+            parcels: BTreeMap::new(),
+            field_expiries: None,
+            active_times: None,
+        }
+    }
+
+    /// Surveys a whole state.
+    pub fn of(contents: Contents, frozen: &Frozen) -> Self {
+        let mut survey = Survey::new(contents, frozen.time_ms());
+        for (database, entry) in frozen.entries() {
+            survey.add(database, entry);
+        }
+        survey
+    }
+
+    /// Adds the keys of a snapshot's block.
+    pub fn add_block(&mut self, keys: &BlockKeys) {
+        for (database, entry) in keys.entries() {
+            self.add(database, entry);
+        }
+    }
+
+    /// Returns the target that most releases load, among those that keep every expiry.
+    pub fn widest_target(&self) -> Target {
+        match self.field_expiries {
+            None => Target::Redis70,
+            Some(_) => Target::Redis74,
+        }
+    }
+
+    /// Returns the hashes whose fields would lose their expiry in a target.
+    pub fn lost_field_expiries(&self, target: Target) -> Option<&Affected> {
+        let affected = self.field_expiries.as_ref();
+        affected.filter(|_| !target.has_field_expiries())
+    }
+
+    /// Returns the streams whose consumers would lose the time of their last delivery in a target.
+    pub fn lost_active_times(&self, target: Target) -> Option<&Affected> {
+        let affected = self.active_times.as_ref();
+        affected.filter(|_| !target.has_active_times())
+    }
+
+    /// Returns the sources of the libraries.
+    pub fn libraries(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        self.libraries.values().map(Vec::as_slice)
+    }
+
+    /// Returns the parcels that must go back, each with its database and key. The newest comes first,
+    /// which restores the order of the elements. A moved element is in its destination already.
+    pub(super) fn parcels(&self) -> impl Iterator<Item = (u8, &[u8], &Parcel)> {
+        let parcels = self.parcels.values().rev();
+        parcels.filter_map(|(database, parcel)| match parcel {
+            Parcel::List(popped) => Some((*database, &popped.key[..], parcel)),
+            Parcel::SortedSet(popped) => Some((*database, &popped.key[..], parcel)),
+            Parcel::Moved(_) => None,
+        })
+    }
+
+    /// Returns true if an entry becomes a key of the file.
+    pub(super) fn is_exported(&self, database: u8, entry: &Entry) -> bool {
+        self.contents.has_keys && database < DATABASE_COUNT && !entry.is_expired(self.time_ms)
+    }
+
+    pub(super) fn counts(&self, database: u8) -> Counts {
+        self.counts[usize::from(database)]
+    }
+
+    pub(super) fn contents(&self) -> Contents {
+        self.contents
+    }
+
+    pub(super) fn time_ms(&self) -> u64 {
+        self.time_ms
+    }
+
+    fn add(&mut self, database: u8, entry: &Entry) {
+        if database == SYSTEM_DATABASE {
+            self.add_library(entry);
+            self.add_parcel(entry);
+        }
+        if !self.is_exported(database, entry) {
+            return;
+        }
+        let counts = &mut self.counts[usize::from(database)];
+        counts.keys += 1;
+        counts.expiries += u64::from(entry.expire_at().is_some());
+        let affected = match &entry.value {
+            Value::Hash(_) if entry.value.next_expiry(self.time_ms).is_some() => {
+                &mut self.field_expiries
+            }
+            Value::Stream(stream) if has_active_times(stream) => &mut self.active_times,
+            _ => return,
+        };
+        let first = || Affected {
+            key_count: 0,
+            example: (database, entry.key.to_vec()),
+        };
+        affected.get_or_insert_with(first).key_count += 1;
+    }
+
+    fn add_library(&mut self, entry: &Entry) {
+        if self.contents.has_libraries
+            && let Some((name, record)) = tables::LIBRARIES.record(entry)
+            && let Some(source) = source_in(&record)
+        {
+            self.libraries.insert(name.to_vec(), source.to_vec());
+        }
+    }
+
+    fn add_parcel(&mut self, entry: &Entry) {
+        if self.contents.has_keys
+            && self.contents.has_parcels
+            && let Some((wait, bytes)) = tables::WAITS.record(entry)
+            && let Some(record) = Record::decode(&bytes)
+            && record.database < DATABASE_COUNT
+            && let Some(parcel) = record.parcel
+        {
+            self.parcels
+                .insert(wait.to_vec(), (record.database, parcel));
+        }
+    }
+}
+
+impl std::fmt::Display for Affected {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        const SHOWN_BYTES_MAX: usize = 100;
+        let (database, name) = &self.example;
+        let name = name[..name.len().min(SHOWN_BYTES_MAX)].escape_ascii();
+        write!(formatter, "\"{name}\" in database {database}")?;
+        match self.key_count - 1 {
+            0 => Ok(()),
+            1 => write!(formatter, " and 1 other key"),
+            others => write!(formatter, " and {others} other keys"),
+        }
+    }
+}
+
+/// Returns true if a consumer's last delivery was not at the time of its last request. Redis assumes
+/// that it was, if the file does not say.
+fn has_active_times(stream: &Stream) -> bool {
+    let groups = stream.groups();
+    groups.iter_from(0).any(|(_, group)| {
+        let mut consumers = groups.consumers(groups.consumer_places(group.number));
+        consumers.any(|(_, _, consumer)| consumer.active_ms != Some(consumer.seen_ms))
+    })
+}

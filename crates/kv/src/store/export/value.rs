@@ -1,0 +1,76 @@
+//! Writes the value of each type into a file.
+
+use rdb::{ConsumerHead, FileWriter, GroupHead, KeyHead, PendingEntry, StreamState};
+
+use crate::data::values::stream::{Group, Groups, StreamId};
+use crate::data::{Stream, Value};
+
+/// Writes a key, without the hash fields that have expired at `time_ms`.
+pub(super) fn write(file: &mut FileWriter<'_>, key: KeyHead<'_>, value: &Value, time_ms: u64) {
+    match value {
+        Value::String(string) => {
+            file.string(key, string.length());
+            string.for_each_slice(0..string.length(), |_, slice| file.extend(slice));
+        }
+        Value::List(list) => file.list(key, list.len(), list.range(0..list.len())),
+        Value::Set(set) => file.set(key, set.len(), set.iter()),
+        Value::SortedSet(zset) => file.sorted_set(key, zset.len(), zset.iter().rev()),
+        Value::Hash(hash) => {
+            let hash = hash.at(time_ms);
+            let fields = hash.iter();
+            let fields = fields.map(|(name, value)| (name, value, hash.expiry(name)));
+            file.hash(key, hash.len(), value.next_expiry(time_ms), fields);
+        }
+        Value::Stream(stream) => write_stream(file, key, stream),
+    }
+}
+
+fn write_stream(file: &mut FileWriter<'_>, key: KeyHead<'_>, stream: &Stream) {
+    let (counters, groups) = (stream.counters(), stream.groups());
+    let entries = || {
+        let entries = stream.range(0..stream.len());
+        entries.map(|(id, fields)| (to_rdb(id), fields.iter().collect()))
+    };
+    let state = StreamState {
+        last_id: to_rdb(counters.last_id),
+        max_deleted_id: to_rdb(counters.last_deleted),
+        entries_added: counters.entries_added,
+    };
+    file.stream(key, entries, state, groups.len());
+    for (name, group) in groups.iter_from(0) {
+        write_group(file, groups, name, group);
+    }
+}
+
+fn write_group(file: &mut FileWriter<'_>, groups: &Groups, name: &[u8], group: Group) {
+    let consumers = groups.consumers(groups.consumer_places(group.number));
+    let head = GroupHead {
+        name,
+        last_id: to_rdb(group.last_id),
+        entries_read: group.entries_read,
+        consumer_count: consumers.len(),
+    };
+    let pending = groups.pending(groups.pending_places(group.number, StreamId::MIN, StreamId::MAX));
+    let pending = pending.map(|(_, id, delivery)| PendingEntry {
+        id: to_rdb(id),
+        delivered_ms: delivery.time_ms,
+        deliveries: delivery.count,
+    });
+    file.group(head, pending);
+    for (_, name, consumer) in consumers {
+        let head = ConsumerHead {
+            name,
+            seen_ms: consumer.seen_ms,
+            active_ms: consumer.active_ms,
+        };
+        let owned = groups.owned_places(group.number, consumer.number, StreamId::MIN);
+        file.consumer(head, groups.owned(owned).map(to_rdb));
+    }
+}
+
+fn to_rdb(id: StreamId) -> rdb::StreamId {
+    rdb::StreamId {
+        ms: id.time_ms(),
+        sequence: id.sequence(),
+    }
+}

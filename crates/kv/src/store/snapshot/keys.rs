@@ -1,0 +1,53 @@
+//! Reads the keys of a snapshot without building a store, for tools that have little memory.
+
+use super::block::{DecodedBlock, OpenEntry};
+use super::loader::LoadError;
+use crate::data::{Entry, Pool};
+use crate::system::SYSTEM_DATABASE;
+
+/// Decodes the blocks of a snapshot in order, and keeps only a value that continues in the next.
+#[derive(Debug, Default)]
+pub struct KeyReader {
+    open: Option<OpenEntry>,
+}
+
+/// The keys that end in one block.
+#[derive(Debug)]
+pub struct BlockKeys {
+    database: u8,
+    entries: Vec<Entry>,
+}
+
+impl KeyReader {
+    /// Decodes the next block.
+    pub fn block(&mut self, block: &[u8]) -> Result<BlockKeys, LoadError> {
+        let block = DecodedBlock::new(block)?;
+        let (database, mut entries) = (block.database, block.entries);
+        if database > SYSTEM_DATABASE {
+            return Err(LoadError::Database { database });
+        }
+        match (self.open.take(), block.continuation) {
+            (None, None) => self.open = block.open,
+            (Some(open), Some(pieces)) => {
+                if let Some(entry) = open.resume(&pieces, &mut self.open, &mut Pool::default())? {
+                    entries.insert(0, entry);
+                    self.open = block.open;
+                }
+            }
+            _ => return Err(LoadError::Malformed),
+        }
+        Ok(BlockKeys { database, entries })
+    }
+
+    /// Fails if the last block ends within a value.
+    pub fn finish(self) -> Result<(), LoadError> {
+        self.open.map_or(Ok(()), |_| Err(LoadError::Malformed))
+    }
+}
+
+impl BlockKeys {
+    /// Returns the entries, each with its database.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (u8, &Entry)> {
+        self.entries.iter().map(|entry| (self.database, entry))
+    }
+}
