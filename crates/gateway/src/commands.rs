@@ -31,6 +31,7 @@ mod persistence;
 mod prelude;
 mod pubsub;
 mod quorate;
+mod replication;
 mod reply;
 mod scripting;
 mod sentinel;
@@ -89,6 +90,7 @@ pub static COMMANDS: CommandTable = kv::DATA_COMMANDS.extended(&[
     persistence::ROWS,
     pubsub::ROWS,
     quorate::ROWS,
+    replication::ROWS,
     scripting::ROWS,
     sentinel::ROWS,
     server::ROWS,

@@ -225,9 +225,11 @@ impl Node<'_> {
         self.start(client, run, &request)
     }
 
-    /// Lets an empty request use up CLIENT REPLY SKIP, as in Redis.
+    /// Lets an empty request count as a sign of life and use up CLIENT REPLY SKIP, as in Redis.
     fn skip_nothing(&mut self, client: ClientId, run: &Run) {
+        let now_us = self.gateway.now.mono_us;
         let session = self.session(client);
+        session.active_us = now_us;
         if run.target == Target::Undecided && !session.has_run_in_flight() {
             session.reply_mode.begin();
             session.reply_mode.end();
@@ -359,7 +361,8 @@ impl Node<'_> {
             }
             _ => store.is_paused_as_write(spec, args),
         };
-        session.is_paused = writes || !pause.writes_only;
+        // A replica's acknowledgements must arrive during a pause.
+        session.is_paused = writes || !(pause.writes_only || session.is_attached);
         session.is_paused
     }
 

@@ -19,6 +19,7 @@
 //! | `node` | the gateway's state |
 //! | `eviction` | reports of reads, and the leader's victims, under an LRU or LFU policy |
 //! | `blocked/` | clients that wait for keys, streams, copies or a deferred command |
+//! | `attached/` | Redis replicas of this node: their copies, and the stream of changes |
 //! | `watch/` | subscribers, monitors, client-side caches, and the events of a Sentinel |
 //! | `users/` | confirmations of logins, and the users of this node's files |
 //! | `stats/` | counters, latencies and the slow log |
@@ -35,6 +36,7 @@
 //! leader. `UNCERTAIN`: it may have; it was handed over, and the deadline passed. `DISKFULL`: it did
 //! not; the leader refused the only copy.
 
+mod attached;
 mod blocked;
 mod client;
 mod commands;
@@ -53,6 +55,7 @@ mod turn;
 mod users;
 mod watch;
 
+pub use attached::{FullCopy, Recording};
 pub use blocked::RECEIPT_BYTES_MAX;
 pub use client::{
     AFTER_ENTRY, BACKUP_PIECE_BYTES_MAX, BackupAnswer, BackupRequest, BackupStep, ClientId,

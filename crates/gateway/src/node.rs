@@ -11,6 +11,7 @@ use kv::{CommandId, CommandTable, MemoryRoom, PausedCommand};
 use raft::{NodeId, Random};
 use resp::Encoder;
 
+use crate::attached::AttachedReplicas;
 use crate::blocked::{BlockedClients, Blocking};
 use crate::client::{BackupRequest, ClientId, HostStats, Shutdown};
 use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
@@ -52,6 +53,7 @@ pub struct Gateway {
     pub(crate) access: Access,
     pub(crate) sessions: Sessions,
     pub(crate) watchers: Watchers,
+    pub(crate) attached: AttachedReplicas,
     /// The values that this node's configuration gives for settings of the cluster.
     cluster_settings: Vec<ClusterSetting>,
     /// The connections to peers, for CLUSTER LINKS.
@@ -134,6 +136,7 @@ impl Gateway {
             access: Access::default(),
             sessions: Sessions::default(),
             watchers: Watchers::new(commands, settings.tracked_keys_max),
+            attached: AttachedReplicas::default(),
             cluster_settings: Vec::new(),
             links: BTreeMap::new(),
             outbox: Outbox::new(config.node, config.incarnation, patience_us),

@@ -76,6 +76,8 @@ pub(crate) struct Session {
     pub(crate) tracker: Option<Box<Tracker>>,
     /// The client has sent MONITOR.
     pub(crate) is_monitor: bool,
+    /// The client has sent SYNC or PSYNC.
+    pub(crate) is_attached: bool,
     /// The client has sent READONLY while this node was a follower.
     pub(crate) is_replica_connection: bool,
     /// The read index for which the next request waits before it is refused.

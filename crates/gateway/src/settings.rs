@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use group::Config;
+use kv::export::Target;
 use kv::{CommandId, Setting};
 
 use crate::session::output_limits::{ClassLimits, OutputLimits};
@@ -37,6 +38,8 @@ pub(crate) struct Settings {
     pub(crate) tracked_keys_max: usize,
     /// `client-output-buffer-limit`: the unread output at which clients are disconnected.
     pub(crate) class_limits: ClassLimits,
+    /// `rdb-target`: the format of the copies for Redis replicas. With `None`, each client's word decides.
+    pub(crate) rdb_target: Option<Target>,
     /// Hints that were set, by name. They have no effect.
     pub(crate) hints: BTreeMap<&'static str, String>,
     /// `feature-level-max`: the highest feature level to which this node raises the cluster while it
@@ -70,6 +73,7 @@ impl Default for Settings {
             acl_log_entries_max: 128,
             tracked_keys_max: 1_000_000,
             class_limits: ClassLimits::new(OutputLimits::new(usize::MAX)),
+            rdb_target: None,
             hints: BTreeMap::new(),
             feature_level_max: 0,
         }

@@ -1,5 +1,6 @@
 //! The gateway's steps in a turn of its replica: deadlines, handing work to the group, and taking its results.
 
+mod attached;
 mod settings;
 mod shell;
 pub(crate) mod steps;
@@ -112,7 +113,9 @@ impl Gateway {
     /// Returns true if requests can start or resume without new input.
     #[inline]
     pub fn has_work(&self) -> bool {
-        !self.sessions.runnable().is_empty() || self.reads.has_resumable_run()
+        !self.sessions.runnable().is_empty()
+            || self.reads.has_resumable_run()
+            || self.attached.has_work(&self.sessions)
     }
 
     /// Returns true during CLIENT PAUSE.
@@ -272,6 +275,8 @@ impl Node<'_> {
         self.gateway.watchers.tracking.invalidate_all();
         self.end_entry(true);
         self.gateway.sessions.close_where(Session::is_subscribed);
+        let (attached, sessions) = (&mut self.gateway.attached, &mut self.gateway.sessions);
+        attached.end_stream(sessions, "this node has installed a snapshot");
     }
 
     /// Answers the blocked clients whose deadline has passed.

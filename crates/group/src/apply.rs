@@ -46,6 +46,28 @@ impl Group {
         self.machine.store.begin_turn(steps);
     }
 
+    /// Returns the recorded changes, as commands for Redis replicas.
+    pub fn take_changes(&mut self) -> Result<Vec<u8>, kv::ChangesLost> {
+        self.machine.store.take_changes()
+    }
+
+    /// Records changes from this entry on, with or without the expiries of hash fields. `None` stops it.
+    /// For a new reader, the changes begin with SELECT.
+    pub fn record_changes(
+        &mut self,
+        has_field_times: Option<bool>,
+        bytes_max: usize,
+        has_new_reader: bool,
+    ) {
+        let store = &mut self.machine.store;
+        store.record_changes(has_field_times.is_some());
+        store.record_field_times(has_field_times == Some(true));
+        store.limit_changes(bytes_max);
+        if has_new_reader {
+            store.restart_changes();
+        }
+    }
+
     /// Advances the log's time, and applies an entry that is not a batch. For a batch, returns its header and
     /// the decision about it. The records of an admitted batch are then in `entry`.
     pub fn begin_entry(

@@ -21,6 +21,13 @@ impl Target {
         Target::Valkey9,
     ];
 
+    /// Finds a target by its [`Target::name`].
+    #[must_use]
+    pub fn named(name: &str) -> Option<Target> {
+        let mut targets = Target::ALL.into_iter();
+        targets.find(|target| target.name().eq_ignore_ascii_case(name))
+    }
+
     /// Returns the name by which users choose the target.
     #[must_use]
     pub fn name(self) -> &'static str {

@@ -19,6 +19,7 @@
 //! | `replica/turn` | passes batches and reads to the group, and committed entries back |
 //! | `replica/stage` | pauses and resumes a long command |
 //! | `replica/early_reads` | finds the reads that may pass a paused command |
+//! | `replica/attached` | passes copies and changes to Redis replicas |
 //! | `replica/{clients,snapshots,sources,stop}` | the shell's other calls |
 //! | `output`, `apply_position` | the shell's work, and its view of the entry that is being applied |
 //! | [`inspect`] | decodes batches for tools and checkers |
@@ -38,8 +39,9 @@ mod replica;
 
 pub use gateway::{
     ACL_REASONS, AFTER_ENTRY, BACKUP_PIECE_BYTES_MAX, Backlog, BackupAnswer, BackupRequest,
-    BackupStep, COMMANDS, ClientId, ClientInfo, ClientPort, ClusterSetting, HostStats, Latencies,
-    Metrics, NodeParameter, OutputLimits, RECEIPT_BYTES_MAX, Shutdown, Traffic, UserNews, Witness,
+    BackupStep, COMMANDS, ClientId, ClientInfo, ClientPort, ClusterSetting, FullCopy, HostStats,
+    Latencies, Metrics, NodeParameter, OutputLimits, RECEIPT_BYTES_MAX, Shutdown, Traffic,
+    UserNews, Witness,
 };
 pub use gateway::{SentStep, SourceWrites, Step, StepOutcome};
 pub use group::entry::features::{FeatureLevelError, FeatureLevels};

@@ -1,6 +1,6 @@
 //! The output of a turn. [`crate::Replica::drain`] fills it, and the shell carries it out.
 
-use gateway::{BackupRequest, ClientId, Gateway, Shutdown, Witness};
+use gateway::{BackupRequest, ClientId, FullCopy, Gateway, Shutdown, Witness};
 use group::admission::Refused;
 use group::{Applied, Group, Membership, PeerMessage, Snapshot, Write};
 use raft::{NodeId, ReadEntries, SendSnapshot};
@@ -24,6 +24,9 @@ pub struct Output {
     pub send_snapshots: Vec<SendSnapshot>,
     /// Requests for snapshot files. [`crate::Replica::answer_backup`] answers each.
     pub backups: Vec<BackupRequest>,
+    /// Copies to write in the background. Pass each piece to [`crate::Replica::copy_produced`], and then
+    /// call [`crate::Replica::copy_ended`].
+    pub copies: Vec<FullCopy>,
     /// Clients that have output to be written.
     pub flush: Vec<ClientId>,
     /// Clients to disconnect once their output is written.
@@ -68,6 +71,7 @@ impl Output {
         self.snapshot = None;
         self.send_snapshots.clear();
         self.backups.clear();
+        self.copies.clear();
         self.flush.clear();
         self.close.clear();
         self.resumed.clear();

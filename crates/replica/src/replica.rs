@@ -1,5 +1,6 @@
 //! The replica, and the inputs and questions of its shell.
 
+mod attached;
 mod clients;
 mod early_reads;
 mod snapshots;

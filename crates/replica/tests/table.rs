@@ -52,7 +52,7 @@ fn is_newer(since: &str) -> bool {
 }
 
 /// Commands that Redis 7.0 does not have, though their rows name no later version.
-const NOT_IN_REDIS_7_0: [&str; 21] = [
+const NOT_IN_REDIS_7_0: [&str; 22] = [
     "debug|digest",
     "debug|digest-value",
     "debug|help",
@@ -63,6 +63,7 @@ const NOT_IN_REDIS_7_0: [&str; 21] = [
     "quorate|backup",
     "quorate|add-node",
     "quorate|demote",
+    "quorate|drain",
     "quorate|follow",
     "quorate|help",
     "quorate|join",

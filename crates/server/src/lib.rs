@@ -26,6 +26,7 @@
 //!   execute without locks.
 //! - The **disk thread** (`disk`) owns the log and batches the writes that arrive during a sync.
 //! - The **snapshot threads** (`snapshots`) write, send and receive snapshots.
+//! - A **copy thread** (`reactor::copies`) writes an RDB file for each client that has sent SYNC.
 //! - The **admin thread** (`admin`) serves the status page, /metrics, /healthz and /readyz.
 //! - The **crash marker** (`crash_marker`) records which entry the replica is applying.
 //! - A **link thread** (`follow`) runs on the leader for each server that the cluster follows.

@@ -19,7 +19,7 @@ pub(super) enum ClientType {
     PubSub,
     /// A Redis master. There is none: nodes talk on other connections.
     Master,
-    /// A Redis replica. There is none either.
+    /// A Redis replica, or a tool that has asked for a copy.
     Replica,
 }
 
@@ -36,6 +36,7 @@ impl ClientType {
 
     pub(super) fn of(session: &Session) -> Self {
         match session.subscription_count() + session.shard_channels.len() {
+            _ if session.is_attached => ClientType::Replica,
             0 => ClientType::Normal,
             _ => ClientType::PubSub,
         }
@@ -142,6 +143,7 @@ fn flags(session: &Session) -> String {
     let tracker = session.tracker.as_deref();
     let facts = [
         (session.is_monitor, 'O'),
+        (session.is_attached, 'S'),
         (ClientType::of(session) == ClientType::PubSub, 'P'),
         (session.multi().is_some(), 'x'),
         (session.is_blocked(), 'b'),

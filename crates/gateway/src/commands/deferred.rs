@@ -9,7 +9,7 @@ use crate::client::ClientId;
 use crate::node::{Gateway, Node};
 use crate::session::blocked::{Awaited, Blocked, Deadline, Deferred};
 
-use super::{member_changes, persistence, scripting, subscriber_counts};
+use super::{member_changes, persistence, replication, scripting, subscriber_counts};
 
 impl Gateway {
     /// Makes an idle connection wait for the answer to a command.
@@ -143,6 +143,7 @@ impl Node<'_> {
                 member_changes::poll(self, goal, answer, overdue_ms, out)
             }
             Awaited::Kill(script) => scripting::poll_kill(self, script, overdue_ms, out),
+            Awaited::Drain(drain) => replication::poll_drain(self, client, drain, is_overdue, out),
             Awaited::Subscribers(ref tally) => {
                 subscriber_counts::poll(self, deferred, tally, is_overdue, out)
             }

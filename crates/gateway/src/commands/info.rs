@@ -15,6 +15,7 @@ use super::cluster::{is_standalone, shard_name};
 use super::memory::{client_bytes, percentage};
 use super::persistence;
 use super::prelude::*;
+use super::replication;
 use super::sentinel::reports;
 use super::server::{REDIS_VERSION, connected_followers, is_leader, peers, replica_offset};
 
@@ -315,7 +316,8 @@ fn replication(node: &Node, fields: &mut Fields) {
         _ if super::following::replication(node, fields) => {}
         _ if is_standalone(node) => {
             fields.add("role", "master");
-            fields.add("connected_slaves", 0);
+            fields.add("connected_slaves", replication::replica_count(node));
+            replication::info_replicas(node, 0, fields);
         }
         true => followers(node, fields),
         false => link_to_leader(node, fields),
@@ -336,12 +338,15 @@ fn followers(node: &Node, fields: &mut Fields) {
     let followers = connected_followers(node);
     let is_good = |member: &&&Member| member.is_alive && !member.needs_snapshot;
     fields.add("role", "master");
-    fields.add("connected_slaves", followers.len());
+    fields.add(
+        "connected_slaves",
+        followers.len() + replication::replica_count(node),
+    );
     fields.add(
         "min_slaves_good_slaves",
         followers.iter().filter(is_good).count(),
     );
-    for (place, member) in followers.into_iter().enumerate() {
+    for (place, member) in followers.iter().enumerate() {
         let (host, port) = host_and_port(&member.client_addr);
         let state = match member.needs_snapshot {
             true => "send_bulk",
@@ -353,6 +358,7 @@ fn followers(node: &Node, fields: &mut Fields) {
             format_args!("ip={host},port={port},state={state},offset={offset},lag={lag}"),
         );
     }
+    replication::info_replicas(node, followers.len(), fields);
 }
 
 fn link_to_leader(node: &Node, fields: &mut Fields) {
@@ -376,7 +382,8 @@ fn link_to_leader(node: &Node, fields: &mut Fields) {
     fields.add("slave_priority", 100);
     fields.add("slave_read_only", 0);
     fields.add("replica_announced", 1);
-    fields.add("connected_slaves", 0);
+    fields.add("connected_slaves", replication::replica_count(node));
+    replication::info_replicas(node, 0, fields);
 }
 
 fn cpu(node: &Node, fields: &mut Fields) {

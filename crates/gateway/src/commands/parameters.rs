@@ -8,6 +8,7 @@
 
 use std::borrow::Cow;
 
+use kv::export::Target;
 use kv::number::parse_size;
 use kv::{SCRIPT_STEPS_MAX, Setting};
 
@@ -350,6 +351,22 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     }),
     configured("protected-mode", "yes"),
     shared(&kv::CONFIRM_BLOCKING_POPS),
+    settable(
+        "rdb-target",
+        |node| {
+            let target = node.gateway.settings.rdb_target;
+            target.map_or("auto", Target::name).into()
+        },
+        |settings, text| {
+            let name = String::from_utf8_lossy(text);
+            settings.rdb_target = Target::named(&name);
+            if settings.rdb_target.is_some() || name.eq_ignore_ascii_case("auto") {
+                return Ok(());
+            }
+            let names = Target::ALL.map(Target::name).join(", ");
+            Err(format!("argument(s) must be one of the following: auto, {names}").into())
+        },
+    ),
     shared(&kv::REDIS_MODE),
     hint("repl-backlog-size", "1048576", Unit::Bytes),
     fixed("replica-announce-ip", announced_host),

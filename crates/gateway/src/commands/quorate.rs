@@ -38,6 +38,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "id [FORCE]",
         )
         .session(&deferred(change_members)),
+    super::replication::DRAIN,
     data_row("quorate", "follow"),
     subcommand(753, "quorate", "help", 2)
         .in_group(Group::Cluster, "7.0.0")

@@ -9,9 +9,7 @@ use raft::{NodeId, Role};
 use crate::client::Shutdown;
 
 use super::prelude::*;
-
-const READ_INSTEAD: &str =
-    "nodes replicate through the log of their cluster; read the data with SCAN and GET";
+use super::replication;
 
 /// Begins the row of a command of this file.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -73,18 +71,6 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
         )
         .session(&alone(shutdown)),
-    row(468, "sync", 1, "1.0.0")
-        .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
-        .docs("Copies the data set to a replica, the old way.", "O(1)", "")
-        .refused(READ_INSTEAD),
-    row(469, "psync", -3, "2.8.0")
-        .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
-        .docs(
-            "Copies the data set to a replica.",
-            "O(1)",
-            "replicationid offset",
-        )
-        .refused(READ_INSTEAD),
     row(470, "failover", -1, "6.2.0")
         .flags(&[ADMIN, NOSCRIPT, STALE])
         .docs(
@@ -169,7 +155,7 @@ fn role(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_
         out.array(3);
         out.bulk(b"master");
         out.integer(node.group.consensus().commit.0 as i64);
-        out.array(replicas.len());
+        out.array(replicas.len() + replication::replica_count(node));
         for member in replicas {
             let (host, port) = host_and_port(&member.client_addr);
             out.array(3);
@@ -177,6 +163,7 @@ fn role(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_
             out.bulk_i64(i64::from(port));
             out.bulk_i64(replica_offset(node, member) as i64);
         }
+        replication::role_replicas(node, out);
         return;
     }
     let is_connected = node.group.consensus().leader.is_some();

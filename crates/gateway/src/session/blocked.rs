@@ -36,6 +36,17 @@ pub(crate) enum Awaited {
     Kill(PausedCommand),
     /// PUBSUB waits for the other nodes.
     Subscribers(Tally),
+    /// QUORATE DRAIN waits for writes, and then for Redis replicas.
+    Drain(Drain),
+}
+
+/// The steps of QUORATE DRAIN.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Drain {
+    /// This node's batches must be applied, up to the one with this number at most.
+    Writes(u64),
+    /// The replicas must acknowledge this offset.
+    Replicas(u64),
 }
 
 /// The time at which a wait ends.

@@ -99,6 +99,11 @@ impl OutputLimits {
         }
     }
 
+    /// Returns the hard limit.
+    pub(crate) fn bytes_max(self) -> usize {
+        self.bytes_max
+    }
+
     /// Returns true if a client has been above the soft limit for too long.
     pub fn is_too_slow(self, above_us: u64) -> bool {
         above_us >= self.soft_us

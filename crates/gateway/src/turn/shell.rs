@@ -26,6 +26,7 @@ impl Gateway {
     pub fn client_disconnected(&mut self, client: ClientId) {
         self.watchers.stop_watching(&mut self.sessions, client);
         self.blocked.abandon(&mut self.sessions, client);
+        self.attached.remove(client);
         if let Some(mut session) = self.sessions.remove(client) {
             self.watchers.pubsub.remove_client(client, &mut session);
             self.blocked.keys.pops.remove_client(client);

@@ -308,6 +308,7 @@ const DANGEROUS: &[&str] = &[
     "quit",
     "sync",
     "psync",
+    "replconf",
     "monitor",
     "subscribe",
     "psubscribe",

@@ -49,6 +49,9 @@ impl Replica {
         if !self.is_within_entry() {
             output.snapshot = self.group.cut_snapshot();
         }
+        if self.gateway.has_attached() {
+            self.serve_attached(output);
+        }
         output.membership = self.group.refresh_membership();
         self.node().poll_deferred();
         output.collect(&mut self.gateway, &mut self.group);

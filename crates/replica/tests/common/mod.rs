@@ -119,6 +119,8 @@ pub struct Node {
     pub receipt: Option<Vec<u8>>,
     /// The snapshot being written.
     pub writing: Option<Snapshot>,
+    /// The copies for Redis replicas that no test has written yet.
+    pub copies: Vec<replica::FullCopy>,
     /// No snapshot becomes durable while set.
     pub snapshots_stalled: bool,
     /// How many snapshots became durable, and how many of others were installed.
@@ -520,6 +522,7 @@ impl World {
             replica.snapshot_written(now, meta, bytes);
             busy = true;
         }
+        node.copies.append(&mut output.copies);
         node.witnesses.append(&mut output.witnesses);
         node.unwritten.extend(output.flush.drain(..));
         for client in std::mem::take(&mut node.unwritten) {
@@ -748,6 +751,7 @@ impl Node {
             stored: None,
             receipt: None,
             writing: None,
+            copies: Vec::new(),
             snapshots_stalled: false,
             snapshots_taken: 0,
             snapshots_installed: 0,

@@ -16,6 +16,7 @@
 //! node does not take its own delay for the leader's silence.
 
 mod clients;
+mod copies;
 mod snapshots;
 
 use std::io;
@@ -30,6 +31,7 @@ use rustix::io::Errno;
 use tracing::{error, info, warn};
 
 pub(crate) use self::clients::Clients;
+pub(crate) use self::copies::Copies;
 use self::snapshots::SnapshotState;
 use crate::config::reload::Reload;
 use crate::config::user_files::UserFiles;
@@ -109,6 +111,7 @@ pub(crate) struct Parts {
     pub(crate) links: Links,
     pub(crate) disk: Disk,
     pub(crate) snapshots: Snapshots,
+    pub(crate) copies: Copies,
     pub(crate) renewal: Renewal,
     pub(crate) reload: Option<Reload>,
     pub(crate) signals: Option<Signals>,
@@ -354,6 +357,7 @@ impl Reactor {
         }
         self.completions = completions;
         self.complete_snapshots(now);
+        self.parts.copies.receive(&mut self.parts.replica, now);
         Ok(())
     }
 
@@ -446,6 +450,9 @@ impl Reactor {
         }
         let shutdown = output.shutdown.take();
         self.carry_out_snapshots(now);
+        for copy in self.output.copies.drain(..) {
+            self.parts.copies.start(copy);
+        }
         if let Some(shutdown) = shutdown {
             info!("asked to stop by a SHUTDOWN command");
             let patience = match shutdown.now {

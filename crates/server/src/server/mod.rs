@@ -48,7 +48,7 @@ use crate::peer::handshake::{
 use crate::peer::{PeerSettings, Peers};
 use crate::ports::listener::{self, Listener, LocalListener};
 use crate::ports::tls::{CertificateMetrics, NodeTls, Renewal};
-use crate::reactor::{Clients, Parts, Reactor, Stopper};
+use crate::reactor::{Clients, Copies, Parts, Reactor, Stopper};
 use crate::snapshots::{SnapshotSettings, Snapshots};
 use crate::status::progress;
 use crate::status::{Observer, Published};
@@ -273,6 +273,7 @@ impl Server {
         )
         .map_err(ServeError::system("start the thread for snapshots"))?;
         let stopper = Stopper::new(Arc::clone(&waker));
+        let copies = Copies::new(Arc::clone(&waker));
         let signals = match options.has_signals {
             true => Some(install_signals(&poll)?),
             false => None,
@@ -336,6 +337,7 @@ impl Server {
             links,
             disk,
             snapshots,
+            copies,
             renewal: Renewal::start(config, certificate_metrics)
                 .map_err(ServeError::system("start the thread for certificates"))?,
             reload: options

@@ -150,6 +150,11 @@ pub(crate) struct SnapshotStatistics {
     pub(crate) damage_found: u64,
 }
 
+/// Gives the calling thread the priority of the snapshot threads.
+pub(crate) fn lower_priority() {
+    Writing::lower_priority();
+}
+
 /// Carries completions from the threads to the reactor.
 #[derive(Debug)]
 struct Outbox {

@@ -1,0 +1,487 @@
+//! The Redis replicas that are attached to this node: the master's side of Redis's replication.
+//!
+//! Such a replica is a client, not a member of the group. It gets a *copy* of the state as an RDB
+//! file, and then the *stream* of all later changes. Both are cut at the same boundary between two
+//! entries, so no change is missing or repeated. `redis-cli --rdb` takes only the copy.
+//!
+//! Every replica begins with a copy, because no stream is kept after its last replica has left.
+//! Nothing waits for a replica: one that falls too far behind is disconnected.
+
+mod copy;
+mod handshake;
+mod stream;
+
+use std::collections::BTreeMap;
+
+use group::Now;
+use kv::export::Target;
+use kv::{ChangesLost, Store};
+use raft::Random;
+use resp::{Encoder, Protocol};
+use tracing::{info, warn};
+
+use crate::client::ClientId;
+use crate::session::Sessions;
+use crate::session::output_limits::{Backlog, OutputLimits};
+
+use self::copy::Format;
+pub use self::copy::FullCopy;
+pub(crate) use self::handshake::Handshake;
+use self::stream::Stream;
+
+/// The unwritten output below which a replica gets more. The rest waits in the stream, or in the
+/// thread of its copy.
+const OUTPUT_BYTES_MAX: usize = 1 << 20;
+
+/// The most copies at a time. Each needs a thread, and keeps old values alive.
+const COPIES_MAX: usize = 4;
+
+/// The time after which a replica that neither reads nor speaks is dropped: Redis's `repl-timeout`.
+const TIMEOUT_US: u64 = 60_000_000;
+
+/// The interval of the empty lines that keep a replica waiting for its copy.
+const NEWLINE_INTERVAL_US: u64 = 1_000_000;
+
+const MIXED_RELEASES: &str = "ERR the other replicas of this node get the expiries of hash fields, \
+    which this one cannot hold; attach it to another node";
+
+/// The attached replicas, and the stream that they share.
+#[derive(Debug, Default)]
+pub(crate) struct AttachedReplicas {
+    /// The options of clients that have sent REPLCONF, but not yet SYNC or PSYNC.
+    handshakes: BTreeMap<ClientId, Handshake>,
+    replicas: BTreeMap<ClientId, Attached>,
+    stream: Stream,
+}
+
+#[derive(Debug)]
+struct Attached {
+    handshake: Handshake,
+    /// The client's address, for the log.
+    address: String,
+    /// True after PSYNC. A replica that has sent SYNC knows no offsets.
+    reports_offset: bool,
+    phase: Phase,
+    /// The time of the last step of its copy.
+    progress_us: u64,
+    /// The offset of its next byte of the stream. It is set when its copy begins, if changes follow.
+    next_offset: Option<u64>,
+    acknowledged: Option<Acknowledged>,
+    /// The time at which its unsent bytes exceeded the soft limit.
+    soft_since_us: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The copy waits for the end of an entry, or for the end of other copies.
+    Waiting,
+    /// The shell has the state, and has produced no byte yet.
+    Preparing,
+    Copying,
+    /// The whole copy is in the output. A replica finds a copy's end mark only at the end of a read,
+    /// so the stream waits for its first acknowledgement.
+    Copied,
+    Online,
+}
+
+/// A replica's last REPLCONF ACK.
+#[derive(Clone, Copy, Debug)]
+struct Acknowledged {
+    offset: u64,
+    at_us: u64,
+    /// A log index whose changes the replica has applied.
+    index: u64,
+    /// The end of the changes at this acknowledgement, and their index. A later one may reach it.
+    goal: (u64, u64),
+}
+
+/// The changes that the store must record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recording {
+    /// True if the replicas can hold the expiries of hash fields.
+    pub has_field_times: bool,
+}
+
+/// A replica as INFO and ROLE show it.
+#[derive(Debug)]
+pub(crate) struct ReplicaReport<'a> {
+    pub(crate) host: &'a str,
+    pub(crate) port: u16,
+    /// The phase, in Redis's words.
+    pub(crate) state: &'static str,
+    /// A log index whose changes it has applied.
+    pub(crate) index: u64,
+    /// The time since its last acknowledgement.
+    pub(crate) lag_seconds: u64,
+    /// The bytes of changes that it has not acknowledged.
+    pub(crate) pending_bytes: u64,
+}
+
+impl AttachedReplicas {
+    /// Returns the options of a client, for REPLCONF to change.
+    pub(crate) fn handshake(&mut self, client: ClientId) -> &mut Handshake {
+        self.handshakes.entry(client).or_default()
+    }
+
+    /// Queues a client for a copy.
+    pub(crate) fn attach(&mut self, client: ClientId, address: &str, is_psync: bool, now: Now) {
+        let handshake = self.handshakes.remove(&client).unwrap_or_default();
+        self.replicas.entry(client).or_insert(Attached {
+            handshake,
+            address: address.to_owned(),
+            reports_offset: is_psync,
+            phase: Phase::Waiting,
+            progress_us: now.mono_us,
+            next_offset: None,
+            acknowledged: None,
+            soft_since_us: None,
+        });
+    }
+
+    /// Forgets a client that has left.
+    pub(crate) fn remove(&mut self, client: ClientId) {
+        self.handshakes.remove(&client);
+        if let Some(replica) = self.replicas.remove(&client)
+            && replica.next_offset.is_some()
+        {
+            info!(replica = replica.address, "a Redis replica has left");
+        }
+    }
+
+    /// Appends the changes up to the entry `index` to the stream.
+    pub(crate) fn add_changes(
+        &mut self,
+        sessions: &mut Sessions,
+        changes: Result<Vec<u8>, ChangesLost>,
+        index: u64,
+    ) {
+        match changes {
+            Ok(bytes) => self.stream.add_changes(&bytes, index),
+            Err(_) => self.end_stream(sessions, "the changes of one turn were too large"),
+        }
+        if self.replicas.values().all(|it| it.next_offset.is_none()) {
+            self.stream.close();
+        }
+    }
+
+    /// Disconnects the replicas that have begun to follow the stream, because it has a gap.
+    pub(crate) fn end_stream(&mut self, sessions: &mut Sessions, reason: &str) {
+        self.drop_where(sessions, |_, replica| replica.next_offset.map(|_| reason));
+        self.stream.close();
+    }
+
+    /// Freezes the state for waiting replicas. The stream must hold all changes up to this state.
+    /// `chosen` is the setting `rdb-target`.
+    pub(crate) fn begin_copies(
+        &mut self,
+        sessions: &mut Sessions,
+        store: &Store,
+        chosen: Option<Target>,
+        random: &mut Random,
+        copies: &mut Vec<FullCopy>,
+    ) {
+        let is_copying = |it: &&Attached| matches!(it.phase, Phase::Preparing | Phase::Copying);
+        let room = COPIES_MAX - self.replicas.values().filter(is_copying).count();
+        let replicas = self.replicas.iter_mut();
+        let waiting = replicas.filter(|(_, replica)| replica.phase == Phase::Waiting);
+        for (&client, replica) in waiting.take(room) {
+            let mut format = Format::choose(&replica.handshake, chosen);
+            if !replica.handshake.is_copy_only {
+                let recording = self
+                    .stream
+                    .open(format.recording(), store.applied(), random);
+                if !format.follow(recording) {
+                    warn!(replica = replica.address, "{}", &MIXED_RELEASES[4..]);
+                    send(sessions, client, |out| out.error(MIXED_RELEASES));
+                    sessions.close(client);
+                    continue;
+                }
+                replica.next_offset = Some(self.stream.end());
+            }
+            if replica.reports_offset {
+                let reply = format!("+FULLRESYNC {} {}\r\n", self.stream.id(), self.stream.end());
+                send(sessions, client, |out| out.raw(reply.as_bytes()));
+            }
+            replica.phase = Phase::Preparing;
+            copies.push(FullCopy {
+                client,
+                address: replica.address.clone(),
+                frozen: store.freeze(),
+                contents: replica.handshake.contents(),
+                format,
+                end_mark: replica.handshake.has_eof.then(|| stream::new_id(random)),
+            });
+        }
+    }
+
+    /// Appends a piece of a copy to its client's output.
+    pub(crate) fn add_piece(
+        &mut self,
+        sessions: &mut Sessions,
+        client: ClientId,
+        piece: &[u8],
+        now: Now,
+    ) {
+        if let Some(replica) = self.replicas.get_mut(&client).filter(|_| !piece.is_empty()) {
+            (replica.phase, replica.progress_us) = (Phase::Copying, now.mono_us);
+            send(sessions, client, |out| out.raw(piece));
+        }
+    }
+
+    /// Ends a copy. A client whose copy is incomplete is disconnected.
+    pub(crate) fn end_copy(&mut self, sessions: &mut Sessions, client: ClientId, is_whole: bool) {
+        match self.replicas.get_mut(&client) {
+            Some(replica) if is_whole => replica.phase = Phase::Copied,
+            _ => {
+                self.replicas.remove(&client);
+                sessions.close(client);
+            }
+        }
+    }
+
+    /// Handles REPLCONF ACK.
+    pub(crate) fn acknowledge(&mut self, client: ClientId, offset: u64, now: Now) {
+        let Some(replica) = self.replicas.get_mut(&client) else {
+            return;
+        };
+        let (Some(next_offset), Phase::Copying | Phase::Copied | Phase::Online) =
+            (replica.next_offset, replica.phase)
+        else {
+            return;
+        };
+        let (offset, newest) = (offset.min(next_offset), self.stream.last_change());
+        let (index, goal) = match replica.acknowledged {
+            Some(last) if offset >= last.goal.0 => (last.goal.1, newest),
+            Some(last) => (last.index, last.goal),
+            None => (0, newest),
+        };
+        replica.acknowledged = Some(Acknowledged {
+            offset,
+            at_us: now.mono_us,
+            index,
+            goal,
+        });
+    }
+
+    /// Asks the replicas to acknowledge at once. Returns the offset that covers all changes so far.
+    pub(crate) fn ask_for_offsets(&mut self) -> u64 {
+        self.stream.ask_for_offsets();
+        self.stream.last_change().0
+    }
+
+    /// Moves the stream into the outputs that have room, and drops replicas that are too slow.
+    /// `is_current` is false while this node may lack committed entries.
+    pub(crate) fn feed(
+        &mut self,
+        sessions: &mut Sessions,
+        limits: OutputLimits,
+        now: Now,
+        is_current: bool,
+    ) {
+        // Without pings, a replica finds out that this node is cut off.
+        if is_current {
+            self.stream.ping(now);
+        }
+        let is_open = |client: &ClientId| sessions.find(*client).is_some_and(|it| !it.is_closing());
+        self.replicas.retain(|client, _| is_open(client));
+        for (&client, replica) in &mut self.replicas {
+            replica.advance(sessions, client, &self.stream, now);
+        }
+        let end = self.stream.end();
+        self.drop_where(sessions, |(unwritten_bytes, active_us), replica| {
+            let unsent_bytes = replica.next_offset.map_or(0, |offset| end - offset);
+            let unsent_bytes = unsent_bytes as usize + unwritten_bytes;
+            (replica.judge_backlog(unsent_bytes, limits, now)).or(replica.judge_silence(
+                unwritten_bytes,
+                active_us,
+                now,
+            ))
+        });
+        let offsets = self.replicas.values().filter_map(|it| it.next_offset);
+        self.stream.release(offsets.min().unwrap_or(end));
+    }
+
+    /// Returns true if a turn has anything to do here.
+    #[inline]
+    pub(crate) fn is_in_use(&self) -> bool {
+        !self.replicas.is_empty() || self.stream.recording().is_some()
+    }
+
+    /// Returns true if a replica has room for bytes of the stream.
+    #[inline]
+    pub(crate) fn has_work(&self, sessions: &Sessions) -> bool {
+        !self.replicas.is_empty()
+            && self.replicas.iter().any(|(client, replica)| {
+                replica.phase == Phase::Online
+                    && replica.next_offset != Some(self.stream.end())
+                    && has_room(sessions, *client)
+            })
+    }
+
+    /// Returns true if a client has room for a piece of its copy, or `None` if it needs no more.
+    pub(crate) fn wants_piece(&self, sessions: &Sessions, client: ClientId) -> Option<bool> {
+        let is_attached = self.replicas.contains_key(&client);
+        is_attached.then(|| has_room(sessions, client))
+    }
+
+    pub(crate) fn recording(&self) -> Option<Recording> {
+        self.stream.recording()
+    }
+
+    /// Returns true unless the changes of an entry up to `index` are missing from the stream.
+    pub(crate) fn has_changes_until(&self, index: u64) -> bool {
+        self.stream.recording().is_none() || self.stream.last_change().1 >= index
+    }
+
+    /// Counts the replicas that have acknowledged `offset`, and those that can but have not.
+    pub(crate) fn count_at(&self, offset: u64) -> (usize, usize) {
+        let replicas = self.replicas.values();
+        let reporting = replicas.filter(|it| it.reports_offset && !it.handshake.is_copy_only);
+        reporting.fold((0, 0), |(there, behind), it| match it.acknowledged {
+            Some(acknowledged) if acknowledged.offset >= offset => (there + 1, behind),
+            _ => (there, behind + 1),
+        })
+    }
+
+    /// Describes the replicas that follow the changes.
+    pub(crate) fn reports(&self, now: Now) -> impl Iterator<Item = ReplicaReport<'_>> {
+        let replicas = self.replicas.values();
+        let following = replicas.filter(|replica| !replica.handshake.is_copy_only);
+        following.map(move |replica| replica.report(self.stream.last_change(), now))
+    }
+
+    /// Disconnects each replica for which `judge` has a reason. It gets the session's unwritten bytes
+    /// and the time of its last input.
+    fn drop_where<'a>(
+        &mut self,
+        sessions: &mut Sessions,
+        mut judge: impl FnMut((usize, u64), &mut Attached) -> Option<&'a str>,
+    ) {
+        self.replicas.retain(|&client, replica| {
+            let session = sessions.find(client);
+            let facts = session.map_or((0, 0), |it| (it.output.pending().len(), it.active_us));
+            let reason = judge(facts, replica);
+            if let Some(reason) = reason {
+                warn!(
+                    replica = replica.address,
+                    "a Redis replica is disconnected, because {reason}; it can ask for a new copy"
+                );
+                sessions.close(client);
+            }
+            reason.is_none()
+        });
+    }
+}
+
+impl Attached {
+    /// Sends what the phase calls for.
+    fn advance(&mut self, sessions: &mut Sessions, client: ClientId, stream: &Stream, now: Now) {
+        let may_stream = !self.handshake.has_eof || self.acknowledged.is_some();
+        match self.phase {
+            Phase::Waiting | Phase::Preparing
+                if now.since_us(self.progress_us) >= NEWLINE_INTERVAL_US =>
+            {
+                self.progress_us = now.mono_us;
+                send(sessions, client, |out| out.raw(b"\n"));
+            }
+            Phase::Copied if self.handshake.is_copy_only => {
+                let session = sessions.find(client);
+                if session.is_some_and(|session| session.output.pending().is_empty()) {
+                    sessions.close(client);
+                }
+            }
+            Phase::Copied if may_stream => {
+                info!(replica = self.address, "a Redis replica follows this node");
+                self.phase = Phase::Online;
+            }
+            _ => {}
+        }
+        while self.phase == Phase::Online
+            && has_room(sessions, client)
+            && let Some(offset) = self.next_offset.filter(|offset| *offset < stream.end())
+        {
+            let bytes = stream.bytes_at(offset);
+            self.next_offset = Some(offset + bytes.len() as u64);
+            send(sessions, client, |out| out.raw(bytes));
+        }
+    }
+
+    /// Returns the reason to drop a replica that has too many unsent bytes.
+    fn judge_backlog(
+        &mut self,
+        unsent_bytes: usize,
+        limits: OutputLimits,
+        now: Now,
+    ) -> Option<&'static str> {
+        let is_too_slow = match limits.judge(unsent_bytes, false, true) {
+            // A copy is produced only as fast as it is read.
+            _ if self.next_offset.is_none() => false,
+            Backlog::TooLarge => true,
+            Backlog::Large => {
+                limits.is_too_slow(now.since_us(*self.soft_since_us.get_or_insert(now.mono_us)))
+            }
+            Backlog::Small | Backlog::Shrinking => {
+                self.soft_since_us = None;
+                false
+            }
+        };
+        is_too_slow.then_some("its unsent changes exceed client-output-buffer-limit")
+    }
+
+    /// Returns the reason to drop a replica that seems dead. While a replica loads its copy, it sends
+    /// empty lines.
+    fn judge_silence(
+        &self,
+        unwritten_bytes: usize,
+        active_us: u64,
+        now: Now,
+    ) -> Option<&'static str> {
+        let (since_us, reason) = match self.phase {
+            Phase::Copying if unwritten_bytes > 0 => {
+                (self.progress_us, "it does not read its copy")
+            }
+            Phase::Copied => (self.progress_us.max(active_us), "it has gone silent"),
+            Phase::Online if self.reports_offset => {
+                (self.progress_us.max(active_us), "it has gone silent")
+            }
+            _ => return None,
+        };
+        (now.since_us(since_us) > TIMEOUT_US).then_some(reason)
+    }
+
+    fn report(&self, (change_offset, change_index): (u64, u64), now: Now) -> ReplicaReport<'_> {
+        let host = self.address.rsplit_once(':').map_or("", |(host, _)| host);
+        let offset = self.acknowledged.map(|it| it.offset).or(self.next_offset);
+        ReplicaReport {
+            host: (self.handshake.host.as_deref()).unwrap_or(host.trim_matches(['[', ']'])),
+            port: self.handshake.port,
+            state: match self.phase {
+                Phase::Waiting | Phase::Preparing => "wait_bgsave",
+                Phase::Copying | Phase::Copied => "send_bulk",
+                Phase::Online => "online",
+            },
+            index: match self.acknowledged {
+                Some(it) if it.offset >= change_offset => change_index,
+                Some(it) => it.index,
+                None => 0,
+            },
+            lag_seconds: (self.acknowledged).map_or(0, |it| now.since_us(it.at_us) / 1_000_000),
+            pending_bytes: offset.map_or(0, |offset| change_offset.saturating_sub(offset)),
+        }
+    }
+}
+
+fn has_room(sessions: &Sessions, client: ClientId) -> bool {
+    let session = sessions.find(client);
+    session.is_some_and(|it| !it.is_closing() && it.output.pending().len() < OUTPUT_BYTES_MAX)
+}
+
+fn send(sessions: &mut Sessions, client: ClientId, write: impl FnOnce(&mut Encoder<'_>)) {
+    if let Some(session) = sessions.find_mut(client) {
+        write(&mut Encoder::new(
+            &mut session.output.buffer,
+            Protocol::Resp2,
+        ));
+        sessions.flush(client);
+    }
+}

@@ -1,0 +1,144 @@
+//! The copy that a replica gets first: an RDB file within the frame of Redis's replication.
+
+use std::ops::ControlFlow;
+
+use kv::Frozen;
+use kv::export::{Contents, Export, Sink, Survey, Target};
+use tracing::{info, warn};
+
+use super::{Handshake, Recording};
+use crate::client::ClientId;
+
+/// A state that a client has asked for. The shell calls [`FullCopy::write`] on another thread, and
+/// passes the pieces back.
+#[derive(Debug)]
+pub struct FullCopy {
+    pub(super) client: ClientId,
+    pub(super) address: String,
+    pub(super) frozen: Frozen,
+    pub(super) contents: Contents,
+    pub(super) format: Format,
+    /// The text before and after the file. Without it, the length comes first.
+    pub(super) end_mark: Option<String>,
+}
+
+/// The rule that selects a copy's target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    /// The data decides, because the file may be loaded anywhere.
+    Widest,
+    /// The replica decides. It gets no copy if it would lose an expiry.
+    Required(Target),
+    /// The operator has decided, and accepts the loss.
+    Chosen(Target),
+}
+
+impl FullCopy {
+    pub fn client(&self) -> ClientId {
+        self.client
+    }
+
+    /// Produces the bytes for the client. Breaks if the sink breaks, or after it has taken an error
+    /// reply. An empty piece only asks whether the client is still there.
+    pub fn write(self, sink: Sink<'_>) -> ControlFlow<()> {
+        let survey = Survey::of(self.contents, &self.frozen);
+        let target = match self.target(&survey) {
+            Ok(target) => target,
+            Err(reason) => {
+                warn!(client = self.address, "{reason}");
+                sink(format!("-ERR {reason}\r\n").as_bytes())?;
+                return ControlFlow::Break(());
+            }
+        };
+        let head = match &self.end_mark {
+            Some(mark) => format!("$EOF:{mark}\r\n"),
+            None => {
+                let mut length = 0;
+                write_file(&survey, target, self.frozen.clone(), &mut |piece| {
+                    length += piece.len();
+                    sink(&[])
+                })?;
+                format!("${length}\r\n")
+            }
+        };
+        sink(head.as_bytes())?;
+        let index = self.frozen.applied();
+        let keys = write_file(&survey, target, self.frozen, sink)?;
+        sink(self.end_mark.unwrap_or_default().as_bytes())?;
+        let (client, readers) = (self.address, target.readers());
+        info!(client, keys, index, "sent an RDB file for {readers}");
+        ControlFlow::Continue(())
+    }
+
+    /// Selects the target, and logs what it cannot hold. The error is the reason to send no copy.
+    fn target(&self, survey: &Survey) -> Result<Target, String> {
+        let target = match self.format {
+            Format::Widest => survey.widest_target(),
+            Format::Required(target) | Format::Chosen(target) => target,
+        };
+        let (client, name) = (&self.address, target.name());
+        match (survey.lost_field_expiries(target), self.format) {
+            (None, _) => {}
+            (Some(hashes), Format::Chosen(_)) => warn!(
+                client,
+                "the fields of {hashes} lose their expiries, because rdb-target is {name}"
+            ),
+            (Some(hashes), _) => {
+                return Err(format!(
+                    "no copy was sent: the fields of {hashes} have expiries, which {name} cannot \
+                     hold; CONFIG SET rdb-target to redis-7.4 or valkey-9 if all replicas of this \
+                     node are that new, or to {name} to drop the expiries"
+                ));
+            }
+        }
+        if let Some(streams) = survey.lost_active_times(target) {
+            info!(
+                client,
+                "the consumers of {streams} lose their inactive times, which {name} cannot hold"
+            );
+        }
+        Ok(target)
+    }
+}
+
+fn write_file(
+    survey: &Survey,
+    target: Target,
+    frozen: Frozen,
+    sink: Sink<'_>,
+) -> ControlFlow<(), u64> {
+    let mut export = Export::new(survey, target, &mut *sink);
+    export.add_frozen(frozen)?;
+    export.finish()
+}
+
+impl Format {
+    /// Applies the setting `rdb-target`, or else the client's word. A replica that names no version
+    /// counts as Redis 7.0, because it would drop its data before it finds that it cannot load a file.
+    pub(super) fn choose(handshake: &Handshake, chosen: Option<Target>) -> Format {
+        match (chosen, handshake.target) {
+            (Some(target), _) => Format::Chosen(target),
+            (None, Some(target)) => Format::Required(target),
+            (None, None) if handshake.is_copy_only => Format::Widest,
+            (None, None) => Format::Required(Target::Redis70),
+        }
+    }
+
+    /// Returns the changes that a replica of this format can take.
+    pub(super) fn recording(self) -> Recording {
+        let has_field_times = match self {
+            Format::Widest => false,
+            Format::Required(target) | Format::Chosen(target) => target.has_field_expiries(),
+        };
+        Recording { has_field_times }
+    }
+
+    /// Fits the copy to the changes that follow it. Returns false if the replica cannot take them.
+    pub(super) fn follow(&mut self, recording: Recording) -> bool {
+        // Expiries that no change keeps up to date would remove the wrong fields.
+        if self.recording().has_field_times && !recording.has_field_times {
+            *self = Format::Required(Target::Redis72);
+        }
+        self.recording() == recording
+    }
+}

@@ -1,0 +1,129 @@
+//! The bytes that follow the copies. All replicas of a node share them, each at its own offset.
+
+use std::collections::VecDeque;
+
+use group::Now;
+use raft::Random;
+
+use super::Recording;
+
+/// The size of a block. Small blocks let a long stream grow and shrink without a copy.
+const BLOCK_BYTES: usize = 64 << 10;
+
+/// The interval of PING: Redis's `repl-ping-replica-period`.
+const PING_INTERVAL_US: u64 = 10_000_000;
+
+const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
+const GETACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
+
+/// The changes and pings that some replica still needs. Offsets count bytes, and never go back.
+#[derive(Debug, Default)]
+pub(super) struct Stream {
+    /// `None` while the stream is closed: no replica follows it, and the store records nothing.
+    recording: Option<Recording>,
+    /// The replication id. Each opening takes a new one, because changes are missing before it.
+    id: String,
+    /// Invariant: all but the last are full.
+    blocks: VecDeque<Vec<u8>>,
+    /// The offset of the first block.
+    start: u64,
+    end: u64,
+    /// The offset behind the last change.
+    change_end: u64,
+    /// The last entry whose changes were added.
+    index: u64,
+    next_ping_us: Option<u64>,
+}
+
+impl Stream {
+    /// Opens the stream behind the entry `index`, unless it is open. Returns the recording in force.
+    pub(super) fn open(&mut self, wanted: Recording, index: u64, random: &mut Random) -> Recording {
+        if self.recording.is_none() {
+            (self.id, self.index) = (new_id(random), index);
+        }
+        *self.recording.get_or_insert(wanted)
+    }
+
+    pub(super) fn close(&mut self) {
+        *self = Stream {
+            start: self.end,
+            end: self.end,
+            change_end: self.end,
+            ..Stream::default()
+        };
+    }
+
+    /// Appends the changes up to the entry `index`.
+    pub(super) fn add_changes(&mut self, changes: &[u8], index: u64) {
+        self.index = index;
+        if !changes.is_empty() {
+            self.append(changes);
+            self.change_end = self.end;
+        }
+    }
+
+    /// Appends a PING if one is due.
+    pub(super) fn ping(&mut self, now: Now) {
+        let next_us = now.mono_us + PING_INTERVAL_US;
+        if *self.next_ping_us.get_or_insert(next_us) <= now.mono_us {
+            self.next_ping_us = Some(next_us);
+            self.append(PING);
+        }
+    }
+
+    /// Makes each replica acknowledge when it reaches this point.
+    pub(super) fn ask_for_offsets(&mut self) {
+        self.append(GETACK);
+    }
+
+    /// Frees the blocks that lie before `offset`.
+    pub(super) fn release(&mut self, offset: u64) {
+        while offset - self.start >= BLOCK_BYTES as u64 {
+            self.blocks.pop_front();
+            self.start += BLOCK_BYTES as u64;
+        }
+    }
+
+    /// Returns the bytes from `offset` to the end of their block. They must not be released.
+    pub(super) fn bytes_at(&self, offset: u64) -> &[u8] {
+        let place = (offset - self.start) as usize;
+        &self.blocks[place / BLOCK_BYTES][place % BLOCK_BYTES..]
+    }
+
+    pub(super) fn recording(&self) -> Option<Recording> {
+        self.recording
+    }
+
+    /// Returns the replication id, or zeros while the stream is closed.
+    pub(super) fn id(&self) -> String {
+        format!("{:0>40}", self.id)
+    }
+
+    pub(super) fn end(&self) -> u64 {
+        self.end
+    }
+
+    /// Returns the offset behind the last change, and the last log index that it covers.
+    pub(super) fn last_change(&self) -> (u64, u64) {
+        (self.change_end, self.index)
+    }
+
+    fn append(&mut self, mut bytes: &[u8]) {
+        while self.recording.is_some() && !bytes.is_empty() {
+            let Some(last) = self.blocks.back_mut().filter(|it| it.len() < BLOCK_BYTES) else {
+                self.blocks.push_back(Vec::with_capacity(BLOCK_BYTES));
+                continue;
+            };
+            let (part, rest) = bytes.split_at(bytes.len().min(BLOCK_BYTES - last.len()));
+            last.extend_from_slice(part);
+            self.end += part.len() as u64;
+            bytes = rest;
+        }
+    }
+}
+
+/// Returns 40 random hexadecimal digits, as Redis uses for replication ids and end marks.
+pub(super) fn new_id(random: &mut Random) -> String {
+    let [first, second, third] = [(); 3].map(|()| random.next_u64());
+    format!("{first:016x}{second:016x}{:08x}", third as u32)
+}

@@ -1,0 +1,60 @@
+//! The steps of a turn that serve attached Redis replicas, and the shell's calls about their copies.
+
+use kv::ChangesLost;
+
+use crate::attached::{FullCopy, Recording};
+use crate::client::ClientId;
+use crate::node::{Gateway, Node};
+
+impl Node<'_> {
+    /// Takes the changes of all applied entries, and then begins the waiting copies. Call it between
+    /// entries. Returns the changes that the store must record from here on.
+    pub fn cut_copies(
+        &mut self,
+        changes: Result<Vec<u8>, ChangesLost>,
+        copies: &mut Vec<FullCopy>,
+    ) -> Option<Recording> {
+        let (gateway, store) = (&mut *self.gateway, self.group.store());
+        let (attached, sessions) = (&mut gateway.attached, &mut gateway.sessions);
+        attached.add_changes(sessions, changes, store.applied());
+        let chosen = gateway.settings.rdb_target;
+        attached.begin_copies(sessions, store, chosen, &mut gateway.random, copies);
+        attached.recording()
+    }
+
+    /// Passes the changes to the replicas that have room for them.
+    pub fn feed_attached(&mut self) {
+        let is_current = self.group.is_current();
+        let gateway = &mut *self.gateway;
+        let limits = gateway.settings.class_limits.replica;
+        (gateway.attached).feed(&mut gateway.sessions, limits, gateway.now, is_current);
+    }
+}
+
+impl Gateway {
+    /// Returns true if a Redis replica is attached, or has just left.
+    #[inline]
+    pub fn has_attached(&self) -> bool {
+        self.attached.is_in_use()
+    }
+
+    /// Returns the size of the changes at which any replica is dropped.
+    pub fn changes_bytes_max(&self) -> usize {
+        self.settings.class_limits.replica.bytes_max()
+    }
+
+    /// Returns true if a client has room for a piece of its copy, or `None` if it needs no more.
+    pub fn copy_wants_piece(&self, client: ClientId) -> Option<bool> {
+        self.attached.wants_piece(&self.sessions, client)
+    }
+
+    /// Takes a piece of a [`FullCopy`].
+    pub fn copy_produced(&mut self, client: ClientId, piece: &[u8]) {
+        (self.attached).add_piece(&mut self.sessions, client, piece, self.now);
+    }
+
+    /// Ends a [`FullCopy`].
+    pub fn copy_ended(&mut self, client: ClientId, is_whole: bool) {
+        self.attached.end_copy(&mut self.sessions, client, is_whole);
+    }
+}
