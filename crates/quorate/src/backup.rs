@@ -143,6 +143,15 @@ fn is_of_redis(path: &Path) -> bool {
         })
 }
 
+/// Takes a backup into `file`, which may exist.
+pub(crate) fn take(cluster: &ClusterArguments, file: &Path) -> Result<Report, Failure> {
+    let (addresses, login) = cluster.resolve()?;
+    let mut cluster = Cluster::new(addresses, login);
+    let offer = obtain_between_scripts(&mut cluster)?;
+    let connection = cluster.connection().expect("the node of the offer");
+    fetch(connection, offer, file)
+}
+
 /// Summarises a valid backup in one line.
 fn describe(file: &Path, report: &Report, format: Format) -> Result<ExitCode, Failure> {
     let summary = replica::summary(&report.meta.head);
@@ -185,7 +194,7 @@ fn unused_name(file: PathBuf) -> PathBuf {
 }
 
 /// Refuses to overwrite an existing file.
-fn check_name(file: &Path) -> Result<(), Failure> {
+pub(crate) fn check_name(file: &Path) -> Result<(), Failure> {
     if file.exists() {
         return Err(about_usage(
             file,
@@ -419,7 +428,7 @@ fn accepted(
 }
 
 /// A temporary file that is removed on drop.
-struct Partial(PathBuf);
+pub(crate) struct Partial(pub(crate) PathBuf);
 
 impl Drop for Partial {
     fn drop(&mut self) {

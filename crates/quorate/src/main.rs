@@ -18,6 +18,7 @@ mod client;
 mod cluster;
 mod convert_config;
 mod dev;
+mod export;
 mod failure;
 mod generate;
 mod health;
@@ -93,6 +94,8 @@ enum Command {
     Import(import::ImportArguments),
     /// Translate a redis.conf into settings and users.
     ConvertConfig(convert_config::ConvertArguments),
+    /// Write the data of a cluster or a backup as an RDB file, for Redis or Valkey.
+    Export(export::ExportArguments),
     /// Back up a running cluster, or verify a backup.
     Backup(backup::BackupArguments),
     /// Create a new cluster from a backup.
@@ -139,6 +142,7 @@ fn main() -> ExitCode {
         Command::Cert(arguments) => cert::run(&arguments),
         Command::Import(arguments) => import::run(&arguments),
         Command::ConvertConfig(arguments) => convert_config::run(&arguments),
+        Command::Export(arguments) => export::run(&arguments),
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Restore(arguments) => restore::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),

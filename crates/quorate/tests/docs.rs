@@ -48,10 +48,18 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
         "quorate import --follow --from redis://redis.internal",
         Test("crates/quorate/tests/following/import.rs", "--cutover"),
     ),
+    // A switch to Redis would stop the cluster of the other pages.
+    (
+        "redis-cli -p 6380 replicaof",
+        Test(EXPORT_TEST, "REPLICAOF"),
+    ),
+    ("for node in 7001 7002 7003", Test(EXPORT_TEST, "DRAIN")),
     ("docker ", Needs("a container engine")),
     ("helm ", Needs("Kubernetes")),
     ("kubectl ", Needs("Kubernetes")),
 ];
+
+const EXPORT_TEST: &str = "crates/quorate/tests/export.rs";
 
 /// Runs sections of the installation guide, by heading, on simulated machines.
 const DEBIAN_TEST: &str = "packaging/tests/test_debian.py";

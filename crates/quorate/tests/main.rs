@@ -11,6 +11,7 @@ mod damage;
 mod dev;
 mod differential;
 mod docs;
+mod export;
 mod failures;
 mod following;
 mod formats;

@@ -227,13 +227,10 @@ impl CliArguments {
             ..
         } = &self.foreign;
         let advice = [
-            (
-                rdb.is_some(),
-                "--rdb: a node writes no RDB file; use `quorate backup`",
-            ),
+            (rdb.is_some(), "--rdb: use `quorate export`"),
             (
                 *replica,
-                "--replica: only members get the log; use `quorate serve --join`",
+                "--replica: use `redis-cli --replica`, or `quorate serve --join` for a new member",
             ),
             (
                 *hotkeys,

@@ -96,7 +96,7 @@ fn a_wrong_option_is_one_line_and_nothing_is_sent() {
         ("--scan --stat", "--stat"),
         ("-i soon ping", "write seconds"),
         ("-t 1e300 ping", "write seconds"),
-        ("--rdb dump.rdb", "quorate backup"),
+        ("--rdb dump.rdb", "quorate export"),
         ("--cluster check", "quorate status"),
         ("--cluster call 127.0.0.1:1 ping", "quorate cli -h HOST"),
         ("--lru-test 100", "use redis-cli"),

@@ -1,0 +1,183 @@
+//! `quorate export`: writes the data of a cluster or a backup as an RDB file.
+//!
+//! A cluster first gives a backup, so both sources take one path. The backup is read twice, block by
+//! block: the first pass selects the version of the format, and the second writes the keys.
+
+use std::{
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use clap::{Args, builder::PossibleValuesParser};
+use kv::export::{BlockKeys, Contents, Export, KeyReader, Survey, Target};
+use serde_json::json;
+use snapshot::Reader;
+use vfs::{StdVfs, Vfs, parent_of};
+
+use crate::{
+    backup::{self, Partial, about, check_name, failed},
+    failure::Failure,
+    local::ClusterArguments,
+    outcome::Format,
+    progress::{Progress, bytes_text, grouped},
+};
+
+/// Arguments of `quorate export`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "The file holds the keys and function libraries at one moment, including every \
+    write acknowledged before the export began. It holds no users, settings or cached scripts.\n\n\
+    An export from a cluster needs room for a backup beside FILE while it runs."
+)]
+pub(crate) struct ExportArguments {
+    /// RDB file to write.
+    #[arg(value_name = "FILE")]
+    to: PathBuf,
+    /// Read this backup instead of a running cluster.
+    #[arg(long, value_name = "FILE")]
+    backup: Option<PathBuf>,
+    /// Oldest release that must load the file [default: redis-7.0, or redis-7.4 if hash fields expire].
+    #[arg(long, value_parser = PossibleValuesParser::new(Target::ALL.map(Target::name)))]
+    target: Option<String>,
+    /// Write hash fields without their expiries if the target cannot hold them.
+    #[arg(long, requires = "target")]
+    drop_field_expiries: bool,
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    #[command(flatten)]
+    format: Format,
+}
+
+/// Writes the file, and describes it.
+pub(crate) fn run(arguments: &ExportArguments) -> Result<ExitCode, Failure> {
+    let file = &arguments.to;
+    check_name(file)?;
+    let fetched;
+    let source = match &arguments.backup {
+        Some(source) => source,
+        None => {
+            fetched = Partial(with_suffix(file, ".source.partial"));
+            backup::take(&arguments.cluster, &fetched.0)?;
+            &fetched.0
+        }
+    };
+    let (meta, _) = Reader::open(&StdVfs::new(), source).map_err(Failure::running)?;
+    replica::summary(&meta.head).map_err(|error| about(source, error))?;
+    let mut survey = Survey::new(Contents::ALL, meta.time_ms);
+    each_block(source, "reading", |keys| {
+        survey.add_block(keys);
+        ControlFlow::Continue(())
+    })?;
+    let (target, losses) = choose_target(arguments, &survey)?;
+    let (keys, bytes) = write(source, &survey, target, file)?;
+    for loss in &losses {
+        eprintln!("quorate: warning: {loss}");
+    }
+    let libraries = survey.libraries().len();
+    let text = format!(
+        "{}: {} keys and {libraries} function libraries at entry {}, {}, for {}",
+        file.display(),
+        grouped(keys),
+        meta.index,
+        bytes_text(bytes),
+        target.readers(),
+    );
+    let json = json!({
+        "file": file.to_string_lossy(),
+        "target": target.name(),
+        "keys": keys,
+        "libraries": libraries,
+        "index": meta.index,
+        "time_ms": meta.time_ms,
+        "bytes": bytes,
+        "losses": losses,
+    });
+    arguments.format.print(text, json)
+}
+
+/// Returns the target, and a sentence for each thing that it cannot hold.
+fn choose_target(
+    arguments: &ExportArguments,
+    survey: &Survey,
+) -> Result<(Target, Vec<String>), Failure> {
+    let named = arguments.target.as_deref().and_then(Target::named);
+    let target = named.unwrap_or(survey.widest_target());
+    let (name, mut losses) = (target.name(), Vec::new());
+    if let Some(hashes) = survey.lost_field_expiries(target) {
+        if !arguments.drop_field_expiries {
+            return Err(Failure::running(format!(
+                "the fields of {hashes} have expiries, which {name} cannot hold, so no file was \
+                 written; use --target redis-7.4 or valkey-9, or add --drop-field-expiries"
+            )));
+        }
+        losses.push(format!(
+            "the fields of {hashes} lose their expiries, which {name} cannot hold"
+        ));
+    }
+    if let Some(streams) = survey.lost_active_times(target) {
+        losses.push(format!(
+            "the consumers of {streams} lose their inactive times, which {name} cannot hold; \
+             --target redis-7.2 keeps them"
+        ));
+    }
+    Ok((target, losses))
+}
+
+/// Writes the file, which gets its name once it is durable. Returns its keys and bytes.
+fn write(
+    source: &Path,
+    survey: &Survey,
+    target: Target,
+    file: &Path,
+) -> Result<(u64, u64), Failure> {
+    let (vfs, partial) = (StdVfs::new(), Partial(with_suffix(file, ".partial")));
+    // Remove the leftover of an interrupted export.
+    if partial.0.exists() {
+        vfs.remove(&partial.0).map_err(failed(&partial.0))?;
+    }
+    let mut output = vfs.create(&partial.0).map_err(failed(&partial.0))?;
+    let (mut bytes, mut written) = (0, Ok(()));
+    let mut sink = |piece: &[u8]| {
+        written = output.write_all_at(bytes, piece);
+        bytes += piece.len() as u64;
+        match written {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(_) => ControlFlow::Break(()),
+        }
+    };
+    let mut export = Export::new(survey, target, &mut sink);
+    each_block(source, "writing", |keys| export.add_block(keys))?;
+    let keys = export.finish().continue_value().unwrap_or(0);
+    let synced = written.and_then(|()| output.sync_data());
+    synced.map_err(failed(&partial.0))?;
+    vfs.rename(&partial.0, file).map_err(failed(file))?;
+    vfs.sync_dir(&parent_of(file)).map_err(failed(file))?;
+    Ok((keys, bytes))
+}
+
+/// Passes the keys of a backup to `take` until it breaks, and shows the progress.
+fn each_block(
+    source: &Path,
+    activity: &str,
+    mut take: impl FnMut(&BlockKeys) -> ControlFlow<()>,
+) -> Result<(), Failure> {
+    let (_, mut reader) = Reader::open(&StdVfs::new(), source).map_err(Failure::running)?;
+    let (mut keys, mut progress) = (KeyReader::default(), Progress::new());
+    while let Some(block) = reader.next_block().map_err(Failure::running)? {
+        if take(&keys.block(&block).map_err(|error| about(source, error))?).is_break() {
+            return Ok(());
+        }
+        progress.show(|| {
+            let percent = reader.offset() * 100 / reader.file_bytes().max(1);
+            format!("{activity} the keys: {percent}%")
+        });
+    }
+    keys.finish().map_err(|error| about(source, error))
+}
+
+fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
+    let mut name = file.as_os_str().to_os_string();
+    name.push(suffix);
+    name.into()
+}
