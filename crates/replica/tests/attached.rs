@@ -192,11 +192,11 @@ fn a_replica_that_does_not_read_is_dropped_and_the_others_go_on() {
     assert_eq!(world.show(writer, &limit), "OK");
     let [slow, quick] = [(); 2].map(|()| attach(&mut world, 1, REDIS_7));
     world.node(1).full_sockets.insert(slow.id);
-    let request = format!("SET k {}", "v".repeat(300_000));
-    for round in 1..=7 {
+    let request = format!("SET k {}", "v".repeat(200_000));
+    for round in 1..=11 {
         assert!(!is_closed(&mut world, slow), "round {round}");
         assert_eq!(run(&mut world, writer, &request), "OK");
-        assert!(received(&mut world, quick).len() > 300_000);
+        assert!(received(&mut world, quick).len() > 200_000);
     }
     assert!(is_closed(&mut world, slow) && !is_closed(&mut world, quick));
 }
