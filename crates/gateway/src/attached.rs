@@ -42,6 +42,9 @@ const TIMEOUT_US: u64 = 60_000_000;
 /// The interval of the empty lines that keep a replica waiting for its copy.
 const NEWLINE_INTERVAL_US: u64 = 1_000_000;
 
+/// The time after a refused copy in which no replica gets one. A refused replica asks again at once.
+const REFUSAL_PAUSE_US: u64 = 3_000_000;
+
 const MIXED_RELEASES: &str = "ERR the other replicas of this node get the expiries of hash fields, \
     which this one cannot hold; attach it to another node";
 
@@ -52,6 +55,8 @@ pub(crate) struct AttachedReplicas {
     handshakes: BTreeMap<ClientId, Handshake>,
     replicas: BTreeMap<ClientId, Attached>,
     stream: Stream,
+    /// The end of the pause after a refused copy.
+    paused_until_us: u64,
 }
 
 #[derive(Debug)]
@@ -148,15 +153,18 @@ impl AttachedReplicas {
         }
     }
 
-    /// Appends the changes up to the entry `index` to the stream.
+    /// Appends the changes up to the store's last entry to the stream.
     pub(crate) fn add_changes(
         &mut self,
         sessions: &mut Sessions,
         changes: Result<Vec<u8>, ChangesLost>,
-        index: u64,
+        store: &Store,
     ) {
+        if let Some(key) = store.omitted_field_times() {
+            self.stream.report_omitted_times(key);
+        }
         match changes {
-            Ok(bytes) => self.stream.add_changes(&bytes, index),
+            Ok(bytes) => self.stream.add_changes(&bytes, store.applied()),
             Err(_) => self.end_stream(sessions, "the changes of one turn were too large"),
         }
         if self.replicas.values().all(|it| it.next_offset.is_none()) {
@@ -176,14 +184,17 @@ impl AttachedReplicas {
         &mut self,
         sessions: &mut Sessions,
         store: &Store,
-        chosen: Option<Target>,
+        (chosen, now): (Option<Target>, Now),
         random: &mut Random,
         copies: &mut Vec<FullCopy>,
     ) {
         let is_copying = |it: &&Attached| matches!(it.phase, Phase::Preparing | Phase::Copying);
         let room = COPIES_MAX - self.replicas.values().filter(is_copying).count();
         let replicas = self.replicas.iter_mut();
-        let waiting = replicas.filter(|(_, replica)| replica.phase == Phase::Waiting);
+        let is_paused = now.mono_us < self.paused_until_us;
+        let waiting = replicas.filter(|(_, it)| {
+            it.phase == Phase::Waiting && (it.handshake.is_copy_only || !is_paused)
+        });
         for (&client, replica) in waiting.take(room) {
             let mut format = Format::choose(&replica.handshake, chosen);
             if !replica.handshake.is_copy_only {
@@ -194,6 +205,7 @@ impl AttachedReplicas {
                     warn!(replica = replica.address, "{}", &MIXED_RELEASES[4..]);
                     send(sessions, client, |out| out.error(MIXED_RELEASES));
                     sessions.close(client);
+                    self.paused_until_us = now.mono_us + REFUSAL_PAUSE_US;
                     continue;
                 }
                 replica.next_offset = Some(self.stream.end());
@@ -229,12 +241,19 @@ impl AttachedReplicas {
     }
 
     /// Ends a copy. A client whose copy is incomplete is disconnected.
-    pub(crate) fn end_copy(&mut self, sessions: &mut Sessions, client: ClientId, is_whole: bool) {
+    pub(crate) fn end_copy(
+        &mut self,
+        sessions: &mut Sessions,
+        client: ClientId,
+        is_whole: bool,
+        now: Now,
+    ) {
         match self.replicas.get_mut(&client) {
             Some(replica) if is_whole => replica.phase = Phase::Copied,
             _ => {
                 self.replicas.remove(&client);
                 sessions.close(client);
+                self.paused_until_us = now.mono_us + REFUSAL_PAUSE_US;
             }
         }
     }

@@ -201,6 +201,9 @@ fn a_redis_follows_a_follower_and_has_every_write_after_the_drain() {
     let (mut writer, mut replica) = (cluster.node(leader).connect(), redis.connect());
     fill(&mut writer);
     fill(&mut expected.connect());
+    cluster
+        .node(master)
+        .ask(&["CONFIG", "SET", "rdb-target", "redis-7.0"]);
     let follow = format!("REPLICAOF 127.0.0.1 {}", cluster.node(master).port);
     call(&mut replica, &follow);
     let mut count = 0;
@@ -215,6 +218,12 @@ fn a_redis_follows_a_follower_and_has_every_write_after_the_drain() {
         &mut expected.connect(),
         &format!("SET counter {}", count + 1),
     );
+
+    call(&mut writer, "HSETEX session EX 1000 FIELDS 1 f v");
+    call(&mut expected.connect(), "HSET session f v");
+    wait_until("the node names the expiry that Redis 7.0 lacks", || {
+        cluster.node(master).log().contains("fields of \"session\"")
+    });
 
     let mut order = cluster.others(master);
     order.push(master);

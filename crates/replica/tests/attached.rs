@@ -175,6 +175,10 @@ fn the_expiries_of_fields_go_to_those_who_hold_them_and_are_never_dropped_unaske
     let new = attach(&mut world, 1, "capa eof version 9.0.0");
     let old = ask_for_copy(&mut world, 1, REDIS_7, "PSYNC ? -1");
     assert!(received(&mut world, old).contains("attach it to another node"));
+    // A refused replica that asks again gets its answer only after a pause.
+    let again = ask_for_copy(&mut world, 1, REDIS_7, "PSYNC ? -1");
+    world.run_ms(2_500);
+    assert_eq!(received(&mut world, again), "\n\n");
     run(&mut world, client, "HEXPIRE session 2000 FIELDS 1 f");
     assert!(received(&mut world, new).contains("HPEXPIREAT"));
 }

@@ -72,7 +72,7 @@ impl Handshake {
         Contents {
             has_keys: !self.omits_keys,
             has_libraries: !self.omits_libraries,
-            has_parcels: self.is_copy_only,
+            stands_alone: self.is_copy_only,
         }
     }
 }

@@ -33,6 +33,7 @@ pub(super) struct Stream {
     /// The last entry whose changes were added.
     index: u64,
     next_ping_us: Option<u64>,
+    has_reported_times: bool,
 }
 
 impl Stream {
@@ -59,6 +60,17 @@ impl Stream {
         if !changes.is_empty() {
             self.append(changes);
             self.change_end = self.end;
+        }
+    }
+
+    /// Logs, once, that the replicas lack the expiries of a hash's fields.
+    pub(super) fn report_omitted_times(&mut self, key: &[u8]) {
+        if !std::mem::replace(&mut self.has_reported_times, true) {
+            tracing::warn!(
+                "fields of \"{}\" have expiries, which the Redis replicas of this node cannot hold; \
+                 such fields no longer expire once a replica is promoted",
+                key.escape_ascii()
+            );
         }
     }
 

@@ -40,7 +40,8 @@ pub(super) fn replication(node: &Node, fields: &mut Fields) -> bool {
     fields.add("slave_priority", 0);
     fields.add("slave_read_only", 1);
     fields.add("replica_announced", 0);
-    fields.add("connected_slaves", 0);
+    fields.add("connected_slaves", super::replication::replica_count(node));
+    super::replication::info_replicas(node, 0, fields);
     for (index, source) in sources.iter().enumerate() {
         let (phase, link) = (source.progress.phase, source.progress.link.name());
         let (address, name, offset) = (source.address(), phase.name(), phase.offset());

@@ -16,8 +16,8 @@ impl Node<'_> {
     ) -> Option<Recording> {
         let (gateway, store) = (&mut *self.gateway, self.group.store());
         let (attached, sessions) = (&mut gateway.attached, &mut gateway.sessions);
-        attached.add_changes(sessions, changes, store.applied());
-        let chosen = gateway.settings.rdb_target;
+        attached.add_changes(sessions, changes, store);
+        let chosen = (gateway.settings.rdb_target, gateway.now);
         attached.begin_copies(sessions, store, chosen, &mut gateway.random, copies);
         attached.recording()
     }
@@ -55,6 +55,7 @@ impl Gateway {
 
     /// Ends a [`FullCopy`].
     pub fn copy_ended(&mut self, client: ClientId, is_whole: bool) {
-        self.attached.end_copy(&mut self.sessions, client, is_whole);
+        self.attached
+            .end_copy(&mut self.sessions, client, is_whole, self.now);
     }
 }

@@ -25,6 +25,11 @@ impl Store {
         self.state.changes.set_field_times(has_field_times);
     }
 
+    /// Returns the first hash whose expiries this recording has left out.
+    pub fn omitted_field_times(&self) -> Option<&[u8]> {
+        self.state.changes.omitted_times()
+    }
+
     /// Limits the changes that are not taken yet. The default is
     /// [`CHANGES_BYTES_MAX`](crate::CHANGES_BYTES_MAX).
     pub fn limit_changes(&mut self, bytes_max: usize) {

@@ -31,6 +31,8 @@ pub(super) struct Buffer {
     unit: Progress,
     /// The length of `pending` and the unit's progress when its journal began.
     mark: (usize, Progress),
+    /// The first hash whose fields have expiries that were left out. Only its first bytes are kept.
+    omitted_times: Option<Vec<u8>>,
     /// The limit on `released` and `pending` together.
     bytes_max: usize,
 }
@@ -48,6 +50,15 @@ struct Progress {
 impl Buffer {
     pub(super) fn set_bytes_max(&mut self, bytes_max: usize) {
         self.bytes_max = bytes_max;
+    }
+
+    pub(super) fn omit_times(&mut self, key: &[u8]) {
+        let name = || key.iter().copied().take(100).collect();
+        self.omitted_times.get_or_insert_with(name);
+    }
+
+    pub(super) fn omitted_times(&self) -> Option<&[u8]> {
+        self.omitted_times.as_deref()
     }
 
     /// Adds a command to the running unit.
@@ -133,6 +144,7 @@ impl Default for Buffer {
             pending: Vec::new(),
             unit: Progress::default(),
             mark: Default::default(),
+            omitted_times: None,
             bytes_max: CHANGES_BYTES_MAX,
         }
     }

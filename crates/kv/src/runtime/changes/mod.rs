@@ -58,6 +58,10 @@ impl Changes {
         self.has_field_times = has_field_times;
     }
 
+    pub(crate) fn omitted_times(&self) -> Option<&[u8]> {
+        self.buffer.omitted_times()
+    }
+
     pub(crate) fn set_bytes_max(&mut self, bytes_max: usize) {
         self.buffer.set_bytes_max(bytes_max);
     }

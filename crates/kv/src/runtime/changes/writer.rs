@@ -158,6 +158,9 @@ impl<'a> ChangeWriter<'a> {
             fields.iter().partition(|it| hash.get(it).is_some());
         self.command_with(&[b"HDEL", key], absent);
         if !self.has_field_times {
+            if present.iter().any(|field| hash.expiry(field).is_some()) {
+                self.buffer.omit_times(key);
+            }
             return;
         }
         for run in present.chunk_by(|left, right| hash.expiry(left) == hash.expiry(right)) {

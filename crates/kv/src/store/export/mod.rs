@@ -29,15 +29,16 @@ pub use self::survey::{Affected, Survey};
 pub struct Contents {
     pub has_keys: bool,
     pub has_libraries: bool,
-    /// True if elements that are set aside for blocked clients go back into their keys.
-    pub has_parcels: bool,
+    /// True if no changes follow the file. It then has the elements that are set aside, and no expired
+    /// keys. A replica gets expired keys, because only the changes decide their end.
+    pub stands_alone: bool,
 }
 
 impl Contents {
     pub const ALL: Contents = Contents {
         has_keys: true,
         has_libraries: true,
-        has_parcels: true,
+        stands_alone: true,
     };
 }
 

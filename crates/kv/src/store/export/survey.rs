@@ -107,7 +107,11 @@ impl Survey {
 
     /// Returns true if an entry becomes a key of the file.
     pub(super) fn is_exported(&self, database: u8, entry: &Entry) -> bool {
-        self.contents.has_keys && database < DATABASE_COUNT && !entry.is_expired(self.time_ms)
+        let is_gone = match self.contents.stands_alone {
+            true => entry.is_expired(self.time_ms),
+            false => entry.value.is_expired(self.time_ms),
+        };
+        self.contents.has_keys && database < DATABASE_COUNT && !is_gone
     }
 
     pub(super) fn counts(&self, database: u8) -> Counts {
@@ -158,7 +162,7 @@ impl Survey {
 
     fn add_parcel(&mut self, entry: &Entry) {
         if self.contents.has_keys
-            && self.contents.has_parcels
+            && self.contents.stands_alone
             && let Some((wait, bytes)) = tables::WAITS.record(entry)
             && let Some(record) = Record::decode(&bytes)
             && record.database < DATABASE_COUNT
