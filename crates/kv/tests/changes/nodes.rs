@@ -7,7 +7,7 @@ use kv::{
 use resp::{Encoder, Protocol, ReplyParser, Value};
 
 use super::generator::{Command, Unit};
-use super::picture::{Picture, Times, picture};
+use super::picture::{Details, Picture, picture};
 use crate::support::{Recorder, Replica, spec_of};
 
 /// The node of all waiting clients.
@@ -174,11 +174,12 @@ impl Mirror {
 
 /// Takes a picture of a store. The time of a [`Mirror`] stands before all deliveries.
 pub(super) fn picture_of(store: &mut Store, has_field_times: bool) -> Picture {
-    let times = Times {
-        of_fields: has_field_times,
-        of_deliveries: false,
+    let details = Details {
+        has_field_times,
+        has_delivery_times: false,
+        has_entries_read: true,
     };
-    picture(times, |database, words| {
+    picture(details, |database, words| {
         let args = Vec::from_iter(words.iter().map(|word| word.as_bytes()));
         read(store, database.parse().expect("a number"), &args)
     })

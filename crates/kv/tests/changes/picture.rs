@@ -9,7 +9,7 @@ use resp::Value;
 use super::generator::DATABASES;
 
 /// The fields of XINFO STREAM FULL that a replica must have.
-const STREAM_FIELDS: [&str; 11] = [
+const STREAM_FIELDS: [&str; 10] = [
     "length",
     "last-generated-id",
     "max-deleted-entry-id",
@@ -18,7 +18,6 @@ const STREAM_FIELDS: [&str; 11] = [
     "groups",
     "name",
     "last-delivered-id",
-    "entries-read",
     "pending",
     "consumers",
 ];
@@ -26,21 +25,22 @@ const STREAM_FIELDS: [&str; 11] = [
 /// The text of every key and of the function libraries.
 pub(crate) type Picture = BTreeMap<String, String>;
 
-/// The times that a picture includes, apart from those of keys.
+/// The details that a picture includes. Not every replica can keep them.
 #[derive(Clone, Copy)]
-pub(crate) struct Times {
-    pub(crate) of_fields: bool,
-    pub(crate) of_deliveries: bool,
+pub(crate) struct Details {
+    pub(crate) has_field_times: bool,
+    pub(crate) has_delivery_times: bool,
+    pub(crate) has_entries_read: bool,
 }
 
 /// Takes a picture. `ask` executes a command in a database, and returns its reply in RESP2.
-pub(crate) fn picture(times: Times, mut ask: impl FnMut(&str, &[&str]) -> Value) -> Picture {
+pub(crate) fn picture(details: Details, mut ask: impl FnMut(&str, &[&str]) -> Value) -> Picture {
     let mut picture = Picture::new();
     for database in DATABASES {
         let mut ask = |words: &[&str]| ask(database, words);
         for key in texts(&ask(&["KEYS", "*"])) {
             let expiry = text(&ask(&["PEXPIRETIME", &key]));
-            let value = value(&key, times, &mut ask);
+            let value = value(&key, details, &mut ask);
             picture.insert(format!("{database} {key}"), format!("{expiry} {value}"));
         }
     }
@@ -62,7 +62,7 @@ pub(crate) fn differences(source: &Picture, replica: &Picture) -> Vec<String> {
         .collect()
 }
 
-fn value(key: &str, times: Times, ask: &mut impl FnMut(&[&str]) -> Value) -> String {
+fn value(key: &str, details: Details, ask: &mut impl FnMut(&[&str]) -> Value) -> String {
     let kind = text(&ask(&["TYPE", key]));
     let value = match kind.as_str() {
         "string" => text(&ask(&["GET", key])),
@@ -79,37 +79,41 @@ fn value(key: &str, times: Times, ask: &mut impl FnMut(&[&str]) -> Value) -> Str
             let pairs = texts(&ask(&["HGETALL", key]));
             sorted(pairs.chunks_exact(2).map(|pair| {
                 let question = ["HPEXPIRETIME", key, "FIELDS", "1", &pair[0]];
-                let time = times.of_fields.then(|| text(&ask(&question)));
+                let time = details.has_field_times.then(|| text(&ask(&question)));
                 format!("{pair:?} {}", time.unwrap_or_default())
             }))
         }
-        "stream" => stream(&ask(&["XINFO", "STREAM", key, "FULL", "COUNT", "0"]), times),
+        "stream" => stream(
+            &ask(&["XINFO", "STREAM", key, "FULL", "COUNT", "0"]),
+            details,
+        ),
         _ => String::new(),
     };
     format!("{kind} {value}")
 }
 
 /// Shows a stream, a group or a consumer.
-fn stream(info: &Value, times: Times) -> String {
+fn stream(info: &Value, details: Details) -> String {
     let field = |pair: &[Value]| {
         let (name, parts) = (text(&pair[0]), items(&pair[1]).iter());
         let value = match name.as_str() {
-            "groups" | "consumers" => parts.map(|it| stream(it, times)).collect(),
-            "pending" => parts.map(|it| delivery(it, times)).collect(),
+            "groups" | "consumers" => parts.map(|it| stream(it, details)).collect(),
+            "pending" => parts.map(|it| delivery(it, details)).collect(),
             _ => text(&pair[1]),
         };
-        let is_compared = STREAM_FIELDS.contains(&name.as_str());
+        let is_compared = STREAM_FIELDS.contains(&name.as_str())
+            || (details.has_entries_read && name == "entries-read");
         is_compared.then(|| format!("{name}=({value}) "))
     };
     items(info).chunks_exact(2).filter_map(field).collect()
 }
 
 /// Shows a pending entry. Its time and its count come last.
-fn delivery(delivery: &Value, times: Times) -> String {
+fn delivery(delivery: &Value, details: Details) -> String {
     let mut parts = texts(delivery);
     // Redis 8.8 has added a fifth part.
     parts.truncate(4);
-    if !times.of_deliveries {
+    if !details.has_delivery_times {
         parts.remove(parts.len() - 2);
     }
     format!("{parts:?}")

@@ -11,6 +11,7 @@ mod compare;
 mod differences;
 mod generator;
 mod pair;
+mod redis_replicas;
 mod replicas;
 mod silence;
 mod users;

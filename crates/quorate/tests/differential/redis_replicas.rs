@@ -1,0 +1,179 @@
+//! Generated writes on a cluster whose leaders are killed, with a real Redis as replica of each node.
+//!
+//! `QUORATE_DIFFERENTIAL_SEED` and `QUORATE_DIFFERENTIAL_ROUNDS` search further. The replicas run
+//! the first `redis-server` in the PATH, which may be any version of Redis or Valkey.
+
+#[path = "../../../kv/tests/changes/generator.rs"]
+mod generator;
+#[path = "../../../kv/tests/changes/picture.rs"]
+mod picture;
+#[path = "../../../kv/tests/budget/syntax.rs"]
+mod syntax;
+
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::Instant;
+
+use harness::{Cluster, Connection, PATIENCE, Redis, alone, encode, text, wait_until};
+use resp::Value;
+
+use self::generator::{Generator, words};
+use self::picture::{Details, Picture, differences, picture};
+
+/// The default number of rounds. Each ends with a comparison, and every other one kills the leader.
+const ROUNDS: usize = 4;
+
+/// The clients of each node. Several are needed, so that one can serve another's wait.
+const CLIENTS_PER_NODE: usize = 2;
+
+/// The pipelines of one client in a round, and the commands, transactions and scripts in each.
+const PIPELINES: usize = 10;
+const PIPELINE_LENGTH: usize = 10;
+
+#[test]
+fn replicas_of_redis_have_the_data_of_a_cluster_whose_leaders_die() {
+    let _alone = alone();
+    let start = |_| Redis::start(&["--logfile", "log"]);
+    let replicas: Option<Vec<Redis>> = (0..3).map(start).collect();
+    let Some(replicas) = replicas else { return };
+    let mut cluster = Cluster::of_three();
+    let ids = cluster.ids();
+    for (id, replica) in ids.iter().zip(&replicas) {
+        let port = cluster.node(*id).port.to_string();
+        replica.connect().call(&["REPLICAOF", "127.0.0.1", &port]);
+    }
+    let seeds = (0..ids.len() * CLIENTS_PER_NODE).map(|it| 100 * super::seed() + it as u64);
+    let mut generators = Vec::from_iter(seeds.map(Generator::new));
+    let rounds = std::env::var("QUORATE_DIFFERENTIAL_ROUNDS").ok();
+    let rounds = rounds.map_or(ROUNDS, |rounds| rounds.parse().expect("a number of rounds"));
+    let mut copies = Vec::new();
+    for round in 0..=rounds {
+        let killed = match round {
+            0 => None,
+            _ => write_round(&mut cluster, &mut generators, round % 2 == 0),
+        };
+        cluster
+            .node(ids[0])
+            .connect()
+            .call(&["SET", "round", &round.to_string()]);
+        for (id, replica) in ids.iter().zip(&replicas) {
+            compare(&mut cluster.node(*id).connect(), replica, round);
+        }
+        // A full copy would hide a wrong change.
+        let before = std::mem::replace(&mut copies, replicas.iter().map(copy_count).collect());
+        for ((id, before), after) in ids.iter().zip(before).zip(&copies) {
+            assert_eq!(*after > before, killed == Some(*id), "copies of node {id}");
+        }
+    }
+}
+
+/// Lets all clients write. Returns the leader if it was killed on the way, and has restarted.
+fn write_round(cluster: &mut Cluster, generators: &mut [Generator], kills: bool) -> Option<usize> {
+    let (leader, ids) = (cluster.leader(), cluster.ids());
+    let pipeline_count = AtomicUsize::new(0);
+    thread::scope(|scope| {
+        let third = generators.len() * PIPELINES / 3;
+        for (generator, &id) in generators.iter_mut().zip(ids.iter().cycle()) {
+            let (mut connection, done) = (cluster.node(id).connect(), &pipeline_count);
+            scope.spawn(move || {
+                for _ in 0..PIPELINES {
+                    if let Err(error) = write_pipeline(&mut connection, generator) {
+                        return assert!(kills && id == leader, "node {id}: {error}");
+                    }
+                    done.fetch_add(1, Ordering::Relaxed);
+                }
+            });
+        }
+        if kills {
+            let is_busy = || pipeline_count.load(Ordering::Relaxed) >= third;
+            wait_until("the clients are writing", is_busy);
+            cluster.node_mut(leader).kill();
+            cluster.node_mut(leader).start();
+        }
+    });
+    cluster.await_ready(&ids);
+    kills.then_some(leader)
+}
+
+/// Sends some writes at once. Many of them get errors, which does not matter.
+fn write_pipeline(connection: &mut Connection, generator: &mut Generator) -> io::Result<()> {
+    let mut commands = Vec::new();
+    for _ in 0..PIPELINE_LENGTH {
+        let unit = generator.unit();
+        let is_transaction = unit.commands.len() > 1;
+        commands.push(words(&format!("SELECT {}", unit.database)));
+        commands.extend(is_transaction.then(|| words("MULTI")));
+        commands.extend(unit.commands);
+        commands.extend(is_transaction.then(|| words("EXEC")));
+    }
+    let writes = commands.iter().flat_map(|command| encode(command));
+    connection.send(&Vec::from_iter(writes.chain(encode(&generator.dump()))))?;
+    for _ in &commands {
+        connection.receive()?;
+    }
+    if let Value::Bulk(payload) = connection.receive()? {
+        generator.learn(&payload);
+    }
+    Ok(())
+}
+
+/// Waits until a replica has the node's data. Keys go on expiring for a moment after the writes.
+fn compare(node: &mut Connection, replica: &Redis, round: usize) {
+    let mut redis = replica.connect();
+    let details = details_of(&mut redis);
+    if !details.has_field_times {
+        // Otherwise the node refuses a copy that would lose the times.
+        node.call(&["CONFIG", "SET", "rdb-target", "redis-7.0"]);
+    }
+    wait_until("the replica has reached the end of the round", || {
+        let reply = redis.ask(&["GET", "round"]).expect("a reply");
+        text(&reply) == round.to_string()
+    });
+    let stats = text(&redis.call(&["INFO", "stats"]));
+    let has_no_failure = stats.contains("unexpected_error_replies:0\r");
+    assert!(has_no_failure, "{}", log_of(replica));
+    let started = Instant::now();
+    loop {
+        let found = differences(&picture_of(node, details), &picture_of(&mut redis, details));
+        if found.is_empty() {
+            return;
+        }
+        let (seed, found) = (super::seed(), found.join("\n"));
+        let is_late = started.elapsed() > PATIENCE;
+        assert!(!is_late, "seed {seed}, round {round}:\n{found}");
+    }
+}
+
+/// Returns the details that this version of Redis keeps.
+fn details_of(redis: &mut Connection) -> Details {
+    let command = redis.call(&["COMMAND", "INFO", "HPEXPIRETIME"]);
+    let server = text(&redis.call(&["INFO", "server"]));
+    Details {
+        has_field_times: command != Value::Array(vec![Value::Null]),
+        has_delivery_times: true,
+        // Later versions lower a count that exceeds the entries ever added.
+        has_entries_read: server.contains("redis_version:7.0."),
+    }
+}
+
+fn picture_of(connection: &mut Connection, details: Details) -> Picture {
+    let mut selected = String::new();
+    picture(details, |database, words| {
+        if std::mem::replace(&mut selected, database.to_owned()) != database {
+            connection.call(&["SELECT", database]);
+        }
+        connection.ask(words).expect("a reply")
+    })
+}
+
+/// Returns the number of full copies that a replica has begun to load.
+fn copy_count(replica: &Redis) -> usize {
+    log_of(replica).matches("Loading DB in memory").count()
+}
+
+/// Returns a replica's log, which names each command of the node that has failed there.
+fn log_of(replica: &Redis) -> String {
+    let log = std::fs::read(replica.directory().join("log")).expect("the log of Redis");
+    String::from_utf8_lossy(&log).into_owned()
+}
