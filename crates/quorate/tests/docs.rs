@@ -229,7 +229,10 @@ fn every_command_that_the_manual_shows_runs() {
     pages.extend(files("docs"));
     // That page starts its own cluster.
     const CLUSTER: &str = "docs/operating/cluster.md";
-    pages.retain(|page| page.ends_with(".md") && page != CLUSTER);
+    // `tests/apps/run --switch` runs that page.
+    const SWITCHING: &str = "docs/starting/switching.md";
+    assert!(read(".ci/run").contains("tests/apps/run --switch"));
+    pages.retain(|page| page.ends_with(".md") && page != CLUSTER && page != SWITCHING);
     // The pages share data and settings, so their order must not change with their folders.
     pages[1..].sort_by_key(|page| Path::new(page).file_name().map(ToOwned::to_owned));
     follow(&pages);
