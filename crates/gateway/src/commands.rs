@@ -25,6 +25,7 @@ pub(crate) mod kinds;
 mod latency;
 mod member_changes;
 mod memory;
+mod other_nodes;
 mod parameters;
 mod password;
 mod persistence;

@@ -134,7 +134,7 @@ impl Gateway {
             now,
             started: now,
             access: Access::default(),
-            sessions: Sessions::default(),
+            sessions: Sessions::new(config.node, config.incarnation),
             watchers: Watchers::new(commands, settings.tracked_keys_max),
             attached: AttachedReplicas::default(),
             cluster_settings: Vec::new(),

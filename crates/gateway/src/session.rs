@@ -34,7 +34,7 @@ pub(crate) use self::transaction::Multi;
 /// The crate sees plain values, and the parts that guard their own fields, so that borrows can split.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    /// The id shown by CLIENT ID. It is never reused within a process.
+    /// The id shown by CLIENT ID. No other client of the cluster has it.
     pub(crate) id: u64,
     pub(crate) info: ClientInfo,
     /// The time at which the client connected.

@@ -27,7 +27,7 @@ pub enum PeerMessage {
     MemoryRoom(u64),
     /// A [report](kv::Store::take_read_report) of the keys that the sender's clients have read.
     ReadReport(Bytes),
-    /// A client of the sender wants to count subscribers.
+    /// A client of the sender asks about subscribers or other clients.
     AskSubscribers(AskSubscribers),
     /// The answer.
     Subscribers(Subscribers),
@@ -65,7 +65,8 @@ pub struct DiskState {
     pub is_behind: bool,
 }
 
-/// A PUBSUB request, passed on to another node.
+/// A PUBSUB request, passed on to another node. A node that supports feature level 5 also takes
+/// CLIENT LIST and CLIENT KILL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AskSubscribers {
     /// A number that the answer repeats.
@@ -74,13 +75,16 @@ pub struct AskSubscribers {
     pub command: Bytes,
 }
 
-/// The subscribers of one node that match an [`AskSubscribers`].
+/// One node's answer to an [`AskSubscribers`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscribers {
     /// The request's id.
     pub id: u64,
-    /// For each name: its number of subscribers and its length, both as little-endian `u32`, and
-    /// then the name. `None` if that is too large to send.
+    /// `None` if the answer is too large to send. Numbers are little-endian.
+    ///
+    /// - PUBSUB: for each name, its number of subscribers and its length as `u32`, and then the name.
+    /// - CLIENT LIST: the lines.
+    /// - CLIENT KILL: the id of each fitting client, as `u64`.
     pub counts: Option<Bytes>,
 }
 

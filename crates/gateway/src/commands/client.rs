@@ -58,16 +58,16 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "ip:port | [ID client-id] [TYPE type] [USER username] [ADDR ip:port] \
                      [LADDR ip:port] [SKIPME yes | no]",
                 )
-                .session(&alone(client_kill::kill)),
+                .session(&alone(client_kill::kill).deferring(client_kill::begin)),
             client_row(314, "list", -2, "2.4.0").flags(&[ADMIN])
                 .tips(&["nondeterministic_output"])
                 .docs(
-                    "Describes the connections of this node.",
+                    "Describes the connections of all nodes, or of this one.",
                     "O(N), N being the number of connections",
-                    "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id \
+                    "[LOCAL] [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id \
                      ...]]",
                 )
-                .session(&in_place(client_list::list)),
+                .session(&in_place(client_list::list).deferring(client_list::begin)),
             client_row(315, "no-evict", 3, "7.0.0").flags(&[ADMIN])
                 .docs(
                     "Exempts this connection from being closed when memory is short.",

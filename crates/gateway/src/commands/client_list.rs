@@ -1,14 +1,21 @@
 //! CLIENT LIST and CLIENT INFO: one line per connection.
+//!
+//! The list covers the whole cluster, because job queues find their workers in it.
 
 use std::collections::BTreeMap;
 
 use group::Now;
 use resp::Protocol;
 
-use crate::session::Session;
+use crate::session::blocked::Inquiry;
 use crate::session::tracker::{Mode, Tracker};
+use crate::session::{Session, Sessions};
 
+use super::other_nodes;
 use super::prelude::*;
+
+/// The number of equal requests under way from which a new one shares their answers.
+const SHARED_FROM: usize = 4;
 
 /// The client types of CLIENT LIST and CLIENT KILL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,48 +57,117 @@ pub(super) fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut
     text(out, format!("{line}\n").as_bytes());
 }
 
-/// `CLIENT LIST [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]`
-pub(super) fn list(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let by_id: BTreeMap<u64, &Session> = node
-        .gateway
-        .sessions
-        .iter()
-        .map(|(_, session)| (session.id, session))
-        .collect();
-    let sessions: Vec<&Session> = match args[2..] {
-        [] => by_id.into_values().collect(),
-        [option, name] if is(option, "type") => {
-            let Some(wanted) = ClientType::parse(name) else {
-                return error_about(out, "ERR Unknown client type '", name, "'");
-            };
-            by_id
-                .into_values()
-                .filter(|session| ClientType::of(session) == wanted)
-                .collect()
-        }
-        [option, ref ids @ ..] if is(option, "id") && !ids.is_empty() => {
-            let mut sessions = Vec::new();
-            for id in ids {
-                let Some(id) = integer(id) else {
-                    return out.error("ERR Invalid client ID");
-                };
-                sessions.extend(
-                    u64::try_from(id)
-                        .ok()
-                        .and_then(|id| by_id.get(&id))
-                        .copied(),
-                );
+/// The clients that a CLIENT LIST asks for.
+enum Selection {
+    All,
+    Type(ClientType),
+    Ids(Vec<u64>),
+}
+
+impl Selection {
+    /// Parses `CLIENT LIST [LOCAL] [TYPE type] [ID client-id [client-id ...]]`. The error is the reply.
+    fn parse(args: &[&[u8]]) -> Result<Selection, Vec<u8>> {
+        match args[2 + usize::from(is_local(args))..] {
+            [] => Ok(Selection::All),
+            [option, name] if is(option, "type") => ClientType::parse(name)
+                .map(Selection::Type)
+                .ok_or_else(|| [&b"ERR Unknown client type '"[..], name, b"'"].concat()),
+            [option, ref ids @ ..] if is(option, "id") && !ids.is_empty() => {
+                // No client has the id 0.
+                let id = |id: &&[u8]| integer(id).map(|id| u64::try_from(id).unwrap_or(0));
+                let ids: Option<Vec<u64>> = ids.iter().map(id).collect();
+                ids.map(Selection::Ids)
+                    .ok_or_else(|| "ERR Invalid client ID".into())
             }
-            sessions
+            _ => Err(SYNTAX.into()),
         }
-        _ => return out.error(SYNTAX),
-    };
-    let mut lines = String::new();
-    for session in sessions {
-        lines.push_str(&line(session, node.gateway.now));
-        lines.push('\n');
     }
-    text(out, lines.as_bytes());
+
+    /// Returns the lines of this node's selected clients.
+    fn lines(&self, node: &Node) -> Vec<u8> {
+        let sessions = node.gateway.sessions.iter();
+        let by_id: BTreeMap<u64, &Session> = sessions.map(|(_, it)| (it.id, it)).collect();
+        let selected: Vec<&Session> = match self {
+            Selection::All => by_id.into_values().collect(),
+            Selection::Type(wanted) => {
+                let sessions = by_id.into_values();
+                sessions
+                    .filter(|it| ClientType::of(it) == *wanted)
+                    .collect()
+            }
+            Selection::Ids(ids) => ids.iter().filter_map(|id| by_id.get(id).copied()).collect(),
+        };
+        let mut lines = Vec::new();
+        for session in selected {
+            lines.extend(line(session, node.gateway.now).bytes());
+            lines.push(b'\n');
+        }
+        lines
+    }
+}
+
+fn is_local(args: &[&[u8]]) -> bool {
+    args.get(2).is_some_and(|option| is(option, "local"))
+}
+
+/// CLIENT LIST in a transaction, which cannot wait for other nodes.
+pub(super) fn list(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    match Selection::parse(args) {
+        Ok(selection) => text(out, &selection.lines(node)),
+        Err(error) => out.error(error),
+    }
+}
+
+/// Begins CLIENT LIST. A cluster client that asks replicas also asks the primary, which answers for all
+/// nodes. So its replica connections get only their own node's clients.
+pub(super) fn begin(node: &mut Node, request: Deferred) {
+    let args = request.args();
+    let selection = match Selection::parse(&args) {
+        Ok(selection) => selection,
+        Err(error) => return node.gateway.answer(request, |out| out.error(error)),
+    };
+    let own = selection.lines(node);
+    if is_local(&args) || node.session(request.client).is_replica_connection {
+        return node.gateway.answer(request, |out| text(out, &own));
+    }
+    if !other_nodes::fits(&args) {
+        let error = "ERR the ids take more than 8 MiB: ask CLIENT LIST for fewer";
+        return node.gateway.answer(request, |out| out.error(error));
+    }
+    let may_hold = |peer| match &selection {
+        Selection::Ids(ids) => ids.iter().any(|id| Sessions::is_id_of(peer, *id)),
+        Selection::All | Selection::Type(_) => true,
+    };
+    let inquiry = match other_nodes::find_shared(node, &request, SHARED_FROM) {
+        Some(shared) => Inquiry {
+            own: own.into(),
+            ..shared
+        },
+        None => other_nodes::ask(node, request.spec, &args, own, may_hold),
+    };
+    other_nodes::wait(node, request, inquiry);
+}
+
+/// Returns this node's lines to another node.
+pub(super) fn answer_peer(node: &Node, args: &[&[u8]]) -> Vec<u8> {
+    Selection::parse(args).map_or(Vec::new(), |selection| selection.lines(node))
+}
+
+/// Replies with this node's lines, followed by those of the other nodes.
+pub(super) fn finish(node: &mut Node, request: Deferred, inquiry: &Inquiry) {
+    node.gateway.answer(request, |out| {
+        let mut lines = inquiry.own.to_vec();
+        for (peer, answer) in &inquiry.answers {
+            let Some(answer) = answer else {
+                return out.error(format!(
+                    "ERR the list of node {} takes more than 8 MiB: send CLIENT LIST LOCAL to each node",
+                    peer.0
+                ));
+            };
+            lines.extend_from_slice(answer);
+        }
+        text(out, &lines);
+    });
 }
 
 /// A connection in the format of Redis 7.2. `fd` is the shell's and not known here.

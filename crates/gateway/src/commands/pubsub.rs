@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kv::row::{access, keys};
 
-use crate::commands::subscriber_counts::Query;
+use crate::commands::subscriber_counts::{self, Query};
 use crate::watch::pubsub::{Topic, count_of, names_of};
 
 use super::prelude::*;
@@ -194,7 +194,7 @@ fn confirm(out: &mut Encoder<'_>, word: &[u8], name: Option<&[u8]>, count: usize
 fn count_everywhere(node: &mut Node, request: Deferred) {
     let is_valid = Query::parse(&request.args()).is_some();
     if is_valid && !node.session(request.client).is_replica_connection {
-        return node.count_subscribers(request);
+        return subscriber_counts::begin(node, request);
     }
     node.gateway
         .answer_with_args(request, |args, out| match Query::parse(args) {

@@ -1,26 +1,17 @@
 //! PUBSUB NUMSUB, NUMPAT, CHANNELS and their shard forms, for the whole cluster.
 //!
-//! Subscriptions are not in the log. The client's node passes the request on to the other nodes
-//! and adds up their answers. So subscribing costs nothing extra, and the subscribers of a dead
-//! node need no cleanup.
+//! The client's node asks the [other nodes](super::other_nodes), and adds up their answers. So these
+//! commands need no log, and never count the subscribers of a dead node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use group::entry::command::{Reader, push_command};
-use group::{AskSubscribers, PeerMessage, Subscribers};
-use raft::NodeId;
 use resp::Encoder;
 
 use crate::node::Node;
-use crate::session::blocked::{Awaited, Deferred, Tally};
+use crate::session::blocked::{Deferred, Inquiry};
 use crate::watch::pubsub::{PubSub, Topic};
 
-/// A node that has not answered after this time is left out.
-const ANSWER_MS_MAX: u64 = 1_000;
-
-/// The largest request or answer. They share a connection with Raft's heartbeats.
-const MESSAGE_BYTES_MAX: usize = 8 << 20;
+use super::other_nodes;
 
 const TOO_LARGE: &str = "ERR the names take more than 8 MiB: ask PUBSUB for fewer channels";
 
@@ -87,99 +78,41 @@ impl<'a> Query<'a> {
     }
 }
 
-impl Node<'_> {
-    /// Passes a valid PUBSUB request on to the other nodes.
-    pub(crate) fn count_subscribers(&mut self, request: Deferred) {
-        let args = request.args();
-        let mut command = Vec::new();
-        push_command(&mut command, request.spec.id, 0, args.iter().copied());
-        let query = Query::parse(&args).filter(|_| command.len() <= MESSAGE_BYTES_MAX);
-        let counts = query.map(|query| query.count(&self.gateway.watchers.pubsub));
-        // A random id cannot match a late answer to an earlier incarnation of this node.
-        let id = self.gateway.random.next_u64();
-        let ask = AskSubscribers {
-            id,
-            command: command.into(),
-        };
-        let mut unanswered = BTreeSet::new();
-        for (&peer, member) in self.group.members() {
-            // Nodes that know only feature level 1 do not know the message.
-            let can_answer = member.connected && member.feature_level >= 2;
-            if counts.is_some() && can_answer && peer != self.gateway.config.node {
-                unanswered.insert(peer);
-                self.gateway
-                    .send_to_peer(peer, PeerMessage::AskSubscribers(ask.clone()));
-            }
-        }
-        let awaited = Awaited::Subscribers(Tally {
-            id,
-            counts,
-            unanswered,
-        });
-        self.gateway
-            .wait_for(request, awaited, Some(ANSWER_MS_MAX * 1000));
+/// Passes a valid PUBSUB request on to the other nodes.
+pub(super) fn begin(node: &mut Node, request: Deferred) {
+    let args = request.args();
+    if !other_nodes::fits(&args) {
+        return node.gateway.answer(request, |out| out.error(TOO_LARGE));
     }
-
-    /// Answers another node's request.
-    pub fn on_ask_subscribers(&mut self, from: NodeId, ask: &AskSubscribers) {
-        if let Ok(command) = Reader::new(&ask.command).command()
-            && let Some(query) = Query::parse(&command.args)
-        {
-            let counts = encode(&query.count(&self.gateway.watchers.pubsub));
-            let answer = Subscribers { id: ask.id, counts };
-            self.gateway
-                .send_to_peer(from, PeerMessage::Subscribers(answer));
-        }
-    }
-
-    /// Adds another node's answer to its request.
-    pub fn on_subscribers(&mut self, from: NodeId, answer: &Subscribers) {
-        for client in self.gateway.blocked.polled().clone() {
-            if let Some(Awaited::Subscribers(tally)) = self.gateway.awaited(client)
-                && tally.id == answer.id
-                && tally.unanswered.remove(&from)
-            {
-                let both = tally.counts.take().zip(answer.counts.as_deref());
-                tally.counts = both.and_then(|(sum, encoded)| add_encoded(sum, encoded));
-            }
-        }
-    }
+    let own = answer_peer(node, &args);
+    let inquiry = other_nodes::ask(node, request.spec, &args, own, |_| true);
+    other_nodes::wait(node, request, inquiry);
 }
 
-/// Writes the reply if all connected nodes have answered, or if it is overdue.
-pub(super) fn poll(
-    node: &Node,
-    request: &Deferred,
-    tally: &Tally,
-    is_overdue: bool,
-    out: &mut Encoder<'_>,
-) {
-    let is_connected = |peer| {
-        node.group
-            .members()
-            .get(peer)
-            .is_some_and(|it| it.connected)
-    };
-    if is_overdue || !tally.unanswered.iter().any(is_connected) {
-        match Query::parse(&request.args()).zip(tally.counts.as_ref()) {
-            Some((query, counts)) => query.reply(counts, out),
-            None => out.error(TOO_LARGE),
-        }
-    }
-}
-
-/// Encodes [`Subscribers::counts`].
-fn encode(counts: &Counts) -> Option<Bytes> {
+/// Encodes this node's counts, in the format of [`group::Subscribers::counts`].
+pub(super) fn answer_peer(node: &Node, args: &[&[u8]]) -> Vec<u8> {
+    let counts = Query::parse(args).map(|query| query.count(&node.gateway.watchers.pubsub));
     let mut bytes = Vec::new();
-    for (name, count) in counts {
-        if bytes.len() + name.len() > MESSAGE_BYTES_MAX {
-            return None;
-        }
-        bytes.extend((*count as u32).to_le_bytes());
+    for (name, count) in counts.unwrap_or_default() {
+        bytes.extend((count as u32).to_le_bytes());
         bytes.extend((name.len() as u32).to_le_bytes());
         bytes.extend(name);
     }
-    Some(bytes.into())
+    bytes
+}
+
+/// Replies with the sum of all answers.
+pub(super) fn finish(node: &mut Node, request: Deferred, inquiry: &Inquiry) {
+    let mut sum = add_encoded(Counts::new(), &inquiry.own);
+    for answer in inquiry.answers.values() {
+        let both = sum.zip(answer.as_deref());
+        sum = both.and_then(|(sum, encoded)| add_encoded(sum, encoded));
+    }
+    node.gateway
+        .answer_with_args(request, |args, out| match Query::parse(args).zip(sum) {
+            Some((query, counts)) => query.reply(&counts, out),
+            None => out.error(TOO_LARGE),
+        });
 }
 
 fn add_encoded(mut sum: Counts, mut encoded: &[u8]) -> Option<Counts> {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use group::{Answer, Goal};
 use kv::{CommandSpec, PausedCommand, ReadWait, WaitId};
 use raft::NodeId;
@@ -34,8 +35,8 @@ pub(crate) enum Awaited {
     Change(Goal, Answer),
     /// SCRIPT KILL waits for the verdict on this script.
     Kill(PausedCommand),
-    /// PUBSUB waits for the other nodes.
-    Subscribers(Tally),
+    /// PUBSUB, CLIENT LIST and CLIENT KILL wait for other nodes.
+    Nodes(Inquiry),
     /// QUORATE DRAIN waits for writes, and then for Redis replicas.
     Drain(Drain),
 }
@@ -58,13 +59,17 @@ pub(crate) enum Deadline {
     Log(u64),
 }
 
-/// The subscribers that a PUBSUB request has counted so far.
-#[derive(Debug)]
-pub(crate) struct Tally {
+/// A request that was passed on to other nodes, with their answers so far.
+#[derive(Clone, Debug)]
+pub(crate) struct Inquiry {
     /// The id that the answers repeat.
     pub(crate) id: u64,
-    /// The sum so far; `None` if a message was too large.
-    pub(crate) counts: Option<BTreeMap<Vec<u8>, u64>>,
+    /// The request, encoded like a command in a batch.
+    pub(crate) command: Bytes,
+    /// This node's answer.
+    pub(crate) own: Bytes,
+    /// An answer is `None` if it was too large to send.
+    pub(crate) answers: BTreeMap<NodeId, Option<Bytes>>,
     pub(crate) unanswered: BTreeSet<NodeId>,
 }
 

@@ -2,9 +2,20 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use raft::NodeId;
+
 use crate::client::{ClientId, ClientInfo, Witness};
 
 use super::Session;
+
+/// Each node has this many client ids of its own, so an id names one client of the whole cluster.
+const IDS_PER_NODE: u64 = 1_000_000_000_000;
+
+/// Each start of a node begins this much later in its range, so an old id names no new client.
+const IDS_PER_START: u64 = 1_000_000_000;
+
+/// The number of ranges. It keeps all ids below 2^53, where JavaScript's numbers are exact.
+const ID_RANGES: u64 = 9_000;
 
 /// The sessions of this node, found by slot.
 #[derive(Debug, Default)]
@@ -12,7 +23,12 @@ pub(crate) struct Sessions {
     slots: Vec<Slot>,
     free: Vec<u32>,
     count: usize,
-    next_id: u64,
+    /// The number of sessions since the start.
+    total: u64,
+    /// The number of this node's range of ids.
+    id_range: u64,
+    /// The position of this process's first id in that range.
+    first_id: u64,
     /// Clients whose next request may start now. Invariant: exactly these have `is_runnable`.
     runnable: VecDeque<ClientId>,
     /// Clients whose next request waits for time or for room. Each tick wakes them.
@@ -28,6 +44,20 @@ struct Slot {
 }
 
 impl Sessions {
+    pub(crate) fn new(node: NodeId, incarnation: u64) -> Self {
+        let start = incarnation.saturating_sub(1) % (IDS_PER_NODE / IDS_PER_START);
+        Sessions {
+            id_range: id_range(node),
+            first_id: start * IDS_PER_START,
+            ..Sessions::default()
+        }
+    }
+
+    /// Returns true if a CLIENT ID lies in a node's range.
+    pub(crate) fn is_id_of(node: NodeId, id: u64) -> bool {
+        id > 0 && (id - 1) / IDS_PER_NODE == id_range(node)
+    }
+
     /// Adds a session and returns its id.
     pub(crate) fn insert(
         &mut self,
@@ -35,8 +65,9 @@ impl Sessions {
         now_us: u64,
         authenticated: bool,
     ) -> ClientId {
-        self.next_id += 1;
-        let session = Box::new(Session::new(self.next_id, info, now_us, authenticated));
+        let id = self.id_range * IDS_PER_NODE + (self.first_id + self.total) % IDS_PER_NODE + 1;
+        self.total += 1;
+        let session = Box::new(Session::new(id, info, now_us, authenticated));
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot::default());
             (self.slots.len() - 1) as u32
@@ -104,7 +135,7 @@ impl Sessions {
 
     /// Returns the number of sessions since the start.
     pub(crate) fn total(&self) -> u64 {
-        self.next_id
+        self.total
     }
 
     /// Disconnects a client once its output is written. Its further input is ignored.
@@ -193,6 +224,10 @@ impl Sessions {
         }
         &mut self.orders
     }
+}
+
+fn id_range(node: NodeId) -> u64 {
+    node.0.saturating_sub(1) % ID_RANGES
 }
 
 /// The shell's work on connections.

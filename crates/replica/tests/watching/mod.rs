@@ -1,5 +1,6 @@
-//! Keyspace events, client-side caching, MONITOR, PUBSUB, and the settings of the cluster.
+//! Keyspace events, client-side caching, MONITOR, PUBSUB, CLIENT LIST, and the settings of the cluster.
 
+mod clients;
 mod monitor;
 mod notifications;
 mod settings;

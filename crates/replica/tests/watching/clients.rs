@@ -1,0 +1,162 @@
+//! CLIENT LIST and CLIENT KILL reach the clients of all nodes.
+
+use std::collections::BTreeSet;
+
+use replica::{ClientInfo, FeatureLevels, PeerMessage};
+
+use super::{cluster, received, run};
+use crate::common::{Client, World};
+
+/// Connects a client from an address, which is also its name. Returns it with its id.
+fn connect(world: &mut World, node: u64, address: &str) -> (Client, String) {
+    let info = ClientInfo {
+        peer_addr: address.into(),
+        ..ClientInfo::default()
+    };
+    let now = world.now;
+    let id = world.replica(node).client_connected(now, info);
+    let id = id.expect("room");
+    let client = Client { node, id };
+    world.call(client, &["CLIENT", "SETNAME", address]);
+    (client, world.show(client, &["CLIENT", "ID"]))
+}
+
+fn workers(world: &mut World) -> [(Client, String); 3] {
+    [1, 2, 3].map(|node| connect(world, node, &format!("w:{node}")))
+}
+
+/// Returns the names in a list, without the empty ones.
+fn names(list: &str) -> String {
+    let fields = list.split(' ').filter_map(|it| it.strip_prefix("name="));
+    Vec::from_iter(fields.filter(|name| !name.is_empty())).join(" ")
+}
+
+fn is_closed(world: &mut World, client: Client) -> bool {
+    world.node(client.node).closed.contains(&client.id)
+}
+
+#[test]
+fn every_node_lists_the_clients_of_the_cluster_and_its_own_first() {
+    let mut world = World::ready(3);
+    let [(one, id_one), (two, _), (three, id_three)] = workers(&mut world);
+    assert_eq!(names(&run(&mut world, one, "CLIENT LIST")), "w:1 w:2 w:3");
+    run(&mut world, three, "SUBSCRIBE c");
+    let by_ids = format!("CLIENT LIST ID {id_one} 77 {id_three}");
+    for (request, expected) in [
+        ("CLIENT LIST", "w:2 w:1 w:3"),
+        ("CLIENT LIST TYPE pubsub", "w:3"),
+        (by_ids.as_str(), "w:1 w:3"),
+        ("CLIENT LIST LOCAL", "w:2"),
+        ("CLIENT LIST LOCAL TYPE pubsub", ""),
+        ("MULTI; CLIENT LIST; EXEC", "w:2"),
+    ] {
+        assert_eq!(names(&run(&mut world, two, request)), expected, "{request}");
+    }
+}
+
+#[test]
+fn a_replica_connection_of_a_cluster_client_lists_only_its_node() {
+    let (mut world, at_leader, at_follower) = cluster();
+    workers(&mut world);
+    let request = "READONLY; CLIENT LIST";
+    let all = names(&run(&mut world, at_leader, request));
+    assert_eq!(all.split(' ').count(), 3);
+    let own = names(&run(&mut world, at_follower, request));
+    assert_eq!(own, format!("w:{}", at_follower.node));
+}
+
+#[test]
+fn no_id_repeats_on_another_node_or_after_a_restart() {
+    let mut world = World::ready(3);
+    let mut ids = BTreeSet::from(workers(&mut world).map(|(_, id)| id));
+    for node in 1..=3 {
+        world.crash(node);
+        world.start(node);
+        world.await_ready();
+    }
+    ids.extend(workers(&mut world).map(|(_, id)| id));
+    assert_eq!(ids.len(), 6, "{ids:?}");
+}
+
+#[test]
+fn an_id_or_an_address_kills_its_client_at_any_node() {
+    let mut world = World::ready(3);
+    let [(one, _), (two, id_two), (three, id_three)] = workers(&mut world);
+    let other_type = format!("CLIENT KILL ID {id_two} TYPE pubsub; CLIENT KILL TYPE normal");
+    assert_eq!(run(&mut world, one, &other_type), "0 0");
+    assert!(!is_closed(&mut world, two));
+
+    let twice = format!("CLIENT KILL ID {id_two}; CLIENT KILL ID {id_two}");
+    assert_eq!(run(&mut world, one, &twice), "1 0");
+    assert!(is_closed(&mut world, two));
+
+    world.send(three, &[&["BLPOP", "jobs", "0"]]);
+    world.settle();
+    let unblock = format!("CLIENT UNBLOCK {id_three}");
+    assert_eq!(run(&mut world, one, &unblock), "0");
+    assert_eq!(
+        run(&mut world, one, "CLIENT KILL w:3; CLIENT KILL w:3"),
+        "OK -ERR No such client"
+    );
+    assert!(is_closed(&mut world, three) && !is_closed(&mut world, one));
+    assert_eq!(run(&mut world, one, "CLIENT KILL w:1"), "OK");
+    assert!(is_closed(&mut world, one));
+}
+
+#[test]
+fn an_address_that_two_clients_share_kills_neither() {
+    let mut world = World::ready(3);
+    let twins = [1, 2].map(|node| connect(&mut world, node, "127.0.0.1:9").0);
+    for node in [1, 3] {
+        let client = world.client(node);
+        let reply = run(&mut world, client, "CLIENT KILL ADDR 127.0.0.1:9");
+        assert!(reply.starts_with("-ERR several clients"), "{reply}");
+    }
+    assert_eq!(twins.map(|twin| is_closed(&mut world, twin)), [false; 2]);
+}
+
+#[test]
+fn a_silent_node_is_left_out_and_a_kill_there_is_uncertain() {
+    let (mut world, client, at_follower) = cluster();
+    workers(&mut world);
+    let id = run(&mut world, at_follower, "CLIENT ID");
+    world.isolate(at_follower.node);
+    assert_eq!(run(&mut world, client, "CLIENT LIST"), "");
+    world.run_ms(1_000);
+    assert_eq!(names(&received(&mut world, client)).split(' ').count(), 2);
+    let reply = world.show(client, &["CLIENT", "KILL", "ID", &id]);
+    assert!(reply.starts_with("-UNCERTAIN"), "{reply}");
+}
+
+#[test]
+fn a_node_of_an_older_release_is_not_asked() {
+    let mut world = World::of_release(FeatureLevels::OF_FIRST_RELEASE, 3, |_| {});
+    world.await_ready();
+    for node in 1..=2 {
+        world.crash(node);
+        world.node(node).levels = FeatureLevels::OF_THIS_RELEASE;
+        world.start(node);
+        world.await_ready();
+    }
+    let [(one, _), ..] = workers(&mut world);
+    assert_eq!(names(&run(&mut world, one, "CLIENT LIST")), "w:1 w:2");
+}
+
+#[test]
+fn many_lists_at_once_share_their_answers() {
+    let mut world = World::ready(3);
+    workers(&mut world);
+    let clients = Vec::from_iter((0..20).map(|_| world.client(1)));
+    world.settle();
+    world.latency_ms = 10;
+    for client in &clients {
+        world.send(*client, &[&["CLIENT", "LIST"]]);
+    }
+    world.settle();
+    let is_ask = |message: &PeerMessage| matches!(message, PeerMessage::AskSubscribers(_));
+    let asks = world.network.iter().filter(|it| is_ask(&it.message));
+    assert_eq!(asks.count(), 2 * 4);
+    for client in clients {
+        assert_eq!(names(&received(&mut world, client)), "w:1 w:2 w:3");
+    }
+}
