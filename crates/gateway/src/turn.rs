@@ -4,6 +4,7 @@ mod attached;
 mod settings;
 mod shell;
 pub(crate) mod steps;
+mod subscribers;
 
 use group::{AskCopies, Copies, ForwardRefused, Now};
 use kv::{MemoryRoom, Store};

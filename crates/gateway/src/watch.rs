@@ -5,6 +5,7 @@
 
 mod monitor;
 pub(crate) mod pubsub;
+pub(crate) mod reported;
 pub(crate) mod sentinel;
 pub(crate) mod tracking;
 

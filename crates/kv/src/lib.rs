@@ -83,6 +83,7 @@ pub use system::{
     NOTIFY_KEYSPACE_EVENTS, Notifications, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS, Setting,
     VictimChange, Victims, WaitId, is_panic_caught,
 };
+pub use system::{COUNTED_NAME_BYTES_MAX, SUBSCRIBERS_LEVEL, SubscriberCount, Topic};
 
 /// Writes the data as an RDB file. See [`export::Export`].
 pub mod export {

@@ -184,7 +184,7 @@ fn an_error_takes_nothing_back() {
 fn messages_are_sent_when_the_script_has_ended() {
     let mut replica = Replica::new();
     let source = "return redis.call('publish', 'c', 'm')";
-    // Nodes have different subscribers, and scripts must not see a difference.
+    // A script counts only the subscribers in the log, not those of this node.
     assert_eq!(eval(&mut replica, source, &[]), ":0|");
     assert_eq!(replica.effects.published.len(), 1);
 }

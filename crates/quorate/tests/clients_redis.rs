@@ -255,7 +255,7 @@ fn a_resp3_connection_gets_messages_between_replies() {
 }
 
 #[test]
-fn a_publisher_is_told_how_many_heard_it_on_its_node() {
+fn a_publisher_is_told_how_many_heard_it_on_any_node() {
     let _alone = alone();
     let cluster = Cluster::of_three();
     let mut listening = connect(&cluster, 1, "resp2");
@@ -268,7 +268,7 @@ fn a_publisher_is_told_how_many_heard_it_on_its_node() {
             redis::ControlFlow::Break(())
         })
     });
-    let mut publishing = connect(&cluster, 1, "resp3");
+    let mut publishing = connect(&cluster, 2, "resp3");
     harness::poll("the subscriber is counted", || {
         let count: i64 = publishing.publish("here", "hello").expect("PUBLISH");
         (count == 1).then_some(())

@@ -302,7 +302,7 @@ fn a_message_published_anywhere_reaches_subscribers_everywhere() {
         );
     }
     let publisher = world.client(2);
-    assert_eq!(world.show(publisher, &["PUBLISH", "news", "hello"]), "1");
+    assert_eq!(world.show(publisher, &["PUBLISH", "news", "hello"]), "3");
     world.settle();
     for &subscriber in &subscribers {
         let message = world.reply(subscriber).expect("a message");

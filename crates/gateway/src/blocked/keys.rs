@@ -312,7 +312,8 @@ impl Blocking<'_> {
             return;
         }
         let quiet_ms_max = self.config.election_timeout_ms * 2;
-        for gateway in group.store().waiting_gateways() {
+        let waiting = group.store().waiting_gateways();
+        for gateway in BTreeSet::from_iter(waiting.chain(group.store().subscriber_gateways())) {
             let member = group.members().get(&NodeId(gateway));
             if gateway != waits.gateway && member.is_none_or(|it| it.quiet_ms >= quiet_ms_max) {
                 let last = group.machine().last_batch(NodeId(gateway));

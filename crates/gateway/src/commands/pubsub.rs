@@ -151,6 +151,9 @@ fn add(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: &mu
     let Some(session) = node.gateway.sessions.find_mut(client) else {
         return;
     };
+    pubsub
+        .reported
+        .hold(client, session, node.gateway.now.mono_us);
     for name in &args[1..] {
         let count = pubsub.subscribe(topic, client, session, name);
         confirm(out, confirmations(topic).0, Some(name), count);
@@ -164,6 +167,9 @@ fn remove(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: 
     let Some(session) = node.gateway.sessions.find_mut(client) else {
         return;
     };
+    pubsub
+        .reported
+        .hold(client, session, node.gateway.now.mono_us);
     let word = confirmations(topic).1;
     if args.len() > 1 {
         for name in &args[1..] {

@@ -120,8 +120,10 @@ pub(crate) struct OutputBuffer {
     /// The bytes are pending from `start` on. A running command of this session takes the buffer out.
     pub(crate) buffer: Vec<u8>,
     pub(crate) start: usize,
-    /// The number of bytes ever written. Counted only for the simulator.
+    /// The number of bytes ever written.
     pub(crate) written_bytes: u64,
+    /// The shell gets no bytes from this position on, counted like `written_bytes`.
+    held_from: Option<u64>,
 }
 
 impl OutputBuffer {
@@ -132,9 +134,7 @@ impl OutputBuffer {
     /// Drops the first `count` pending bytes, which the shell has written.
     pub(crate) fn mark_written(&mut self, count: usize) {
         let written = (self.start + count).min(self.buffer.len());
-        if buggify::ENABLED {
-            self.written_bytes += (written - self.start) as u64;
-        }
+        self.written_bytes += written.saturating_sub(self.start) as u64;
         self.start = written;
         if self.start == self.buffer.len() {
             self.start = 0;
@@ -146,6 +146,34 @@ impl OutputBuffer {
             self.buffer.drain(..self.start);
             self.start = 0;
         }
+    }
+
+    /// Keeps the unwritten bytes, and all that follow, from the shell.
+    pub(crate) fn hold(&mut self) {
+        self.held_from.get_or_insert(self.written_bytes);
+    }
+
+    /// Releases the held bytes before a position, or all. Returns true if the output was held.
+    pub(crate) fn release(&mut self, end: Option<u64>) -> bool {
+        let held_from = self.held_from.take();
+        self.held_from = held_from.and(end);
+        held_from.is_some()
+    }
+
+    /// Returns the position after the last byte.
+    pub(crate) fn end(&self) -> u64 {
+        self.written_bytes + self.pending().len() as u64
+    }
+
+    /// Returns the unwritten bytes that are not held.
+    #[inline]
+    pub(crate) fn released(&self) -> &[u8] {
+        let pending = self.pending();
+        let Some(held_from) = self.held_from else {
+            return pending;
+        };
+        let count = held_from.saturating_sub(self.written_bytes) as usize;
+        &pending[..count.min(pending.len())]
     }
 
     /// Returns the unwritten bytes, or none while a running command holds the buffer.

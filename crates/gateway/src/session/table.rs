@@ -145,6 +145,16 @@ impl Sessions {
         {
             session.closing = true;
             self.orders.close.push(client);
+            self.release_output(client, None);
+        }
+    }
+
+    /// Lets the shell write a client's held output up to a position, or all of it.
+    pub(crate) fn release_output(&mut self, client: ClientId, end: Option<u64>) {
+        if let Some(session) = self.find_mut(client)
+            && session.output.release(end)
+        {
+            self.flush(client);
         }
     }
 

@@ -38,7 +38,7 @@ impl Gateway {
     pub fn client_output(&self, client: ClientId) -> &[u8] {
         self.sessions
             .find(client)
-            .map_or(&[], |session| session.output.pending())
+            .map_or(&[], |session| session.output.released())
     }
 
     /// Drops the first `count` bytes of that output.
@@ -137,6 +137,11 @@ impl Gateway {
     /// Counts the pops in a client's output as sent. Returns the receipt if it has changed.
     #[inline]
     pub fn receipt_for_output(&mut self, client: ClientId) -> Option<&[u8]> {
-        self.blocked.keys.pops.receipt_for_output(client)
+        let receipt = self.blocked.keys.pops.receipt_for_output(client)?;
+        // The receipt may count a pop that stands behind a held confirmation.
+        if let Some(session) = self.sessions.find_mut(client) {
+            session.output.release(None);
+        }
+        Some(receipt)
     }
 }

@@ -13,17 +13,9 @@ use resp::{Encoder, Protocol};
 use crate::client::ClientId;
 use crate::session::{Session, Sessions};
 
-/// The kind of a subscription.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Topic {
-    /// A channel: SUBSCRIBE, PUBLISH.
-    Channel,
-    /// A glob pattern over channels: PSUBSCRIBE.
-    Pattern,
-    /// A sharded channel: SSUBSCRIBE, SPUBLISH. Here they differ from channels in name only, since
-    /// every node delivers every message.
-    ShardChannel,
-}
+use super::reported::Reported;
+
+pub(crate) use kv::Topic;
 
 /// Subscribers by channel. Each session holds the reverse index, and these methods update both.
 ///
@@ -33,6 +25,7 @@ pub(crate) struct PubSub {
     channels: Listeners,
     patterns: Listeners,
     shard_channels: Listeners,
+    pub(crate) reported: Reported,
 }
 
 /// Subscribers by channel or pattern. The order is deterministic, because the simulator compares
@@ -51,10 +44,10 @@ impl PubSub {
         let name = Bytes::copy_from_slice(name);
         // A Sentinel client gets only the events of `super::sentinel`.
         if names_of(session, topic).insert(name.clone()) && !session.is_sentinel_client() {
-            self.listeners_mut(topic)
-                .entry(name)
-                .or_default()
-                .insert(client);
+            let clients = self.listeners_mut(topic).entry(name.clone()).or_default();
+            clients.insert(client);
+            let count = clients.len();
+            self.reported.set(topic, &name, count);
         }
         count_of(session, topic)
     }
@@ -144,9 +137,11 @@ impl PubSub {
         let listeners = self.listeners_mut(topic);
         if let Some(clients) = listeners.get_mut(name) {
             clients.remove(&client);
-            if clients.is_empty() {
+            let count = clients.len();
+            if count == 0 {
                 listeners.remove(name);
             }
+            self.reported.set(topic, name, count);
         }
     }
 

@@ -7,7 +7,7 @@ use crate::data::{Digest, Entry, Position};
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{errors, is_flush_mode, or_reply, parse_integer};
 use crate::system::DATABASE_COUNT;
-use crate::work::steps;
+use crate::work::{meter, steps};
 
 /// The end of Redis's errors for OBJECT FREQ and OBJECT IDLETIME.
 const SWITCHING: &str = "Please note that when switching between policies at runtime LRU and LFU \
@@ -59,14 +59,32 @@ pub(crate) fn swapdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 
 /// `PUBLISH channel message`
 pub(crate) fn publish(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let receivers = context.publish(false, args[1], args[2]);
-    out.integer(receivers);
+    send_message(context, false, args, out);
 }
 
 /// `SPUBLISH shardchannel message`
 pub(crate) fn spublish(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let receivers = context.publish(true, args[1], args[2]);
-    out.integer(receivers);
+    send_message(context, true, args, out);
+}
+
+/// Publishes a message, and replies with the number of its receivers at all nodes.
+///
+/// A script runs on every replica, so it sees only the counts in the log. Otherwise only the client's
+/// node makes the reply. That node knows its own subscribers better, and must charge nothing.
+fn send_message(
+    context: &mut WriteContext<'_>,
+    sharded: bool,
+    args: &[&[u8]],
+    out: &mut Encoder<'_>,
+) {
+    let here = context.publish(sharded, args[1], args[2]);
+    let state = context.state();
+    let logged = |except| state.subscribers.receivers(sharded, args[1], except);
+    if state.is_in_script() {
+        out.integer(logged(None));
+    } else if !out.is_discarding() {
+        out.integer(here + meter::free(|| logged(Some(state.waits.gateway))));
+    }
 }
 
 /// `OBJECT ENCODING key`

@@ -17,7 +17,8 @@ use super::users::{Acting, Users};
 use super::waits::Waits;
 use crate::data::{Database, Garbage, Key, KeyEvent, Keyspace, Placement, Position};
 use crate::system::{
-    Catalogue, DATABASE_COUNT, SYSTEM_DATABASE, Scripts, Setting, SettingValues, System, counter_of,
+    Catalogue, DATABASE_COUNT, SYSTEM_DATABASE, Scripts, Setting, SettingValues, Subscribers,
+    System, counter_of,
 };
 use crate::work::{Work, meter};
 
@@ -78,6 +79,7 @@ pub(crate) struct State {
     pub(crate) paused_script: PausedScript,
     pub(crate) waits: Waits,
     pub(crate) changes: Changes,
+    pub(crate) subscribers: Subscribers,
     /// The inner steps of the current command, if a client watches.
     pub(crate) trace: RefCell<Option<Trace>>,
 }
@@ -92,6 +94,7 @@ impl State {
     ) -> Self {
         let system = System::of(&databases);
         let mut state = State {
+            subscribers: Subscribers::of(system),
             users: Users::of(commands, system),
             settings: SettingValues::of(system),
             memory: MemoryLimit::of(system),

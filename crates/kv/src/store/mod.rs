@@ -11,6 +11,7 @@ mod limits;
 mod parts;
 mod scripts;
 mod snapshot;
+mod subscribers;
 mod unit;
 mod users;
 mod waits;
@@ -182,7 +183,7 @@ impl Store {
     pub fn total_key_count(&self) -> usize {
         let databases = self.databases().iter();
         let count: usize = databases.map(|database| database.keys().key_count()).sum();
-        count - self.state.bookkeeping_key_count()
+        count - self.state.bookkeeping_key_count() - self.state.subscribers.record_count()
     }
 
     /// The number of keys in a database that have an expiry.

@@ -12,12 +12,13 @@ pub(crate) fn counter_of(database: u8) -> Option<RecordCounter> {
     (database == SYSTEM_DATABASE).then_some(count)
 }
 
-/// Returns true if a record holds the memory limit's own state. No count includes it.
+/// Returns true if a record holds the memory limit's own state, or counts subscribers. No count includes it.
 pub(crate) fn is_bookkeeping(name: &[u8]) -> bool {
     tables::MEMORY_ROOM.owns(name)
         || tables::MEMORY_CEILING.owns(name)
         || tables::VICTIMS.owns(name)
         || tables::NEXT_VICTIM.owns(name)
+        || tables::SUBSCRIBERS.owns(name)
 }
 
 fn count(entry: &Entry, record: &StringValue) -> Count {

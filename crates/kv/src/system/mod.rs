@@ -13,6 +13,7 @@ mod room;
 pub(crate) mod scripts;
 mod settings;
 mod sources;
+mod subscribers;
 mod table;
 pub(crate) mod tables;
 mod victims;
@@ -36,6 +37,8 @@ pub use self::settings::{
     SCRIPT_STEPS_MAX, SETTINGS, Setting,
 };
 pub use self::sources::{Link, Phase, Progress, Slots, Source, StreamPosition};
+pub(crate) use self::subscribers::Subscribers;
+pub use self::subscribers::{COUNTED_NAME_BYTES_MAX, SUBSCRIBERS_LEVEL, SubscriberCount, Topic};
 pub(crate) use self::table::{Decimal, System, Table, TableKey, TableValue};
 pub(crate) use self::victims::{VICTIMS_MAX, Victim};
 pub use self::victims::{VictimChange, Victims};

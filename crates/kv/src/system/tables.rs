@@ -63,6 +63,8 @@ pub(crate) const SOURCE_LOGIN: Table<Cluster, [u8], [u8]> = Table::new("source-l
 pub(crate) const WAITS: Table<Slot, WaitId, [u8]> = Table::new("wait:");
 /// The records of waits whose node seems dead.
 pub(crate) const DROPPED_WAITS: Table<Gateway, WaitId, [u8]> = Table::new("dropped:");
+/// The number of each node's [subscribers](super::subscribers) to each channel and pattern.
+pub(crate) const SUBSCRIBERS: Table<Gateway, [u8], u64> = Table::new("subscribers:");
 /// The parts of each node's unfinished bulk write.
 pub(crate) const PARTS: Table<Gateway, u64, [u8]> = Table::new("parts:");
 

@@ -76,6 +76,9 @@ fn note_text(note: WaitNote) -> String {
         WaitNote::Gone(node, _) => format!("drop the waits of silent node {node}"),
         WaitNote::Discard(wait) => format!("discard wait {}", wait.0),
         WaitNote::Removed(node) => format!("discard the waits of removed node {node}"),
+        WaitNote::Subscribers { counts, .. } => {
+            format!("count the subscribers of {} channels", counts.len())
+        }
     }
 }
 

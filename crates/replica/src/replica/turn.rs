@@ -38,7 +38,8 @@ impl Replica {
             self.run_reads();
             self.run_early_reads();
             self.node().refresh_copies();
-            if !self.node().needs_another_round() {
+            let has_reported = self.node().report_subscribers();
+            if !self.node().needs_another_round() && !has_reported {
                 break;
             }
         }

@@ -3,6 +3,7 @@
 mod clients;
 mod monitor;
 mod notifications;
+mod publishers;
 mod settings;
 mod subscribers;
 mod tracking;

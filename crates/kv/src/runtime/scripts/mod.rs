@@ -2,8 +2,8 @@
 //!
 //! A script is a write like any other: every replica runs it at its place in the log, with the same
 //! result. So nothing that it sees may depend on the replica. Its commands read at the log's time,
-//! and its random choices come from the entry. PUBLISH returns 0, because nodes have different
-//! subscribers.
+//! and its random choices come from the entry. PUBLISH counts the subscribers that the nodes have
+//! reported to the log.
 //!
 //! A script and its commands share one [budget](super::budget). The engine counts its own steps and
 //! bytes, so a script that exceeds the budget stops at the same instruction on every replica.

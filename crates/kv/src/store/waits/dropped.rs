@@ -33,8 +33,9 @@ impl Store {
         self.discard_all(gateway);
     }
 
-    /// Drops all waits of a node. The newest parcel goes back first, which restores the order of the elements.
+    /// Drops all waits and subscribers of a node. The newest parcel goes back first, which restores the order of the elements.
     pub(super) fn drop_gateway(&mut self, gateway: u64, effects: &mut dyn Effects) {
+        self.forget_subscribers(gateway);
         let Some(waits) = self.waits.gateways.remove(&gateway) else {
             return;
         };

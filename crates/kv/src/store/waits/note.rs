@@ -1,9 +1,9 @@
-//! Internal commands that nodes write to the log about waits.
+//! Internal commands that nodes write to the log about waits and subscribers.
 
 use crate::runtime::PopId;
-use crate::system::{Parcel, Record, WaitId};
+use crate::system::{Parcel, Record, SubscriberCount, WaitId};
 
-/// A statement about a wait. A note that names a wait counts only if the client's node wrote it.
+/// A statement about clients that wait for keys or messages. A note that names a wait counts only if the client's node wrote it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WaitNote {
     /// Claims the elements that were set aside for a connected client.
@@ -18,13 +18,19 @@ pub enum WaitNote {
     Return(Option<PopId>, Vec<u8>),
     /// Resumes a dropped wait. Holds the record from [`WaitEvent::Dropped`](crate::WaitEvent).
     Renew(WaitId, Vec<u8>),
-    /// Drops the waits of a dead or silent node. The second number is its incarnation; the caller
+    /// Drops the waits and the subscribers of a dead or silent node. The second number is its incarnation; the caller
     /// checks it.
     Gone(u64, u64),
     /// Removes a dropped wait whose client has left. Needs feature level 3.
     Discard(WaitId),
     /// Removes the dropped waits of a former member. Needs feature level 3.
     Removed(u64),
+    /// Sets counts of the node's subscribers. Needs feature level 5.
+    Subscribers {
+        /// True if the node's other counts are removed.
+        replaces: bool,
+        counts: Vec<SubscriberCount>,
+    },
 }
 
 /// The reply to a client that CLIENT UNBLOCK frees.
@@ -63,6 +69,9 @@ impl WaitNote {
             }
             WaitNote::Discard(wait) => (7, wait.0, Vec::new()),
             WaitNote::Removed(gateway) => (8, *gateway, Vec::new()),
+            WaitNote::Subscribers { replaces, counts } => {
+                (9, u64::from(*replaces), SubscriberCount::encode_all(counts))
+            }
         };
         [vec![kind], number.to_le_bytes().to_vec(), rest]
     }
@@ -83,6 +92,10 @@ impl WaitNote {
             [6] => WaitNote::Gone(number, u64::from_le_bytes(rest.try_into().ok()?)),
             [7] => WaitNote::Discard(WaitId(number)),
             [8] => WaitNote::Removed(number),
+            [9] => WaitNote::Subscribers {
+                replaces: number != 0,
+                counts: SubscriberCount::decode_all(rest)?,
+            },
             _ => return None,
         })
     }
@@ -106,6 +119,14 @@ mod tests {
             WaitNote::Gone(3, 7),
             WaitNote::Discard(wait),
             WaitNote::Removed(3),
+            WaitNote::Subscribers {
+                replaces: true,
+                counts: vec![SubscriberCount {
+                    topic: crate::Topic::Pattern,
+                    name: b"news.*".to_vec(),
+                    count: 2,
+                }],
+            },
         ];
         for note in notes {
             let args = note.to_args();
@@ -113,7 +134,8 @@ mod tests {
             assert_eq!(WaitNote::of_args(&args), Some(note));
             assert_eq!(WaitNote::of_args(&args[..2]), None);
         }
-        assert_eq!(WaitNote::of_args(&[&[9], &[0; 8], b""]), None);
+        assert_eq!(WaitNote::of_args(&[&[10], &[0; 8], b""]), None);
+        assert_eq!(WaitNote::of_args(&[&[9], &[0; 8], &[3; 9]]), None);
         assert_eq!(WaitNote::of_args(&[&[0], &[0; 7], b""]), None);
     }
 }

@@ -132,6 +132,7 @@ impl Store {
             WaitNote::Gone(gateway, _) => self.drop_gateway(gateway, effects),
             WaitNote::Discard(wait) => self.discard(self.state.waits.gateway, wait),
             WaitNote::Removed(gateway) => self.discard_all(gateway),
+            WaitNote::Subscribers { replaces, counts } => self.set_subscribers(replaces, counts),
         }
         self.serve_waits(effects);
     }

@@ -178,7 +178,7 @@ impl<'a> Waits<'a> {
             WaitNote::Discard(id) => {
                 self.dropped.remove(&id.0);
             }
-            WaitNote::Removed(_) => {}
+            WaitNote::Removed(_) | WaitNote::Subscribers { .. } => {}
             WaitNote::Unblock(..) => {
                 return wrong(
                     "nothing from nowhere",
