@@ -25,6 +25,7 @@ pub(crate) mod kinds;
 mod latency;
 mod member_changes;
 mod memory;
+mod migrate;
 mod other_nodes;
 mod parameters;
 mod password;
@@ -88,6 +89,7 @@ pub static COMMANDS: CommandTable = kv::DATA_COMMANDS.extended(&[
     info::ROWS,
     latency::ROWS,
     memory::ROWS,
+    migrate::ROWS,
     persistence::ROWS,
     pubsub::ROWS,
     quorate::ROWS,

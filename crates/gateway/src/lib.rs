@@ -25,6 +25,7 @@
 //! | `stats/` | counters, latencies and the slow log |
 //! | `session/` | a connection: its state, its input and its output |
 //! | `outbox/` | writes and reads on their way to the group, with the plans of their replies |
+//! | `migration` | the requests of MIGRATE for the shell |
 //! | `client`, `errors`, `settings` | plain values |
 //!
 //! **To add a session command**, put its row and its handler into a file of `commands/`. A command that
@@ -45,6 +46,7 @@ mod errors;
 mod eviction;
 mod logins;
 mod metrics;
+mod migration;
 mod node;
 mod outbox;
 mod reply;
@@ -64,6 +66,7 @@ pub use client::{
 pub use commands::{COMMANDS, NodeParameter};
 pub use errors::Failure;
 pub use metrics::Metrics;
+pub use migration::{MigrateAnswer, MigrateError, MigrateRequest};
 pub use node::{Gateway, GroupRequest, Node, TurnOutput};
 pub use outbox::plan::Plan;
 pub use reply::{PausedPlan, Runner};

@@ -16,6 +16,7 @@ use crate::blocked::{BlockedClients, Blocking};
 use crate::client::{BackupRequest, ClientId, HostStats, Shutdown};
 use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
 use crate::eviction::{VictimWriter, report_reads};
+use crate::migration::{MigrateRequest, Migrations};
 use crate::outbox::Outbox;
 use crate::outbox::reads::Reads;
 use crate::session::blocked::Deferred;
@@ -71,6 +72,7 @@ pub struct Gateway {
     pub(crate) blocked: BlockedClients,
     /// Requests for the shell to read a snapshot file.
     backups: Vec<BackupRequest>,
+    pub(crate) migrations: Migrations,
     /// The number of the last batch that carries the members' free memory.
     room_sequence: u64,
     victim_writer: VictimWriter,
@@ -108,6 +110,8 @@ pub struct TurnOutput<'a> {
     pub orders: &'a mut Orders,
     /// Requests for snapshot files.
     pub backups: &'a mut Vec<BackupRequest>,
+    /// Keys to send to other servers.
+    pub migrations: &'a mut Vec<MigrateRequest>,
     /// The steps that this turn has applied, for the simulator.
     pub applied: &'a mut Vec<Applied>,
     pub shutdown: Option<Shutdown>,
@@ -146,6 +150,7 @@ impl Gateway {
             messages: Vec::new(),
             blocked: BlockedClients::new(&config),
             backups: Vec::new(),
+            migrations: Migrations::default(),
             room_sequence: 0,
             victim_writer: VictimWriter::default(),
             is_stopping: false,
@@ -223,6 +228,7 @@ impl Gateway {
         TurnOutput {
             orders: self.sessions.orders(),
             backups: &mut self.backups,
+            migrations: self.migrations.unsent(),
             applied: &mut self.applied,
             shutdown: self.shutdown.take(),
         }

@@ -343,6 +343,9 @@ impl<'a> Runner<'a> {
         };
         session.reply_mode.end();
         let mut start = self.begun.length;
+        if let Some(capture) = &mut session.capture {
+            capture.take_reply(&mut self.out, start);
+        }
         let is_sent = self.out.len() > start;
         if !session.output.buffer.is_empty() {
             let reply = self.out.split_off(start);

@@ -2,6 +2,7 @@
 
 pub(crate) mod blocked;
 mod buffers;
+mod capture;
 pub(crate) mod login;
 pub(crate) mod output_limits;
 mod table;
@@ -22,6 +23,7 @@ use crate::outbox::plan::Plan;
 
 use self::blocked::{Blocked, CopyWait, Deadline};
 use self::buffers::{InputBuffer, OutputBuffer};
+use self::capture::Capture;
 use self::login::Login;
 use self::tracker::Tracker;
 
@@ -94,6 +96,8 @@ pub(crate) struct Session {
     pub(crate) blocked: Option<Blocked>,
     /// The end of that wait, if it has one.
     pub(crate) deadline: Option<Deadline>,
+    /// Takes the replies to the steps of a deferred command.
+    pub(crate) capture: Option<Box<Capture>>,
     /// The entry of the last write of this client that was applied.
     pub(crate) last_logged: LogIndex,
 

@@ -59,7 +59,7 @@ mod system;
 mod types;
 mod work;
 
-pub use commands::{DATA_COMMANDS, by_id, lookup, lookup_request};
+pub use commands::{DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, by_id, lookup, lookup_request};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_slot};
 pub use data::{compression, tree};
 pub use runtime::{
@@ -103,6 +103,7 @@ pub mod export {
 /// - Clients cannot change keys or functions. During a full copy they cannot read either.
 pub mod following {
     pub use crate::commands::{LOGIN_SETTINGS, REPORT, STEP, advance_args, is_login};
+    pub use crate::runtime::READ_ONLY;
     pub use crate::system::{Link, Phase, Progress, Slots, Source, StreamPosition};
 }
 

@@ -19,6 +19,7 @@ mod import;
 mod linearizable;
 mod membership;
 mod memory;
+mod migrate;
 mod one_history;
 mod power;
 mod pressure;

@@ -43,6 +43,7 @@ pub use gateway::{
     Latencies, Metrics, NodeParameter, OutputLimits, RECEIPT_BYTES_MAX, Shutdown, Traffic,
     UserNews, Witness,
 };
+pub use gateway::{MigrateAnswer, MigrateError, MigrateRequest};
 pub use gateway::{SentStep, SourceWrites, Step, StepOutcome};
 pub use group::entry::features::{FeatureLevelError, FeatureLevels};
 pub use group::storage::StorageError;

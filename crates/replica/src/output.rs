@@ -1,6 +1,6 @@
 //! The output of a turn. [`crate::Replica::drain`] fills it, and the shell carries it out.
 
-use gateway::{BackupRequest, ClientId, FullCopy, Gateway, Shutdown, Witness};
+use gateway::{BackupRequest, ClientId, FullCopy, Gateway, MigrateRequest, Shutdown, Witness};
 use group::admission::Refused;
 use group::{Applied, Group, Membership, PeerMessage, Snapshot, Write};
 use raft::{NodeId, ReadEntries, SendSnapshot};
@@ -22,6 +22,8 @@ pub struct Output {
     /// Followers that need the newest snapshot. Report each outcome with
     /// [`crate::Replica::snapshot_sent`].
     pub send_snapshots: Vec<SendSnapshot>,
+    /// Keys to send to other servers. [`crate::Replica::answer_migration`] answers each request.
+    pub migrations: Vec<MigrateRequest>,
     /// Requests for snapshot files. [`crate::Replica::answer_backup`] answers each.
     pub backups: Vec<BackupRequest>,
     /// Copies to write in the background. Pass each piece to [`crate::Replica::copy_produced`], and then
@@ -60,6 +62,7 @@ impl Output {
         self.resumed.append(&mut turn.orders.resumed);
         self.witnesses.append(&mut turn.orders.witnesses);
         self.backups.append(turn.backups);
+        self.migrations.append(turn.migrations);
         self.applied.append(turn.applied);
         self.shutdown = turn.shutdown;
     }
@@ -70,6 +73,7 @@ impl Output {
         self.entry_reads.clear();
         self.snapshot = None;
         self.send_snapshots.clear();
+        self.migrations.clear();
         self.backups.clear();
         self.copies.clear();
         self.flush.clear();

@@ -16,6 +16,7 @@ mod jobs;
 mod long_scripts;
 mod membership;
 mod memory;
+mod migrate;
 mod newer_commands;
 mod pipelines;
 mod purity;

@@ -153,6 +153,7 @@ fn the_numbers_on_disk_are_the_ones_that_were_given_and_new_commands_need_a_new_
         .map(|spec| (spec.full_name().into_owned(), spec.id.0))
         .collect();
     assert_eq!(actual, pinned);
+    assert_eq!(kv::MIGRATE_DELETE.id.0, 791);
     // Node-local commands may be available at a lower level.
     for spec in everything().filter(|spec| !matches!(spec.handler, Handler::Session)) {
         let name = spec.full_name();
@@ -227,7 +228,8 @@ fn every_row_is_complete() {
         let is_script = spec.is_write() && spec.acl.contains(kv::AclCategories::SCRIPTING);
         // REPLICAOF concerns one server in Redis, and the whole cluster here.
         let follows = matches!(spec.name, "replicaof" | "slaveof");
-        if spec.refusal.is_none() && !is_script && !follows {
+        // MIGRATE writes through a command without a name.
+        if spec.refusal.is_none() && !is_script && !follows && spec.name != "migrate" {
             assert_eq!(spec.is_write(), writes || publishes, "{name}");
         }
     }

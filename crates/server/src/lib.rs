@@ -17,6 +17,7 @@
 //! | `ports`, `data_dir` | listeners and certificates; the small files beside the log |
 //! | `error`, [`inspect`] | [`ServeError`]; reading a log without a node |
 //! | `disk`, `snapshots` | the threads that write the log and the snapshots |
+//! | `migrate` | the threads that send the keys of MIGRATE |
 //! | [`peer`] | connections to other nodes, and their protocol |
 //! | `net` | streams over TCP or TLS, and poll tokens |
 //! | [`config`], `os`, `release` | settings, their reload, and logging; clocks, signals and memory; the version |
@@ -53,6 +54,7 @@ mod disk;
 mod error;
 mod follow;
 mod founding;
+mod migrate;
 mod net;
 mod os;
 mod ports;

@@ -1,4 +1,4 @@
-//! Session commands that are answered later: SAVE, DEBUG SLEEP, SCRIPT KILL, PUBSUB, CLIENT LIST, backups and changes of members.
+//! Session commands that are answered later: SAVE, DEBUG SLEEP, SCRIPT KILL, PUBSUB, CLIENT LIST, MIGRATE, backups and changes of members.
 //!
 //! Such a command gets a [`Deferred`]. It answers at once, or it waits for an [`Awaited`] event.
 
@@ -9,7 +9,7 @@ use crate::client::ClientId;
 use crate::node::{Gateway, Node};
 use crate::session::blocked::{Awaited, Blocked, Deadline, Deferred};
 
-use super::{member_changes, other_nodes, persistence, replication, scripting};
+use super::{member_changes, migrate, other_nodes, persistence, replication, scripting};
 
 impl Gateway {
     /// Makes an idle connection wait for the answer to a command.
@@ -144,6 +144,7 @@ impl Node<'_> {
             }
             Awaited::Kill(script) => scripting::poll_kill(self, script, overdue_ms, out),
             Awaited::Drain(drain) => replication::poll_drain(self, client, drain, is_overdue, out),
+            Awaited::Migration(_) => return migrate::poll(self, client),
             Awaited::Nodes(_) => return other_nodes::poll(self, client, is_overdue),
         }
         if !reply.is_empty() {

@@ -54,6 +54,9 @@ impl Node<'_> {
         let refused = match kind {
             Kind::Watch => Some(transaction::WATCH_INSIDE_MULTI.to_owned()),
             Kind::Unsupported => Some(super::unsupported(spec)),
+            Kind::Session(_) if spec.name == "migrate" => Some(
+                "ERR MIGRATE is not allowed inside a transaction, which cannot wait for another server".to_owned(),
+            ),
             _ if spec.flags.contains(CommandFlags::NO_MULTI) => {
                 Some("ERR Command not allowed inside a transaction".to_owned())
             }

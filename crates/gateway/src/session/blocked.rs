@@ -29,6 +29,8 @@ pub(crate) enum Awaited {
     Deadline,
     /// QUORATE BACKUP waits for the shell.
     Backup,
+    /// MIGRATE waits for its current step.
+    Migration(Migration),
     /// SAVE waits for the snapshot with this name.
     Snapshot(u64),
     /// A change of members waits for its goal.
@@ -71,6 +73,35 @@ pub(crate) struct Inquiry {
     /// An answer is `None` if it was too large to send.
     pub(crate) answers: BTreeMap<NodeId, Option<Bytes>>,
     pub(crate) unanswered: BTreeSet<NodeId>,
+}
+
+/// The progress of a MIGRATE.
+#[derive(Debug, Default)]
+pub(crate) struct Migration {
+    pub(crate) step: MigrationStep,
+    /// The keys that are left for this step.
+    pub(crate) keys: Vec<MigratedKey>,
+    /// The reply to a failure of the transfer.
+    pub(crate) error: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum MigrationStep {
+    #[default]
+    Reading,
+    Sending,
+    /// The deletion is next. It waits during CLIENT PAUSE.
+    Sent,
+    Deleting,
+}
+
+/// A key of a MIGRATE, with the numbers that [`kv::MIGRATE_READ`] has returned.
+#[derive(Debug, Default)]
+pub(crate) struct MigratedKey {
+    pub(crate) name: Bytes,
+    pub(crate) version: i64,
+    pub(crate) hash: i64,
+    pub(crate) expiry_ms: i64,
 }
 
 /// A WAIT or WAITAOF that comes first in its client's input.

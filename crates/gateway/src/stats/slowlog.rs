@@ -134,6 +134,13 @@ pub(crate) fn secret_arguments(args: &[&[u8]]) -> std::ops::Range<usize> {
     if is(0, "auth") {
         return 1..args.len();
     }
+    if is(0, "migrate") {
+        let mut logins = (6..args.len()).filter(|&place| is(place, "auth") || is(place, "auth2"));
+        return logins.next().map_or(0..0, |first| {
+            let last = logins.next_back().unwrap_or(first);
+            first + 1..(last + 2 + usize::from(is(last, "auth2"))).min(args.len())
+        });
+    }
     if is(0, "hello") {
         let auth = (2..args.len()).find(|&place| is(place, "auth"));
         return auth.map_or(0..0, |place| place + 1..(place + 3).min(args.len()));

@@ -38,6 +38,7 @@ mod dump;
 mod expire;
 mod functions;
 mod keys;
+mod migrate;
 mod rows;
 mod scan;
 mod scripts;
@@ -50,6 +51,7 @@ mod sources;
 use crate::runtime::{CommandId, CommandSpec, CommandTable};
 use crate::types::{bitmap, geo, hash, hyperloglog, list, set, stream, string, zset};
 
+pub use self::migrate::{MIGRATE_DELETE, MIGRATE_READ};
 pub use self::rows::sources::{REPORT, STEP};
 pub use self::sources::{LOGIN_SETTINGS, advance_args, is_login};
 
@@ -74,8 +76,12 @@ static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
 ];
 
 /// The commands that this crate executes.
-pub static DATA_COMMANDS: CommandTable =
-    CommandTable::of_families(FAMILIES).with_unnamed(&[&STEP, &REPORT]);
+pub static DATA_COMMANDS: CommandTable = CommandTable::of_families(FAMILIES).with_unnamed(&[
+    &STEP,
+    &REPORT,
+    &MIGRATE_READ,
+    &MIGRATE_DELETE,
+]);
 
 /// Finds one of the [`DATA_COMMANDS`] by name.
 #[must_use]

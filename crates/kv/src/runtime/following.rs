@@ -7,7 +7,7 @@ use super::state::State;
 use crate::system::{Phase, Source, System, tables};
 
 /// The reply to a client's write. Client libraries recognize its first sentence.
-pub(crate) const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
+pub const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
 
 /// The reply to a read during a full copy.
 pub(crate) const LOADING: &str =

@@ -42,7 +42,8 @@ pub use self::command::{
 };
 pub use self::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 pub(crate) use self::context::{Replied, typed};
-pub(crate) use self::following::{LOADING, READ_ONLY};
+pub(crate) use self::following::LOADING;
+pub use self::following::READ_ONLY;
 pub(crate) use self::memory::StatedUse;
 pub use self::memory::{EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY, OUT_OF_ROOM, VictimChooser};
 pub use self::scripts::{Kill, KillableScript, PausedCommand, Verdict};

@@ -55,6 +55,7 @@ impl Store {
             ("script", "load") | ("", "replicaof" | "slaveof") => return false,
             // Redis holds it back because it may store the estimate.
             ("", "pfcount") => return true,
+            ("", "migrate") => return true,
             ("", "eval") => declared_flags(args[1]),
             ("", "evalsha") => {
                 let source = tables::SCRIPTS.get(self.state.system(), &digest_of(args[1]));

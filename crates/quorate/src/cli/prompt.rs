@@ -77,6 +77,7 @@ fn holds_password(line: &str) -> bool {
     match hints::words_after_count(&line).as_slice() {
         ["auth", ..] | ["acl", "setuser" | "deluser", ..] => true,
         ["hello", rest @ ..] => rest.contains(&"auth"),
+        ["migrate", rest @ ..] => rest.contains(&"auth") || rest.contains(&"auth2"),
         ["config", "set", rest @ ..] => rest.contains(&"requirepass"),
         _ => false,
     }

@@ -1,6 +1,6 @@
 //! The shell's calls about the connections of clients. The gateway does the work.
 
-use gateway::{BackupAnswer, ClientId, ClientInfo, NodeParameter, OutputLimits};
+use gateway::{BackupAnswer, ClientId, ClientInfo, MigrateAnswer, NodeParameter, OutputLimits};
 use group::Now;
 
 use super::Replica;
@@ -77,6 +77,12 @@ impl Replica {
     #[inline]
     pub fn receipt_for_output(&mut self, client: ClientId) -> Option<&[u8]> {
         self.gateway.receipt_for_output(client)
+    }
+
+    /// Completes a [`MigrateRequest`](crate::MigrateRequest), also if its client has left.
+    pub fn answer_migration(&mut self, now: Now, client: ClientId, answer: MigrateAnswer) {
+        self.set_now(now);
+        self.gateway.answer_migration(client, answer);
     }
 
     /// Completes a [`BackupRequest`](crate::BackupRequest) with its result, or with an error text for the client.

@@ -144,6 +144,8 @@ pub struct Node {
     /// The replica's fatal error. It fails the test unless `may_fail` is set.
     pub fatal: Option<String>,
     pub may_fail: bool,
+    /// The requests of MIGRATE that no test has taken.
+    pub migrations: Vec<replica::MigrateRequest>,
     /// Clients that the replica said may be read again.
     pub resumed: BTreeSet<ClientId>,
 }
@@ -562,6 +564,7 @@ impl World {
             replica.entries_read(now, request.request, entries.collect());
             busy = true;
         }
+        node.migrations.append(&mut output.migrations);
         node.resumed.extend(output.resumed.drain(..));
         node.pending.extend(output.writes.drain(..));
         if !node.disk_stalled {
@@ -766,6 +769,7 @@ impl Node {
             witnesses: Vec::new(),
             fatal: None,
             may_fail: false,
+            migrations: Vec::new(),
             resumed: BTreeSet::new(),
         }
     }

@@ -38,6 +38,7 @@ use crate::config::user_files::UserFiles;
 use crate::disk::{Completion, Disk, OnFailure};
 use crate::error::ServeError;
 use crate::follow::Links;
+use crate::migrate::Migrations;
 use crate::net::tokens::Source;
 use crate::os::clock::Clock;
 use crate::os::memory_warning::MemoryWarning;
@@ -114,6 +115,7 @@ pub(crate) struct Parts {
     pub(crate) copies: Copies,
     pub(crate) renewal: Renewal,
     pub(crate) reload: Option<Reload>,
+    pub(crate) migrations: Migrations,
     pub(crate) signals: Option<Signals>,
     pub(crate) stopper: Stopper,
     pub(crate) published: Arc<Published>,
@@ -341,6 +343,7 @@ impl Reactor {
     }
 
     fn complete(&mut self, now: Now) -> Result<(), ServeError> {
+        self.parts.migrations.complete(&mut self.parts.replica, now);
         let mut completions = std::mem::take(&mut self.completions);
         self.parts.disk.completions(&mut completions);
         for completion in completions.drain(..) {
@@ -447,6 +450,9 @@ impl Reactor {
         }
         for id in output.resumed.drain(..) {
             clients.resume(id);
+        }
+        for request in output.migrations.drain(..) {
+            self.parts.migrations.start(request);
         }
         let shutdown = output.shutdown.take();
         self.carry_out_snapshots(now);

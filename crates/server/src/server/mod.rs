@@ -35,6 +35,7 @@ use crate::data_dir::receipt::Receipts;
 use crate::disk::{Disk, DiskMetrics, GuardedVfs, OnFailure};
 use crate::error::ServeError;
 use crate::follow::Links;
+use crate::migrate::Migrations;
 use crate::net::tokens::Source;
 use crate::net::transport::PeerTls;
 use crate::os::clock::{Clock, wall_ms};
@@ -274,6 +275,7 @@ impl Server {
         .map_err(ServeError::system("start the thread for snapshots"))?;
         let stopper = Stopper::new(Arc::clone(&waker));
         let copies = Copies::new(Arc::clone(&waker));
+        let migrations = Migrations::new(Arc::clone(&waker));
         let signals = match options.has_signals {
             true => Some(install_signals(&poll)?),
             false => None,
@@ -345,6 +347,7 @@ impl Server {
                 .map(|loader| Reload::start(config.clone(), loader))
                 .transpose()
                 .map_err(ServeError::system("start the thread for settings"))?,
+            migrations,
             signals,
             stopper: stopper.clone(),
             published,

@@ -3,7 +3,7 @@
 use crate::commands::{dump, expire, keys, scan, server_data, sort};
 use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{
-    access, category, command, help_row, keys, keys_after, noted, subcommand, unknown_keys,
+    access, category, command, help_row, keys, noted, subcommand, unknown_keys,
 };
 use crate::runtime::{AclCategories, Bound, CommandSpec, Group, Propagation};
 use crate::syntax::KeySpec;
@@ -268,25 +268,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .reads(server_data::object_refcount),
         ]),
-    command(229, "migrate", -6)
-        .in_group(Group::Generic, "2.6.0")
-        .flags(&[WRITE, MOVABLEKEYS])
-        .categories(&[category::DANGEROUS, category::KEYSPACE])
-        .keys(&[
-            keys(3, 0, 1, access::TAKE),
-            keys_after("KEYS", -2, -1, 1, access::TAKE_SOME),
-        ])
-        .tips(&["nondeterministic_output"])
-        .docs(
-            "Moves keys to another Redis.",
-            "O(N), N being the size of the values",
-            "host port key destination-db timeout [COPY] [REPLACE] [KEYS key [key \
-             ...]]",
-        )
-        .refused(
-            "keys cannot be sent to another server from here; read them with SCAN \
-             and DUMP",
-        ),
     row(230, "dump", 2, "2.6.0")
         .level(2)
         .tips(&["nondeterministic_output"])

@@ -129,6 +129,7 @@ impl<T: Target> Commands<'_, T> {
         };
         let is_refused = spec.flags.contains(CommandFlags::NOSCRIPT)
             || spec.refusal.is_some()
+            || spec.name == "migrate"
             || (!spec.container.is_empty() && LOCAL.contains(&&*spec.full_name()));
         if is_refused {
             return Err("ERR This Redis command is not allowed from script".into());

@@ -167,6 +167,12 @@ impl State {
             None if id == UserId::DEFAULT => Ok(()),
             None => Err(Denial::new(Reason::Login, spec.full_name().as_bytes())),
             Some(user) if user.is_unrestricted() => Ok(()),
+            // A step of MIGRATE names its key third, and needs the right to that command.
+            Some(user) if spec.container == "migrate" => {
+                let key = args.get(2).copied().unwrap_or_default();
+                let sent: [&[u8]; 6] = [b"MIGRATE", b"", b"", key, b"", b""];
+                user.check_to_run(self.commands().lookup(sent[0]).unwrap_or(spec), &sent)
+            }
             Some(user) => user.check_to_run(spec, args),
         }
     }

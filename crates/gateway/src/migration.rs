@@ -1,0 +1,74 @@
+//! The values that the gateway and the shell exchange about MIGRATE.
+
+use bytes::Bytes;
+
+use crate::client::ClientId;
+
+/// The most requests that the shell carries out at a time.
+const RUNNING_MAX: usize = 64;
+
+/// Commands for another server. Report the outcome with `Replica::answer_migration`.
+#[derive(Clone, Debug)]
+pub struct MigrateRequest {
+    /// The client, which has one request at a time.
+    pub client: ClientId,
+    pub host: String,
+    pub port: u16,
+    /// The longest wait for the connection, and for each read or write.
+    pub timeout_ms: u64,
+    /// AUTH and SELECT. All must have succeeded before the first RESTORE is sent.
+    pub preparations: Vec<Vec<Bytes>>,
+    /// One RESTORE for each key.
+    pub restores: Vec<Vec<Bytes>>,
+}
+
+/// The outcome of a [`MigrateRequest`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MigrateAnswer {
+    /// For each RESTORE that the target has answered: true if it succeeded.
+    pub restored: Vec<bool>,
+    /// The failure of the connection, or else the target's first error.
+    pub error: Option<MigrateError>,
+}
+
+/// A failure of a [`MigrateRequest`], with its reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MigrateError {
+    Connect(String),
+    Write(String),
+    Read(String),
+    /// The target has replied with this error.
+    Refused(String),
+}
+
+/// The requests for the shell.
+#[derive(Debug, Default)]
+pub(crate) struct Migrations {
+    unsent: Vec<MigrateRequest>,
+    /// The number of unanswered requests. Their clients may have left.
+    running_count: usize,
+}
+
+impl Migrations {
+    /// Queues a request. The error is the reply if too many are under way.
+    pub(crate) fn start(&mut self, request: MigrateRequest) -> Result<(), String> {
+        if self.running_count >= RUNNING_MAX {
+            return Err(format!(
+                "ERR this node runs {RUNNING_MAX} other MIGRATE commands, nothing was moved; try again"
+            ));
+        }
+        self.running_count += 1;
+        self.unsent.push(request);
+        Ok(())
+    }
+
+    /// Counts a request as answered.
+    pub(crate) fn end(&mut self) {
+        self.running_count = self.running_count.saturating_sub(1);
+    }
+
+    /// Returns the requests that the shell has not taken. The caller must empty the list.
+    pub(crate) fn unsent(&mut self) -> &mut Vec<MigrateRequest> {
+        &mut self.unsent
+    }
+}
