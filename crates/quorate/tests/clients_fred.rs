@@ -159,6 +159,8 @@ fn messages_reach_subscribers_on_other_nodes() {
                 let mut messages = subscriber.message_rx();
                 subscriber.subscribe("news").await.expect("SUBSCRIBE");
                 subscriber.psubscribe("new?").await.expect("PSUBSCRIBE");
+                // A subscription begins when it is confirmed, but this client does not wait for that.
+                let _: Value = subscriber.ping(None).await.expect("PING");
                 let publisher = connect(&cluster, cluster.others(node)[0], version.clone()).await;
                 for number in 0..MESSAGES {
                     let () = publisher
