@@ -94,6 +94,7 @@ fn addresses_are_no_more_open_than_those_of_redis() {
     let tls =
         "tls-port 6380\ntls-cert-file /c\ntls-key-file /k\ntls-ca-cert-file /a\nrequirepass x";
     let sentinel = "sentinel monitor jobs 127.0.0.1 6379 2\nbind 127.0.0.1\nrequirepass s";
+    let protected = "sentinel monitor jobs 127.0.0.1 6379 2\nprotected-mode yes";
     for (conf, key, value, warning) in [
         ("port 7000", "bind", "127.0.0.1:7000", "protected mode"),
         ("requirepass x", "bind", "0.0.0.0:6379", ""),
@@ -117,6 +118,8 @@ fn addresses_are_no_more_open_than_those_of_redis() {
         (sentinel, "sentinel-master-name", "jobs", ""),
         (sentinel, "sentinel-bind", "127.0.0.1:26379", ""),
         (sentinel, "sentinel-password", "s", ""),
+        (protected, "sentinel-bind", "127.0.0.1:26379", ""),
+        ("bind ::1\nlfu-decay-time 5", "lfu-decay-time", "5", ""),
     ] {
         let (settings, warnings) = converted(conf);
         assert_eq!(settings[key].as_str(), Some(value), "{conf}");

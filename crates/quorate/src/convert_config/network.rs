@@ -96,7 +96,13 @@ pub(super) fn convert_sentinel(
         );
     }
     let bind = lines.take(&["bind"]);
-    let addresses = addresses(bind.as_ref(), port.number, conversion);
+    let mut addresses = addresses(bind.as_ref(), port.number, conversion);
+    if let Some(line) = lines.take(&["protected-mode"]) {
+        if line.is_yes()? && !conversion.has("sentinel-password") {
+            addresses.retain(Address::is_loopback);
+        }
+        conversion.note(&line, Needless("The address in sentinel-bind follows it."));
+    }
     let public = addresses.iter().find(|address| !address.is_loopback());
     let local = Address::new(LOOPBACK, port.number);
     let address = public.or(addresses.first()).unwrap_or(&local);
