@@ -191,6 +191,17 @@ fn a_piece_is_added_once_and_where_it_belongs() {
 }
 
 #[test]
+fn a_piece_cannot_lower_the_last_id_of_a_stream() {
+    let mut replica = Replica::new();
+    let mut upload = |count: &[u8], line: &str| {
+        replica.run_args(&[b"quorate", b"upload", b"key", count, &payload_of(line)])
+    };
+    assert_eq!(upload(b"0", "XADD piece 10 f v"), ":1|");
+    assert!(upload(b"1", "XADD piece 1 f v").starts_with("-ERR the piece ends before"));
+    assert!(replica.run("XADD key 2 f v").starts_with("-ERR The ID"));
+}
+
+#[test]
 fn pieces_of_a_set_may_overlap() {
     let mut replica = Replica::new();
     for (count, line, reply) in [

@@ -110,6 +110,13 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     if before.map_or(0, Value::element_count) as i64 != count {
         return out.integer(before.map_or(0, Value::element_count) as i64);
     }
+    // The next XADD would put its entry out of order. Logs of earlier levels may hold such a piece.
+    if let (Some(Value::Stream(before)), Some(Value::Stream(piece))) = (before, &piece)
+        && piece.counters().last_id < before.counters().last_id
+        && context.feature_level() >= 5
+    {
+        return out.error("ERR the piece ends before the stream's last id, and was not added");
+    }
     let event = KeyEvent::Generic("restore");
     let mut value = context.take(event, key).map(|entry| entry.value);
     match &mut value {
