@@ -40,6 +40,7 @@ impl Handshake {
                 "psync2" => self.has_psync = true,
                 // Redis names no version, but only Redis 8 and later have this capability.
                 "rdb-channel-repl" => self.target = Some(Target::Redis74),
+                "quorate" => return Err("ERR a cluster cannot follow a node of Quorate".to_owned()),
                 _ => {}
             },
             // Valkey 8 and later send this.

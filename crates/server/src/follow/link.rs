@@ -133,13 +133,9 @@ fn connect<'a>(source: &Source, login: &Login, steps: &'a Steps) -> Result<Conne
 
 /// A cluster that followed one of its own nodes would erase itself.
 fn refuse_quorate(connection: &mut Connection<'_>) -> Result<(), End> {
-    let head = connection.call(&[b"INFO", b"server"])?;
-    let Some(length) = head.strip_prefix('$') else {
-        // A user for replication need not have the right to INFO.
-        return head.starts_with('-').then_some(()).ok_or_else(not_redis);
-    };
-    let info = connection.take(length.parse().map_err(|_| not_redis())?)?;
-    match String::from_utf8_lossy(&info).contains("server_name:quorate") {
+    // Redis ignores a capability that it does not know, and a node of Quorate refuses this one.
+    let reply = connection.call(&[b"REPLCONF", b"capa", b"quorate"])?;
+    match reply.contains("Quorate") {
         true => Err(End::Stopped(
             "the source is a node of Quorate; copy a cluster with a backup".to_owned(),
         )),
