@@ -53,9 +53,15 @@ pub(super) fn replication(node: &Node, fields: &mut Fields) -> bool {
     true
 }
 
-/// Adds the worst link to INFO status, if one has failed.
+/// Adds the sources to INFO status, and the worst link if one has failed.
 pub(super) fn status(node: &Node, fields: &mut Fields) {
-    let sources = node.group.store().sources().iter();
+    let sources = node.group.store().sources();
+    match sources {
+        [] => return,
+        [only] => fields.add("follows", only.address()),
+        masters => fields.add("follows", format_args!("{} masters", masters.len())),
+    }
+    let sources = sources.iter();
     let failed = sources.filter(|it| !it.progress.link.reason().is_empty());
     if let Some(source) = failed.max_by_key(|it| matches!(it.progress.link, Link::Stopped(_))) {
         let (address, link) = (source.address(), &source.progress.link);

@@ -96,7 +96,9 @@ fn a_difference_or_a_write_that_the_cluster_cannot_apply_prevents_the_cutover() 
     run(&mut source, "SET still 1");
     let node = format!("127.0.0.1:{}", cluster.node(1).port);
     let status = harness::output(harness::quorate().args(["status", "--cluster", &node]));
-    assert!(status.stdout.contains("is stopped"), "{}", status.stdout);
+    for text in ["the cluster follows 127.0.0.1:", "is stopped"] {
+        assert!(status.stdout.contains(text), "{}", status.stdout);
+    }
 }
 
 #[test]

@@ -324,8 +324,12 @@ impl Status {
             .min();
         let days = expiry.and_then(|expiry| self.days_until(expiry));
         let expiry = days.map(|days| format!("the first certificate expires in {days} days"));
-        self.level_line()
+        let source = self.authority().and_then(|node| node.follows.as_ref());
+        let source =
+            source.map(|source| format!("the cluster follows {source}, and refuses writes"));
+        source
             .into_iter()
+            .chain(self.level_line())
             .chain(self.changes())
             .chain(expiry)
             .collect()

@@ -75,6 +75,8 @@ pub struct NodeInfo {
     pub(super) certificate_expiry_seconds: Option<u64>,
     /// True if its executable was replaced after its start, as by a package upgrade.
     pub(super) is_program_replaced: bool,
+    /// The server or servers that the cluster follows.
+    pub(super) follows: Option<String>,
     /// The failed link to a server that the cluster follows, with the reason.
     pub(super) failed_source: Option<String>,
     /// Newest first.
@@ -174,6 +176,7 @@ impl NodeInfo {
             is_evicting: number("node_keys_evicted").unwrap_or(0) > 0
                 && text("node_can_evict") != "0",
             certificate_expiry_seconds: number("node_certificate_expiry"),
+            follows: fields.get("follows").map(|it| (*it).to_owned()),
             failed_source: fields.get("failed_source").map(|it| (*it).to_owned()),
             is_program_replaced: text("node_program_replaced") == "1",
             events: numbered("event_")
