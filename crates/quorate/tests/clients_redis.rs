@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::mpsc, thread, time::Duration};
 
 use harness::{Cluster, PATIENCE, alone};
-use redis::{Client, Commands, Connection, ErrorKind, PubSubCommands, RedisResult, Value};
+use redis::{Client, Commands, Connection, ErrorKind, RedisResult, Value};
 
 /// Opens a connection as an application would, by URL.
 fn connect(cluster: &Cluster, node: usize, protocol: &str) -> Connection {
@@ -259,22 +259,13 @@ fn a_publisher_is_told_how_many_heard_it_on_any_node() {
     let _alone = alone();
     let cluster = Cluster::of_three();
     let mut listening = connect(&cluster, 1, "resp2");
-    let (heard, receiver) = mpsc::channel();
-    let listener = thread::spawn(move || {
-        listening.subscribe(&["here"], |message| {
-            heard
-                .send(message.get_payload::<String>().expect("a text"))
-                .expect("somebody listens");
-            redis::ControlFlow::Break(())
-        })
-    });
+    let mut listening = listening.as_pubsub();
+    listening.subscribe("here").expect("SUBSCRIBE");
     let mut publishing = connect(&cluster, 2, "resp3");
-    harness::poll("the subscriber is counted", || {
-        let count: i64 = publishing.publish("here", "hello").expect("PUBLISH");
-        (count == 1).then_some(())
-    });
-    assert_eq!(receiver.recv_timeout(PATIENCE).expect("a message"), "hello");
-    listener.join().expect("no panic").expect("no error");
+    let count: i64 = publishing.publish("here", "hello").expect("PUBLISH");
+    assert_eq!(count, 1);
+    let message = listening.get_message().expect("a message");
+    assert_eq!(message.get_payload_bytes(), b"hello");
 }
 
 #[test]
