@@ -125,11 +125,11 @@ fn named_size<'a>(calls: impl IntoIterator<Item = &'a Call<'a>>, model: &Keyspac
     keys.iter().map(|(db, key)| model.size_of(*db, key)).sum()
 }
 
-/// Returns more than the bytes that a call can add.
+/// Returns more than the bytes that a call can add. PFCOUNT builds its registers even for an absent key.
 fn added_bytes(call: &Call<'_>) -> u64 {
     let unwritten = match (call.name, &call.args[..]) {
         ("SETBIT", [_, offset, _]) => integer(offset).unwrap_or(0) as usize / 8,
-        ("PFADD", _) => OPAQUE_BYTES_MAX,
+        ("PFADD" | "PFCOUNT", _) => OPAQUE_BYTES_MAX,
         _ => 0,
     };
     (unwritten + call.args.iter().map(|arg| arg.len()).sum::<usize>()) as u64

@@ -84,6 +84,20 @@ fn only_a_write_near_its_steps_may_go_either_way() {
 }
 
 #[test]
+fn counting_an_absent_hyperloglog_may_use_up_a_small_budget() {
+    let stop = |line| {
+        let mut story = Story::with_settings("command-steps-max 1000");
+        let op = story.ask(1, line);
+        let replies = vec![Reply::Error(STOPPED.into())];
+        let place = (story.log.len() as u64, Moment::AFTER_ENTRY);
+        story.end(op, Outcome::Done(replies), Some(place));
+        story
+    };
+    stop("PFCOUNT p").passes();
+    stop("GET p").breaks("budget", "far below");
+}
+
+#[test]
 fn a_write_may_add_its_bytes_and_the_size_of_its_keys() {
     let mut story = Story::default();
     story.put(1, "SETBIT old 80000 1", "0");
