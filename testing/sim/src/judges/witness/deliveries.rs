@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::history::{Delivery, History};
 use crate::judges::Violation;
-use crate::judges::witness::ledger::Record;
+use crate::judges::witness::keyspace::Call;
 use crate::judges::witness::violation;
 
 /// All messages that were published, in the order of the log.
@@ -25,9 +25,9 @@ struct Channel<'a> {
 }
 
 impl<'a> Published<'a> {
-    /// Notes the messages of a record that takes place.
-    pub(super) fn note(&mut self, record: &Record<'a>) {
-        for call in &record.calls {
+    /// Notes the messages of calls that take place.
+    pub(super) fn note(&mut self, calls: &[Call<'a>]) {
+        for call in calls {
             if let ("PUBLISH", [channel, message]) = (call.name, &call.args[..]) {
                 self.count += 1;
                 let messages = &mut self.channels.entry(channel).or_default().messages;

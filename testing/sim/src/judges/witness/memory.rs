@@ -175,6 +175,11 @@ impl<'a> Memory<'a> {
     }
 }
 
+/// Returns the calls that a script has made before a full store refused it.
+pub(super) fn before_refusal<'r, 'a>(record: &'r Record<'a>) -> &'r [Call<'a>] {
+    &record.calls[..record.calls.iter().position(can_grow).unwrap_or(0)]
+}
+
 fn can_grow(call: &Call<'_>) -> bool {
     // The model knows only XGROUP CREATE.
     GROWING.contains(&call.name) || call.name == "XGROUP"

@@ -169,6 +169,9 @@ impl<'a, 'b> Replay<'a, 'b> {
         if this.is_none() {
             self.found.unwitnessed.insert(moment, runs);
         }
+        if limited == Some(Told::OutOfMemory) && self.is_in_script {
+            self.found.published.note(memory::before_refusal(record));
+        }
         if limited.is_some() {
             return Ok(());
         }
@@ -179,7 +182,7 @@ impl<'a, 'b> Replay<'a, 'b> {
             None => {}
         }
         if runs {
-            self.found.published.note(record);
+            self.found.published.note(&record.calls);
         }
         let after = self.budget.size_of(record, &self.model);
         if let Some(excess) = self

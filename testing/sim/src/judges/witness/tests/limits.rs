@@ -166,6 +166,21 @@ fn a_full_store_refuses_a_script_that_grows_before_it_has_changed_anything() {
 }
 
 #[test]
+fn a_refused_script_has_sent_its_earlier_messages() {
+    let heard = |message| {
+        let mut story = Story::with_settings("memory-room 0/0");
+        let line = "PUBLISH c early; SET b x; PUBLISH c late";
+        let op = story.ask(1, line);
+        let index = story.log_command(1, CommandId(1), &script::encode(&commands(line), 1));
+        story.fail(op, kv::OUT_OF_ROOM, index, &[count(0)]);
+        story.hear(2, message);
+        story
+    };
+    heard("c early").passes();
+    heard("c late").breaks("published order", "does not have");
+}
+
+#[test]
 fn the_count_must_fit_the_data() {
     let story = Story::with_settings("maxmemory 100000").then("SET a xyz", &[], "OK");
     story.then("DEL a", &[count(84)], "1").passes();
