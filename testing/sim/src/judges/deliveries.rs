@@ -40,9 +40,14 @@ pub fn check(history: &History) -> Result<(), Violation> {
         let Some((channel, message)) = publish(operation) else {
             continue;
         };
+        let failed = match &operation.outcome {
+            // A script in the log may publish before a full store refuses it. The witness judges that.
+            Outcome::Failed(error) => !(error.starts_with("OOM ") && operation.position.is_some()),
+            _ => false,
+        };
         let published = Published {
             invoked_us: operation.invoked_us,
-            failed: matches!(operation.outcome, Outcome::Failed(_)),
+            failed,
             position: operation.position,
         };
         messages.insert((channel, message), published);
