@@ -1,0 +1,4 @@
+//! The tests of the archive's rules, in one program.
+
+mod format;
+mod listing;
