@@ -11,11 +11,14 @@ use crate::canaries::{Hunt, Sought};
 ///
 /// - `LateAnswerOfOldSession` needs a member that is removed and comes back under its id within one term.
 ///   The replica never gives an id a second time.
+/// - `LateAnswerConfirmsRound` needs a quorum's answers to arrive after another leader has committed
+///   a write. The old leader hears nothing meanwhile, so it usually steps down first.
 /// - `InstallKeepsConflictingLog` and `BaseKeepsOtherTail` need a snapshot for a node whose log is
 ///   longer and contradicts it. An isolated leader appends little before it steps down, so the
 ///   others soon commit and compact past its log.
 pub const WITHOUT_WORLD: &[Canary] = &[
     Canary::LateAnswerOfOldSession,
+    Canary::LateAnswerConfirmsRound,
     Canary::InstallKeepsConflictingLog,
     Canary::BaseKeepsOtherTail,
 ];
@@ -28,7 +31,6 @@ pub const SLOW: &[Canary] = &[
     Canary::DeadLearnerPromoted,
     Canary::ReadWithoutRound,
     Canary::ReadByEarlierRound,
-    Canary::LateAnswerConfirmsRound,
     Canary::ReadsServedOnStepDown,
     Canary::ReadQuorumTooSmall,
     Canary::AcceptanceOfOldTermCounts,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use raft::{
     Config, EntryId, Envelope, LogIndex, MembershipChange, MembershipError, Message, NodeId, Raft,
-    Recovered, TimeoutNow,
+    ReadToken, Recovered, TimeoutNow,
 };
 
 /// Nodes with disks that write at once, and the committed entries.
@@ -15,6 +15,8 @@ pub(super) struct Group {
     pub(super) committed: BTreeMap<LogIndex, EntryId>,
     /// Two entries were committed at one index.
     pub(super) is_split: bool,
+    /// The read index of each confirmed read.
+    pub(super) reads: Vec<(ReadToken, LogIndex)>,
 }
 
 impl Group {
@@ -34,6 +36,7 @@ impl Group {
             network: VecDeque::new(),
             committed: BTreeMap::new(),
             is_split: false,
+            reads: Vec::new(),
         };
         let everybody = [1, 2, 3, 4, 5, 6];
         group.with(1, Raft::campaign);
@@ -52,6 +55,7 @@ impl Group {
         let result = act(raft);
         while let Some(ready) = raft.ready() {
             self.network.extend(ready.messages);
+            self.reads.extend(ready.reads);
             if let Some(persist) = ready.persist {
                 raft.persisted(persist.write);
                 self.network.extend(persist.messages);

@@ -46,6 +46,7 @@ pub const ALL: &[Scenario] = scenarios! {
     CandidateOfOldHalfNoSelfVote: rare_orders::outgoing_voter_cannot_win;
     ReadBeforeOwnTermCommit: search::read_is_stale;
     ReadWithoutRound: search::read_is_stale_within_eight_steps;
+    LateAnswerConfirmsRound: rare_orders::deposed_leader_serves_a_stale_read;
     OldTermCommittedByCount: search::figure_8_loses_an_entry;
     WriteOfDroppedEntriesCounts: search::replaced_entry_on_one_disk_is_committed;
     OwnMatchBeforeDurable: search::leader_counts_its_unwritten_entry;

@@ -3,7 +3,9 @@
 //! Each scenario asserts that the damage occurs if and only if its mistake is switched on.
 
 use buggify::{Canary, canary};
-use raft::{LogIndex, MembershipChange, NodeId, Raft, RequestVoteResponse, Term, TimeoutNow};
+use raft::{
+    LogIndex, MembershipChange, NodeId, Raft, ReadToken, RequestVoteResponse, Term, TimeoutNow,
+};
 
 use crate::canaries::scenarios::group::Group;
 
@@ -84,6 +86,39 @@ pub(super) fn new_member_inherits_a_match_index() {
     assert_eq!(is_counted, canary(Canary::LateAnswerOfOldSession));
 }
 
+/// The answers to a round of heartbeats are delayed. Node 2 takes over and commits an entry. Node 1
+/// has not heard of that when a second read begins, and then the old answers arrive.
+pub(super) fn deposed_leader_serves_a_stale_read() {
+    let (first, second) = (ReadToken(1), ReadToken(2));
+    let mut group = Group::led(&[]);
+    read(&mut group, first);
+    for heartbeat in std::mem::take(&mut group.network) {
+        group.say(1, heartbeat.to.0, heartbeat.message);
+    }
+    let delayed = std::mem::take(&mut group.network);
+    group.elect(2, 1, &[2, 3, 4]);
+    pass_time(&mut group, &[2, 3, 4]);
+    assert!(leads(&group, 1) && leads(&group, 2));
+    let (&committed, _) = group.committed.last_key_value().expect("an entry");
+    read(&mut group, second);
+    // The tick gives up the first round and begins another, which reaches nobody.
+    group.with(1, Raft::tick);
+    for answer in delayed {
+        group.say(answer.from.0, 1, answer.message);
+    }
+    let index_of = |token| group.reads.iter().find(|read| read.0 == token);
+    // The first read began before the takeover, so its old index is right.
+    assert!(index_of(first).is_some(), "the answers must still count");
+    let is_stale = index_of(second).is_some_and(|&(_, index)| index < committed);
+    assert_eq!(is_stale, canary(Canary::LateAnswerConfirmsRound));
+}
+
+/// Begins a read on node 1.
+fn read(group: &mut Group, token: ReadToken) {
+    let result = group.with(1, |raft| raft.read_index(token));
+    result.expect("node 1 believes that it leads");
+}
+
 /// Makes node 1 propose a change that reaches only these nodes.
 fn change(group: &mut Group, change: MembershipChange, among: &[u64]) {
     group.change(1, change).expect("no other change");
@@ -112,4 +147,5 @@ fn the_correct_code_survives_each_order() {
     outgoing_voter_cannot_win();
     silent_learner_becomes_a_voter();
     new_member_inherits_a_match_index();
+    deposed_leader_serves_a_stale_read();
 }
