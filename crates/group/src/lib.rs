@@ -11,6 +11,7 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `replay` | applies an archived log to a snapshot, for a restore |
 //! | `apply/` | applies committed entries, by the same code on every node |
 //! | `group/` | Raft and its duties: members, disks, memory, clocks, feature levels, snapshots, verdicts |
 //! | [`founding`] | a node without data founds a cluster, joins one, or stops |
@@ -39,6 +40,7 @@ mod consistency;
 mod group;
 mod log_clock;
 mod message;
+mod replay;
 mod state;
 
 pub use apply::{Applied, Cursor, Observer, Sink, Start, watches_hold};
@@ -54,6 +56,7 @@ pub use message::{
     AskCopies, AskSubscribers, Copies, DiskState, Forward, ForwardRefused, PeerMessage, Refusal,
     Stopping, Subscribers,
 };
+pub use replay::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use state::restore::{HeadSummary, adopt, summary};
 pub use state::snapshot::{
     LoadedSnapshot, Retired, Snapshot, SnapshotError, SnapshotLoader, key_loader,

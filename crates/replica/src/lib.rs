@@ -54,9 +54,15 @@ pub use group::{
     SnapshotError, SnapshotLoader, StartError, StateHash, Stopping, Subscribers, Write, admission,
     adopt, founding, storage, summary,
 };
+pub use group::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use kv::users::UsersFile;
 pub use kv::{DATABASE_COUNT, DecodedBlock, compression, following, is_panic_caught};
 
 pub use apply_position::ApplyPosition;
 pub use output::Output;
 pub use replica::Replica;
+
+/// Begins to replay an archived log on a snapshot, with the commands that a node has.
+pub fn replay(snapshot: LoadedSnapshot, point: archive::Point) -> Result<Replay, ReplayError> {
+    Replay::new(snapshot, point, &COMMANDS)
+}

@@ -21,6 +21,7 @@ mod newer_commands;
 mod pipelines;
 mod purity;
 mod random;
+mod replay;
 mod sentinel;
 mod sessions;
 mod snapshots;

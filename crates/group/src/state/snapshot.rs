@@ -137,12 +137,27 @@ impl LoadedSnapshot {
         self.machine.rolling_hash()
     }
 
+    /// Returns the replicated state.
+    pub fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
+    /// Returns the data.
+    pub fn store(&self) -> &kv::Store {
+        &self.machine.store
+    }
+
     /// Removes users and passwords, and returns the state for writing.
     pub fn without_users(mut self) -> Snapshot {
         self.machine.store.remove_users();
+        self.freeze()
+    }
+
+    /// Returns the state for writing.
+    pub fn freeze(&self) -> Snapshot {
         let head = self.machine.head(self.meta.clone());
         Snapshot {
-            meta: self.meta,
+            meta: self.meta.clone(),
             head: head
                 .expect("a snapshot has a bootstrap record")
                 .encode()

@@ -741,6 +741,11 @@ pub fn show(value: &Value) -> String {
 }
 
 impl Node {
+    /// Returns its log, while it runs.
+    pub fn wal(&mut self) -> &mut Wal {
+        &mut self.log.as_mut().expect("the node runs").1
+    }
+
     fn new(id: u64, levels: FeatureLevels) -> Node {
         Node {
             id,
