@@ -1,0 +1,165 @@
+//! Addresses: `s3://bucket/prefix`, `file:///directory`, or a plain directory.
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+    str::FromStr,
+};
+
+/// A place for objects, or one object. It never contains a secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Address(Place);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    Directory(PathBuf),
+    /// `prefix` is empty, or has no `/` at either end.
+    S3 {
+        bucket: String,
+        prefix: String,
+    },
+}
+
+/// A text that is no address. The message omits the text, which may contain a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AddressError {
+    #[error("the address is empty; write s3://BUCKET/PREFIX or a directory")]
+    Empty,
+    #[error(
+        "{0}:// is not supported; write s3://BUCKET/PREFIX or a directory, and set \
+         AWS_ENDPOINT_URL for a store other than AWS"
+    )]
+    Scheme(String),
+    #[error("two slashes must follow s3:; write s3://BUCKET/PREFIX")]
+    Slashes,
+    #[error(
+        "a bucket's name has only letters, digits, dots, hyphens and underscores; write \
+         s3://BUCKET/PREFIX, and put the host and the keys in AWS_ENDPOINT_URL, \
+         AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+    )]
+    Bucket,
+    #[error("the prefix contains `//`, `.`, `..` or a control character; write s3://BUCKET/PREFIX")]
+    Prefix,
+    #[error("an s3:// address takes no options after `?`; set AWS_REGION or AWS_ENDPOINT_URL")]
+    Options,
+    #[error("file:// needs an absolute path; write file:///DIRECTORY, or only the directory")]
+    RelativeFile,
+}
+
+impl Address {
+    /// Returns the path, unless the address is in S3.
+    pub fn directory(&self) -> Option<&Path> {
+        match &self.0 {
+            Place::Directory(path) => Some(path),
+            Place::S3 { .. } => None,
+        }
+    }
+
+    /// Returns the address of a folder or an object below this address.
+    pub fn join(&self, path: &str) -> Address {
+        let path = path.trim_matches('/');
+        Address(match &self.0 {
+            place if path.is_empty() => place.clone(),
+            Place::Directory(directory) => Place::Directory(directory.join(path)),
+            Place::S3 { bucket, prefix } => Place::S3 {
+                bucket: bucket.clone(),
+                prefix: join(prefix, path),
+            },
+        })
+    }
+
+    /// Returns the parent and the last name. `None` for a whole bucket or the root directory.
+    pub fn split_last(&self) -> Option<(Address, String)> {
+        let (parent, name) = match &self.0 {
+            Place::Directory(path) => {
+                let name = path.file_name()?.to_str()?;
+                let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
+                let parent = parent.unwrap_or(Path::new("."));
+                (Place::Directory(parent.to_owned()), name)
+            }
+            Place::S3 { prefix, .. } if prefix.is_empty() => return None,
+            Place::S3 { bucket, prefix } => {
+                let (prefix, name) = prefix.rsplit_once('/').unwrap_or(("", prefix));
+                let (bucket, prefix) = (bucket.clone(), prefix.to_owned());
+                (Place::S3 { bucket, prefix }, name)
+            }
+        };
+        Some((Address(parent), name.to_owned()))
+    }
+
+    pub(crate) fn place(&self) -> &Place {
+        &self.0
+    }
+}
+
+impl From<PathBuf> for Address {
+    fn from(directory: PathBuf) -> Address {
+        Address(Place::Directory(directory))
+    }
+}
+
+impl FromStr for Address {
+    type Err = AddressError;
+
+    fn from_str(text: &str) -> Result<Address, AddressError> {
+        let is_scheme = |scheme: &str| {
+            let is_allowed = |it: char| it.is_ascii_alphanumeric() || "+-".contains(it);
+            !scheme.is_empty() && scheme.chars().all(is_allowed)
+        };
+        let Some((scheme, rest)) = text.split_once("://").filter(|(it, _)| is_scheme(it)) else {
+            return match text {
+                "" => Err(AddressError::Empty),
+                // A typing error must not put the archive into a local directory named `s3:`.
+                _ if text.starts_with("s3:") => Err(AddressError::Slashes),
+                _ => Ok(PathBuf::from(text).into()),
+            };
+        };
+        match scheme.to_ascii_lowercase().as_str() {
+            "s3" => parse_s3(rest),
+            "file" if rest.starts_with('/') => Ok(PathBuf::from(rest).into()),
+            "file" => Err(AddressError::RelativeFile),
+            _ => Err(AddressError::Scheme(scheme.to_owned())),
+        }
+    }
+}
+
+fn parse_s3(text: &str) -> Result<Address, AddressError> {
+    if text.contains('?') {
+        return Err(AddressError::Options);
+    }
+    let (bucket, prefix) = text.split_once('/').unwrap_or((text, ""));
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || ".-_".contains(it);
+    if !is_valid_path(bucket) || !bucket.chars().all(is_allowed) {
+        return Err(AddressError::Bucket);
+    }
+    let prefix = prefix.trim_end_matches('/');
+    if !prefix.is_empty() && !is_valid_path(prefix) {
+        return Err(AddressError::Prefix);
+    }
+    let (bucket, prefix) = (bucket.to_owned(), prefix.to_owned());
+    Ok(Address(Place::S3 { bucket, prefix }))
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Place::Directory(path) => path.display().fmt(formatter),
+            Place::S3 { bucket, prefix } => write!(formatter, "s3://{}", join(bucket, prefix)),
+        }
+    }
+}
+
+/// Returns true for a relative path that means the same in S3 and in a directory.
+pub(crate) fn is_valid_path(path: &str) -> bool {
+    let mut names = path.split('/');
+    !path.contains(char::is_control) && names.all(|name| !matches!(name, "" | "." | ".."))
+}
+
+/// Joins two paths. Either may be empty.
+pub(crate) fn join(folder: &str, path: &str) -> String {
+    match folder.is_empty() || path.is_empty() {
+        true => format!("{folder}{path}"),
+        false => format!("{folder}/{path}"),
+    }
+}

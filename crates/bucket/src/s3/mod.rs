@@ -1,0 +1,286 @@
+//! Objects in S3, through `object_store`.
+//!
+//! Timeouts and retries are ours, and those of the library are off. Its one timeout cannot fit both
+//! a small request and a large part, and its retries cannot tell a full store from a busy one.
+
+mod download;
+mod explain;
+mod upload;
+mod variables;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use object_store::{
+    ObjectStore, ObjectStoreExt,
+    aws::AmazonS3,
+    list::{PaginatedListOptions, PaginatedListStore},
+    path::Path,
+};
+use tokio::{runtime::Handle, sync::oneshot, time::timeout};
+
+use self::variables::Variables;
+pub(crate) use self::{download::Download, upload::Upload};
+use crate::{ErrorKind, Object, Retries, address::join, error::Problem};
+
+/// An upload that is slower than this counts as stalled.
+const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 64 << 10;
+/// The pause before the first retry. It doubles up to [`PAUSE_MAX`].
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The time for which a tool retries until the store has answered once.
+const FIRST_CONTACT_PATIENCE: Duration = Duration::from_secs(2);
+/// The time for which a request is retried if its failure would waste earlier work.
+const LONG_PATIENCE: Duration = Duration::from_secs(60);
+/// The limit of S3 for one request.
+const DELETE_COUNT_MAX: usize = 1000;
+
+/// A prefix in a bucket.
+pub(crate) struct S3 {
+    store: AmazonS3,
+    prefix: String,
+    /// The store's URL, for messages.
+    endpoint: String,
+    retries: Retries,
+    /// True after the first successful request.
+    has_answered: AtomicBool,
+    runtime: Handle,
+    /// Dropping it ends the runtime's thread.
+    _stop: oneshot::Sender<()>,
+}
+
+/// The time limits of one request.
+#[derive(Clone, Copy)]
+struct Limits {
+    /// The time for one attempt.
+    attempt: Duration,
+    /// The time for which failures are retried. The first failure is always retried.
+    patience: Duration,
+}
+
+impl S3 {
+    pub(crate) fn open(
+        bucket: &str,
+        prefix: &str,
+        retries: Retries,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<S3, Problem> {
+        let connect_timeout = Duration::from_secs(match retries {
+            Retries::Few => 2,
+            Retries::Many => 5,
+        });
+        let variables = Variables::new(variables)?;
+        let store = variables.build(bucket, connect_timeout)?;
+        let (runtime, stop) = start_runtime().map_err(|error| {
+            let text = format!("no thread starts: {error}; raise the limits of this process");
+            Problem::new(ErrorKind::Other, text)
+        })?;
+        Ok(S3 {
+            store,
+            prefix: prefix.to_owned(),
+            endpoint: variables.endpoint(),
+            retries,
+            has_answered: AtomicBool::new(false),
+            runtime,
+            _stop: stop,
+        })
+    }
+
+    pub(crate) fn put(&self, path: &str, bytes: Bytes) -> Result<(), Problem> {
+        let key = self.key(path)?;
+        let limits = self.limits().sending(bytes.len());
+        let put = || self.store.put(&key, bytes.clone().into());
+        self.call(limits, put).map(drop)
+    }
+
+    /// Fetches one page at a time, when the iterator reaches it.
+    pub(crate) fn list(
+        self: Arc<S3>,
+        folder: &str,
+    ) -> impl Iterator<Item = Result<Object, Problem>> + use<> {
+        let folder = join(&self.prefix, folder);
+        let mut next = Some(None);
+        let pages = std::iter::from_fn(move || {
+            Some(match self.page(&folder, next.take()?) {
+                Ok((objects, token)) => {
+                    next = token.filter(|token| !token.is_empty()).map(Some);
+                    objects.into_iter().map(Ok).collect()
+                }
+                Err(problem) => vec![Err(problem)],
+            })
+        });
+        pages.flatten()
+    }
+
+    pub(crate) fn delete(&self, paths: &[&str]) -> Result<(), Problem> {
+        for paths in paths.chunks(DELETE_COUNT_MAX) {
+            let keys = paths.iter().map(|path| self.key(path));
+            let keys = keys.collect::<Result<Vec<Path>, Problem>>()?;
+            let delete = || async {
+                let keys = stream::iter(keys.clone()).map(Ok).boxed();
+                let results: Vec<_> = self.store.delete_stream(keys).collect().await;
+                // Some stores report an absent object.
+                let mut errors = results.into_iter().filter_map(Result::err);
+                let error = errors.find(|error| !explain::is_absent_object(error));
+                error.map_or(Ok(()), Err)
+            };
+            // A store may delete the objects one by one before it answers.
+            let work = Duration::from_millis(50) * paths.len() as u32;
+            self.call(self.limits().extended(work), delete)?;
+        }
+        Ok(())
+    }
+
+    /// Returns a page of a listing, and the token of the next page.
+    fn page(
+        &self,
+        folder: &str,
+        page_token: Option<String>,
+    ) -> Result<(Vec<Object>, Option<String>), Problem> {
+        let with_slash = |folder: &str| (!folder.is_empty()).then(|| format!("{folder}/"));
+        let (folder, own) = (with_slash(folder), with_slash(&self.prefix));
+        let options = PaginatedListOptions {
+            page_token,
+            ..PaginatedListOptions::default()
+        };
+        let list = || {
+            self.store
+                .list_paginated(folder.as_deref(), options.clone())
+        };
+        let page = self.call(self.limits().extended(Duration::from_secs(30)), list)?;
+        let objects = page.result.objects.iter().filter_map(|object| {
+            let key: &str = object.location.as_ref();
+            let path = key.strip_prefix(own.as_deref().unwrap_or_default())?;
+            let (path, size) = (path.to_owned(), object.size);
+            Some(Object { path, size })
+        });
+        Ok((objects.collect(), page.page_token))
+    }
+
+    fn key(&self, path: &str) -> Result<Path, Problem> {
+        Path::parse(join(&self.prefix, path)).map_err(|_| Problem::invalid_path())
+    }
+
+    /// Returns the limits of a small request.
+    fn limits(&self) -> Limits {
+        let (seconds, patience) = match (self.retries, self.has_answered.load(Ordering::Relaxed)) {
+            (Retries::Few, _) => (10, Duration::ZERO),
+            (Retries::Many, false) => (15, FIRST_CONTACT_PATIENCE),
+            (Retries::Many, true) => (30, LONG_PATIENCE),
+        };
+        let attempt = Duration::from_secs(seconds);
+        Limits { attempt, patience }
+    }
+
+    /// Blocks until [`S3::retry`] ends.
+    fn call<T, F>(&self, limits: Limits, request: impl Fn() -> F) -> Result<T, Problem>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        self.runtime.block_on(self.retry(limits, request))
+    }
+
+    /// Repeats a request until it succeeds, fails for good, or exceeds its limits.
+    async fn retry<T, F>(&self, limits: Limits, request: impl Fn() -> F) -> Result<T, Problem>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let mut backoff = Backoff::new(limits);
+        loop {
+            match self.attempt(limits.attempt, request()).await {
+                Ok(value) => return Ok(value),
+                Err(problem) => backoff.wait(problem).await?,
+            }
+        }
+    }
+
+    async fn attempt<T>(
+        &self,
+        limit: Duration,
+        request: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T, Problem> {
+        // The request would fetch the credentials too, but its error would not tell who failed.
+        match timeout(limit, self.store.credentials().get_credential()).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) => return Err(explain::credentials(Some(&error))),
+            Err(_) => return Err(explain::credentials(None)),
+        }
+        let result = timeout(limit, request).await;
+        let result = result.map_err(|_| explain::silence(&self.endpoint, limit))?;
+        let value = result.map_err(|error| explain::request(&self.endpoint, &error))?;
+        self.has_answered.store(true, Ordering::Relaxed);
+        Ok(value)
+    }
+}
+
+/// Starts the thread that drives the sockets and timers.
+fn start_runtime() -> std::io::Result<(Handle, oneshot::Sender<()>)> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().thread_name("bucket").build()?;
+    let handle = runtime.handle().clone();
+    let (stop, stopped) = oneshot::channel::<()>();
+    let thread = thread::Builder::new().name("bucket".to_owned());
+    thread.spawn(move || runtime.block_on(stopped))?;
+    Ok((handle, stop))
+}
+
+impl Limits {
+    fn extended(self, time: Duration) -> Limits {
+        let attempt = self.attempt + time;
+        Limits { attempt, ..self }
+    }
+
+    /// Adds the time to send a body.
+    fn sending(self, size: usize) -> Limits {
+        let seconds = size as u64 / UPLOAD_BYTES_PER_SECOND_MIN;
+        self.extended(Duration::from_secs(seconds))
+    }
+
+    /// Returns the limits for a step of a long transfer, which a short outage should not end.
+    fn patient(self) -> Limits {
+        let patience = LONG_PATIENCE;
+        Limits { patience, ..self }
+    }
+}
+
+/// The pauses between the attempts of one request.
+struct Backoff {
+    patience: Duration,
+    first_failure: Option<Instant>,
+    pause: Duration,
+}
+
+impl Backoff {
+    fn new(limits: Limits) -> Backoff {
+        Backoff {
+            patience: limits.patience,
+            first_failure: None,
+            pause: PAUSE_MIN,
+        }
+    }
+
+    /// Waits for the next attempt, or returns `problem` if there is none.
+    async fn wait(&mut self, problem: Problem) -> Result<(), Problem> {
+        let may_pass = matches!(
+            problem.kind(),
+            ErrorKind::Unreachable | ErrorKind::NoCredentials
+        );
+        let is_late = |first: Instant| first.elapsed() >= self.patience;
+        if !may_pass || self.first_failure.is_some_and(is_late) {
+            return Err(problem);
+        }
+        tracing::debug!(?problem, "repeating a request to S3");
+        self.first_failure.get_or_insert_with(Instant::now);
+        tokio::time::sleep(self.pause).await;
+        self.pause = PAUSE_MAX.min(self.pause * 2);
+        Ok(())
+    }
+}
