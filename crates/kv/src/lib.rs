@@ -46,6 +46,10 @@
 //! [`Store::record_changes`] makes a node record each write as plain commands, for replicas that run
 //! Redis. A row's [`Propagation`] chooses the form of these commands.
 //!
+//! # Feeds
+//! A *change feed* is a stream to which the store appends each change of a key, at the end of the
+//! command, transaction or script that made it. Unlike recorded changes, feeds are state.
+//!
 //! # Scope
 //! Crate `replica` declares and executes the commands about connections, nodes and the cluster. It
 //! adds their rows with [`CommandTable::extended`]. This crate does no I/O.

@@ -52,7 +52,7 @@ fn is_newer(since: &str) -> bool {
 }
 
 /// Commands that Redis 7.0 does not have, though their rows name no later version.
-const NOT_IN_REDIS_7_0: [&str; 22] = [
+const NOT_IN_REDIS_7_0: [&str; 23] = [
     "debug|digest",
     "debug|digest-value",
     "debug|help",
@@ -64,6 +64,7 @@ const NOT_IN_REDIS_7_0: [&str; 22] = [
     "quorate|add-node",
     "quorate|demote",
     "quorate|drain",
+    "quorate|feed",
     "quorate|follow",
     "quorate|help",
     "quorate|join",

@@ -39,6 +39,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(change_members)),
     super::replication::DRAIN,
+    data_row("quorate", "feed"),
     data_row("quorate", "follow"),
     subcommand(753, "quorate", "help", 2)
         .in_group(Group::Cluster, "7.0.0")

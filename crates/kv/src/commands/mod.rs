@@ -36,6 +36,7 @@
 
 mod dump;
 mod expire;
+mod feeds;
 mod functions;
 mod keys;
 mod migrate;

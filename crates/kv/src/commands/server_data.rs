@@ -4,7 +4,7 @@
 use resp::Encoder;
 
 use crate::data::{Digest, Entry, Position};
-use crate::runtime::{ReadContext, WriteContext};
+use crate::runtime::{DatabaseChange, ReadContext, WriteContext};
 use crate::syntax::{errors, is_flush_mode, or_reply, parse_integer};
 use crate::system::DATABASE_COUNT;
 use crate::work::{meter, steps};
@@ -25,7 +25,7 @@ pub(crate) fn flushdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     }
     let database = context.database_number();
     context.state_mut().flush([database]);
-    context.notify_databases();
+    context.notify_databases(DatabaseChange::Flushed(database));
     out.ok();
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn flushall(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
         return out.error(errors::SYNTAX);
     }
     context.state_mut().flush(0..DATABASE_COUNT);
-    context.notify_databases();
+    context.notify_databases(DatabaseChange::FlushedAll);
     out.ok();
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn swapdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         return out.error(errors::DATABASE_OUT_OF_RANGE);
     };
     context.state_mut().swap_databases(first, second);
-    context.notify_databases();
+    context.notify_databases(DatabaseChange::Swapped(first, second));
     out.ok();
 }
 

@@ -4,7 +4,7 @@ use resp::Encoder;
 
 use super::{dump, functions};
 use crate::data::{Key, KeyEvent, Position};
-use crate::runtime::{ReadContext, State, WriteContext};
+use crate::runtime::{DatabaseChange, ReadContext, State, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
 use crate::system::{DATABASE_COUNT, Link, Phase, Progress, Slots, Source, tables};
 use crate::work::meter;
@@ -264,7 +264,7 @@ fn clear(context: &mut WriteContext<'_>, index: usize) {
     });
     if is_first {
         context.state_mut().flush(0..DATABASE_COUNT);
-        context.notify_databases();
+        context.notify_databases(DatabaseChange::FlushedAll);
         functions::forget_all(context);
     } else {
         // The layout of the keyspace differs between replicas, so the search is not charged.
@@ -290,6 +290,7 @@ fn first_keys(state: &State, slots: &Slots) -> Vec<(u8, Key)> {
             let end = Position::of_slot(range.end() + 1);
             let entries = keys.entries_from(first);
             let entries = entries.take_while(|(position, _)| end.is_none_or(|end| *position < end));
+            let entries = entries.filter(|(_, entry)| !state.feeds().is_stream(number, &entry.key));
             let entries = entries.take(CLEARED_KEYS_MAX - found.len());
             found.extend(entries.map(|(_, entry)| (number, entry.key.clone())));
         }

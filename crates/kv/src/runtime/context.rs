@@ -11,6 +11,7 @@ use resp::Encoder;
 
 use super::budget::Budget;
 use super::changes::Change;
+use super::feeds::DatabaseChange;
 use super::state::State;
 use super::waits::{Pop, ReadWait, Request, WaitEvent, WaitingClient};
 use crate::data::{DataType, Database, Entry, Expiry, Garbage, KeyEvent, NewValue, Updated, Value};
@@ -564,12 +565,22 @@ impl<'a> WriteContext<'a> {
     pub(crate) fn notify(&mut self, event: KeyEvent, key: &[u8]) {
         if event != KeyEvent::Hidden {
             self.state.waits.note_change(self.database, key);
+            if !self.state.feeds.is_empty() {
+                self.state.stage_change(event, self.database, key);
+            }
             self.raise(event, key);
         }
     }
 
+    /// Raises the event for the expiry that a key has got with its new value. A feed has one entry
+    /// for both.
+    pub(crate) fn notify_expiry(&mut self, key: &[u8]) {
+        self.raise(KeyEvent::EXPIRE, key);
+    }
+
     /// Reports that whole databases have changed.
-    pub(crate) fn notify_databases(&mut self) {
+    pub(crate) fn notify_databases(&mut self, change: DatabaseChange) {
+        self.state.stage_database_change(change);
         self.in_database(0).raise(KeyEvent::Databases, b"");
     }
 

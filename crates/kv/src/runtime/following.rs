@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::command::{CommandFlags, CommandSpec};
+use super::feeds::FEED_COMMAND;
 use super::state::State;
 use crate::system::{Phase, Source, System, tables};
 
@@ -117,6 +118,7 @@ impl State {
             && self.following.step.is_none()
             && spec.flags.contains(CommandFlags::WRITE)
             && spec.is_data_write()
+            && spec.id != FEED_COMMAND
     }
 
     pub(crate) fn step_failure(&self, source: usize, token: u64) -> Option<&str> {

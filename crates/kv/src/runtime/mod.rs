@@ -10,6 +10,7 @@
 //! | `following` | the sources of a cluster that follows other servers |
 //! | `scripts`, `users` | running scripts and access rules, which can name any row |
 //! | `changes` | each write as commands for replicas that run Redis |
+//! | `feeds` | each change as an entry of the streams that are change feeds |
 //! | `waits`, `trace` | the queues of waiting clients; the inner steps of a command |
 //!
 //! These parts form one layer because they name each other. A row holds a handler, a handler gets
@@ -19,6 +20,7 @@ mod budget;
 mod changes;
 mod command;
 mod context;
+mod feeds;
 mod following;
 mod journal;
 mod memory;
@@ -42,6 +44,7 @@ pub use self::command::{
 };
 pub use self::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 pub(crate) use self::context::{Replied, typed};
+pub(crate) use self::feeds::{DatabaseChange, FEED_COMMAND, FEEDS_MAX, Feed};
 pub(crate) use self::following::LOADING;
 pub use self::following::READ_ONLY;
 pub(crate) use self::memory::StatedUse;

@@ -8,6 +8,7 @@ use siphasher::sip::SipHasher13;
 
 use super::changes::Changes;
 use super::command::CommandTable;
+use super::feeds::{Feeds, Listed};
 use super::following::Following;
 use super::memory::MemoryLimit;
 use super::scripts::PausedScript;
@@ -15,7 +16,7 @@ use super::trace::Trace;
 use super::unit::Unit;
 use super::users::{Acting, Users};
 use super::waits::Waits;
-use crate::data::{Database, Garbage, Key, KeyEvent, Keyspace, Placement, Position};
+use crate::data::{Database, Garbage, Key, KeyEvent, Keyspace, Placement, Position, entry_bytes};
 use crate::system::{
     Catalogue, DATABASE_COUNT, SYSTEM_DATABASE, Scripts, Setting, SettingValues, Subscribers,
     System, counter_of,
@@ -72,6 +73,7 @@ pub(crate) struct State {
     pub(super) unit: Unit,
     pub(super) memory: MemoryLimit,
     pub(super) following: Following,
+    pub(super) feeds: Feeds,
     pub(super) users: Users,
     pub(super) acting: Acting,
     /// The time that the last read-only script saw at this node.
@@ -99,6 +101,7 @@ impl State {
             settings: SettingValues::of(system),
             memory: MemoryLimit::of(system),
             following: Following::of(system),
+            feeds: Feeds::of(system),
             databases,
             secret,
             time_ms,
@@ -171,16 +174,18 @@ impl State {
                 return;
             };
             self.record(number, |changes| changes.first_expired(left));
-            self.release_changes();
             let database = &mut self.databases[usize::from(number)];
             let Some(removed) = database.remove_first_expired(version, self.time_ms, left) else {
                 return;
             };
             self.waits.note_change(number, &removed.key);
-            left = left.saturating_sub(removed.count);
+            let feed_cost = self.stage_removal(removed.events, number, &removed.key);
+            left = left.saturating_sub(removed.count + feed_cost);
             let events = removed.events.iter();
             let events = events.map(|event| (*event, number, removed.key.clone()));
             expired.extend(events);
+            self.append_to_feeds(&mut Listed(expired), false);
+            self.release_changes();
         }
     }
 
@@ -221,20 +226,22 @@ impl State {
         self.unsettled.is_none()
     }
 
-    /// Removes all keys of some databases. A small data set is freed at once.
+    /// Removes all keys of some databases, except the streams of feeds. A small data set is freed at once.
     pub(crate) fn flush(&mut self, databases: impl IntoIterator<Item = u8>) {
         for number in databases {
             self.waits.note_changes(number);
+            let streams = self.feed_streams(number);
             let database = &mut self.databases[usize::from(number)];
             // The first keys are freed at once.
             let key_count = database.keys().key_count();
             meter::charge(key_count.min(2_000) / 2 + key_count / 128);
             let bytes = database.keys().count().at_level(self.feature_level);
+            let kept_bytes: u64 = streams.iter().map(entry_bytes).sum();
             match self.unit.journal() {
-                Some(journal) => journal.flush(number, database, bytes),
+                Some(journal) => journal.flush(number, database, bytes - kept_bytes),
                 None => database.clear(),
             }
-            self.record_result(number, |changes| changes.command(&[b"FLUSHDB", b"ASYNC"]));
+            self.end_flush(number, streams);
         }
         self.forget_flushed();
         meter::free(|| self.tidy());
@@ -250,6 +257,7 @@ impl State {
         self.record_result(first, |changes| {
             changes.command_with(&[b"SWAPDB"], [first, second].map(|it| it.to_string()));
         });
+        self.unswap_feeds(first, second);
     }
 
     pub(crate) fn reload_settings(&mut self) {

@@ -39,7 +39,11 @@ impl State {
     /// Gives a write its budget and its journal, unless it cannot reach any limit.
     #[inline(always)]
     pub(crate) fn begin_unit(&mut self, estimate: &Estimate, first_version: u64) {
-        if let Some(budget) = Budget::of_write(self, estimate, first_version) {
+        let estimate = match self.feeds.is_empty() {
+            true => *estimate,
+            false => self.feeds.add_to(estimate),
+        };
+        if let Some(budget) = Budget::of_write(self, &estimate, first_version) {
             self.unit.budget = Some(budget);
             self.begin_journal();
         }
@@ -68,19 +72,19 @@ impl State {
         self.unit.is_transaction = is_transaction;
     }
 
-    /// Keeps the unit's changes and delivers its effects. Returns false if that takes another turn.
+    /// Keeps the unit's changes, delivers its effects, and fills the feeds. Returns false if that
+    /// takes another turn.
     #[inline(always)]
     pub(crate) fn commit(&mut self, effects: &mut dyn Effects, may_pause: bool) -> bool {
-        let Some(journal) = &mut self.unit.journal else {
-            return true;
-        };
-        let count = self.work.elements_left(steps::LOOKUP, may_pause);
-        let is_done = journal.commit(&mut self.databases, effects, count);
-        if is_done {
+        if let Some(journal) = &mut self.unit.journal {
+            let count = self.work.elements_left(steps::LOOKUP, may_pause);
+            if !journal.commit(&mut self.databases, effects, count) {
+                return false;
+            }
             (self.unit.budget, self.unit.journal) = (None, None);
             self.release_changes();
         }
-        is_done
+        self.append_to_feeds(effects, may_pause)
     }
 
     /// Puts back what the unit has changed. Returns false if that takes another turn.
@@ -101,13 +105,18 @@ impl State {
         }
         self.unit.journal = None;
         self.changes.undo();
+        self.feeds.forget_staged();
         true
     }
 
     /// Checks the bytes of the unit after one of its commands: see [`Budget::check`].
     pub(crate) fn check_bytes(&self, is_single: bool) -> Result<(), Limit> {
         match (&self.unit.budget, &self.unit.journal) {
-            (Some(budget), Some(journal)) => budget.check(self.data_bytes(), journal, is_single),
+            (Some(budget), Some(journal)) => budget.check(
+                (self.data_bytes(), self.feeds.staged_bytes()),
+                journal,
+                is_single,
+            ),
             _ => Ok(()),
         }
     }

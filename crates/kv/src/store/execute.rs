@@ -5,9 +5,9 @@ use resp::Encoder;
 use super::Store;
 use super::unit::Ending;
 use crate::runtime::{
-    Bound, Budget, CommandFlags, CommandSpec, Effects, Estimate, FEATURE_LEVEL, Handler, LOADING,
-    ReadContext, ReadEnv, ReadHandler, ReadOutcome, Trace, WriteOutcome, argument_steps,
-    error_text,
+    Bound, Budget, CommandFlags, CommandSpec, Effects, Estimate, FEATURE_LEVEL, Feed, Footprint,
+    Handler, LOADING, ReadContext, ReadEnv, ReadHandler, ReadOutcome, Trace, WriteOutcome,
+    argument_steps, error_text,
 };
 use crate::syntax::errors;
 use crate::system::{DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY};
@@ -268,7 +268,7 @@ impl Store {
         self.state.work().is_overdrawn()
     }
 
-    /// Returns true if keys can change only by expiry, or within the [`Footprint`](crate::Footprint) of
+    /// Returns true if keys can change only by expiry, or within the [`Footprint`] of
     /// the next writes. A paused script, a waiting client and eviction can change other keys.
     pub fn changes_only_named_keys(&self) -> bool {
         const NO_EVICTION: u64 = 0;
@@ -278,6 +278,11 @@ impl Store {
             && self.ending.is_none()
             && !self.state.paused_script.exists()
             && self.waiting_gateways().next().is_none()
+    }
+
+    /// Returns the footprint that every write has: the streams of the feeds.
+    pub fn footprint(&self) -> Footprint {
+        Footprint::of_keys(self.state.feeds().all().iter().map(Feed::name))
     }
 
     /// Sets the paused native command aside, so that reads of other keys can run. Call

@@ -25,9 +25,26 @@ pub fn matches_ignoring_case(pattern: &[u8], text: &[u8]) -> bool {
 /// Returns true if `pattern` has no special characters, so that it matches only itself.
 #[must_use]
 pub fn is_literal(pattern: &[u8]) -> bool {
-    !pattern
-        .iter()
-        .any(|byte| matches!(byte, b'*' | b'?' | b'[' | b'\\'))
+    literal_start(pattern).len() == pattern.len()
+}
+
+/// Returns the prefix of a pattern of the form `prefix*`.
+pub(crate) fn as_prefix(pattern: &[u8]) -> Option<&[u8]> {
+    pattern.strip_suffix(b"*").filter(|it| is_literal(it))
+}
+
+/// Returns true if `outer` certainly matches every text that `inner` matches. It recognises only
+/// the common cases.
+pub(crate) fn covers(outer: &[u8], inner: &[u8]) -> bool {
+    outer == inner
+        || as_prefix(outer).is_some_and(|prefix| literal_start(inner).starts_with(prefix))
+        || (is_literal(inner) && matches(outer, inner))
+}
+
+/// Returns the bytes before the first special character.
+fn literal_start(pattern: &[u8]) -> &[u8] {
+    let is_special = |byte: &u8| matches!(byte, b'*' | b'?' | b'[' | b'\\');
+    pattern.split(is_special).next().unwrap_or_default()
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

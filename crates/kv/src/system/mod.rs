@@ -5,6 +5,7 @@
 //! parsed forms that a replica keeps beside them.
 
 mod count;
+mod feed;
 mod fields;
 mod notifications;
 mod parcel;
@@ -20,6 +21,7 @@ mod victims;
 mod wait;
 
 pub(crate) use self::count::{counter_of, is_bookkeeping};
+pub(crate) use self::feed::FeedDefinition;
 pub use self::notifications::Notifications;
 pub(crate) use self::parcel::{ELEMENT_BYTES, Moved, Parcel, Popped, PoppedMembers};
 pub(crate) use self::policy::{Order, Policy, USE_POLICY_LEVEL};

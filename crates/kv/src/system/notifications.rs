@@ -67,6 +67,10 @@ impl Notifications {
         of_key.into_iter().chain(of_event)
     }
 
+    pub(super) fn has_class_of(self, event: KeyEvent) -> bool {
+        self.has(class(event))
+    }
+
     fn has(self, letter: &str) -> bool {
         self.bits & bits_of(letter) != 0
     }

@@ -2,6 +2,7 @@
 //!
 //! A table's first type is its *scope*: the part of the cluster to which its records belong.
 
+use super::feed::FeedDefinition;
 use super::room::MemoryRoom;
 use super::settings::CONFIGURED_PREFIX;
 use super::sources::Source;
@@ -58,6 +59,9 @@ pub(crate) const USER_RESETS: Table<Cluster, (), [u8]> = Table::new("users:reset
 pub(crate) const SOURCES: Table<Cluster, u64, Source> = Table::new("source:");
 /// The settings with which links connect to them, by name.
 pub(crate) const SOURCE_LOGIN: Table<Cluster, [u8], [u8]> = Table::new("source-login:");
+
+/// The options of each change feed, by the key of its stream.
+pub(crate) const FEEDS: Table<Cluster, [u8], FeedDefinition> = Table::new("feed:");
 
 /// The [`Record`](super::Record) of each waiting command.
 pub(crate) const WAITS: Table<Slot, WaitId, [u8]> = Table::new("wait:");

@@ -19,6 +19,8 @@ pub(crate) fn commands() -> impl Iterator<Item = &'static CommandSpec> {
         .filter(|spec| !matches!(spec.handler, Handler::Session) && spec.refusal.is_none())
         // These choose the sources of the cluster, and touch no key.
         .filter(|spec| !matches!(spec.name, "replicaof" | "slaveof" | "follow" | "sources"))
+        // This one has no budget. The tests of feeds pin what a feed adds to other commands.
+        .filter(|spec| spec.name != "feed")
 }
 
 /// Returns `count` requests that the command accepts, and one that it refuses if there was one.

@@ -28,10 +28,12 @@ pub(crate) fn writes() -> impl Iterator<Item = &'static CommandSpec> {
     const WITHOUT_KEYS: [&str; 5] = ["flushdb", "flushall", "swapdb", "publish", "function"];
     let all = kv::DATA_COMMANDS.all();
     let all = all.flat_map(|spec| spec.subcommands.iter().chain([spec]));
-    all.filter(|spec| spec.is_write()).filter(|spec| {
-        let has_keys = !spec.key_specs.is_empty() && spec.group != Group::Scripting;
-        has_keys || WITHOUT_KEYS.contains(&spec.name) || WITHOUT_KEYS.contains(&spec.container)
-    })
+    // A feed makes other writes fail, and has tests of its own.
+    all.filter(|spec| spec.is_write() && spec.name != "feed")
+        .filter(|spec| {
+            let has_keys = !spec.key_specs.is_empty() && spec.group != Group::Scripting;
+            has_keys || WITHOUT_KEYS.contains(&spec.name) || WITHOUT_KEYS.contains(&spec.container)
+        })
 }
 
 pub(crate) fn words(line: &str) -> Command {

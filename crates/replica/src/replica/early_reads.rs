@@ -9,6 +9,7 @@
 //!
 //! - The scan stops at a script, a flush, or a change of users, settings or members.
 //! - No read is early while clients wait for keys or eviction is on.
+//! - The stream of a change feed counts as changed by every entry.
 //! - A read is put back if it finds a key that expires by the time of entry *n*.
 
 use gateway::{COMMANDS, Node};
@@ -52,7 +53,7 @@ impl Replica {
             start,
             end: self.group.consensus().applied,
             time_ms: 0,
-            footprint: Footprint::default(),
+            footprint: self.group.store().footprint(),
             is_stopped: false,
         });
         lookahead.scan(current.into_iter().chain(&self.unapplied));

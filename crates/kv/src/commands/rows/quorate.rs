@@ -1,9 +1,11 @@
 //! The subcommands of QUORATE that go through the log.
 
-use crate::commands::{dump, settings};
-use crate::runtime::row::flag::{ADMIN, DENYOOM, NOSCRIPT, STALE, WRITE};
+use crate::commands::{dump, feeds, settings};
+use crate::runtime::row::flag::{
+    ADMIN, DENYOOM, NO_MANDATORY_KEYS, NO_MULTI, NOSCRIPT, STALE, WRITE,
+};
 use crate::runtime::row::{access, category, command, keys, subcommand};
-use crate::runtime::{Bound, CommandSpec, Group, Propagation};
+use crate::runtime::{Bound, CommandSpec, FEED_COMMAND, Group, Propagation};
 
 /// The rows of this family, numbers 750 to 799.
 pub(crate) static ROWS: &[CommandSpec] = &[command(750, "quorate", -2)
@@ -38,6 +40,19 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(750, "quorate", -2)
             )
             .propagates(Propagation::Stated)
             .writes(dump::upload),
+        subcommand(FEED_COMMAND.0, "quorate", "feed", -3)
+            .level(5)
+            .in_group(Group::Cluster, "7.0.0")
+            .flags(&[WRITE, NOSCRIPT, NO_MULTI, NO_MANDATORY_KEYS])
+            .categories(&[category::DANGEROUS, category::KEYSPACE])
+            .keys(&[keys(3, 0, 1, access::ALTER)])
+            .docs(
+                "Manages change feeds: streams that get an entry for each change of a key.",
+                "O(N), N being the number of feeds",
+                "<CREATE key [MATCH pattern [MATCH pattern ...]] [EVENTS letters] [MAXLEN count] [MAXAGE seconds] [MAXBYTES size] [VALUES size] [REPLACE] | DELETE key | LIST | HELP>",
+            )
+            .bound(Bound::Exempt)
+            .writes(feeds::feed),
         super::sources::FOLLOW,
         super::sources::SOURCES,
     ])];

@@ -20,7 +20,7 @@ pub(crate) mod zset;
 use self::data_type::{Decoder, FORM_BITS};
 use super::pool::Pool;
 use super::tree::Garbage;
-use crate::work::Task;
+use crate::work::{Task, Work};
 
 pub(crate) use self::data_type::{DataType, MalformedPiece, Variant};
 pub(crate) use self::hash::HashValue;
@@ -110,6 +110,13 @@ impl Value {
 
     pub(crate) fn dump(&self, task: &mut Task, writer: &mut rdb::Writer) {
         each_type!(self, it => it.dump(task, writer))
+    }
+
+    /// Returns the payload of DUMP, without a pause.
+    pub(crate) fn payload(&self) -> Vec<u8> {
+        let (mut task, mut writer) = Task::resume::<rdb::Writer>(&Work::default(), false);
+        self.dump(&mut task, &mut writer);
+        writer.finish()
     }
 
     pub(crate) fn restore(&mut self, element: rdb::Element<'_>) -> bool {

@@ -27,6 +27,7 @@ pub struct Estimate {
     pub(super) steps: u64,
     pub(super) bytes: u64,
     pub(super) has_script: bool,
+    argument_count: u64,
 }
 
 impl Estimate {
@@ -35,6 +36,7 @@ impl Estimate {
         steps: u64::MAX,
         bytes: u64::MAX,
         has_script: false,
+        argument_count: 0,
     };
 
     /// Estimates a single write.
@@ -54,6 +56,25 @@ impl Estimate {
         self.steps = self.steps.saturating_add(other.steps);
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.has_script |= other.has_script;
+        self.argument_count += other.argument_count;
+    }
+
+    /// Adds steps and bytes for each argument, and for each byte of the arguments.
+    pub(in crate::runtime) fn enlarged(
+        &self,
+        per_argument: (u64, u64),
+        per_byte: (u64, u64),
+    ) -> Estimate {
+        // Every estimate holds the bytes of its arguments twice.
+        let sum = |own: u64, per_argument: u64, per_byte: u64| {
+            own.saturating_add(per_argument.saturating_mul(self.argument_count))
+                .saturating_add(per_byte.saturating_mul(self.bytes / 2))
+        };
+        Estimate {
+            steps: sum(self.steps, per_argument.0, per_byte.0),
+            bytes: sum(self.bytes, per_argument.1, per_byte.1),
+            ..*self
+        }
     }
 
     #[inline(never)]
@@ -90,6 +111,7 @@ impl Estimate {
             // Sorted sets and the index of expiries hold a name twice.
             bytes: count * ARGUMENT_BYTES + 2 * bytes,
             has_script: false,
+            argument_count: count,
         }
     }
 

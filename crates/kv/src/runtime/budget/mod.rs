@@ -237,13 +237,17 @@ impl Budget {
     }
 
     /// Checks a write after one of its commands. A single command that adds no data always passes,
-    /// so that deletions work in any state.
+    /// so that deletions work in any state. The entries for feeds count as data in all other cases.
     pub(crate) fn check(
         &self,
-        data_bytes: u64,
+        (data_bytes, feed_bytes): (u64, u64),
         journal: &Journal,
         is_single: bool,
     ) -> Result<(), Limit> {
+        let data_bytes = match is_single && data_bytes <= self.start_bytes {
+            true => data_bytes,
+            false => data_bytes + feed_bytes,
+        };
         let has_grown = data_bytes > self.start_bytes;
         let counted_bytes = (data_bytes + journal.bytes()).saturating_sub(self.start_bytes);
         let resident_bytes = self

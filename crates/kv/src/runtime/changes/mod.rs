@@ -91,7 +91,8 @@ impl Changes {
 }
 
 impl WriteContext<'_> {
-    /// Runs or continues a command's handler, and records its changes as its row says.
+    /// Runs or continues a command's handler, and records its changes as its row says. Refuses a
+    /// command that would change the stream of a feed.
     #[inline(always)]
     pub(crate) fn call(
         &mut self,
@@ -99,8 +100,9 @@ impl WriteContext<'_> {
         args: &[&[u8]],
         out: &mut Encoder<'_>,
     ) {
-        match self.is_recording() {
-            true => self.call_recorded((spec, handler), args, out),
+        // Both cases are rare, and share one branch.
+        match self.is_recording() | !self.state().feeds.is_empty() {
+            true => self.call_observed((spec, handler), args, out),
             false => handler(self, args, out),
         }
     }
@@ -124,16 +126,21 @@ impl WriteContext<'_> {
     }
 
     #[inline(never)]
-    fn call_recorded(
+    fn call_observed(
         &mut self,
         (spec, handler): (&CommandSpec, WriteHandler),
         args: &[&[u8]],
         out: &mut Encoder<'_>,
     ) {
+        let database = self.database_number();
+        if let Some(error) = self.state().feed_refusal(spec, database, args) {
+            return out.error(error);
+        } else if !self.is_recording() {
+            return handler(self, args, out);
+        }
         self.state_mut().begin_changes(spec.propagation);
         handler(self, args, out);
         if self.is_due(Propagation::Request) {
-            let database = self.database_number();
             self.state_mut().record(database, |changes| {
                 // The replica would still read a key that has expired and is not removed yet.
                 if changes.has_expired_keys() {
@@ -169,9 +176,14 @@ impl State {
         self.release_changes();
     }
 
-    /// Makes the recorded changes final, unless their unit is still running or can be undone.
+    /// Makes the recorded changes final, unless their unit is still running or can be undone, or
+    /// its entries are not in the feeds yet.
     pub(crate) fn release_changes(&mut self) {
-        if self.changes.is_recording && !self.unit.is_open() && !self.work.has_task() {
+        if self.changes.is_recording
+            && !self.unit.is_open()
+            && !self.work.has_task()
+            && !self.feeds.has_staged()
+        {
             self.changes.buffer.release();
         }
     }

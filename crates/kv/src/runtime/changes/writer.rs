@@ -2,12 +2,10 @@
 
 use std::borrow::Cow;
 
-use rdb::Writer;
 use resp::format_double;
 
 use super::buffer::Buffer;
 use crate::data::{Database, HashValue, Value, Variant, ZSetValue};
-use crate::work::{Task, Work};
 
 /// Adds commands on one database to the recorded changes, and shows that database after the change.
 pub(crate) struct ChangeWriter<'a> {
@@ -77,7 +75,14 @@ impl<'a> ChangeWriter<'a> {
                     self.expiry(key);
                 }
             }
-            value => self.command(&[b"RESTORE", key, time, &dump(value), b"REPLACE", b"ABSTTL"]),
+            value => self.command(&[
+                b"RESTORE",
+                key,
+                time,
+                &value.payload(),
+                b"REPLACE",
+                b"ABSTTL",
+            ]),
         }
     }
 
@@ -178,11 +183,4 @@ impl<'a> ChangeWriter<'a> {
             }
         }
     }
-}
-
-/// Returns the payload of DUMP.
-fn dump(value: &Value) -> Vec<u8> {
-    let (mut task, mut writer) = Task::resume::<Writer>(&Work::default(), false);
-    value.dump(&mut task, &mut writer);
-    writer.finish()
 }

@@ -18,6 +18,14 @@ pub struct Footprint {
 }
 
 impl Footprint {
+    /// Returns the footprint of keys that may change without being named.
+    pub(crate) fn of_keys<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Footprint {
+        Footprint {
+            hashes: keys.map(hash).collect(),
+            is_sorted: false,
+        }
+    }
+
     /// Adds a write. Returns false if its arguments do not bound its effects, or name too many keys.
     /// The footprint must then not be used for that write.
     #[must_use]

@@ -30,6 +30,7 @@ use self::queue::Queue;
 use self::usage::Usage;
 use super::command::{CommandFlags, CommandId, CommandSpec};
 use super::context::Effects;
+use super::feeds::Listed;
 use super::state::State;
 use crate::data::{Database, Entry, KEY_BYTES, Key, KeyEvent, Keyspace, Position, Random};
 use crate::system::{
@@ -231,9 +232,7 @@ impl State {
     #[inline]
     pub(crate) fn evict_after_unit(&mut self, effects: &mut dyn Effects) {
         if std::mem::take(&mut self.memory.is_in_unit) && self.exceeds_maxmemory() {
-            while let Some((database, key)) = self.evict_one() {
-                effects.key_event(KeyEvent::Evicted, database, &key);
-            }
+            while self.evict_one(effects).is_some() {}
         }
     }
 
@@ -241,25 +240,28 @@ impl State {
     pub(crate) fn evict_before_entry(&mut self) -> Vec<(KeyEvent, u8, Key)> {
         (self.memory.is_in_unit, self.memory.has_room) = (false, false);
         self.memory.evictions_left = EVICT_PER_ENTRY_MAX;
-        let evicted = std::iter::from_fn(|| self.evict_one());
-        evicted
-            .map(|(database, key)| (KeyEvent::Evicted, database, key))
-            .collect()
+        let mut events = Vec::new();
+        while self.evict_one(&mut Listed(&mut events)).is_some() {}
+        events
     }
 
-    fn evict_one(&mut self) -> Option<(u8, Key)> {
+    /// Returns `None` if no key was evicted.
+    fn evict_one(&mut self, effects: &mut dyn Effects) -> Option<()> {
         if self.memory.evictions_left == 0 || !self.exceeds_maxmemory() || self.follows() {
             return None;
         }
         let (number, key) = self.choose_victim()?;
         self.database_mut(number).restore(&key, None);
         self.record_removal(number, &key);
-        self.release_changes();
         self.forget_use(number, &key);
         self.waits.note_change(number, &key);
-        self.memory.evictions_left -= 1;
+        let cost = 1 + self.stage_removal(&[KeyEvent::Evicted], number, &key);
+        self.memory.evictions_left = self.memory.evictions_left.saturating_sub(cost);
         *self.memory.evicted_count.get_mut() += 1;
-        Some((number, key))
+        effects.key_event(KeyEvent::Evicted, number, &key);
+        self.append_to_feeds(effects, false);
+        self.release_changes();
+        Some(())
     }
 
     fn choose_victim(&mut self) -> Option<(u8, Key)> {
@@ -280,7 +282,15 @@ impl State {
             true => random_volatile_key(database, random)?,
             false => &random_entry(database.keys(), random)?.key,
         };
-        Some((number, key.clone()))
+        if !self.feeds.is_stream(number, key) {
+            return Some((number, key.clone()));
+        }
+        // The stream of a feed stays, so the next key takes its place.
+        let keys = database.keys();
+        let later = keys.entries_from(keys.position(key)).map(|(_, it)| it);
+        let mut entries = later.chain(keys.entries());
+        let entry = entries.find(|entry| !self.feeds.is_stream(number, &entry.key))?;
+        Some((number, entry.key.clone()))
     }
 
     /// Picks a database, with a chance in proportion to its number of candidates.
@@ -300,7 +310,10 @@ impl State {
     fn candidate_count(&self, number: u8) -> usize {
         match self.policy() {
             Some(policy) if policy.is_volatile => self.database(number).volatile().len(),
-            Some(_) => self.database(number).keys().key_count(),
+            Some(_) => {
+                let key_count = self.database(number).keys().key_count();
+                key_count.saturating_sub(self.feeds.names_in(number).count())
+            }
             None => 0,
         }
     }

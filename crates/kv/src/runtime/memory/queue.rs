@@ -96,7 +96,8 @@ impl State {
         let (position, entry) = keys.entries_from(victim.position()).next()?;
         let is_victim = Victim::new(victim.database(), position) == victim
             && entry.version <= self.memory.queue.victims.version
-            && (entry.expire_at.is_some() || !policy.is_volatile);
+            && (entry.expire_at.is_some() || !policy.is_volatile)
+            && !self.feeds.is_stream(victim.database(), &entry.key);
         is_victim.then_some(entry)
     }
 

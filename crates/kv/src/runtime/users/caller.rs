@@ -173,7 +173,10 @@ impl State {
                 let sent: [&[u8]; 6] = [b"MIGRATE", b"", b"", key, b"", b""];
                 user.check_to_run(self.commands().lookup(sent[0]).unwrap_or(spec), &sent)
             }
-            Some(user) => user.check_to_run(spec, args),
+            Some(user) => {
+                user.check_to_run(spec, args)?;
+                user.check_feed(self.commands(), spec, args)
+            }
         }
     }
 }

@@ -32,6 +32,7 @@ pub use change::{CHANGE, NodeChange, hide_passwords};
 pub use denial::{Context, Denial, Reason};
 pub use file::{FileError, UsersFile};
 pub use password::Sha256;
+pub(super) use request::keys as request_keys;
 pub use user::{RuleError, User};
 
 /// The name of a new connection's user.

@@ -17,7 +17,7 @@ const MIGRATE: Options = &[("auth", 1), ("auth2", 2), ("keys", 1)];
 const XREADGROUP: Options = &[("group", 2), ("count", 1), ("block", 1), ("streams", 1)];
 
 /// The places of a request's keys, and how each is used. A malformed request has none: its handler refuses it.
-pub(super) fn keys(spec: &CommandSpec, args: &[&[u8]]) -> Vec<(usize, KeyFlags)> {
+pub(in crate::runtime) fn keys(spec: &CommandSpec, args: &[&[u8]]) -> Vec<(usize, KeyFlags)> {
     let with_destination = |first, known| {
         let stores = options(args, first, known).filter(|(name, _)| name.starts_with("store"));
         let destination = stores.last().map(|(_, place)| (place, KeyFlags::UPDATE));

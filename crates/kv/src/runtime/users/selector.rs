@@ -136,6 +136,18 @@ impl Selector {
             || patterns.any(|(access, pattern)| access.contains(Access::READ) && pattern == b"*")
     }
 
+    /// Returns true if every key that a pattern can match may be read.
+    pub(super) fn reads_pattern(&self, pattern: &[u8]) -> bool {
+        let mut patterns = self.keys.iter();
+        self.has_all_keys
+            || patterns
+                .any(|(access, own)| access.contains(Access::READ) && glob::covers(own, pattern))
+    }
+
+    pub(super) fn allows_command(&self, spec: &CommandSpec) -> bool {
+        self.commands.allows(spec, &[spec.name.as_bytes()])
+    }
+
     pub(super) fn is_unrestricted(&self) -> bool {
         self.has_all_keys && self.has_all_channels && self.commands.allows_all()
     }

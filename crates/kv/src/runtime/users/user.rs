@@ -7,7 +7,8 @@ use super::denial::{Denial, Reason};
 use super::password::Sha256;
 use super::selector::Selector;
 use super::{DEFAULT_NAME, UserId, later_names, request};
-use crate::runtime::{CommandSpec, CommandTable};
+use crate::runtime::{CommandSpec, CommandTable, FEED_COMMAND};
+use crate::system::FeedDefinition;
 
 /// A user. A new one is off and has no password and no rights.
 #[derive(Clone, Debug, Default)]
@@ -226,6 +227,40 @@ impl User {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Checks that the user could read by other commands all that `QUORATE FEED CREATE` would show.
+    pub(super) fn check_feed(
+        &self,
+        table: &CommandTable,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Result<(), Denial> {
+        let options = match args {
+            [_, _, verb, _, options @ ..]
+                if spec.id == FEED_COMMAND && verb.eq_ignore_ascii_case(b"create") =>
+            {
+                options
+            }
+            _ => return Ok(()),
+        };
+        // The handler refuses malformed options.
+        let Ok((feed, _)) = FeedDefinition::parse(0, options) else {
+            return Ok(());
+        };
+        let dump = table.lookup(b"dump").filter(|_| feed.value_bytes_max > 0);
+        for pattern in feed.patterns() {
+            let mut readers = self
+                .selectors()
+                .filter(|it| it.reads_pattern(pattern))
+                .peekable();
+            if readers.peek().is_none() {
+                return Err(Denial::new(Reason::Key, pattern));
+            } else if dump.is_some_and(|dump| !readers.any(|it| it.allows_command(dump))) {
+                return Err(Denial::new(Reason::Command, b"dump"));
+            }
+        }
+        Ok(())
     }
 
     /// Returns true if the user may stay subscribed to a channel or pattern.

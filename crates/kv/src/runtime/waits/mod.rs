@@ -103,6 +103,8 @@ struct Queue {
     lanes: Vec<(Lane, BTreeSet<WaitId>)>,
     /// True if the key is in [`Waits::changed`].
     is_changed: bool,
+    /// True if the key is a feed with new entries. They stay, whatever becomes of the current command.
+    is_fed: bool,
 }
 
 /// Waits that want the same from a key. If the key has nothing for one of them, it has nothing for
@@ -160,6 +162,15 @@ impl Waits {
         }
     }
 
+    /// Notes new entries of a feed. [`Waits::forget_changes`] keeps this change.
+    pub(crate) fn note_feed_change(&mut self, database: u8, key: &[u8]) {
+        let queues = self.queues.get_mut(usize::from(database));
+        if let Some(queue) = queues.and_then(|queues| queues.get_mut(key)) {
+            queue.is_fed = true;
+            self.note_change(database, key);
+        }
+    }
+
     /// Notes that all keys of a database may have changed.
     pub(crate) fn note_changes(&mut self, database: u8) {
         let queues = self.queues.get_mut(usize::from(database));
@@ -206,7 +217,7 @@ impl Waits {
             let Some(queue) = queues.and_then(|queues| queues.get_mut(&key)) else {
                 continue;
             };
-            queue.is_changed = false;
+            (queue.is_changed, queue.is_fed) = (false, false);
             self.cursors
                 .extend(queue.lanes.iter().filter_map(|(lane, waits)| {
                     Some(Cursor {
@@ -248,10 +259,11 @@ impl Waits {
 
     /// Forgets all but the first `count` changes.
     pub(crate) fn forget_changes(&mut self, count: usize) {
-        for (database, key) in self.changed.drain(count..) {
+        for (database, key) in self.changed.split_off(count) {
             let queues = self.queues.get_mut(usize::from(database));
             if let Some(queue) = queues.and_then(|queues| queues.get_mut(&key)) {
-                queue.is_changed = false;
+                queue.is_changed = queue.is_fed;
+                self.changed.extend(queue.is_fed.then_some((database, key)));
             }
         }
     }

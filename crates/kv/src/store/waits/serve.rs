@@ -357,6 +357,7 @@ impl Store {
                 Parcel::SortedSet(popped) => zset::return_members(popped, context),
             }
             self.state.end_changes();
+            self.state.append_to_feeds(effects, false);
         }
     }
 

@@ -78,7 +78,7 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
     if sets {
         context.set(KeyEvent::SET, key, value, expiry);
         if matches!(expiry, Expiry::At(_)) {
-            context.notify(KeyEvent::EXPIRE, key);
+            context.notify_expiry(key);
         }
     }
     if !options.replies_old {
@@ -125,7 +125,7 @@ fn set_expiring(
     match unit.resolve(args[2], context.now_ms(), command) {
         Ok(time) => {
             context.set(KeyEvent::SET, args[1], args[3], Expiry::At(time));
-            context.notify(KeyEvent::EXPIRE, args[1]);
+            context.notify_expiry(args[1]);
             out.ok();
         }
         Err(error) => out.error(error),
@@ -259,7 +259,7 @@ fn set_all(
             for &[key, value] in &pairs[part] {
                 context.set(KeyEvent::SET, key, value, expiry);
                 if matches!(expiry, Expiry::At(_)) {
-                    context.notify(KeyEvent::EXPIRE, key);
+                    context.notify_expiry(key);
                 }
             }
         });

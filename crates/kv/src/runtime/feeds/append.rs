@@ -1,0 +1,214 @@
+//! Appends the staged changes of a unit to the streams of their feeds, and keeps the bounds.
+
+use smallvec::SmallVec;
+
+use super::stage::{After, Copied, ENTRY_STEPS, Staged};
+use super::{Feed, members};
+use crate::data::values::stream::StreamId;
+use crate::data::{DataType as _, Key, KeyEvent, Stream};
+use crate::runtime::{Effects, State};
+use crate::system::{FeedDefinition, MAXMEMORY};
+use crate::work::{STORED_BYTES_PER_STEP, meter};
+
+const APPENDED: KeyEvent = KeyEvent::Stream("xadd");
+
+/// The bound of a feed that names none. Under `maxmemory`, it is at most a part of that limit.
+const DEFAULT_BYTES_MAX: u64 = 64 << 20;
+const MAXMEMORY_PARTS: u64 = 10;
+
+/// The most by which a feed passes its bound before it is trimmed. Cutting the tree for each new
+/// entry would cost more than the entry.
+const SLACK_ENTRIES_MAX: u64 = 100;
+const SLACK_MS_MAX: u64 = 1_000;
+const SLACK_BYTES_MAX: u64 = 16 << 10;
+
+/// The most entries that one trim by size visits.
+const VISITED_MAX: usize = 1_000;
+
+/// The staged changes that keep their memory from one unit to the next.
+const KEPT_CHANGES: usize = 64;
+
+/// Collects the events at the start of an entry, which has no [`Effects`] yet.
+pub(in crate::runtime) struct Listed<'a>(pub(in crate::runtime) &'a mut Vec<(KeyEvent, u8, Key)>);
+
+impl Effects for Listed<'_> {
+    fn publish(&mut self, _: bool, _: &[u8], _: &[u8]) -> i64 {
+        0
+    }
+
+    fn key_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
+        self.0.push((event, database, Key::new(key)));
+    }
+}
+
+impl State {
+    /// Appends the changes of a unit that can no longer be undone. Returns false if that takes
+    /// another turn.
+    #[inline]
+    pub(crate) fn append_to_feeds(&mut self, effects: &mut dyn Effects, may_pause: bool) -> bool {
+        !self.feeds.has_staged() || self.unit.is_open() || self.append_staged(effects, may_pause)
+    }
+
+    #[inline(never)]
+    fn append_staged(&mut self, effects: &mut dyn Effects, may_pause: bool) -> bool {
+        // The writer did not change the streams itself, so its NOLOOP must not hide them.
+        effects.command_done();
+        let allowed = self.work.elements_left(ENTRY_STEPS as u64, may_pause);
+        let (mut list, mut steps) = (std::mem::take(&mut self.feeds.list), 0);
+        while steps / ENTRY_STEPS < allowed
+            && let Some(change) = self.feeds.staged.pop_front()
+        {
+            for feed in members(&mut list, change.feeds) {
+                let bytes = change.entry_bytes(feed.definition.value_bytes_max);
+                steps += ENTRY_STEPS + bytes / STORED_BYTES_PER_STEP;
+                feed.staged_count -= 1;
+                // The unit has paid for the entry when it staged the change.
+                meter::free(|| self.append_change(feed, &change));
+                if feed.staged_count == 0 {
+                    let database = feed.definition.database;
+                    self.waits.note_feed_change(database, &feed.name);
+                    effects.key_event(APPENDED, database, &feed.name);
+                }
+            }
+        }
+        self.feeds.list = list;
+        if self.feeds.has_staged() {
+            self.work.spend(steps as u64);
+            return false;
+        }
+        self.feeds.staged_bytes = 0;
+        self.feeds.staged.shrink_to(KEPT_CHANGES);
+        self.release_changes();
+        true
+    }
+
+    /// Appends the entry of one change to one feed.
+    fn append_change(&mut self, feed: &Feed, change: &Staged) {
+        let [mut database, mut position, mut number] = [itoa::Buffer::new(); 3];
+        let database = database.format(change.database.map_or(-1, i16::from));
+        let end: &[u8] = if feed.staged_count == 0 { b"1" } else { b"0" };
+        let mut fields = SmallVec::<[&[u8]; 16]>::from_slice(&[
+            b"key",
+            &change.key,
+            b"db",
+            database.as_bytes(),
+            b"event",
+            change.event.as_bytes(),
+            b"position",
+            position.format(self.applied()).as_bytes(),
+            b"end",
+            end,
+        ]);
+        let value_bytes_max = feed.definition.value_bytes_max;
+        match &change.after {
+            After::Swapped(other) => {
+                fields.extend_from_slice(&[b"with", number.format(*other).as_bytes()]);
+            }
+            After::Absent if value_bytes_max > 0 => fields.extend_from_slice(&[b"type", b"none"]),
+            After::Present(content) if value_bytes_max > 0 => {
+                let (type_name, expiry) = (content.type_name, number.format(content.expiry_ms));
+                fields.extend([
+                    &b"type"[..],
+                    type_name.as_bytes(),
+                    b"expires",
+                    expiry.as_bytes(),
+                ]);
+                match content.value(value_bytes_max) {
+                    None => fields.extend_from_slice(&[b"omitted", b"1"]),
+                    Some(Copied::Payload(payload)) => fields.extend([&b"value"[..], payload]),
+                    Some(Copied::String(string)) => {
+                        return string.with_bytes(|bytes| {
+                            let mut fields = SmallVec::<[&[u8]; 16]>::from_slice(&fields);
+                            fields.extend_from_slice(&[b"value", bytes]);
+                            self.append_entry(feed, &fields);
+                        });
+                    }
+                }
+            }
+            After::Unknown | After::Absent | After::Present(_) => {}
+        }
+        self.append_entry(feed, &fields);
+    }
+
+    /// Adds an entry to a feed's stream, and trims the stream.
+    fn append_entry(&mut self, feed: &Feed, fields: &[&[u8]]) {
+        let (number, name) = (feed.definition.database, &feed.name);
+        let (version, time_ms) = (self.current_version(), self.time_ms());
+        let bytes_max = self.feed_bytes_max(&feed.definition);
+        let database = self.database_mut(number);
+        let updated = database.update(name, version, time_ms, |stream: &mut Stream| {
+            // The sequence number never starts again, so a reader can count the entries it has missed.
+            let last = stream.counters().last_id;
+            let id = StreamId::new(time_ms.max(last.time_ms()), last.sequence() + 1);
+            stream.push(id, fields);
+            let count = excess(stream, &feed.definition, bytes_max, time_ms);
+            let trimmed = (count > 0).then(|| (stream.remove_first(count), stream.len()));
+            ((id, trimmed), Some(APPENDED))
+        });
+        let Some((id, trimmed)) = updated.map(|updated| updated.result) else {
+            return;
+        };
+        let length = trimmed.map(|(garbage, length)| {
+            database.discard(garbage);
+            length
+        });
+        self.record(number, |changes| {
+            let id = id.to_string();
+            changes.command_with(&[b"XADD", name, id.as_bytes()], fields);
+            let length = length.map(|length| length.to_string());
+            changes.command_with(&[b"XTRIM", name, b"MAXLEN"], length);
+        });
+    }
+
+    /// Returns a feed's bound in bytes, or 0 if it has only other bounds.
+    pub(crate) fn feed_bytes_max(&self, feed: &FeedDefinition) -> u64 {
+        match (feed.length_max, feed.age_seconds_max, feed.bytes_max) {
+            (0, 0, 0) => match self.setting(&MAXMEMORY) {
+                0 => DEFAULT_BYTES_MAX,
+                limit => limit.div_ceil(MAXMEMORY_PARTS).min(DEFAULT_BYTES_MAX),
+            },
+            (_, _, bytes_max) => bytes_max,
+        }
+    }
+}
+
+/// Returns the number of old entries to remove. The newest entry stays: it shows a reader the gap.
+fn excess(stream: &Stream, feed: &FeedDefinition, bytes_max: u64, time_ms: u64) -> usize {
+    let by_length = excess_by_length(stream, feed.length_max);
+    let by_age = excess_by_age(stream, feed.age_seconds_max.saturating_mul(1_000), time_ms);
+    let by_bytes = excess_by_bytes(stream, bytes_max);
+    by_length.max(by_age).max(by_bytes).min(stream.len() - 1)
+}
+
+fn excess_by_length(stream: &Stream, length_max: u64) -> usize {
+    let excess = (stream.len() as u64).saturating_sub(length_max);
+    match length_max > 0 && excess > (length_max / 10).min(SLACK_ENTRIES_MAX) {
+        true => excess as usize,
+        false => 0,
+    }
+}
+
+fn excess_by_age(stream: &Stream, age_ms_max: u64, time_ms: u64) -> usize {
+    let kept_from_ms = time_ms.saturating_sub(age_ms_max);
+    let due_ms = kept_from_ms.saturating_sub((age_ms_max / 10).min(SLACK_MS_MAX));
+    if age_ms_max == 0 || stream.first_id().is_none_or(|id| id.time_ms() >= due_ms) {
+        return 0;
+    }
+    let first_kept = StreamId::new(kept_from_ms, 0);
+    stream.places(first_kept, StreamId::MAX).start
+}
+
+fn excess_by_bytes(stream: &Stream, bytes_max: u64) -> usize {
+    let bytes = || (stream.data_bytes() - stream.group_bytes().unwrap_or(0)) as u64;
+    if bytes_max == 0 || bytes() <= bytes_max {
+        return 0;
+    }
+    let mut left = bytes() - bytes_max + (bytes_max / 16).min(SLACK_BYTES_MAX);
+    let oldest = stream.range(0..stream.len().min(VISITED_MAX));
+    let removed = oldest.take_while(|(id, fields)| {
+        let is_needed = left > 0;
+        left = left.saturating_sub((size_of_val(id) + fields.packed.len()) as u64);
+        is_needed
+    });
+    removed.count()
+}

@@ -1,0 +1,149 @@
+//! Change feeds: streams to which the store appends an entry for each change of a key.
+//!
+//! | module | job |
+//! |---|---|
+//! | `stage` | notes each change while its unit runs, and charges the unit for it |
+//! | `append` | appends those changes when the unit commits, and trims the streams |
+//! | `guard` | keeps other writes, flushes and swaps away from the streams |
+//!
+//! Staging has three uses. An undone unit only drops its changes. The last entry of a unit is known
+//! before it is written. And no journal holds an old version of a stream.
+//!
+//! The entries are state, so their fields, their DUMP payloads and the trimming are part of the log's
+//! meaning. A change needs a new feature level.
+
+mod append;
+mod guard;
+mod stage;
+
+use std::collections::VecDeque;
+
+use self::stage::Staged;
+use super::command::CommandId;
+use super::state::State;
+use crate::data::Key;
+use crate::system::{FeedDefinition, System, tables};
+
+pub(super) use self::append::Listed;
+pub(crate) use self::stage::DatabaseChange;
+
+/// The number of `QUORATE FEED`.
+pub(crate) const FEED_COMMAND: CommandId = CommandId(785);
+
+/// The most feeds of a cluster. Each has one bit of a [`FeedSet`].
+pub(crate) const FEEDS_MAX: usize = FeedSet::BITS as usize;
+
+/// Some feeds, by their places in [`Feeds::list`].
+type FeedSet = u16;
+
+/// A copy of the feeds in the system database, and the changes of the running unit.
+#[derive(Debug, Default)]
+pub(crate) struct Feeds {
+    /// In the order of their names. Invariant: it changes only while nothing is staged.
+    list: Vec<Feed>,
+    /// Empty between units.
+    staged: VecDeque<Staged>,
+    /// The bytes that the staged changes will add to the streams.
+    staged_bytes: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Feed {
+    /// The key of its stream.
+    name: Key,
+    definition: FeedDefinition,
+    /// The number of staged changes that belong in this feed.
+    staged_count: usize,
+}
+
+impl Feed {
+    pub(crate) fn name(&self) -> &[u8] {
+        &self.name
+    }
+
+    pub(crate) fn definition(&self) -> &FeedDefinition {
+        &self.definition
+    }
+}
+
+impl Feeds {
+    pub(super) fn of(system: System<'_>) -> Feeds {
+        let records = tables::FEEDS.entries(system).filter_map(|(name, entry)| {
+            Some(Feed {
+                name: Key::new(name),
+                definition: tables::FEEDS.decode(entry)?,
+                staged_count: 0,
+            })
+        });
+        let mut list: Vec<Feed> = records.collect();
+        list.sort_by(|left, right| left.name.cmp(&right.name));
+        list.truncate(FEEDS_MAX);
+        Feeds {
+            list,
+            ..Feeds::default()
+        }
+    }
+
+    /// Drops the changes of a unit that was undone.
+    pub(super) fn forget_staged(&mut self) {
+        (self.staged, self.staged_bytes) = (VecDeque::new(), 0);
+        self.list.iter_mut().for_each(|feed| feed.staged_count = 0);
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
+    pub(crate) fn all(&self) -> &[Feed] {
+        &self.list
+    }
+
+    /// Returns the feed that has reserved a name. It does so in all databases.
+    #[inline]
+    pub(crate) fn named(&self, key: &[u8]) -> Option<&Feed> {
+        self.list.iter().find(|feed| *feed.name == *key)
+    }
+
+    /// Returns the names of the streams in one database.
+    pub(super) fn names_in(&self, database: u8) -> impl Iterator<Item = &Key> {
+        let feeds = self.list.iter();
+        feeds
+            .filter(move |feed| feed.definition.database == database)
+            .map(|feed| &feed.name)
+    }
+
+    /// Returns true if this key of this database is the stream of a feed.
+    pub(crate) fn is_stream(&self, database: u8, key: &[u8]) -> bool {
+        self.named(key)
+            .is_some_and(|feed| feed.definition.database == database)
+    }
+
+    #[inline]
+    pub(super) fn has_staged(&self) -> bool {
+        !self.staged.is_empty()
+    }
+
+    pub(super) fn staged_bytes(&self) -> u64 {
+        self.staged_bytes
+    }
+}
+
+impl State {
+    #[inline]
+    pub(crate) fn feeds(&self) -> &Feeds {
+        &self.feeds
+    }
+
+    /// Reads the feeds from the system database again.
+    pub(crate) fn reload_feeds(&mut self) {
+        assert!(!self.feeds.has_staged(), "feeds change within a unit");
+        self.feeds = Feeds::of(self.system());
+    }
+}
+
+/// Returns the feeds of a set.
+fn members(list: &mut [Feed], set: FeedSet) -> impl Iterator<Item = &mut Feed> {
+    let feeds = list.iter_mut().enumerate();
+    feeds.filter_map(move |(place, feed)| (set & 1 << place != 0).then_some(feed))
+}

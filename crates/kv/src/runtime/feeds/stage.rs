@@ -1,0 +1,224 @@
+//! Notes the changes of the running unit, and charges for the entries that they will become.
+
+use super::{FeedSet, Feeds, members};
+use crate::data::{Entry, Key, KeyEvent, StringValue, Value};
+use crate::runtime::{Estimate, State};
+use crate::system::SYSTEM_DATABASE;
+use crate::work::{Meter, STORED_BYTES_PER_STEP, meter};
+
+/// The steps and the bytes of one entry, apart from its key and its value.
+pub(super) const ENTRY_STEPS: usize = 25;
+const ENTRY_BYTES: usize = 128;
+
+/// The bytes of a collection that one step turns into a payload.
+const DUMPED_BYTES_PER_STEP: usize = 2;
+
+/// The steps of staging that count as one more key among an entry's expiries or evictions.
+const STEPS_PER_KEY: u64 = 4_096;
+
+/// More than the events of a command for each of its arguments: an expiry, a change and a removal.
+const EVENTS_PER_ARGUMENT: u64 = 3;
+
+/// A change that is not in its feeds yet.
+#[derive(Debug)]
+pub(super) struct Staged {
+    pub(super) feeds: FeedSet,
+    pub(super) event: &'static str,
+    /// `None` stands for all databases.
+    pub(super) database: Option<u8>,
+    pub(super) key: Key,
+    pub(super) after: After,
+}
+
+/// The result of a change.
+#[derive(Debug)]
+pub(super) enum After {
+    /// The change has no key, or none of its feeds has values.
+    Unknown,
+    /// The database has changed places with this one.
+    Swapped(u8),
+    Absent,
+    Present(Content),
+}
+
+/// A key right after its change.
+#[derive(Debug)]
+pub(super) struct Content {
+    pub(super) type_name: &'static str,
+    /// 0 if the key never expires.
+    pub(super) expiry_ms: u64,
+    /// The size that is compared with each feed's limit.
+    bytes: usize,
+    /// `None` if it is too large for all of the change's feeds.
+    value: Option<Copied>,
+}
+
+#[derive(Debug)]
+pub(super) enum Copied {
+    /// Shares its bytes with the key.
+    String(StringValue),
+    Payload(Vec<u8>),
+}
+
+/// A change of whole databases. It belongs in every feed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum DatabaseChange {
+    FlushedAll,
+    Flushed(u8),
+    Swapped(u8, u8),
+}
+
+impl Content {
+    /// Copies a value of up to `bytes_max` bytes. A larger one costs nothing.
+    fn of(entry: &Entry, bytes_max: u64) -> Content {
+        let mut bytes = entry.value.data_bytes();
+        let value = match &entry.value {
+            _ if bytes as u64 > bytes_max => None,
+            Value::String(string) => Some(Copied::String(string.clone())),
+            collection => {
+                meter::charge(bytes / DUMPED_BYTES_PER_STEP);
+                let payload = meter::free(|| collection.payload());
+                bytes = bytes.max(payload.len());
+                (bytes as u64 <= bytes_max).then_some(Copied::Payload(payload))
+            }
+        };
+        Content {
+            type_name: entry.value.type_name(),
+            expiry_ms: entry.expire_at().unwrap_or(0),
+            bytes,
+            value,
+        }
+    }
+
+    /// Returns the value, unless it exceeds a feed's limit.
+    pub(super) fn value(&self, bytes_max: u64) -> Option<&Copied> {
+        let fits = self.bytes as u64 <= bytes_max;
+        self.value.as_ref().filter(|_| fits)
+    }
+}
+
+impl State {
+    /// Stages the change of a key for the feeds that select it. Call it right after the change.
+    #[inline(never)]
+    pub(in crate::runtime) fn stage_change(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
+        if database == SYSTEM_DATABASE || !is_change(event) || self.feeds.named(key).is_some() {
+            return;
+        }
+        let (mut feeds, mut value_bytes_max) = (0, 0);
+        for (place, feed) in self.feeds.list.iter().enumerate() {
+            if feed.definition.selects(event, key) {
+                feeds |= 1 << place;
+                value_bytes_max = value_bytes_max.max(feed.definition.value_bytes_max);
+            }
+        }
+        let after = match event {
+            _ if feeds == 0 => return,
+            _ if value_bytes_max == 0 => After::Unknown,
+            // The write that has found the expired key may have replaced it already.
+            KeyEvent::Expired => After::Absent,
+            _ => match self.database(database).raw(key) {
+                Some(entry) => After::Present(Content::of(entry, value_bytes_max)),
+                None => After::Absent,
+            },
+        };
+        self.feeds.stage(Staged {
+            feeds,
+            event: event.name(),
+            database: Some(database),
+            key: Key::new(key),
+            after,
+        });
+    }
+
+    /// Stages an expiry or an eviction, which has no budget. Returns its cost as a number of further
+    /// keys, by which the caller lowers the entry's allowance.
+    pub(in crate::runtime) fn stage_removal(
+        &mut self,
+        events: &[KeyEvent],
+        database: u8,
+        key: &[u8],
+    ) -> usize {
+        if self.feeds.is_empty() {
+            return 0;
+        }
+        let steps = meter::free(|| {
+            for event in events {
+                self.stage_change(*event, database, key);
+            }
+            Meter::current().steps_since(Meter::UNLIMITED)
+        });
+        self.work.finish_write(steps);
+        (steps / STEPS_PER_KEY) as usize
+    }
+
+    pub(in crate::runtime) fn stage_database_change(&mut self, change: DatabaseChange) {
+        let (event, database, after) = match change {
+            _ if self.feeds.is_empty() => return,
+            DatabaseChange::FlushedAll => ("flushall", None, After::Unknown),
+            DatabaseChange::Flushed(number) => ("flushdb", Some(number), After::Unknown),
+            DatabaseChange::Swapped(first, second) if first == second => return,
+            DatabaseChange::Swapped(first, second) => {
+                ("swapdb", Some(first), After::Swapped(second))
+            }
+        };
+        self.feeds.stage(Staged {
+            feeds: FeedSet::MAX,
+            event,
+            database,
+            key: Key::new(b""),
+            after,
+        });
+    }
+}
+
+impl Staged {
+    /// Returns the bytes of its entry in a feed with this limit on values.
+    pub(super) fn entry_bytes(&self, value_bytes_max: u64) -> usize {
+        let value_bytes = match &self.after {
+            After::Present(content) if content.value(value_bytes_max).is_some() => content.bytes,
+            _ => 0,
+        };
+        ENTRY_BYTES + self.key.len() + value_bytes
+    }
+}
+
+impl Feeds {
+    /// Returns the estimate of a write together with its entries.
+    #[inline(never)]
+    pub(in crate::runtime) fn add_to(&self, estimate: &Estimate) -> Estimate {
+        let (mut steps_each, mut bytes_each, mut steps_per_byte) = (0, 0, 0);
+        for definition in self.list.iter().map(|feed| &feed.definition) {
+            let bytes = ENTRY_BYTES as u64 + definition.value_bytes_max;
+            // A step for each byte covers both making a payload and storing it.
+            steps_each += ENTRY_STEPS as u64 + bytes;
+            bytes_each += bytes;
+            steps_per_byte += 1 + definition.matching_steps();
+        }
+        let [per_argument, per_byte] = [
+            (steps_each, bytes_each),
+            (steps_per_byte, self.list.len() as u64),
+        ]
+        .map(|(steps, bytes)| (steps * EVENTS_PER_ARGUMENT, bytes * EVENTS_PER_ARGUMENT));
+        estimate.enlarged(per_argument, per_byte)
+    }
+
+    fn stage(&mut self, change: Staged) {
+        // A charge may stop the unit. Its undo then resets the counts.
+        for feed in members(&mut self.list, change.feeds) {
+            let bytes = change.entry_bytes(feed.definition.value_bytes_max);
+            meter::charge(ENTRY_STEPS + bytes / STORED_BYTES_PER_STEP);
+            meter::charge_bytes(bytes);
+            feed.staged_count += 1;
+            self.staged_bytes += bytes as u64;
+        }
+        self.staged.push_back(change);
+    }
+}
+
+/// Returns false for an event that only announces another one, or concerns a stream's consumers.
+fn is_change(event: KeyEvent) -> bool {
+    !matches!(
+        event,
+        KeyEvent::New | KeyEvent::Stream("xgroup-createconsumer" | "xgroup-delconsumer")
+    )
+}

@@ -1,0 +1,175 @@
+//! The definition of a change feed: the options of `QUORATE FEED CREATE`, and their record.
+
+use super::DATABASE_COUNT;
+use super::fields::{Fields, push_bytes};
+use super::notifications::Notifications;
+use super::table::TableValue;
+use crate::data::{KeyEvent, NewValue, StringValue};
+use crate::syntax::{glob, parse_integer, parse_size};
+use crate::work::meter;
+
+/// The limits on the number of a feed's patterns, and on their bytes together.
+const PATTERNS_MAX: usize = 16;
+const PATTERN_BYTES_MAX: usize = 1 << 10;
+
+/// The longest key for a pattern that may backtrack. No budget stops an expiry, so this bounds it.
+const MATCHED_BYTES_MAX: usize = 16 << 10;
+
+/// The largest size that VALUES takes.
+const VALUE_BYTES_MAX: u64 = 1 << 20;
+
+/// The letters of `notify-keyspace-events` that name changes.
+const EVENT_LETTERS: &[u8] = b"Ag$lshzxet";
+
+const SYNTAX: &str = "ERR syntax error, no feed was changed; QUORATE FEED HELP lists the options";
+const PATTERNS: &str =
+    "ERR a feed has at most 16 patterns, of 1024 bytes together; no feed was changed";
+const EVENTS: &str = "ERR EVENTS takes letters of notify-keyspace-events, out of Ag$lshzxet; \
+    no feed was changed";
+const BOUND: &str = "ERR MAXLEN, MAXAGE and MAXBYTES take a number from 1 on; no feed was changed";
+const VALUES: &str = "ERR VALUES takes a size from 1 to 1mb; no feed was changed";
+
+/// The options of a feed. A number is 0 if its option is absent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FeedDefinition {
+    /// The database of the feed's stream. The feed covers all databases.
+    pub(crate) database: u8,
+    /// Sorted and distinct. Without patterns, the feed covers all keys.
+    patterns: Vec<Vec<u8>>,
+    /// `None` selects all events.
+    events: Option<Notifications>,
+    pub(crate) length_max: u64,
+    pub(crate) age_seconds_max: u64,
+    pub(crate) bytes_max: u64,
+    pub(crate) value_bytes_max: u64,
+}
+
+impl FeedDefinition {
+    /// Parses the options after the stream's name. Also returns true if they include REPLACE.
+    pub(crate) fn parse(database: u8, mut options: &[&[u8]]) -> Result<(Self, bool), &'static str> {
+        let positive = |number: Option<i64>| number.filter(|it| *it > 0).map(i64::cast_unsigned);
+        let count = |text| positive(parse_integer(text)).ok_or(BOUND);
+        let size = |text| positive(parse_size(text).ok());
+        let (mut feed, mut replaces) = (FeedDefinition::default(), false);
+        while let [option, rest @ ..] = options {
+            let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
+            if is("replace") {
+                (replaces, options) = (true, rest);
+                continue;
+            }
+            let (&value, rest) = rest.split_first().ok_or(SYNTAX)?;
+            match () {
+                () if is("match") => feed.add_pattern(value)?,
+                () if is("events") => feed.events = parse_events(value)?,
+                () if is("maxlen") => feed.length_max = count(value)?,
+                () if is("maxage") => feed.age_seconds_max = count(value)?,
+                () if is("maxbytes") => feed.bytes_max = size(value).ok_or(BOUND)?,
+                () if is("values") => {
+                    let bytes = size(value).filter(|bytes| *bytes <= VALUE_BYTES_MAX);
+                    feed.value_bytes_max = bytes.ok_or(VALUES)?;
+                }
+                () => return Err(SYNTAX),
+            }
+            options = rest;
+        }
+        Ok((FeedDefinition { database, ..feed }, replaces))
+    }
+
+    /// Returns the patterns. Without any, that is `*`.
+    pub(crate) fn patterns(&self) -> impl Iterator<Item = &[u8]> {
+        let all = self.patterns.is_empty().then_some(&b"*"[..]);
+        self.patterns.iter().map(Vec::as_slice).chain(all)
+    }
+
+    /// Returns the letters of the selected events.
+    pub(crate) fn event_letters(&self) -> String {
+        self.events.map_or("A".into(), |events| events.to_string())
+    }
+
+    /// Returns true if this change of a key belongs in the feed.
+    #[inline]
+    pub(crate) fn selects(&self, event: KeyEvent, key: &[u8]) -> bool {
+        self.events.is_none_or(|events| events.has_class_of(event))
+            && (self.patterns.is_empty() || self.patterns.iter().any(|it| matches(it, key)))
+    }
+
+    /// Returns at least the steps that [`FeedDefinition::selects`] charges for each byte of a key.
+    pub(crate) fn matching_steps(&self) -> u64 {
+        let steps = self.patterns.iter().map(|pattern| 2 + pattern.len() / 4);
+        steps.sum::<usize>() as u64
+    }
+
+    fn add_pattern(&mut self, pattern: &[u8]) -> Result<(), &'static str> {
+        let Err(place) = self.patterns.binary_search_by(|it| it[..].cmp(pattern)) else {
+            return Ok(());
+        };
+        let bytes = pattern.len() + self.patterns.iter().map(Vec::len).sum::<usize>();
+        if self.patterns.len() == PATTERNS_MAX || bytes > PATTERN_BYTES_MAX {
+            return Err(PATTERNS);
+        }
+        self.patterns.insert(place, pattern.into());
+        Ok(())
+    }
+
+    fn decode_fields(mut fields: Fields<'_>) -> Option<Self> {
+        let mut feed = FeedDefinition {
+            database: fields.u8().filter(|number| *number < DATABASE_COUNT)?,
+            patterns: Vec::new(),
+            events: Some(Notifications {
+                bits: fields.u64()?,
+            })
+            .filter(|it| it.bits != 0),
+            length_max: fields.u64()?,
+            age_seconds_max: fields.u64()?,
+            bytes_max: fields.u64()?,
+            value_bytes_max: fields.u64()?,
+        };
+        while !fields.0.is_empty() {
+            feed.add_pattern(fields.bytes()?).ok()?;
+        }
+        Some(feed)
+    }
+}
+
+/// `u8 database | u64 events | u64 length | u64 age | u64 bytes | u64 value bytes | patterns`
+impl TableValue for FeedDefinition {
+    type Owned = FeedDefinition;
+
+    fn decode(stored: &StringValue) -> Option<Self> {
+        stored.with_bytes(|bytes| FeedDefinition::decode_fields(Fields(bytes)))
+    }
+
+    fn encode(&self, store: impl FnOnce(NewValue<'_>)) {
+        let numbers = [
+            self.events.map_or(0, |events| events.bits),
+            self.length_max,
+            self.age_seconds_max,
+            self.bytes_max,
+            self.value_bytes_max,
+        ];
+        let mut bytes = vec![self.database];
+        bytes.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
+        for pattern in &self.patterns {
+            push_bytes(&mut bytes, pattern);
+        }
+        store(bytes[..].into());
+    }
+}
+
+fn parse_events(letters: &[u8]) -> Result<Option<Notifications>, &'static str> {
+    if letters.is_empty() || !letters.iter().all(|it| EVENT_LETTERS.contains(it)) {
+        return Err(EVENTS);
+    }
+    match letters.contains(&b'A') {
+        true => Ok(None),
+        false => Notifications::parse(letters).map(Some),
+    }
+}
+
+fn matches(pattern: &[u8], key: &[u8]) -> bool {
+    meter::charge(1 + pattern.len() / 16);
+    match glob::as_prefix(pattern) {
+        Some(prefix) => key.starts_with(prefix),
+        None => key.len() <= MATCHED_BYTES_MAX && glob::matches(pattern, key),
+    }
+}
