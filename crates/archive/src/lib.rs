@@ -15,6 +15,7 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `uploader/` | decides what a node uploads, lists and deletes, and when |
 //! | `retention` | finds the objects that no restore needs |
 //! | `plan` | chooses the objects for a restore |
 //! | `catalog` | orders a listing into timelines, and finds the ranges that can be restored |
@@ -26,8 +27,13 @@ mod name;
 mod plan;
 mod retention;
 mod segment;
+mod uploader;
 
 pub use catalog::{Catalog, Object, Span, Timeline};
 pub use name::{Kind, Name, Origin, Position, TimelineId};
 pub use plan::{Plan, PlanError, Point};
 pub use segment::{Check, Segment, SegmentError};
+pub use uploader::{
+    Config, Counters, Done, Failure, Gap, Job, Listing, Needs, Request, RequestId, Role,
+    SEGMENTS_IN_FLIGHT_MAX, State, Status, Survey, Uploader, View, is_archive_read,
+};

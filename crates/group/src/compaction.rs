@@ -279,7 +279,7 @@ impl Compaction {
     /// [`Compaction::held_bytes_max`] are kept for this, so a follower that is too slow cannot fill
     /// the disk.
     pub(crate) fn cut_to(
-        &mut self,
+        &self,
         config: &Config,
         tail_bytes: u64,
         needed: Option<LogIndex>,
@@ -290,8 +290,22 @@ impl Compaction {
         {
             cut_to = needed.max(self.place_before(self.held_bytes_max(config)));
         }
-        self.places.cut(cut_to);
         cut_to
+    }
+
+    /// Records that the log was compacted up to this index.
+    pub(crate) fn note_cut(&mut self, cut_to: LogIndex) {
+        self.places.cut(cut_to);
+    }
+
+    /// Returns a count of the bytes written to the log.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.places.end()
+    }
+
+    /// Returns the approximate size of the log after an entry, or of all if the entry is gone.
+    pub(crate) fn bytes_after(&self, index: LogIndex) -> u64 {
+        self.places.end() - self.places.behind(index).max(self.places.first())
     }
 
     /// Returns the most log bytes kept for followers that are catching up.
@@ -302,7 +316,7 @@ impl Compaction {
 
     /// Returns the last marked entry, up to the newest snapshot, that is followed by at least
     /// `bytes` of log.
-    fn place_before(&self, bytes: u64) -> LogIndex {
+    pub(crate) fn place_before(&self, bytes: u64) -> LogIndex {
         let Some(last) = self.last else {
             return LogIndex(0);
         };
@@ -413,6 +427,7 @@ mod tests {
         let config = config();
         let mut compaction = after(&config, 1000);
         let cut = compaction.cut_to(&config, config.log_tail_bytes, Some(LogIndex(900)));
+        compaction.note_cut(cut);
         assert_eq!(compaction.places.entry_before(u64::MAX, cut), None);
         let meta = SnapshotMeta {
             last: EntryId {

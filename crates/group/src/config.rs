@@ -89,6 +89,8 @@ pub struct Config {
     pub log_tail_bytes: u64,
     /// The number of entries between comparisons of the members' states. 0 disables them.
     pub state_check_entries: u64,
+    /// The settings of the continuous archive, if this node has one.
+    pub archive: Option<archive::Config>,
     /// The most client connections at once.
     pub clients_max: usize,
     /// The limit on a subscriber's unread messages, above which it is disconnected. Any client may
@@ -153,6 +155,7 @@ impl Config {
             snapshot_state_percent: Config::SNAPSHOT_STATE_PERCENT,
             log_tail_bytes: Config::LOG_TAIL_BYTES,
             state_check_entries: Config::STATE_CHECK_ENTRIES,
+            archive: None,
             clients_max: 10_000,
             output_bytes_max: 64 << 20,
             requirepass: None,

@@ -3,6 +3,7 @@
 //! Batches, read tokens and requests go in as values. Committed entries and confirmed read indexes come
 //! out as a [`Progress`]. Each submodule is one duty of the group, and `view` is what a gateway sees.
 
+mod archiving;
 mod checks;
 mod clocks;
 mod commit_notices;
@@ -39,6 +40,7 @@ use crate::state::Machine;
 use crate::state::snapshot::LoadedSnapshot;
 use crate::storage;
 
+use self::archiving::Archiving;
 use self::commit_notices::CommitNotices;
 use self::disks::Disks;
 use self::levels::Raise;
@@ -97,6 +99,8 @@ pub struct Group {
     raise: Option<Raise>,
     /// Verdicts on long scripts that this node has asked for.
     verdicts: Verdicts,
+    /// `None` if the archive is off.
+    archiving: Option<Box<Archiving>>,
     /// The reason why the node must stop, if it must.
     pub(crate) fatal: Option<String>,
     /// Proof that this node has lost entries that it acknowledged.
@@ -172,6 +176,7 @@ impl Group {
             time_entry: None,
             raise: None,
             verdicts: Verdicts::default(),
+            archiving: Archiving::new(&config, now),
             fatal: None,
             outdated: None,
             config,
@@ -206,6 +211,7 @@ impl Group {
         self.tick_disks();
         self.advance_intents();
         self.raise_level(feature_level_max);
+        self.poll_archive();
     }
 
     /// Appends a batch of this node's gateway. Returns false if Raft does not take it.
@@ -239,7 +245,10 @@ impl Group {
 
     /// Takes entries that were read back from the log on disk.
     pub fn entries_read(&mut self, request: ReadRequestId, entries: Vec<Entry>) {
-        self.raft.entries_read(request, entries);
+        match archive::is_archive_read(request) {
+            true => self.archive_entries_read(request, entries),
+            false => self.raft.entries_read(request, entries),
+        }
     }
 
     /// Returns the queue of messages to peers. The replica adds those of the gateway.

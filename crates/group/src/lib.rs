@@ -13,7 +13,7 @@
 //! |---|---|
 //! | `replay` | applies an archived log to a snapshot, for a restore |
 //! | `apply/` | applies committed entries, by the same code on every node |
-//! | `group/` | Raft and its duties: members, disks, memory, clocks, feature levels, snapshots, verdicts |
+//! | `group/` | Raft and its duties: members, disks, memory, clocks, feature levels, snapshots, verdicts, the archive |
 //! | [`founding`] | a node without data founds a cluster, joins one, or stops |
 //! | [`admission`] | the handshake accepts or refuses a peer |
 //! | [`storage`] | Raft's entries as records of the log on disk |

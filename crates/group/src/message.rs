@@ -39,6 +39,8 @@ pub enum PeerMessage {
     AskCopies(AskCopies),
     /// The leader's answer.
     Copies(Copies),
+    /// The leader's [report](archive::Uploader::on_report) about the archive.
+    ArchiveReport(Bytes),
 }
 
 /// A follower subscribes to the members' durable indexes, up to `until`.

@@ -200,6 +200,11 @@ impl Raft {
         self.log.commit()
     }
 
+    /// Returns true if the log has this entry, or begins just after it.
+    pub fn contains(&self, id: EntryId) -> bool {
+        self.log.contains(id)
+    }
+
     pub fn last_index(&self) -> LogIndex {
         self.log.last().index
     }

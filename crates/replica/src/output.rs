@@ -22,6 +22,8 @@ pub struct Output {
     /// Followers that need the newest snapshot. Report each outcome with
     /// [`crate::Replica::snapshot_sent`].
     pub send_snapshots: Vec<SendSnapshot>,
+    /// Work in the archive's store. [`crate::Replica::archive_done`] answers each request.
+    pub archive: Vec<archive::Request>,
     /// Keys to send to other servers. [`crate::Replica::answer_migration`] answers each request.
     pub migrations: Vec<MigrateRequest>,
     /// Requests for snapshot files. [`crate::Replica::answer_backup`] answers each.
@@ -54,6 +56,7 @@ impl Output {
     pub(crate) fn collect(&mut self, gateway: &mut Gateway, group: &mut Group) {
         group.messages().append(gateway.messages());
         group.take_messages(&mut self.messages);
+        group.take_archive_requests(&mut self.archive, &mut self.entry_reads);
         self.fatal = group.fatal().map(str::to_owned);
         self.outdated = group.take_outdated();
         let turn = gateway.end_turn();
@@ -73,6 +76,7 @@ impl Output {
         self.entry_reads.clear();
         self.snapshot = None;
         self.send_snapshots.clear();
+        self.archive.clear();
         self.migrations.clear();
         self.backups.clear();
         self.copies.clear();

@@ -1,5 +1,6 @@
 //! The replica, and the inputs and questions of its shell.
 
+mod archiving;
 mod attached;
 mod clients;
 mod early_reads;
@@ -125,6 +126,7 @@ impl Replica {
             PeerMessage::DiskState(state) => self.group.on_disk_state(from, state),
             PeerMessage::MemoryRoom(bytes) => self.group.on_memory_report(from, bytes),
             PeerMessage::ReadReport(report) => self.group.store().merge_read_report(&report),
+            PeerMessage::ArchiveReport(report) => self.group.on_archive_report(from, &report),
             PeerMessage::AskSubscribers(ask) => self.node().on_ask_subscribers(from, &ask),
             PeerMessage::Subscribers(answer) => self.node().on_subscribers(from, &answer),
             PeerMessage::Stopping(stopping) => self.group.peer_stops(from, stopping),

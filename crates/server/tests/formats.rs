@@ -495,6 +495,10 @@ fn frames(version: u32) -> Vec<(&'static str, Frame)> {
                 "read-report",
                 other(PeerMessage::ReadReport("0123456789".into())),
             ),
+            (
+                "archive-report",
+                other(PeerMessage::ArchiveReport("0123456789".into())),
+            ),
         ]);
     }
     frames

@@ -63,6 +63,11 @@ impl LogPlaces {
         self.marks.retain(|&(index, _)| index > to);
     }
 
+    /// Returns the place of the first mark, which is near the start of the log.
+    pub(crate) fn first(&self) -> u64 {
+        self.marks.front().map_or(self.end, |&(_, place)| place)
+    }
+
     /// The end of the log.
     pub(crate) fn end(&self) -> u64 {
         self.end

@@ -133,7 +133,7 @@ impl Group {
     }
 
     /// Compacts the log up to the newest snapshot.
-    fn cut_log(&mut self, meta: SnapshotMeta) {
+    pub(super) fn cut_log(&mut self, meta: SnapshotMeta) {
         let needed = self.needed_by_followers();
         // A full disk cannot afford the tail that spares absent followers a snapshot.
         let tail_bytes = match self.consensus.disk_full {
@@ -141,6 +141,8 @@ impl Group {
             false => self.config.log_tail_bytes,
         };
         let cut_to = self.compaction.cut_to(&self.config, tail_bytes, needed);
+        let cut_to = self.hold_for_archive(cut_to, meta.last.index);
+        self.compaction.note_cut(cut_to);
         self.raft.snapshot_taken(meta, cut_to);
         self.consensus.first = self.raft.status().first;
     }

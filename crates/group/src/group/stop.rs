@@ -15,6 +15,7 @@ impl Group {
     /// Begins to stop: this node no longer stands for election.
     pub fn begin_stop(&mut self) {
         self.raft.begin_stop();
+        self.begin_archive_stop();
     }
 
     /// Tells the members that this node stops, and tries to hand leadership over.

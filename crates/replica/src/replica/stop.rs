@@ -18,10 +18,13 @@ impl Replica {
     }
 
     /// Returns true if the process may exit. All clients are answered, here and at other stopping
-    /// nodes. Another node leads, if one can. The shell needs its own deadline, because a leader
-    /// cannot hand over to peers that lag far behind.
+    /// nodes. Another node leads, if one can, or this one has tried to complete the archive. The shell
+    /// needs its own deadline, because a leader cannot hand over to peers that lag far behind.
     pub fn shutdown_finished(&self) -> bool {
-        !self.group.is_needed() && !self.has_waiting_clients() && !self.gateway.has_savers()
+        !self.group.is_needed()
+            && !self.has_waiting_clients()
+            && !self.gateway.has_savers()
+            && !self.group.is_flushing_archive()
     }
 
     /// Returns true if a client of this node still waits for an answer.

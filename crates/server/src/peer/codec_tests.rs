@@ -220,8 +220,10 @@ fn copies() -> impl Strategy<Value = PeerMessage> {
     let kill = any::<u64>().prop_map(PeerMessage::KillScript);
     let room = any::<u64>().prop_map(PeerMessage::MemoryRoom);
     let reads = any::<Vec<u8>>().prop_map(|report| PeerMessage::ReadReport(report.into()));
+    let archive = any::<Vec<u8>>().prop_map(|report| PeerMessage::ArchiveReport(report.into()));
     prop_oneof![
         copies,
+        archive,
         asked,
         kill,
         room,

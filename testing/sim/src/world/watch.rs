@@ -230,6 +230,7 @@ pub(super) fn message_text(message: &PeerMessage) -> String {
             false => "Stopping".to_owned(),
         },
         PeerMessage::MemoryRoom(bytes) => format!("MemoryRoom {bytes}"),
+        PeerMessage::ArchiveReport(_) => "ArchiveReport".to_owned(),
         PeerMessage::ReadReport(report) => format!("ReadReport of {} bytes", report.len()),
         PeerMessage::KillScript(script) => format!("KillScript {script}"),
         PeerMessage::AskCopies(asked) => format!("AskCopies {}", asked.until),
