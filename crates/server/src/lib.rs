@@ -76,7 +76,7 @@ pub use ports::tls::{chain_end, pem_item, pem_items, server_verifier, vouches_fo
 pub use reactor::Stopper;
 pub use release::set_commit;
 pub use server::{Options, Server, check, check_certificate_files, is_running};
-pub use snapshots::SnapshotStartError;
+pub use snapshots::{ParallelLoader, SnapshotStartError};
 
 /// The only Raft group. Messages and records name it so that later releases can add more.
 const GROUP: raft::GroupId = raft::GroupId(1);

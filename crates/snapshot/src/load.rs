@@ -38,7 +38,7 @@ pub fn load<L: Load>(
     (cluster, group): (u64, u64),
     watch: &mut Watch<'_>,
 ) -> Result<(L::State, Report), SnapshotError> {
-    let (meta, mut reader) = Reader::open(vfs, path)?;
+    let (meta, reader) = Reader::open(vfs, path)?;
     if (meta.cluster, meta.group) != (cluster, group) {
         return Err(SnapshotError::OtherCluster {
             path: path.to_path_buf(),
@@ -48,14 +48,26 @@ pub fn load<L: Load>(
             found_group: meta.group,
         });
     }
-    let of_state = |unloadable: Unloadable| SnapshotError::unloadable(path, unloadable);
-    let mut loader = L::begin(&meta).map_err(of_state)?;
-    while let Some(block) = reader.next_block()? {
-        loader.block(block).map_err(of_state)?;
-        if !watch(reader.offset(), reader.file_bytes()) {
-            return Err(SnapshotError::Stopped);
+    reader.load::<L>(meta, watch)
+}
+
+impl Reader {
+    /// Like [`load`], for a reader that stands before its first block.
+    pub fn load<L: Load>(
+        mut self,
+        meta: Meta,
+        watch: &mut Watch<'_>,
+    ) -> Result<(L::State, Report), SnapshotError> {
+        let path = self.path().to_owned();
+        let of_state = |unloadable: Unloadable| SnapshotError::unloadable(&path, unloadable);
+        let mut loader = L::begin(&meta).map_err(of_state)?;
+        while let Some(block) = self.next_block()? {
+            loader.block(block).map_err(of_state)?;
+            if !watch(self.offset(), self.file_bytes()) {
+                return Err(SnapshotError::Stopped);
+            }
         }
+        let state = loader.finish().map_err(of_state)?;
+        Ok((state, self.report(meta)))
     }
-    let state = loader.finish().map_err(of_state)?;
-    Ok((state, reader.report(meta)))
 }

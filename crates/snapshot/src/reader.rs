@@ -1,5 +1,6 @@
 //! Reads and verifies snapshot files.
 
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -72,24 +73,19 @@ pub fn verify_watched(
     path: &Path,
     watch: &mut Watch<'_>,
 ) -> Result<Report, SnapshotError> {
-    let (meta, mut reader) = Reader::open(vfs, path)?;
-    while reader.next_block()?.is_some() {
-        if !watch(reader.offset(), reader.file_bytes()) {
-            return Err(SnapshotError::Stopped);
-        }
-    }
-    Ok(reader.report(meta))
+    let (meta, reader) = Reader::open(vfs, path)?;
+    reader.verify(meta, watch)
 }
 
 /// Identifies a file from its header and end record. The blocks are not checked; the receiver does
 /// that.
 pub fn identify(vfs: &dyn Vfs, path: &Path) -> Result<FileId, SnapshotError> {
     let (meta, reader) = Reader::open(vfs, path)?;
-    let input = reader.input;
+    let mut input = reader.input;
     let bytes = input.file_bytes;
     let mut end = [0; RECORD_HEADER_BYTES + END_BODY_BYTES];
     let offset = bytes.saturating_sub(end.len() as u64);
-    let read = input.file.read_full_at(offset, &mut end);
+    let read = input.origin.read(offset, &mut end);
     read.map_err(failed("reading", path))?;
     let (header, body) = end.split_at(RECORD_HEADER_BYTES);
     let header = header.first_chunk().and_then(RecordHeader::decode);
@@ -110,14 +106,29 @@ pub fn identify(vfs: &dyn Vfs, path: &Path) -> Result<FileId, SnapshotError> {
 impl Reader {
     /// Opens a file and reads its header and head.
     pub fn open(vfs: &dyn Vfs, path: &Path) -> Result<(Meta, Reader), SnapshotError> {
-        let mut input = Input::open(vfs, path)?;
+        let file = vfs.open_read(path).map_err(failed("opening", path))?;
+        let file_bytes = file.len().map_err(failed("reading", path))?;
+        Reader::begin(Input::new(Origin::File(file), file_bytes, path))
+    }
+
+    /// Like [`Reader::open`], for a stream of `file_bytes` bytes. `name` appears in errors.
+    pub fn of_stream(
+        stream: impl Read + Send + 'static,
+        file_bytes: u64,
+        name: &Path,
+    ) -> Result<(Meta, Reader), SnapshotError> {
+        let origin = Origin::Stream(Box::new(stream.take(file_bytes)));
+        Reader::begin(Input::new(origin, file_bytes, name))
+    }
+
+    fn begin(mut input: Input) -> Result<(Meta, Reader), SnapshotError> {
         let header: [u8; HEADER_BYTES] = input.take_array()?;
         let Some((header, chain)) = Header::decode(&header) else {
             return Err(input.damaged(0, DamageKind::Header));
         };
         if header.version > FORMAT_VERSION {
             return Err(SnapshotError::NewerVersion {
-                path: path.to_path_buf(),
+                path: input.path,
                 version: header.version,
                 known: FORMAT_VERSION,
             });
@@ -186,11 +197,24 @@ impl Reader {
         }
     }
 
+    /// Reads the remaining blocks and checks them. Returns [`SnapshotError::Stopped`] if `watch` cancels.
+    pub fn verify(mut self, meta: Meta, watch: &mut Watch<'_>) -> Result<Report, SnapshotError> {
+        while self.next_block()?.is_some() {
+            if !watch(self.offset(), self.file_bytes()) {
+                return Err(SnapshotError::Stopped);
+            }
+        }
+        Ok(self.report(meta))
+    }
+
     /// Drops the bytes between `from` and the read position from the page cache, so that the next
     /// check reads the disk.
     pub fn forget_cached(&self, from: u64) -> Result<(), SnapshotError> {
         let len = self.input.offset.saturating_sub(from);
-        let forgotten = self.input.file.forget_cached(from, len);
+        let Origin::File(file) = &self.input.origin else {
+            return Ok(());
+        };
+        let forgotten = file.forget_cached(from, len);
         forgotten.map_err(failed("reading", &self.input.path))
     }
 
@@ -222,6 +246,10 @@ impl Reader {
         }
     }
 
+    pub(crate) fn path(&self) -> &Path {
+        &self.input.path
+    }
+
     pub(crate) fn header(&self) -> &Header {
         &self.header
     }
@@ -243,9 +271,30 @@ impl Reader {
     }
 }
 
+/// The place from which the bytes come.
+enum Origin {
+    File(Box<dyn File>),
+    Stream(Box<dyn Read + Send>),
+}
+
+impl Origin {
+    /// Reads at least a byte, unless the input ends. A stream must stand at `offset`.
+    fn read(&mut self, offset: u64, target: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Origin::File(file) => file.read_full_at(offset, target),
+            Origin::Stream(stream) => loop {
+                match stream.read(target) {
+                    Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                    read => return read,
+                }
+            },
+        }
+    }
+}
+
 /// A file that is read from front to back, in large pieces.
 struct Input {
-    file: Box<dyn File>,
+    origin: Origin,
     path: PathBuf,
     /// The length of the file when it was opened.
     file_bytes: u64,
@@ -257,17 +306,15 @@ struct Input {
 }
 
 impl Input {
-    fn open(vfs: &dyn Vfs, path: &Path) -> Result<Input, SnapshotError> {
-        let file = vfs.open_read(path).map_err(failed("opening", path))?;
-        let file_bytes = file.len().map_err(failed("reading", path))?;
-        Ok(Input {
-            file,
+    fn new(origin: Origin, file_bytes: u64, path: &Path) -> Input {
+        Input {
+            origin,
             path: path.to_path_buf(),
             file_bytes,
             offset: 0,
             buffer: Vec::new(),
             taken: 0,
-        })
+        }
     }
 
     fn take_array<const N: usize>(&mut self) -> Result<[u8; N], SnapshotError> {
@@ -325,8 +372,8 @@ impl Input {
     }
 
     /// Reads at least a byte.
-    fn read_to(&self, target: &mut [u8], offset: u64) -> Result<usize, SnapshotError> {
-        let read = self.file.read_full_at(offset, target);
+    fn read_to(&mut self, target: &mut [u8], offset: u64) -> Result<usize, SnapshotError> {
+        let read = self.origin.read(offset, target);
         match read.map_err(failed("reading", &self.path))? {
             0 => Err(self.damaged(offset, DamageKind::CutShort)),
             read => Ok(read),

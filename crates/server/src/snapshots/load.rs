@@ -1,4 +1,4 @@
-//! Loads a snapshot on several threads, for a node that is starting.
+//! Loads a snapshot on several threads, for a node that is starting and for a restore.
 //!
 //! Most of the time goes into fresh memory for values. Workers therefore decompress and decode the
 //! blocks. The calling thread reads and checks the file, and adds the decoded keys in order.
@@ -40,7 +40,7 @@ impl Job {
 }
 
 /// A [`SnapshotLoader`] with worker threads. They end when it is dropped.
-pub(super) struct ParallelLoader {
+pub struct ParallelLoader {
     loader: SnapshotLoader,
     /// The workers' queues. The first gets the next job.
     workers: VecDeque<Sender<Job>>,

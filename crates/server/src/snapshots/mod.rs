@@ -59,6 +59,7 @@ use self::write::{Job, Writing};
 use crate::peer::codec::Scope;
 use crate::peer::{Detached, SnapshotTarget};
 
+pub use self::load::ParallelLoader;
 pub use self::start::SnapshotStartError;
 pub(crate) use self::start::{Start, load, open};
 
