@@ -127,7 +127,7 @@ pub(crate) fn verify_named(file: &Path) -> Result<Report, Failure> {
 }
 
 /// Returns true for an RDB file, an append-only file, and a directory of such files.
-fn is_of_redis(path: &Path) -> bool {
+pub(crate) fn is_of_redis(path: &Path) -> bool {
     let mut head = Vec::new();
     // An unreadable file has no head, and keeps its own error.
     let _ = std::fs::File::open(path).and_then(|file| file.take(6).read_to_end(&mut head));

@@ -11,6 +11,7 @@
 
 mod admin;
 mod allocator;
+mod archived;
 mod backup;
 mod cert;
 mod cli;
@@ -33,6 +34,7 @@ mod point;
 mod progress;
 mod recover;
 mod restore;
+mod saved;
 mod serve;
 mod status;
 mod transport;
@@ -98,7 +100,7 @@ enum Command {
     Export(export::ExportArguments),
     /// Back up a running cluster, or verify a backup.
     Backup(backup::BackupArguments),
-    /// Create a new cluster from a backup.
+    /// Create a new cluster from a backup, or from any point in an archive.
     Restore(Box<restore::RestoreArguments>),
     /// Create a new cluster from a node's data, after the majority is lost or to undo a write.
     Recover(recover::RecoverArguments),

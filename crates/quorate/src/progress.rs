@@ -74,6 +74,18 @@ impl Drop for Progress {
     }
 }
 
+/// Returns a [`snapshot::Watch`] that shows how much of a snapshot is read.
+pub(crate) fn reading(activity: &'static str) -> impl FnMut(u64, u64) -> bool {
+    let mut progress = Progress::new();
+    move |done, total| {
+        progress.show(|| {
+            let (done, total) = (bytes_text(done), bytes_text(total));
+            format!("{activity} the snapshot: {done} of {total}")
+        });
+        true
+    }
+}
+
 /// Returns the number of columns, at least 1, if `stream` is a terminal that knows its size.
 pub(crate) fn terminal_width(stream: impl AsFd) -> Option<usize> {
     let size = rustix::termios::tcgetwinsize(stream).ok()?;

@@ -1,9 +1,10 @@
-//! `quorate restore`: creates a node of a new cluster from a backup.
+//! `quorate restore`: creates a node of a new cluster from a backup, or from a point in an archive.
 //!
-//! All nodes are restored from the same file, so they start with the same state. The new cluster's
-//! id is a hash of its settings and the backup, so it refuses nodes of the old cluster. It also
-//! refuses nodes that start empty or from another backup. Two such nodes could otherwise form a
-//! majority and serve the wrong data.
+//! All nodes are restored to the same state. The new cluster's id is a hash of its settings and that
+//! state, so it refuses nodes of the old cluster. It also refuses nodes that start empty or from another
+//! state. Two such nodes could otherwise form a majority and serve the wrong data.
+
+mod state;
 
 use std::{
     collections::BTreeMap, fs, io::Write, path::Path, path::PathBuf, process::ExitCode, sync::Arc,
@@ -13,32 +14,39 @@ use clap::Args;
 use raft::NodeId;
 use rustix::fs::{Access, access};
 use serde_json::json;
-use server::{config::Config, write_charter};
-use snapshot::{Directory, Meta, Reader, Report, Writer, verify};
+use server::{config::Config, inspect::time_text, write_charter};
+use snapshot::{Directory, Meta, Writer, verify};
 use vfs::{StdVfs, Vfs};
 use wal::{Charter, DataDir};
 
+use self::state::{Blocks, FromArchive, State};
 use crate::{
-    backup::{about, about_usage, verify_named},
+    archived::PointArguments,
+    backup::{about, about_usage},
     failure::Failure,
     outcome::{Format, cluster_id},
-    progress::{Progress, bytes_text, grouped},
+    progress::grouped,
     serve::ServeArguments,
 };
 
 /// The snapshot directory within a data directory.
 const SNAPSHOTS_NAME: &str = "snapshots";
 
-/// Arguments of `quorate restore`: the backup, and the settings with which the node will start.
+/// Arguments of `quorate restore`: the data, and the settings with which the node will start.
 #[derive(Debug, Args)]
 #[command(mut_arg("check", |arg| {
-    arg.help("Check the settings, the backup and the data directory, and write nothing")
+    arg.help("Check the settings, the backup or archive, and the data directory, and write nothing")
 }))]
 pub(crate) struct RestoreArguments {
     /// The backup.
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
-    /// Omit the backup's users and passwords. Use this on all nodes or on none.
+    #[arg(value_name = "FILE", required_unless_present = "from")]
+    file: Option<PathBuf>,
+    /// An archive: `s3://BUCKET/PREFIX` or a directory. If it holds only backups, the newest is restored.
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "file")]
+    from: Option<PathBuf>,
+    #[command(flatten)]
+    point: PointArguments,
+    /// Omit the users and passwords. Use this on all nodes or on none.
     #[arg(long)]
     without_users: bool,
     #[command(flatten)]
@@ -57,70 +65,37 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
     for warning in config.warnings() {
         eprintln!("quorate: warning: {warning}");
     }
-    let file = &arguments.file;
-    let vfs: Arc<dyn Vfs> = Arc::new(StdVfs::new());
+    let Some(place) = arguments.file.as_ref().or(arguments.from.as_ref()) else {
+        return Err(Failure::usage("name a backup, or give --from ADDRESS"));
+    };
     check_directory(&config.data_dir)?;
-    let report = verify_named(file)?;
+    let state = State::read(place, &arguments.point, arguments.without_users)?;
     let members: BTreeMap<NodeId, String> = config
         .members()
         .into_iter()
         .map(|(id, address)| (NodeId(id), address.to_string()))
         .collect();
-    let stripped = arguments
-        .without_users
-        .then(|| without_users(vfs.as_ref(), file))
-        .transpose()?;
-    let head = stripped
-        .as_ref()
-        .map_or(&report.meta.head, |state| &state.head);
-    let head = replica::adopt(head, &members).map_err(|error| about(file, error))?;
+    let head = replica::adopt(&state.meta.head, &members).map_err(|error| about(place, error))?;
     let meta = Meta {
         // Nodes with and without the users differ in their state, and must refuse each other.
-        cluster: cluster_of(&config, &report) ^ u64::from(arguments.without_users),
+        cluster: cluster_of(&config, &state.identity) ^ u64::from(arguments.without_users),
         head,
-        ..report.meta
+        ..state.meta
     };
-    if !arguments.serve.only_checks()
-        && let Err(failure) = make_directory(&vfs, file, stripped, &config, &meta)
-    {
-        // Any leftover file is incomplete and cannot be mistaken for a state.
-        let _ = fs::remove_dir(config.data_dir.join(SNAPSHOTS_NAME));
-        let _ = fs::remove_dir(&config.data_dir);
-        return Err(failure);
+    if !arguments.serve.only_checks() {
+        // Reading the state may have taken hours.
+        check_directory(&config.data_dir)?;
+        make_directory(state.blocks, &config, &meta).inspect_err(|_| {
+            let _ = fs::remove_dir(config.data_dir.join(SNAPSHOTS_NAME));
+            let _ = fs::remove_dir(&config.data_dir);
+        })?;
     }
-    describe(&config, &meta, &members, arguments)
+    describe(&config, &meta, state.from_archive, arguments)
 }
 
-/// Loads a backup and removes its users.
-fn without_users(vfs: &dyn Vfs, file: &Path) -> Result<replica::Snapshot, Failure> {
-    let unloadable = |error: replica::SnapshotError| about(file, error);
-    let (meta, _) = Reader::open(vfs, file).map_err(Failure::running)?;
-    let mut loader = replica::SnapshotLoader::new(&meta.head).map_err(unloadable)?;
-    each_block(vfs, file, |block| loader.block(block).map_err(unloadable))?;
-    Ok(loader.finish().map_err(unloadable)?.without_users())
-}
-
-/// Passes the blocks of a backup to `take`, and shows the progress.
-fn each_block(
-    vfs: &dyn Vfs,
-    file: &Path,
-    mut take: impl FnMut(&[u8]) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let (_, mut reader) = Reader::open(vfs, file).map_err(Failure::running)?;
-    let mut progress = Progress::new();
-    while let Some(block) = reader.next_block().map_err(Failure::running)? {
-        take(&block)?;
-        let (done, total) = (reader.offset(), reader.file_bytes());
-        progress.show(|| format!("{} of {}", bytes_text(done), bytes_text(total)));
-    }
-    Ok(())
-}
-
-/// Derives the new cluster's id from the settings and the backup.
-fn cluster_of(config: &Config, report: &Report) -> u64 {
-    let Report { meta, checksum, .. } = report;
-    let numbers = [meta.cluster, meta.term, meta.index, u64::from(*checksum)];
-    let bytes = numbers.iter().flat_map(|number| number.to_le_bytes());
+/// Derives the new cluster's id from the settings and the state's identity.
+fn cluster_of(config: &Config, identity: &[u64]) -> u64 {
+    let bytes = identity.iter().flat_map(|number| number.to_le_bytes());
     // FNV-1a, going on from the hash of the settings.
     bytes.fold(config.cluster_id(), |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
@@ -143,31 +118,29 @@ fn check_directory(dir: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Writes the snapshot before the identity, so that a directory with an identity is complete.
-fn make_directory(
-    vfs: &Arc<dyn Vfs>,
-    file: &Path,
-    stripped: Option<replica::Snapshot>,
-    config: &Config,
-    meta: &Meta,
-) -> Result<(), Failure> {
-    let dir = &config.data_dir;
-    let directory = Directory::open(Arc::clone(vfs), &dir.join(SNAPSHOTS_NAME));
+/// Writes the snapshot before the identity, so that a directory with an identity is complete. A failure
+/// removes both.
+fn make_directory(blocks: Blocks, config: &Config, meta: &Meta) -> Result<(), Failure> {
+    let (vfs, dir): (Arc<dyn Vfs>, _) = (Arc::new(StdVfs::new()), &config.data_dir);
+    let directory = Directory::open(Arc::clone(&vfs), &dir.join(SNAPSHOTS_NAME));
     let directory = directory.map_err(Failure::running)?;
     let mut writer = Writer::create(&directory, meta).map_err(Failure::running)?;
-    match stripped {
-        Some(state) => state
-            .frozen
-            .compressed_blocks()
-            .try_for_each(|block| writer.block(&block).map_err(Failure::running))?,
-        None => each_block(vfs.as_ref(), file, |block| {
-            writer.block(block).map_err(Failure::running)
-        })?,
+    blocks.write_to(&mut writer)?;
+    let file = writer.finish().map_err(Failure::running)?.path;
+    let verified = verify(vfs.as_ref(), &file).map_err(Failure::running);
+    let written = verified.and_then(|_| write_identity(vfs, config, meta.cluster));
+    written.inspect_err(|_| drop(fs::remove_file(&file)))
+}
+
+/// Writes the files that make the directory a node's. A failure removes them.
+fn write_identity(vfs: Arc<dyn Vfs>, config: &Config, cluster: u64) -> Result<(), Failure> {
+    let dir = &config.data_dir;
+    if server::has_data(config).map_err(Failure::running)? {
+        let problem = "a node was started here meanwhile; stop it, and restore to a new directory";
+        return Err(about(dir, problem));
     }
-    let found = writer.finish().map_err(Failure::running)?;
-    verify(vfs.as_ref(), &found.path).map_err(Failure::running)?;
     let charter = Charter {
-        cluster: meta.cluster,
+        cluster,
         former_cluster: config.cluster_id(),
         node: config.node_id,
         cluster_name: config.cluster_name.clone(),
@@ -178,17 +151,21 @@ fn make_directory(
             .collect(),
         ..Charter::default()
     };
-    write_charter(dir, &charter).map_err(Failure::running)?;
-    DataDir::open(Arc::clone(vfs), dir, meta.cluster, config.node_id)
-        .map(|_| ())
-        .map_err(Failure::running)
+    let opened = write_charter(dir, &charter)
+        .and_then(|()| DataDir::open(vfs, dir, cluster, config.node_id));
+    opened.map(drop).map_err(|error| {
+        for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+            let _ = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir(entry.path()));
+        }
+        Failure::running(error)
+    })
 }
 
 /// Describes the result and the next step.
 fn describe(
     config: &Config,
     meta: &Meta,
-    members: &BTreeMap<NodeId, String>,
+    from_archive: Option<FromArchive>,
     arguments: &RestoreArguments,
 ) -> Result<ExitCode, Failure> {
     let summary = replica::summary(&meta.head).map_err(Failure::running)?;
@@ -200,27 +177,51 @@ fn describe(
         config.node_id,
         meta.cluster,
     );
-    let others = members.keys().filter(|id| id.0 != config.node_id);
-    let others: Vec<String> = others.map(|id| id.0.to_string()).collect();
     let is_written = !arguments.serve.only_checks();
-    if !is_written {
-        text.insert_str(0, "nothing was written; a restore would create ");
-    } else {
-        if !others.is_empty() {
-            text.push_str(&format!(
-                "; restore the same file for node {} before any of them is started",
-                others.join(" and node ")
-            ));
-        }
-        text.push_str("; then start it with `quorate serve` with the same settings");
-    }
-    let json = json!({
+    let mut json = json!({
         "data_dir": config.data_dir.to_string_lossy(),
         "cluster": cluster_id(meta.cluster),
         "node": config.node_id,
         "keys": summary.keys,
         "index": meta.index,
+        "time_ms": meta.time_ms,
         "written": is_written,
     });
+    let mut same = "the same file".to_owned();
+    if let Some(FromArchive { timeline, checks }) = from_archive {
+        let before = meta.index + 1;
+        same = format!("with --before {before} --timeline {timeline}");
+        text.push_str(&format!("; the state is of {}", time_text(meta.time_ms)));
+        text.push_str(&checks_text(checks));
+        json["before"] = before.into();
+        json["timeline"] = timeline.to_string().into();
+        json["hashes_compared"] = checks.compared.into();
+        json["hashes_skipped"] = checks.skipped.into();
+    }
+    let others = summary.members.keys().filter(|id| id.0 != config.node_id);
+    let others: Vec<String> = others.map(|id| id.0.to_string()).collect();
+    if !is_written {
+        text.insert_str(0, "nothing was written; a restore would create ");
+    } else {
+        if !others.is_empty() {
+            text.push_str(&format!(
+                "; restore {same} for node {} before any of them is started",
+                others.join(" and node ")
+            ));
+        }
+        text.push_str("; then start it with `quorate serve` with the same settings");
+    }
     arguments.format.print(text, json)
+}
+
+/// Says how far the archive's state hashes have confirmed the replay.
+fn checks_text(checks: replica::CheckCounts) -> String {
+    let (compared, skipped) = (grouped(checks.compared), grouped(checks.skipped));
+    match (checks.compared, checks.skipped) {
+        (0, 0) => String::new(),
+        (_, 0) => format!(", and the replay matched {compared} of {compared} state hashes"),
+        _ => format!(
+            ", and the replay matched {compared} state hashes and skipped {skipped} of another release"
+        ),
+    }
 }

@@ -1,0 +1,118 @@
+//! Reads an archive for the tools: lists it, fetches its objects, and rebuilds the state at a point.
+
+mod arguments;
+mod fetch;
+mod rebuild;
+
+use archive::{Catalog, Name, Object, Plan, PlanError, Point, Position, Span};
+use bucket::{Address, Bucket, Retries};
+use server::inspect::time_text;
+
+use crate::{
+    failure::Failure,
+    progress::{Progress, grouped},
+};
+
+pub(crate) use self::{
+    arguments::{PointArguments, parse_timeline},
+    fetch::Unreadable,
+    rebuild::{Cause, Replayed, Stopped},
+};
+
+/// The most spans that an error names.
+const SPANS_SHOWN_MAX: usize = 3;
+
+/// An archive, as of one listing.
+pub(crate) struct Archive {
+    bucket: Bucket,
+    catalog: Catalog,
+}
+
+impl Archive {
+    /// Lists an address. Objects that belong to no archive are ignored.
+    pub(crate) fn open(address: &Address) -> Result<Archive, Failure> {
+        let bucket = Bucket::open(address, Retries::Many).map_err(Failure::usage)?;
+        let (mut objects, mut progress) = (Vec::new(), Progress::new());
+        for object in bucket.list("") {
+            let object = object.map_err(Failure::running)?;
+            let bytes = object.size;
+            objects.extend(Name::parse(&object.path).map(|name| Object { name, bytes }));
+            progress.show(|| format!("listing: {} objects", grouped(objects.len() as u64)));
+        }
+        let catalog = objects.into_iter().collect();
+        Ok(Archive { bucket, catalog })
+    }
+
+    pub(crate) fn address(&self) -> &Address {
+        self.bucket.address()
+    }
+
+    pub(crate) fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// Chooses the objects that lead to a point, or says which points the archive has.
+    pub(crate) fn plan(&self, point: Point, timeline: Option<u64>) -> Result<Plan, Failure> {
+        let address = self.address();
+        let line = match (self.catalog.plan(point, timeline), timeline) {
+            (Ok(plan), _) => return Ok(plan),
+            (Err(PlanError::Empty), None) => {
+                format!("{address} has no archived snapshot; check the address")
+            }
+            (Err(PlanError::Empty), Some(number)) => format!(
+                "{address} has no snapshot of timeline {number:016x}; `quorate archive list \
+                 {address}` shows the timelines"
+            ),
+            (Err(PlanError::Ambiguous(spans)), _) => format!(
+                "{address} has several timelines, so choose one with --timeline: {}",
+                self.spans_text(&spans)
+            ),
+            (Err(PlanError::Outside(spans)), _) => format!(
+                "{address} does not have {}; choose a point within {}",
+                point_text(point),
+                self.spans_text(&spans)
+            ),
+        };
+        Err(Failure::usage(line))
+    }
+
+    /// Describes the newest of these spans.
+    fn spans_text(&self, spans: &[Span]) -> String {
+        let (older, newest) = spans.split_at(spans.len().saturating_sub(SPANS_SHOWN_MAX));
+        let mut texts: Vec<String> = newest.iter().rev().map(span_text).collect();
+        if !older.is_empty() {
+            let (count, address) = (older.len(), self.address());
+            texts.push(format!("{count} more in `quorate archive list {address}`"));
+        }
+        texts.join("; or ")
+    }
+
+    /// Returns the address of an object.
+    fn address_of(&self, object: &Object) -> Address {
+        self.address().join(&object.name.to_string())
+    }
+}
+
+pub(crate) fn span_text(span: &Span) -> String {
+    format!(
+        "timeline {} of cluster {:016x}, from {} to {}",
+        span.timeline,
+        span.timeline.origin.cluster,
+        position_text(span.from),
+        position_text(span.to)
+    )
+}
+
+/// Formats a position: `2025-06-01T12:30:05.000Z (entry 4711)`.
+pub(crate) fn position_text(position: Position) -> String {
+    let (time, index) = (time_text(position.time_ms), position.index());
+    format!("{time} (entry {index})")
+}
+
+fn point_text(point: Point) -> String {
+    match point {
+        Point::Latest => "the latest state".to_owned(),
+        Point::Before(index) => format!("the state before entry {index}"),
+        Point::TimeMs(time_ms) => format!("the state at {}", time_text(time_ms)),
+    }
+}

@@ -1,0 +1,145 @@
+//! Reads the state that a restore writes, from a backup or an archive.
+
+use std::path::Path;
+
+use archive::TimelineId;
+use kv::Frozen;
+use replica::{CheckCounts, LoadedSnapshot};
+use server::ParallelLoader;
+use snapshot::{Meta, Report, Writer};
+
+use crate::{
+    archived::{Archive, PointArguments},
+    backup::{is_of_redis, verify_named},
+    failure::Failure,
+    progress::{Progress, bytes_text, reading},
+    saved::{Backup, Saved},
+};
+
+/// The state of the old cluster.
+pub(super) struct State {
+    pub(super) meta: Meta,
+    /// Numbers that differ for any two states. Those of a backup must stay as earlier releases have them.
+    pub(super) identity: Vec<u64>,
+    pub(super) blocks: Blocks,
+    pub(super) from_archive: Option<FromArchive>,
+}
+
+/// The keys of a state.
+pub(super) enum Blocks {
+    Unread(Backup),
+    InMemory(Frozen),
+}
+
+/// The facts that only a state from an archive has.
+#[derive(Clone, Copy)]
+pub(super) struct FromArchive {
+    pub(super) timeline: TimelineId,
+    pub(super) checks: CheckCounts,
+}
+
+impl State {
+    /// Finds the state at a place, and checks every byte that it comes from.
+    pub(super) fn read(
+        place: &Path,
+        point: &PointArguments,
+        without_users: bool,
+    ) -> Result<State, Failure> {
+        match Saved::find(place, point)? {
+            Some(Saved::Archive(archive)) => State::of_archive(&archive, point, without_users),
+            Some(Saved::Backup(backup)) => State::of_backup(backup, without_users),
+            None if is_of_redis(place) => State::of_backup(Backup::File(place.into()), false),
+            None => Err(Failure::usage(format!(
+                "{} holds no archived snapshot and no backup; check the address",
+                place.display()
+            ))),
+        }
+    }
+
+    /// The identity depends only on the entry and the state after it. So it is the same from every
+    /// snapshot and timeline, and for a time and a position.
+    fn of_archive(
+        archive: &Archive,
+        point: &PointArguments,
+        without_users: bool,
+    ) -> Result<State, Failure> {
+        let (timeline, replayed) = archive.state_at(point)?;
+        let (origin, last, checks) = (timeline.origin, replayed.position, replayed.checks);
+        let (term, index, time_ms) = (last.id.term.0, last.index().0, last.time_ms);
+        let hash = replayed.state.rolling_hash();
+        let snapshot = freeze(replayed.state, without_users);
+        Ok(State {
+            meta: Meta {
+                cluster: origin.cluster,
+                group: origin.shard,
+                term,
+                index,
+                time_ms,
+                head: snapshot.head,
+            },
+            identity: vec![origin.cluster, origin.history, term, index, time_ms, hash],
+            blocks: Blocks::InMemory(snapshot.frozen),
+            from_archive: Some(FromArchive { timeline, checks }),
+        })
+    }
+
+    fn of_backup(backup: Backup, without_users: bool) -> Result<State, Failure> {
+        let Report {
+            mut meta, checksum, ..
+        } = verify(&backup)?;
+        let identity = vec![meta.cluster, meta.term, meta.index, checksum.into()];
+        let blocks = match without_users {
+            false => Blocks::Unread(backup),
+            true => {
+                let (found, reader) = backup.open()?;
+                let loaded = reader.load::<ParallelLoader>(found, &mut reading("loading"));
+                let snapshot = loaded.map_err(Failure::running)?.0.without_users();
+                meta.head = snapshot.head;
+                Blocks::InMemory(snapshot.frozen)
+            }
+        };
+        Ok(State {
+            meta,
+            identity,
+            blocks,
+            from_archive: None,
+        })
+    }
+}
+
+fn freeze(state: LoadedSnapshot, without_users: bool) -> replica::Snapshot {
+    match without_users {
+        true => state.without_users(),
+        false => state.freeze(),
+    }
+}
+
+fn verify(backup: &Backup) -> Result<Report, Failure> {
+    if let Backup::File(file) = backup {
+        return verify_named(file);
+    }
+    let (meta, reader) = backup.open()?;
+    let report = reader.verify(meta, &mut reading("checking"));
+    report.map_err(Failure::running)
+}
+
+impl Blocks {
+    /// Writes all blocks, and shows the progress.
+    pub(super) fn write_to(self, writer: &mut Writer) -> Result<(), Failure> {
+        let mut progress = Progress::new();
+        let mut write = |block: Vec<u8>| {
+            progress.show(|| format!("writing the snapshot: {}", bytes_text(writer.bytes())));
+            writer.block(&block).map_err(Failure::running)
+        };
+        match self {
+            Blocks::InMemory(frozen) => frozen.compressed_blocks().try_for_each(write),
+            Blocks::Unread(backup) => {
+                let (_, mut reader) = backup.open()?;
+                while let Some(block) = reader.next_block().map_err(Failure::running)? {
+                    write(block)?;
+                }
+                Ok(())
+            }
+        }
+    }
+}
