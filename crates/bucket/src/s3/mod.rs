@@ -5,6 +5,7 @@
 
 mod download;
 mod explain;
+mod ranges;
 mod upload;
 mod variables;
 

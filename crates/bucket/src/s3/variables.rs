@@ -11,7 +11,7 @@ use object_store::{
 };
 use reqwest::Url;
 
-use super::explain;
+use super::{explain, ranges::RangeConnector};
 use crate::{ErrorKind, error::Problem};
 
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
@@ -77,7 +77,10 @@ impl Variables {
             builder = builder.with_metadata_endpoint(endpoint.trim_end_matches('/'));
         }
         let builder = builder.with_bucket_name(bucket).with_region(self.region());
-        let built = builder.with_retry(retry).build();
+        let built = builder
+            .with_retry(retry)
+            .with_http_connector(RangeConnector)
+            .build();
         built.map_err(|error| explain::settings(&error))
     }
 
