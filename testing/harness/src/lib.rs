@@ -3,6 +3,7 @@
 //! - [`Cluster`] runs nodes that a test can kill, freeze and partition.
 //! - [`quorate`] and [`Running`] run any other command of the program.
 //! - [`Redis`] runs a real Redis, and [`FakeServer`] a scripted one.
+//! - [`S3`] runs a real S3 server that a test can stop, slow down and fill.
 //! - [`poll`] and [`wait_until`] wait for a condition, and fail the test after [`PATIENCE`].
 //! - [`skip`] says that a test needs root or a tool.
 //!
@@ -19,6 +20,7 @@ mod process;
 mod proxy;
 pub mod quota;
 mod redis;
+mod s3;
 mod skip;
 mod wait;
 
@@ -34,6 +36,7 @@ pub use self::{
     },
     proxy::Network,
     redis::Redis,
+    s3::S3,
     skip::skip,
     wait::{PATIENCE, alone, poll, wait_until},
 };
