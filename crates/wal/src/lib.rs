@@ -77,6 +77,7 @@ mod damage;
 mod dump;
 mod error;
 mod index;
+mod located;
 mod log;
 mod order;
 
@@ -98,6 +99,7 @@ pub use crate::data_dir::{DataDir, DataDirError, LockedToRead};
 pub use crate::dump::{DumpLine, DumpRecord, dump};
 pub use crate::error::{OpenError, RESTORE_ADVICE, WalError};
 pub use crate::known_peers::{KnownPeers, PeerRun};
+pub use crate::located::Located;
 pub use crate::log::{Options, Preparation, SMALL_ENTRY_BYTES, Space, Wal};
 pub use crate::read_only::ReadOnlyLog;
 pub use crate::record::{Identity, Record, RecordKind};

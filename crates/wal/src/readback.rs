@@ -46,15 +46,12 @@ impl Readback {
         index: &GroupIndex,
         wanted: &[Wanted],
     ) -> Result<Vec<Record>, WalError> {
-        let mut records = Vec::with_capacity(wanted.len());
-        let stretches = wanted.chunk_by(|entry, next| {
-            entry.segment == next.segment
-                && u64::from(next.spot.offset) - entry.spot.end() <= GAP_BYTES_MAX
-        });
-        for stretch in stretches {
-            self.read_stretch(writer, group, index, stretch, &mut records)?;
-        }
-        Ok(records)
+        read_wanted(
+            self.identity,
+            wanted,
+            |segment, offset, buffer| self.read_at(writer, segment, offset, buffer),
+            |record| record.group == group && Some(record.term) == index.term_at(record.index),
+        )
     }
 
     /// Keeps a file open that will probably be read.
@@ -72,41 +69,6 @@ impl Readback {
     /// Closes the file of a segment that is removed, so that its space is free.
     pub(crate) fn forget(&self, segment: u64) {
         self.open.borrow_mut().retain(|(open, _)| *open != segment);
-    }
-
-    /// Reads entries that are close to each other by one call. Their bodies share its buffer.
-    fn read_stretch(
-        &self,
-        writer: &Writer,
-        group: u64,
-        index: &GroupIndex,
-        stretch: &[Wanted],
-        records: &mut Vec<Record>,
-    ) -> Result<(), WalError> {
-        let (Some(first), Some(last)) = (stretch.first(), stretch.last()) else {
-            return Ok(());
-        };
-        let segment = first.segment;
-        let start = u64::from(first.spot.offset);
-        let mut bytes = vec![0; (last.spot.end() - start) as usize];
-        let read = self.read_at(writer, segment, start, &mut bytes)?;
-        bytes.truncate(read);
-        let bytes = Bytes::from(bytes);
-        let seed = segment_seed(self.identity, segment);
-        for entry in stretch {
-            let record = entry_in(&bytes, start, &entry.spot, seed).filter(|record| {
-                (record.group, record.index) == (group, entry.index)
-                    && Some(record.term) == index.term_at(entry.index)
-            });
-            let offset = u64::from(entry.spot.offset);
-            let damage = Damage {
-                segment,
-                offset,
-                why: Why::RecordBody,
-            };
-            records.push(record.ok_or(WalError::Damaged(damage))?);
-        }
-        Ok(())
     }
 
     fn read_at(
@@ -140,6 +102,43 @@ impl Readback {
             .expect("it was just opened");
         file.read_full_at(offset, buffer).map_err(failed)
     }
+}
+
+/// Reads and checks the wanted entries, which are in order. `read_at` takes a segment and an offset.
+///
+/// Entries that are close to each other are read by one call. Their bodies share its buffer.
+pub(crate) fn read_wanted(
+    identity: Identity,
+    wanted: &[Wanted],
+    read_at: impl Fn(u64, u64, &mut [u8]) -> Result<usize, WalError>,
+    is_expected: impl Fn(&Record) -> bool,
+) -> Result<Vec<Record>, WalError> {
+    let mut records = Vec::with_capacity(wanted.len());
+    let stretches = wanted.chunk_by(|entry, next| {
+        entry.segment == next.segment
+            && u64::from(next.spot.offset) - entry.spot.end() <= GAP_BYTES_MAX
+    });
+    for stretch in stretches {
+        let (first, last) = (stretch[0], stretch[stretch.len() - 1]);
+        let segment = first.segment;
+        let start = u64::from(first.spot.offset);
+        let mut bytes = vec![0; (last.spot.end() - start) as usize];
+        let read = read_at(segment, start, &mut bytes)?;
+        bytes.truncate(read);
+        let bytes = Bytes::from(bytes);
+        let seed = segment_seed(identity, segment);
+        for entry in stretch {
+            let record = entry_in(&bytes, start, &entry.spot, seed)
+                .filter(|record| record.index == entry.index && is_expected(record));
+            let damage = Damage {
+                segment,
+                offset: u64::from(entry.spot.offset),
+                why: Why::RecordBody,
+            };
+            records.push(record.ok_or(WalError::Damaged(damage))?);
+        }
+    }
+    Ok(records)
 }
 
 /// The entry at `spot` in bytes that begin at offset `start`, if it is intact.

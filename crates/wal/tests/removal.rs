@@ -55,6 +55,21 @@ fn with_base(disk: &MemVfs) -> Wal {
     log
 }
 
+#[test]
+fn located_entries_are_read_without_the_log_until_their_segment_is_removed() {
+    let disk = MemVfs::new(1);
+    let (mut log, _) = open(&disk).unwrap();
+    append(&mut log, 1..=60);
+    let located = log.locate(GROUP, 2, 60, 40 * BODY).unwrap();
+    let expected = Vec::from_iter((2..42).map(|index| entry(index, BODY)));
+    assert_eq!(located.read().unwrap(), expected);
+    log.append(&[base(55)]).unwrap();
+    remove_all(&mut log);
+    assert!(located.read().is_err());
+    let again = log.locate(GROUP, 2, 60, BODY);
+    assert!(matches!(again, Err(WalError::NotHeld { first: 56, .. })));
+}
+
 /// Reopens the log and checks its expected content.
 fn check(disk: &MemVfs) -> Wal {
     let (log, recovery) = open(disk).unwrap();
