@@ -40,6 +40,9 @@ pub enum ServeError {
         path: PathBuf,
         reason: String,
     },
+    /// The variables that configure the archive's store are wrong.
+    #[error("archive: {0}")]
+    Archive(bucket::Error),
     /// The data directory belongs to another cluster or node, or is in use, too new, damaged or
     /// unreadable.
     #[error("{0}")]
@@ -117,6 +120,7 @@ impl ServeError {
             ServeError::DataDir(DataDirError::Removed { .. }) => EXIT_REMOVED,
             ServeError::Bind { .. }
             | ServeError::Tls { .. }
+            | ServeError::Archive(_)
             | ServeError::DataDir(_)
             | ServeError::NotPermitted { .. }
             | ServeError::NotFounded(_)

@@ -12,7 +12,7 @@
 //! | `founding`, `disaster_recovery` | the ways to a first data directory |
 //! | `server` | the start of a node, in an order that changes nothing if it fails |
 //! | `reactor`, `admin` | the event loop with the clients' sockets; the HTTP port and /metrics |
-//! | `follow` | the links to the Redis servers that the cluster follows |
+//! | `follow`, `archive` | the links to the Redis servers that the cluster follows; the threads that reach the archive's store |
 //! | [`status`] | the node's and the cluster's state, for people |
 //! | `ports`, `data_dir` | listeners and certificates; the small files beside the log |
 //! | `error`, [`inspect`] | [`ServeError`]; reading a log without a node |
@@ -31,6 +31,7 @@
 //! - The **admin thread** (`admin`) serves the status page, /metrics, /healthz and /readyz.
 //! - The **crash marker** (`crash_marker`) records which entry the replica is applying.
 //! - A **link thread** (`follow`) runs on the leader for each server that the cluster follows.
+//! - An **archive thread** (`archive`) runs on the leader for each upload, listing or deletion.
 //! - A **resolver thread** runs if peers have host names, and a **certificate thread** if TLS is
 //!   on.
 //!
@@ -48,6 +49,7 @@ pub mod peer;
 pub mod status;
 
 mod admin;
+mod archive;
 mod data_dir;
 mod disaster_recovery;
 mod disk;

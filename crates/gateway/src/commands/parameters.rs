@@ -245,6 +245,10 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         |_| b"always".to_vec(),
     ),
     overruled("appendonly", YES_OR_NO, |_| b"yes".to_vec()),
+    configured("archive", ""),
+    configured("archive-keep", ""),
+    configured("archive-lag", ""),
+    configured("archive-log-max", ""),
     fixed("bind", |node| {
         let addresses = node.gateway.config.info.bind.split([',', ' ']);
         let hosts: Vec<&str> = addresses.map(|addr| host_and_port(addr).0).collect();

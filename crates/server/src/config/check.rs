@@ -23,6 +23,7 @@ pub(super) fn check(config: &Config) -> Vec<ConfigError> {
         check_cluster(config),
         check_addresses(config),
         check_tls(config),
+        super::archive::check_directory(config),
         check_client_protection(config),
         check_peer_protection(config),
     ];
@@ -51,6 +52,7 @@ pub(super) fn check_ranges(config: &Config) -> Vec<ConfigError> {
         ),
         ("request-timeout", config.request_timeout, millis(10), hour),
         ("shutdown-timeout", config.shutdown_timeout, millis(0), hour),
+        ("archive-lag", config.archive_lag, millis(10), hour),
         (
             "client-output-soft-time",
             config.client_output_soft_time,
@@ -103,6 +105,12 @@ pub(super) fn check_ranges(config: &Config) -> Vec<ConfigError> {
             mib(1 << 24),
         ),
         ("log-tail-size", config.log_tail_size, kib(0), mib(1 << 20)),
+        (
+            "archive-log-max",
+            config.archive_log_max,
+            kib(0),
+            mib(1 << 24),
+        ),
         (
             "snapshot-bytes-per-second",
             config.snapshot_bytes_per_second,

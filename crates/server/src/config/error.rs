@@ -144,6 +144,16 @@ pub enum Problem {
         /// The setting that is missing.
         missing: &'static str,
     },
+    /// The archive would be lost together with the data that it protects.
+    #[error(
+        "archive = {} ({origin}) is inside the data directory {}, and would be lost with it: choose a \
+         directory on another disk, or a bucket", path.display(), data_dir.display()
+    )]
+    ArchiveInDataDir {
+        path: PathBuf,
+        origin: Origin,
+        data_dir: PathBuf,
+    },
     /// The password was given twice.
     #[error(
         "the password is given by both requirepass ({direct}) and requirepass-file ({file}): keep one"

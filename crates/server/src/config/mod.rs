@@ -12,6 +12,7 @@
 //! configured values. Unknown `QUORATE_…` variables are ignored, because Kubernetes defines some,
 //! such as `QUORATE_PORT`, for a service of that name.
 
+mod archive;
 mod check;
 mod cluster;
 mod derive;
@@ -39,6 +40,7 @@ use replica::FeatureLevels;
 
 use self::table::settings;
 pub use self::{
+    archive::Keep,
     cluster::{
         Confirmation, DecayTime, EventClasses, EvictionPolicy, LogFactor, MemoryLimit, RedisMode,
     },
@@ -244,7 +246,7 @@ settings! {
     /// tenth of the disk's time. Both limits are lifted when disk space is low.
     "snapshot-bytes-per-second" snapshot_bytes_per_second: ByteSize, "SIZE", "64MiB";
 
-    /// Rate limit for sending a snapshot to each node.
+    /// Rate limit for sending a snapshot to each node, and to the archive.
     "snapshot-send-bytes-per-second" snapshot_send_bytes_per_second: ByteSize, "SIZE", "64MiB";
 
     /// Compress snapshots, and so backups and transfers. Takes effect from feature level 3 on.
@@ -257,6 +259,23 @@ settings! {
     /// Rate at which the log and the snapshot are each reread in the background, to find damage
     /// while good copies exist. 0 turns this off.
     "scrub-bytes-per-second" scrub_bytes_per_second: ByteSize, "SIZE", "1MiB";
+
+    /// Place where the cluster keeps snapshots and its log, for a restore to any time:
+    /// s3://BUCKET/PREFIX, or a directory that all nodes share. Use the same on all nodes. The AWS_*
+    /// variables give credentials, region and endpoint. Not set: no archive.
+    "archive" archive: Option<bucket::Address>, "ADDRESS", "";
+
+    /// Time for which past states stay restorable, such as 36h or 2w. The cluster deletes the objects
+    /// that only older states need.
+    "archive-keep" archive_keep: Keep, "DURATION|forever", "7d";
+
+    /// Time within which a write reaches the archive while the store works. A lower value means more
+    /// and smaller uploads.
+    "archive-lag" archive_lag: Duration, "DURATION", "5s";
+
+    /// Amount of log that a node holds back for the archive while the store is slow or absent. Beyond
+    /// it, the archive gets a gap and continues from a new snapshot.
+    "archive-log-max" archive_log_max: ByteSize, "SIZE", "1GiB";
 
     /// Format of log messages on standard error.
     "log-format" log_format: LogFormat, "text|json", "text";
@@ -490,9 +509,11 @@ impl Config {
             }
             _ => (setting.write)(self, text),
         };
+        let is_secret =
+            setting.is_secret() || (setting.key == "archive" && archive::may_hold_secret(text));
         written.map_err(|expected| Problem::BadValue {
             key: setting.key,
-            value: if setting.is_secret() {
+            value: if is_secret {
                 "(hidden)".into()
             } else {
                 text.into()

@@ -61,6 +61,13 @@ impl Config {
         let mode = self.unixsocketperm.map(|mode| format!("{:o}", mode.0));
         let values = [
             ("aclfile", path(&self.acl_file)),
+            ("archive", self.archive.as_ref().map(ToString::to_string)),
+            ("archive-keep", Some(self.archive_keep.to_string())),
+            (
+                "archive-lag",
+                Some(self.archive_lag.as_millis().to_string()),
+            ),
+            ("archive-log-max", Some(self.archive_log_max.0.to_string())),
             ("loglevel", Some(level.into())),
             ("protected-mode", Some(protected.into())),
             ("tls-auth-clients", Some(client_auth.into())),

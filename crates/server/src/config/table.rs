@@ -12,6 +12,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("Clients", "notify-keyspace-events"),
     ("Sentinel", "sentinel-master-name"),
     ("Log, snapshots and upgrades", "wal-segment-size"),
+    ("Archive", "archive"),
     ("Logging", "log-format"),
 ];
 

@@ -290,6 +290,9 @@ const DURATION_UNITS: [(&str, u64); 5] = [
     ("ms", 1),
 ];
 
+/// A unit that is read but never printed, so that `7d` stays `7d`.
+const WEEK: (&str, u64) = ("w", 7 * 86_400_000);
+
 impl Value for Duration {
     fn parse(text: &str) -> Result<Self, String> {
         let millis = || {
@@ -300,8 +303,9 @@ impl Value for Duration {
                 let is_letter = |letter: char| letter.is_ascii_alphabetic();
                 let end = behind.find(|letter| !is_letter(letter));
                 let (unit, next) = behind.split_at(end.unwrap_or(behind.len()));
-                let (_, unit_millis) = DURATION_UNITS.iter().find(|(name, _)| *name == unit)?;
-                millis = millis.checked_add(times(number, *unit_millis)?)?;
+                let mut units = DURATION_UNITS.into_iter().chain([WEEK]);
+                let (_, unit_millis) = units.find(|(name, _)| *name == unit)?;
+                millis = millis.checked_add(times(number, unit_millis)?)?;
                 rest = next.trim_start();
             }
             (!text.trim().is_empty()).then_some(millis)

@@ -19,7 +19,8 @@ impl Config {
             let warning = text_file::password_warning(password.expose())?;
             Some(format!("sentinel-password: {warning}"))
         });
-        let warnings = [self.password_warning(), sentinel, folder];
+        let keep = super::archive::keep_warning(self);
+        let warnings = [self.password_warning(), sentinel, folder, keep];
         warnings.into_iter().flatten().collect()
     }
 

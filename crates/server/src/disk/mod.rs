@@ -33,6 +33,7 @@
 //! while its peers still have good copies.
 
 mod ballast;
+mod bulk_reader;
 mod guarded;
 mod metrics;
 mod read_ahead;
@@ -156,6 +157,8 @@ struct Shared {
 struct Inbox {
     writes: Vec<Write>,
     reads: Vec<ReadEntries>,
+    /// Reads for the archive, which [`bulk_reader`] serves.
+    bulk_reads: Vec<ReadEntries>,
     is_thread_asleep: bool,
     /// A new scrub rate, in bytes per second.
     scrub_rate: Option<u64>,
@@ -201,7 +204,12 @@ impl Disk {
         }
         let mut inbox = lock(&self.shared.inbox);
         inbox.writes.append(writes);
-        inbox.reads.append(reads);
+        for read in reads.drain(..) {
+            match archive::is_archive_read(read.request) {
+                true => inbox.bulk_reads.push(read),
+                false => inbox.reads.push(read),
+            }
+        }
         let is_asleep = inbox.is_thread_asleep;
         drop(inbox);
         if is_asleep {
@@ -274,6 +282,7 @@ impl Inbox {
     fn needs_thread(&self) -> bool {
         !self.writes.is_empty()
             || !self.reads.is_empty()
+            || !self.bulk_reads.is_empty()
             || self.scrub_rate.is_some()
             || self.is_closed
     }

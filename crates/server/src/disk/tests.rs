@@ -109,3 +109,40 @@ fn votes_and_bases_are_written_on_a_full_disk_and_the_base_frees_it() {
         matches!(done, Completion::Persisted(WriteId(4)))
     });
 }
+
+#[test]
+fn a_read_for_the_archive_is_always_answered() {
+    let vfs = MemVfs::new(1);
+    let (_poll, mut disk) = start(&vfs);
+    let writes = (1..=5).map(|index| write(index, entry(index)));
+    let base = write(6, Record::base(1, 1, 1, 0));
+    disk.submit(&mut writes.chain([base]).collect(), &mut Vec::new());
+    wait_for(&mut disk, |done| {
+        matches!(done, Completion::Persisted(WriteId(6)))
+    });
+    let mut read = |first| {
+        let read = ReadEntries {
+            request: ReadRequestId(u64::MAX),
+            first: raft::LogIndex(first),
+            last: raft::LogIndex(5),
+            bytes_max: 3 * ENTRY_BYTES,
+        };
+        disk.submit(&mut Vec::new(), &mut vec![read]);
+        harness::poll("an answer", || {
+            let mut done = Vec::new();
+            disk.completions(&mut done);
+            done.into_iter().find_map(|done| match done {
+                Completion::EntriesRead(_, entries) => {
+                    Some(Ok(Vec::from_iter(entries.iter().map(|it| it.id.index.0))))
+                }
+                Completion::Failed(failure) => Some(Err(failure.is_damage())),
+                _ => None,
+            })
+        })
+    };
+    assert_eq!(read(2), Ok(vec![2, 3, 4]));
+    assert_eq!(read(1), Ok(vec![]), "the log has dropped it");
+    let second = Path::new("/wal").join(wal::format::segment_name(2));
+    vfs.flip_bit(&second, 1000, 0).expect("flipped");
+    assert_eq!(read(2), Err(true));
+}

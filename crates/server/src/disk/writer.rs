@@ -13,6 +13,7 @@ use wal::format::record_bytes;
 use wal::{Record, RecordKind, Space, Wal, WalError};
 
 use super::DiskMetrics;
+use super::bulk_reader::BulkReader;
 use super::read_ahead::ReadAhead;
 use super::spare::{SpareTime, Step};
 use super::{Completion, DiskError, Log, OnFailure, SPACE_POLL, Shared, lock};
@@ -38,6 +39,7 @@ pub(super) struct Writer {
     records: Vec<Record>,
     spare: SpareTime,
     read_ahead: ReadAhead,
+    bulk_reader: BulkReader,
 }
 
 /// The disk thread's next action.
@@ -75,6 +77,7 @@ impl Writer {
             reads: Vec::new(),
             records: Vec::new(),
             read_ahead: ReadAhead::default(),
+            bulk_reader: BulkReader::default(),
             spare: SpareTime::new(log.scrub_bytes_per_second, Instant::now()),
         };
         writer
@@ -105,16 +108,22 @@ impl Writer {
     /// Does the most urgent task.
     fn step(&mut self, has_slept: bool) -> Result<Next, DiskError> {
         let mut inbox = lock(&self.shared.inbox);
-        let has_requests = !inbox.writes.is_empty() || !inbox.reads.is_empty();
+        let has_writes = !inbox.writes.is_empty();
         self.writes.extend(inbox.writes.drain(..));
         self.reads.append(&mut inbox.reads);
         if let Some(rate) = inbox.scrub_rate.take() {
             self.spare.set_scrub_rate(rate, Instant::now());
         }
         let is_closed = inbox.is_closed;
+        let bulk_reads = std::mem::take(&mut inbox.bulk_reads);
         drop(inbox);
+        for read in bulk_reads {
+            if !(self.bulk_reader).start(&self.shared, &self.wal, self.group, read) {
+                self.reads.push(read);
+            }
+        }
         // During a sleep, the disk may have gained space.
-        if has_requests || has_slept {
+        if has_writes || !self.reads.is_empty() || has_slept {
             self.serve()?;
             return Ok(Next::Step);
         }

@@ -74,6 +74,7 @@ pub struct StartOptions {
 /// Fails if a port is taken or the node's data is missing.
 pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeError> {
     logging::init(config);
+    crate::archive::open_bucket(config)?;
     check_ports(config)?;
     if !config.serves_peers() {
         // This node has no peer port, so it cannot have had peers.

@@ -33,6 +33,7 @@ use tracing::{error, info, warn};
 pub(crate) use self::clients::Clients;
 pub(crate) use self::copies::Copies;
 use self::snapshots::SnapshotState;
+use crate::archive::Archive;
 use crate::config::reload::Reload;
 use crate::config::user_files::UserFiles;
 use crate::disk::{Completion, Disk, OnFailure};
@@ -112,6 +113,7 @@ pub(crate) struct Parts {
     pub(crate) links: Links,
     pub(crate) disk: Disk,
     pub(crate) snapshots: Snapshots,
+    pub(crate) archive: Option<Archive>,
     pub(crate) copies: Copies,
     pub(crate) renewal: Renewal,
     pub(crate) reload: Option<Reload>,
@@ -360,6 +362,9 @@ impl Reactor {
         }
         self.completions = completions;
         self.complete_snapshots(now);
+        if let Some(archive) = &self.parts.archive {
+            archive.complete(&mut self.parts.replica, now);
+        }
         self.parts.copies.receive(&mut self.parts.replica, now);
         Ok(())
     }
@@ -456,6 +461,7 @@ impl Reactor {
         }
         let shutdown = output.shutdown.take();
         self.carry_out_snapshots(now);
+        self.carry_out_archive();
         for copy in self.output.copies.drain(..) {
             self.parts.copies.start(copy);
         }
@@ -468,6 +474,14 @@ impl Reactor {
             self.begin_stop(now, patience);
         }
         Ok(())
+    }
+
+    fn carry_out_archive(&mut self) {
+        if let Some(archive) = &self.parts.archive {
+            for request in self.output.archive.drain(..) {
+                archive.start(request, &self.parts.snapshots);
+            }
+        }
     }
 
     /// Publishes state for the admin port and INFO, periodically and as soon as the node becomes

@@ -130,9 +130,15 @@ impl Reactor {
     /// Checks if the log grows faster than snapshots compact it.
     pub(super) fn judge_urgency(&mut self) {
         let Parts {
-            snapshots, disk, ..
+            snapshots,
+            disk,
+            replica,
+            ..
         } = &mut self.parts;
-        snapshots.judge_urgency(self.snapshot_state.is_disk_low, disk.log_bytes());
+        // No snapshot frees the log that waits for the archive, so a slow store must not hurry them.
+        let held_bytes = replica.archive_status().map_or(0, |it| it.held_bytes);
+        let log_bytes = disk.log_bytes().saturating_sub(held_bytes);
+        snapshots.judge_urgency(self.snapshot_state.is_disk_low, log_bytes);
     }
 
     fn send_snapshot(&mut self, now: Now, send: SendSnapshot) {

@@ -7,14 +7,15 @@ use std::path::Path;
 use rustix::fs::{Access, access, major, minor};
 
 use super::{Bound, Options};
+use crate::archive::open_bucket;
 use crate::config::Config;
 use crate::data_dir::identity::Identity;
 use crate::data_dir::ownership;
 use crate::error::ServeError;
 use crate::ports::tls::{self, NodeTls};
 
-/// Returns the faults of the certificates, the ports and the data directory. Skips the ports if
-/// this node [runs](is_running).
+/// Returns the faults of the certificates, the ports, the data directory and the archive's variables.
+/// Skips the ports if this node [runs](is_running).
 pub fn check(config: &Config) -> Vec<ServeError> {
     let mut errors = check_certificate_files(config);
     if errors.is_empty() {
@@ -25,6 +26,7 @@ pub fn check(config: &Config) -> Vec<ServeError> {
         errors.extend(Bound::with_tls(config, &mut Options::default(), NodeTls::default()).err());
     }
     errors.extend(check_data_dir(config).err());
+    errors.extend(open_bucket(config).err());
     errors
 }
 

@@ -1,6 +1,6 @@
 //! Starts a node, in an order that changes nothing if the start fails.
 //!
-//! 1. Read the certificates and bind every port.
+//! 1. Read the certificates and the archive's variables, and bind every port.
 //! 2. Lock and check the data directory, then raise its incarnation. Refuse a directory that is
 //!    foreign, in use, too new or damaged.
 //! 3. Load the newest valid snapshot and recover the log, both at once. Then build the replica.
@@ -25,6 +25,7 @@ use wal::{DataDir, KnownPeers};
 
 use crate::admin::Admin;
 use crate::admin::metrics;
+use crate::archive::{Archive, open_bucket};
 use crate::config::reload::{Loader, Reload};
 use crate::config::user_files::UserFiles;
 use crate::config::{Address, Config, Origin};
@@ -157,6 +158,7 @@ impl Server {
         let exit_on_stop = options.has_signals.then(ExitOnStop::install).transpose();
         let exit_on_stop = exit_on_stop.map_err(ServeError::system("handle signals"))?;
         descriptors::raise_limit();
+        let bucket = open_bucket(config)?;
         let bound = Bound::new(config, &mut options)?;
         // Start the admin port first, so liveness probes succeed while a long log is read.
         let disk_metrics = DiskMetrics::new();
@@ -276,6 +278,7 @@ impl Server {
         let stopper = Stopper::new(Arc::clone(&waker));
         let copies = Copies::new(Arc::clone(&waker));
         let migrations = Migrations::new(Arc::clone(&waker));
+        let archive = bucket.map(|bucket| Archive::new(bucket, Arc::clone(&waker)));
         let signals = match options.has_signals {
             true => Some(install_signals(&poll)?),
             false => None,
@@ -339,6 +342,7 @@ impl Server {
             links,
             disk,
             snapshots,
+            archive,
             copies,
             renewal: Renewal::start(config, certificate_metrics)
                 .map_err(ServeError::system("start the thread for certificates"))?,
@@ -584,6 +588,7 @@ fn replica_config(
         snapshot_state_percent: config.snapshot_log_percent.into(),
         state_check_entries: config.state_check_entries.into(),
         log_tail_bytes: config.log_tail_size.0,
+        archive: config.uploader(),
         clients_max: clients_possible,
         output_bytes_max: config.client_output_limit.bytes(),
         requirepass: config

@@ -8,6 +8,7 @@
 //! - The **receiver** ([`receive`]) stores, verifies and loads a leader's snapshot.
 //! - One **sender** ([`send`]) runs for each peer that needs a snapshot.
 //! - The **backup reader** ([`backup`]) reads chunks for clients.
+//! - The archive's threads read a file as a [`stream`].
 //!
 //! Each transfer has its own connection ([`mod@channel`]), so it never delays entries or heartbeats.
 //! The reactor checks the greeting, then hands the socket to a thread that uses blocking I/O. The
@@ -33,6 +34,7 @@ mod receive;
 mod scrub;
 mod send;
 mod start;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -62,6 +64,7 @@ use crate::peer::{Detached, SnapshotTarget};
 pub use self::load::ParallelLoader;
 pub use self::start::SnapshotStartError;
 pub(crate) use self::start::{Start, load, open};
+pub(crate) use self::stream::SnapshotFile;
 
 /// A snapshot becomes urgent when the log reaches this multiple of the size that triggers one.
 const URGENT_PARTS: u64 = 2;
@@ -196,6 +199,7 @@ pub(crate) struct Snapshots {
     outbox: Arc<Outbox>,
     stop: Stop,
     is_urgent: Arc<AtomicBool>,
+    is_disk_low: Arc<AtomicBool>,
     /// Dropped to end the thread that writes.
     jobs: Option<Sender<Job>>,
     writer: Option<JoinHandle<()>>,
@@ -277,6 +281,7 @@ impl Snapshots {
             outbox,
             stop: stop.clone(),
             is_urgent,
+            is_disk_low: Arc::default(),
             jobs: Some(jobs),
             writer: Some(writer),
             arrivals: None,
@@ -327,6 +332,20 @@ impl Snapshots {
         let bound = due.saturating_mul(URGENT_PARTS) + self.settings.log_bytes_spare;
         let is_urgent = is_disk_low || log_disk_bytes > bound;
         self.is_urgent.store(is_urgent, Ordering::Relaxed);
+        self.is_disk_low.store(is_disk_low, Ordering::Relaxed);
+    }
+
+    /// Names the file that ends at `last`, without touching the disk.
+    pub(crate) fn file(&self, last: EntryId) -> SnapshotFile {
+        SnapshotFile {
+            directory: self.directory.clone(),
+            path: self.directory.finished_path(last.index.0, last.term.0),
+            bytes_per_second: self.settings.send_bytes_per_second,
+            idle_max: stream::IDLE_MAX,
+            is_disk_low: Arc::clone(&self.is_disk_low),
+            outbox: Arc::clone(&self.outbox),
+            stop: self.stop.child(),
+        }
     }
 
     /// The last entry of the newest file.

@@ -44,10 +44,10 @@ pub(super) fn directory() -> Directory {
 
 /// The threads, and what keeps their waker alive.
 fn snapshots() -> (Snapshots, Poll) {
-    snapshots_in(directory())
+    snapshots_in(directory(), 1 << 30)
 }
 
-fn snapshots_in(directory: Directory) -> (Snapshots, Poll) {
+pub(super) fn snapshots_in(directory: Directory, scrub_bytes_per_second: u64) -> (Snapshots, Poll) {
     let settings = SnapshotSettings {
         compresses: true,
         scope: SCOPE,
@@ -57,7 +57,7 @@ fn snapshots_in(directory: Directory) -> (Snapshots, Poll) {
         log_bytes_max: u64::MAX,
         log_bytes_spare: 0,
         send_bytes_per_second: 0,
-        scrub_bytes_per_second: 1 << 30,
+        scrub_bytes_per_second,
     };
     let poll = Poll::new().expect("a poll");
     let waker = Waker::new(poll.registry(), Token(0)).expect("a waker");
@@ -178,7 +178,7 @@ fn connection() -> (Channel, Detached) {
 }
 
 /// Writes a file of several blocks that has valid checksums but does not load.
-fn write_file(directory: &Directory) -> Found {
+pub(super) fn write_file(directory: &Directory) -> Found {
     // A head that ends after its version.
     write_file_of(directory, &[1])
 }
@@ -553,7 +553,7 @@ fn the_thread_that_writes_tells_of_damage_and_ends_when_it_is_told_to() {
     damaged
         .write_all_at(file.bytes / 2, &bytes)
         .expect("written");
-    let (mut snapshots, _poll) = snapshots_in(directory.clone());
+    let (mut snapshots, _poll) = snapshots_in(directory.clone(), 1 << 30);
     let (mut completions, started) = (Vec::new(), Instant::now());
     while completions.is_empty() {
         snapshots.completions(&mut completions);

@@ -1,0 +1,86 @@
+//! Carries out the requests of the archive's uploader.
+//!
+//! Crate `archive` decides what is uploaded, listed and deleted, and when a failure is retried. Each
+//! request gets a thread of its own, so none waits for another. The uploader keeps only a few open.
+//!
+//! Nobody ever waits for these threads: a store can hang without limit, and the node must still stop.
+//! That is safe, because an object appears whole or not at all.
+
+mod jobs;
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread;
+
+use archive::{Done, Job, Request, RequestId};
+use bucket::{Bucket, Retries};
+use mio::Waker;
+use replica::{Now, Replica};
+
+use self::jobs::Outcome;
+use crate::config::Config;
+use crate::error::ServeError;
+use crate::snapshots::Snapshots;
+
+/// The reactor's handle to the archive's threads.
+#[derive(Debug)]
+pub(crate) struct Archive {
+    bucket: Bucket,
+    waker: Arc<Waker>,
+    sender: Sender<(RequestId, Result<Done, String>)>,
+    answers: Receiver<(RequestId, Result<Done, String>)>,
+}
+
+/// Prepares the configured store, if there is one. This sends no request, so the store may be absent.
+pub(crate) fn open_bucket(config: &Config) -> Result<Option<Bucket>, ServeError> {
+    let open = |address| Bucket::open(address, Retries::Few).map_err(ServeError::Archive);
+    config.archive.as_ref().map(open).transpose()
+}
+
+impl Archive {
+    pub(crate) fn new(bucket: Bucket, waker: Arc<Waker>) -> Archive {
+        let (sender, answers) = channel();
+        Archive {
+            bucket,
+            waker,
+            sender,
+            answers,
+        }
+    }
+
+    pub(crate) fn start(&self, Request { id, job }: Request, snapshots: &Snapshots) {
+        match job {
+            Job::PutSegment(segment) => self.spawn(id, |it| jobs::put_segment(it, segment)),
+            Job::PutSnapshot { timeline, last } => {
+                let file = snapshots.file(last.id);
+                self.spawn(id, move |it| jobs::put_snapshot(it, file, timeline, last));
+            }
+            Job::List(listing) => self.spawn(id, move |it| jobs::list(it, &listing)),
+            Job::Delete(names) => self.spawn(id, move |it| jobs::delete(it, &names)),
+        }
+    }
+
+    /// Passes the outcomes of finished requests to the replica.
+    pub(crate) fn complete(&self, replica: &mut Replica, now: Now) {
+        for (id, result) in self.answers.try_iter() {
+            replica.archive_done(now, id, result);
+        }
+    }
+
+    fn spawn(&self, id: RequestId, job: impl FnOnce(&Bucket) -> Outcome + Send + 'static) {
+        let (bucket, sender, waker) =
+            (self.bucket.clone(), self.sender.clone(), self.waker.clone());
+        let spawned = thread::Builder::new()
+            .name("archive".into())
+            .spawn(move || {
+                let result = job(&bucket).map_err(|error| error.to_string());
+                // Both fail only if the node has stopped.
+                let _ = sender.send((id, result));
+                let _ = waker.wake();
+            });
+        if let Err(error) = spawned {
+            let reason = format!("cannot start a thread for the archive: {error}");
+            let _ = self.sender.send((id, Err(reason)));
+        }
+    }
+}
