@@ -3,6 +3,14 @@
 //! The disk thread fills histograms, and the reactor publishes a snapshot a few times per second.
 //! That costs the reactor one lock. The admin thread formats the latest snapshot on request.
 
+/// Lists figures as `name: value`. The doc comment of each is its help text.
+macro_rules! figures {
+    ($(#[doc = $help:literal] $name:ident: $value:expr,)*) => {
+        vec![$((stringify!($name), $help.trim_start(), $value)),*]
+    };
+}
+
+mod archive;
 mod cluster;
 mod process;
 mod traffic;
@@ -77,6 +85,9 @@ impl Collector for SnapshotCollector {
         }
         acl_denied(&mut encoder, snapshot.replica.acl_denied)?;
         cluster::encode(&mut encoder, &snapshot)?;
+        if let Some(own) = &snapshot.own {
+            archive::encode(&mut encoder, own)?;
+        }
         traffic::encode(&mut encoder, &snapshot.traffic)?;
         role(&mut encoder, snapshot.replica.role)?;
         peers(&mut encoder, &snapshot.peers)
@@ -84,13 +95,6 @@ impl Collector for SnapshotCollector {
 }
 
 type Figure = (&'static str, &'static str, u64);
-
-/// Lists figures as `name: value`. The doc comment of each is its help text.
-macro_rules! figures {
-    ($(#[doc = $help:literal] $name:ident: $value:expr,)*) => {
-        vec![$((stringify!($name), $help.trim_start(), $value)),*]
-    };
-}
 
 fn gauges(snapshot: &Snapshot) -> Vec<Figure> {
     let (replica, host) = (&snapshot.replica, &snapshot.host);

@@ -26,6 +26,7 @@ impl Status {
             "failures_tolerated": self.failures_tolerated(),
             "feature_level": self.level(),
             "changes": self.changes(),
+            "archive": self.archive_json(),
             "alarms": alarms.map(Problem::headline).collect::<Value>(),
             "problems": problems.iter().map(problem_json).collect::<Value>(),
             "nodes": self.rows.iter().map(|row| self.row_json(row)).collect::<Value>(),

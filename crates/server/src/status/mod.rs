@@ -6,6 +6,8 @@
 //! Either way the result is a list of [`Row`]s, which [`Status`] judges and prints.
 //! The descriptions serve monitoring only: no decision of a replica reads them.
 
+mod archive_info;
+mod archive_report;
 mod events;
 mod fit;
 mod json;
@@ -316,7 +318,7 @@ impl Status {
         })
     }
 
-    /// Returns the lines that follow the sentence: work in progress, and the next expiry.
+    /// Returns the lines that follow the sentence: work in progress, the next expiry, and the archive.
     fn notes(&self) -> Vec<String> {
         let expiry = self
             .nodes()
@@ -332,6 +334,7 @@ impl Status {
             .chain(self.level_line())
             .chain(self.changes())
             .chain(expiry)
+            .chain(self.archive_notes())
             .collect()
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use super::archive_info::ArchiveInfo;
 use super::events::Event;
 use super::load::Load;
 use super::text::duration_text;
@@ -39,6 +40,8 @@ pub struct NodeInfo {
     pub(crate) last_backup_seconds: Option<u64>,
     /// Each kind of file that it reloads, with true while the new files cannot be used.
     pub(crate) failed_reloads: [(&'static str, bool); 3],
+    /// `None` if it lacks the setting `archive`.
+    pub(crate) archive: Option<ArchiveInfo>,
     pub(super) commit: u64,
     pub(super) applied: u64,
     pub(super) uptime_seconds: u64,
@@ -148,6 +151,7 @@ impl NodeInfo {
             last_backup_seconds: number("node_last_backup"),
             failed_reloads: ["certificates", "users", "settings"]
                 .map(|kind| (kind, text(&format!("node_reload_failed_{kind}")) == "1")),
+            archive: ArchiveInfo::parse(&fields),
             commit: number("raft_commit_index")?,
             applied: number("raft_applied_index")?,
             uptime_seconds: number("uptime_in_seconds").unwrap_or(0),

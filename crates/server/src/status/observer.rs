@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use replica::{BackupAnswer, ClientId, Now, Replica};
 
+use super::archive_info::ArchiveSettings;
 use super::events::EventLog;
 use super::load::Sampler;
 use super::text::clock_text;
@@ -22,6 +23,7 @@ pub(crate) struct Observer {
     admin_address: Option<Address>,
     has_peer_tls: bool,
     certificates: CertificateMetrics,
+    archive: Option<ArchiveSettings>,
     events: EventLog,
     sampler: Sampler,
     /// The wall-clock time when each peer was last heard.
@@ -42,6 +44,7 @@ impl Observer {
             admin_address: admin.first().and_then(|bound| page_address(config, *bound)),
             has_peer_tls: config.has_peer_tls(),
             certificates: certificates.clone(),
+            archive: ArchiveSettings::of(config),
             events: EventLog::default(),
             sampler: Sampler::default(),
             heard_ms: BTreeMap::new(),
@@ -60,7 +63,11 @@ impl Observer {
     ) {
         snapshot.traffic = replica.traffic();
         self.sampler.observe(now.mono_us, &snapshot.traffic);
-        replica.set_status_fields(self.fields(snapshot));
+        let mut fields = self.fields(snapshot);
+        if let Some((settings, status)) = self.archive.as_ref().zip(replica.archive_status()) {
+            fields.extend(settings.fields(&status));
+        }
+        replica.set_status_fields(fields);
         let report = replica.status_report();
         snapshot.own = NodeInfo::parse(&report);
         peers.set_report(report.into());

@@ -36,7 +36,12 @@ impl Severity {
         }
     }
 
-    fn problem(self, text: String, advice: &'static str, command: impl Into<String>) -> Problem {
+    pub(super) fn problem(
+        self,
+        text: String,
+        advice: &'static str,
+        command: impl Into<String>,
+    ) -> Problem {
         Problem {
             severity: self,
             text,
@@ -78,6 +83,7 @@ impl Status {
         }
         problems.extend(self.authority().and_then(memory));
         problems.extend(self.authority().and_then(failed_source));
+        problems.extend(self.archive_problems());
         problems.extend(self.long_scripts());
         problems.extend(self.unfinished_upgrade());
         problems.sort_by_key(|problem| problem.severity);

@@ -6,7 +6,7 @@ use super::text::{duration_text, size_text};
 use super::*;
 
 /// A voter of three under leader 1. `fields` add to its INFO, or override it.
-fn node(id: u64, fields: &str) -> Row {
+pub(super) fn node(id: u64, fields: &str) -> Row {
     let role = if id == 1 { "leader" } else { "follower" };
     let info = format!(
         "uptime_in_seconds:3700\nraft_node_id:{id}\nraft_role:{role}\nraft_leader_id:1\n\

@@ -3,10 +3,12 @@ use std::time::SystemTime;
 use super::*;
 use crate::status::NodeInfo;
 
-/// Returns the metrics of a node with a certificate, a peer and a command, so that none is left out.
+/// Returns the metrics of a node with a certificate, a peer, a command and an archive, so that none
+/// is left out.
 fn scrape() -> String {
     let info = "raft_node_id:1\nraft_role:leader\nraft_term:1\nraft_commit_index:1\n\
-                raft_applied_index:1\nnode_disk_free_bytes:1";
+                raft_applied_index:1\nnode_disk_free_bytes:1\n\
+                archive_address:a\narchive_state:running\narchive_restorable_ms:";
     let mut snapshot = Snapshot {
         own: NodeInfo::parse(info),
         peers: vec![PeerStatistics::default()],

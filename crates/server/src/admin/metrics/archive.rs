@@ -1,0 +1,56 @@
+//! Metrics of the archive. They agree with the status page.
+
+use std::fmt;
+
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::MetricType;
+
+use super::{counter, gauge};
+use crate::status::NodeInfo;
+
+/// Writes nothing for a node without an archive.
+pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, own: &NodeInfo) -> fmt::Result {
+    let Some(archive) = &own.archive else {
+        return Ok(());
+    };
+    let range = archive.ranges.last().copied().unwrap_or_default();
+    for (name, help, milliseconds) in figures! {
+        /// Age of the oldest write that the archive lacks, 0 for none
+        archive_lag_seconds: archive.lag_ms,
+        /// The setting archive-lag
+        archive_lag_target_seconds: archive.lag_target_ms,
+        /// Start of the newest unbroken range that can be restored, 0 for none
+        archive_restorable_from_timestamp_seconds: range.from_ms,
+        /// Time of the last archived entry, 0 for none
+        archive_restorable_to_timestamp_seconds: range.to_ms,
+        /// End of the last range that cannot be restored, 0 for none
+        archive_last_gap_timestamp_seconds: archive.gap.map_or(0, |gap| gap.to_ms),
+    } {
+        encoder
+            .encode_descriptor(name, help, None, MetricType::Gauge)?
+            .encode_gauge(&(milliseconds as f64 / 1e3))?;
+    }
+    for (name, help, value) in figures! {
+        /// 1 on the node that uploads to the archive
+        archive_uploader: u64::from(archive.uploader == Some(own.id)),
+        /// 1 while requests to the archive's store fail
+        archive_failing: archive.is_failing().into(),
+        /// Bytes of log that this node holds back for the archive
+        archive_held_bytes: archive.held_bytes,
+    } {
+        gauge(encoder, name, help, value)?;
+    }
+    for (name, help, value) in figures! {
+        /// Objects that this node has uploaded to the archive
+        archive_uploads: archive.upload_count,
+        /// Bytes that this node has uploaded to the archive
+        archive_uploaded_bytes: archive.uploaded_bytes,
+        /// Objects that this node has deleted from the archive
+        archive_deleted_objects: archive.deleted_count,
+        /// Failed requests of this node to the archive's store
+        archive_failures: archive.failure_count,
+    } {
+        counter(encoder, name, help, value)?;
+    }
+    Ok(())
+}
