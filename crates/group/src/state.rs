@@ -121,11 +121,7 @@ impl Machine {
     /// Returns a number that distinguishes clusters with the same name, or 0 before the bootstrap
     /// record. It is derived from the cluster's secret without revealing it.
     pub fn history(&self) -> u64 {
-        self.bootstrap.as_ref().map_or(0, |record| {
-            let mut hasher = SipHasher13::new_with_key(&record.secret);
-            hasher.write(b"history");
-            hasher.finish().max(1)
-        })
+        self.bootstrap.as_ref().map_or(0, Bootstrap::history)
     }
 
     /// The founders of the cluster and their original peer addresses.

@@ -1,6 +1,9 @@
 //! The record that every log begins with, proposed by the first leader of a new cluster.
 
+use std::hash::Hasher;
+
 use raft::NodeId;
+use siphasher::sip::SipHasher13;
 
 use crate::entry::command::{MalformedCommand, Reader};
 
@@ -33,6 +36,13 @@ pub(crate) enum BootstrapError {
 }
 
 impl Bootstrap {
+    /// Returns a number, never 0, that is derived from the secret without revealing it.
+    pub(crate) fn history(&self) -> u64 {
+        let mut hasher = SipHasher13::new_with_key(&self.secret);
+        hasher.write(b"history");
+        hasher.finish().max(1)
+    }
+
     /// `u8 version | u32 feature level | 16 bytes secret | u32 count | (u64 node, u32 length, peer
     /// address)*`, little-endian.
     pub(crate) fn encode(&self) -> Vec<u8> {

@@ -23,6 +23,8 @@ pub struct HeadSummary {
     pub time_ms: u64,
     /// The number of keys.
     pub keys: u64,
+    /// Tells apart clusters that were founded with the same settings.
+    pub history: u64,
     /// The members, and where their peers reach them.
     pub members: BTreeMap<NodeId, String>,
 }
@@ -39,6 +41,7 @@ pub fn summary(head: &[u8]) -> Result<HeadSummary, SnapshotError> {
         term: head.meta.last.term.0,
         time_ms: head.meta.time_ms,
         keys: head.keys,
+        history: head.bootstrap.history(),
         members: members.collect(),
     })
 }
