@@ -1,7 +1,11 @@
-//! `quorate backup`: saves the state of a running cluster to a file, or verifies such a file.
+//! `quorate backup`: saves the state of a running cluster to a file or an address, or verifies it.
 //!
 //! Any node can serve a backup. It writes a snapshot unless it has a current one, and sends it in
 //! chunks over its client port. The file keeps its checksums, so it can be verified anywhere later.
+
+mod keep;
+pub(crate) mod stored;
+mod upload;
 
 use std::{
     io::Read,
@@ -10,6 +14,7 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
+use bucket::Address;
 use clap::{Args, Subcommand};
 use replica::BACKUP_PIECE_BYTES_MAX;
 use resp::Value;
@@ -17,6 +22,7 @@ use serde_json::json;
 use snapshot::{Report, format::finished_name, verify};
 use vfs::{File, StdVfs, Vfs, parent_of};
 
+use self::keep::Keep;
 use crate::{
     client::{ClientError, Connection},
     cluster::Cluster,
@@ -42,6 +48,8 @@ const RIGHTS: &str = "%R~* +exists +info +save +cluster|nodes +quorate|backup";
 /// The suffix of an incomplete file.
 const PARTIAL_SUFFIX: &str = ".partial";
 
+const DIFFERENT_SNAPSHOT: &str = "the node sent a different snapshot than it announced; try again";
+
 /// Arguments of `quorate backup`.
 #[derive(Debug, Args)]
 #[command(
@@ -49,14 +57,24 @@ const PARTIAL_SUFFIX: &str = ".partial";
     subcommand_negates_reqs = true,
     after_help = "A backup holds all data at one moment, including every write acknowledged \
      before it began. The cluster keeps serving, and the finished file is verified.\n\n\
-    `quorate restore FILE` creates a new cluster from it."
+    An s3:// address takes its credentials, region and endpoint from the AWS_* variables.\n\n\
+    `quorate restore FILE|ADDRESS` creates a new cluster from it."
 )]
 pub(crate) struct BackupArguments {
     #[command(subcommand)]
     command: Option<BackupCommand>,
-    /// File to write. In a directory, the file is named after its log position.
-    #[arg(value_name = "DIR|FILE", required = true)]
+    /// File to write, a directory, or an address such as s3://bucket/prefix.
+    ///
+    /// In a directory, the file is named after its log position. Below an address, it goes into
+    /// the folder `backups`.
+    #[arg(value_name = "DIR|FILE|ADDRESS", required = true)]
     to: Option<PathBuf>,
+    /// Then delete this cluster's backups beyond an age, such as 7d, or a number, such as 10.
+    ///
+    /// The newest always stays. Only backups that went to an address or were taken with --keep are
+    /// deleted: their names tell their time and cluster.
+    #[arg(long, value_name = "AGE|COUNT|forever")]
+    keep: Option<Keep>,
     #[command(flatten)]
     cluster: ClusterArguments,
     #[command(flatten)]
@@ -70,7 +88,8 @@ enum BackupCommand {
     ///
     /// The exit code is 0 if the backup is intact, else 1.
     Verify {
-        /// The file.
+        /// The backup, or a directory or address, whose newest backup is checked.
+        #[arg(value_name = "FILE|ADDRESS")]
         file: PathBuf,
         #[command(flatten)]
         format: Format,
@@ -86,13 +105,59 @@ struct Offer {
     checksum: u32,
 }
 
+impl Offer {
+    fn of(report: &Report) -> Offer {
+        Offer {
+            index: report.meta.index,
+            term: report.meta.term,
+            bytes: report.bytes,
+            checksum: report.checksum,
+        }
+    }
+}
+
 /// Takes or checks a backup.
 pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
     if let Some(BackupCommand::Verify { file, format }) = &arguments.command {
-        let report = verify_named(file)?;
-        return describe(file, &report, *format);
+        let (file, report) = verify_at(file)?;
+        return describe(&file, &report, None, *format);
     }
     let to = arguments.to.as_deref().unwrap_or(Path::new("."));
+    match (address_in(to)?, arguments.keep) {
+        (Some(address), _) => take_to_folder(arguments, &address.join(stored::FOLDER)),
+        (None, Some(_)) if to.is_dir() => take_to_folder(arguments, &to.to_owned().into()),
+        (None, Some(_)) => Err(about_usage(
+            to,
+            "is not a directory, and --keep needs a directory or an address; create it first",
+        )),
+        (None, None) => take_to_file(arguments, to),
+    }
+}
+
+/// Returns the address, if `place` has a scheme.
+fn address_in(place: &Path) -> Result<Option<Address>, Failure> {
+    let Some(text) = place.to_str().filter(|_| !place.exists()) else {
+        return Ok(None);
+    };
+    let address: Address = text.parse().map_err(Failure::usage)?;
+    Ok((address.directory() != Some(place)).then_some(address))
+}
+
+/// Takes a backup whose name tells its time and cluster, and applies `--keep`.
+fn take_to_folder(arguments: &BackupArguments, folder: &Address) -> Result<ExitCode, Failure> {
+    let bucket = stored::open_bucket(folder)?;
+    let (addresses, login) = arguments.cluster.resolve()?;
+    let mut cluster = Cluster::new(addresses, login);
+    let offer = obtain_between_scripts(&mut cluster)?;
+    let connection = cluster.into_connection().expect("the node of the offer");
+    let (name, report) = upload::upload(connection, offer, &bucket)?;
+    let delete = |keep| upload::delete_expired(&bucket, keep, name, report.bytes);
+    let deleted = arguments.keep.map(delete).transpose()?;
+    let file = path_of(&folder.join(&name.to_string()));
+    describe(&file, &report, deleted.as_deref(), arguments.format)
+}
+
+fn take_to_file(arguments: &BackupArguments, to: &Path) -> Result<ExitCode, Failure> {
     let is_directory = to.is_dir();
     if !is_directory {
         check_name(to)?;
@@ -108,7 +173,35 @@ pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
     // A scheduled backup of an idle cluster finds its file from last time, and keeps it.
     let file = unused_name(file);
     let report = fetch(connection, offer, &file)?;
-    describe(&file, &report, arguments.format)
+    describe(&file, &report, None, arguments.format)
+}
+
+/// Verifies a backup, or the newest one in a directory or at an address. Returns its name too.
+fn verify_at(place: &Path) -> Result<(PathBuf, Report), Failure> {
+    let address = address_in(place)?;
+    let directory = place.is_dir().then(|| place.to_owned().into());
+    let found = address.as_ref().or(directory.as_ref()).map(stored::open);
+    let stored = match found.transpose()? {
+        Some(Some(stored)) => stored,
+        Some(None) if !is_of_redis(place) => {
+            return Err(about(place, "holds no backup; check the address"));
+        }
+        _ => return Ok((place.to_owned(), verify_named(place)?)),
+    };
+    let (file, bytes) = (path_of(&stored.address), stored.reader.size());
+    let opened = snapshot::Reader::of_stream(stored.reader, bytes, &file);
+    let (meta, reader) = opened.map_err(Failure::running)?;
+    let (started, mut progress) = (Instant::now(), Progress::new());
+    let report = reader.verify(meta, &mut |offset, bytes| {
+        progress.show(|| progress_text(offset, bytes, started));
+        true
+    });
+    Ok((file, report.map_err(Failure::running)?))
+}
+
+/// Returns an address as a path, for messages.
+fn path_of(address: &Address) -> PathBuf {
+    address.to_string().into()
 }
 
 /// Verifies a file that the user has named. Points to `import` if Redis wrote it.
@@ -152,11 +245,16 @@ pub(crate) fn take(cluster: &ClusterArguments, file: &Path) -> Result<Report, Fa
     fetch(connection, offer, file)
 }
 
-/// Summarises a valid backup in one line.
-fn describe(file: &Path, report: &Report, format: Format) -> Result<ExitCode, Failure> {
+/// Summarises a valid backup in one line, and adds a line for each backup that `--keep` deleted.
+fn describe(
+    file: &Path,
+    report: &Report,
+    deleted: Option<&[Address]>,
+    format: Format,
+) -> Result<ExitCode, Failure> {
     let summary = replica::summary(&report.meta.head);
     let summary = summary.map_err(|error| about(file, error))?;
-    let text = format!(
+    let mut text = format!(
         "{}: good: {} keys at entry {} of cluster {:016x}, as of {} s ago, {}",
         file.display(),
         grouped(summary.keys),
@@ -165,7 +263,7 @@ fn describe(file: &Path, report: &Report, format: Format) -> Result<ExitCode, Fa
         age_seconds(report.meta.time_ms),
         bytes_text(report.bytes),
     );
-    let json = json!({
+    let mut json = json!({
         "file": file.to_string_lossy(),
         "cluster": cluster_id(report.meta.cluster),
         "keys": summary.keys,
@@ -173,6 +271,10 @@ fn describe(file: &Path, report: &Report, format: Format) -> Result<ExitCode, Fa
         "time_ms": report.meta.time_ms,
         "bytes": report.bytes,
     });
+    if let Some(deleted) = deleted {
+        text.extend(deleted.iter().map(|it| format!("\ndeleted {it}")));
+        json["deleted"] = deleted.iter().map(Address::to_string).collect();
+    }
     format.print(text, json)
 }
 
@@ -346,17 +448,8 @@ fn fetch(connection: &mut Connection, offer: Offer, file: &Path) -> Result<Repor
     fetch_pieces(connection, offer, &partial.0, output.as_mut())?;
     output.sync_data().map_err(failed(&partial.0))?;
     let report = verify(&vfs, &partial.0).map_err(Failure::running)?;
-    let found = Offer {
-        index: report.meta.index,
-        term: report.meta.term,
-        bytes: report.bytes,
-        checksum: report.checksum,
-    };
-    if found != offer {
-        return Err(about(
-            &partial.0,
-            "the node sent a different snapshot than it announced; try again",
-        ));
+    if Offer::of(&report) != offer {
+        return Err(about(&partial.0, DIFFERENT_SNAPSHOT));
     }
     vfs.rename(&partial.0, file).map_err(failed(file))?;
     vfs.sync_dir(&parent_of(file)).map_err(failed(file))?;
@@ -373,31 +466,38 @@ fn fetch_pieces(
     let mut progress = Progress::new();
     let mut offset = 0;
     while offset < offer.bytes {
-        let (from, count) = (offset.to_string(), BACKUP_PIECE_BYTES_MAX.to_string());
-        let reply = connection.call(&["QUORATE", "BACKUP", "READ", &from, &count], PATIENCE);
-        let reply = accepted(connection, "QUORATE BACKUP", reply)?;
-        let piece = reply.as_bytes().unwrap_or_default();
-        let end = offset + piece.len() as u64;
-        if piece.is_empty() || end > offer.bytes {
-            return Err(Failure::running(format!(
-                "{} sent {} bytes at offset {offset} of a snapshot of {} bytes; try again",
-                connection.address(),
-                piece.len(),
-                offer.bytes
-            )));
-        }
-        output.write_all_at(offset, piece).map_err(failed(path))?;
-        offset = end;
-        progress.show(|| {
-            format!(
-                "{} of {}, {}/s",
-                bytes_text(offset),
-                bytes_text(offer.bytes),
-                bytes_text(per_second(offset, started.elapsed()))
-            )
-        });
+        let piece = fetch_piece(connection, offer, offset)?;
+        output.write_all_at(offset, &piece).map_err(failed(path))?;
+        offset += piece.len() as u64;
+        progress.show(|| progress_text(offset, offer.bytes, started));
     }
     Ok(())
+}
+
+/// Returns at least one byte of the snapshot, from `offset` on.
+fn fetch_piece(connection: &mut Connection, offer: Offer, offset: u64) -> Result<Vec<u8>, Failure> {
+    let (from, count) = (offset.to_string(), BACKUP_PIECE_BYTES_MAX.to_string());
+    let reply = connection.call(&["QUORATE", "BACKUP", "READ", &from, &count], PATIENCE);
+    let reply = accepted(connection, "QUORATE BACKUP", reply)?;
+    let piece = reply.as_bytes().unwrap_or_default();
+    if piece.is_empty() || offset + piece.len() as u64 > offer.bytes {
+        return Err(Failure::running(format!(
+            "{} sent {} bytes at offset {offset} of a snapshot of {} bytes; try again",
+            connection.address(),
+            piece.len(),
+            offer.bytes
+        )));
+    }
+    Ok(piece.to_vec())
+}
+
+fn progress_text(offset: u64, bytes: u64, started: Instant) -> String {
+    format!(
+        "{} of {}, {}/s",
+        bytes_text(offset),
+        bytes_text(bytes),
+        bytes_text(per_second(offset, started.elapsed()))
+    )
 }
 
 /// Converts an error reply into a failure.

@@ -99,6 +99,11 @@ impl Cluster {
         self.connection.as_mut()
     }
 
+    /// Gives up the connection, if there is one.
+    pub(crate) fn into_connection(self) -> Option<Connection> {
+        self.connection
+    }
+
     /// Drops the connection. The next attempt starts with another node.
     pub(crate) fn abandon(&mut self) {
         self.connection = None;

@@ -36,6 +36,15 @@ impl Failure {
         }
     }
 
+    /// Returns the message, to quote it in another one.
+    pub(crate) fn into_line(self) -> String {
+        match self {
+            Self::Usage(line) | Self::Running(line) => line,
+            Self::Removed(line) | Self::TooEarly(line, _) => line,
+            Self::OutputClosed => "the output is closed".to_owned(),
+        }
+    }
+
     /// Prints the message and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         match self {

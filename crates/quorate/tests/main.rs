@@ -1,6 +1,7 @@
 //! The crate's integration tests. They form one program, because each program costs a link.
 
 mod backup;
+mod backup_addresses;
 mod cli;
 mod clients_fred;
 mod clients_redis;

@@ -1,0 +1,126 @@
+//! Streams a snapshot from a node to an address, and then deletes the backups that have expired.
+//!
+//! The bytes are verified on their way, and the object appears only if all of them were good.
+
+use std::{
+    io::{self, Read, Write},
+    path::Path,
+    sync::mpsc::{self, Receiver, Sender},
+    time::Instant,
+};
+
+use bucket::{Address, Bucket};
+use jiff::Timestamp;
+use snapshot::{Report, SnapshotError};
+
+use super::{
+    DIFFERENT_SNAPSHOT, Offer, fetch_piece,
+    keep::Keep,
+    progress_text,
+    stored::{self, Name},
+};
+use crate::{client::Connection, failure::Failure, progress::Progress};
+
+/// Stores the offered snapshot directly below the bucket's address.
+pub(super) fn upload(
+    connection: Connection,
+    offer: Offer,
+    bucket: &Bucket,
+) -> Result<(Name, Report), Failure> {
+    let source = format!("the snapshot of {}", connection.address());
+    let (sender, copies) = mpsc::channel();
+    let pieces = Pieces {
+        connection,
+        offer,
+        offset: 0,
+        piece: io::Cursor::default(),
+        copies: sender,
+    };
+    let failed = |error: SnapshotError| match error {
+        // The node's failure, or the store's, is a whole message.
+        SnapshotError::Io { source, .. } => not_stored(source),
+        error => not_stored(error),
+    };
+    let opened = snapshot::Reader::of_stream(pieces, offer.bytes, Path::new(&source));
+    let (meta, mut reader) = opened.map_err(failed)?;
+    let name = Name::of(&meta, Timestamp::now())
+        .ok_or_else(|| not_stored(format!("{source} needs a newer quorate")))?;
+    let writer = bucket.writer(&name.to_string(), offer.bytes);
+    let mut writer = writer.map_err(not_stored)?;
+    let (started, mut progress) = (Instant::now(), Progress::new());
+    while reader.next_block().map_err(failed)?.is_some() {
+        write_copies(&copies, &mut writer)?;
+        progress.show(|| progress_text(reader.offset(), offer.bytes, started));
+    }
+    write_copies(&copies, &mut writer)?;
+    let report = reader.verify(meta, &mut |_, _| true).map_err(failed)?;
+    if Offer::of(&report) != offer {
+        return Err(not_stored(DIFFERENT_SNAPSHOT));
+    }
+    writer.finish().map_err(Failure::running)?;
+    Ok((name, report))
+}
+
+fn write_copies(copies: &Receiver<Vec<u8>>, writer: &mut impl Write) -> Result<(), Failure> {
+    let mut copies = copies.try_iter();
+    let written = copies.try_for_each(|piece| writer.write_all(&piece));
+    written.map_err(not_stored)
+}
+
+fn not_stored(problem: impl std::fmt::Display) -> Failure {
+    Failure::running(format!("no backup was stored: {problem}"))
+}
+
+/// Deletes the backups that `keep` does not need beside `new`, and returns their addresses.
+pub(super) fn delete_expired(
+    bucket: &Bucket,
+    keep: Keep,
+    new: Name,
+    new_bytes: u64,
+) -> Result<Vec<Address>, Failure> {
+    if keep == Keep::Forever {
+        return Ok(Vec::new());
+    }
+    let folder = bucket.address();
+    let failed = |problem: String| {
+        let new = folder.join(&new.to_string());
+        Failure::running(format!(
+            "{new} is stored, but older backups stay: {problem}"
+        ))
+    };
+    let names = stored::names_in(folder).map_err(|failure| failed(failure.into_line()))?;
+    if !names.contains(&(new, new_bytes)) {
+        let problem = "the store does not list it; check it with `quorate backup verify`";
+        return Err(failed(problem.to_owned()));
+    }
+    let expired = keep.expired(new, names.into_iter().map(|(name, _)| name));
+    let paths: Vec<String> = expired.iter().map(Name::to_string).collect();
+    let deleted = bucket.delete(&paths);
+    deleted.map_err(|error| failed(error.to_string()))?;
+    Ok(paths.iter().map(|path| folder.join(path)).collect())
+}
+
+/// The bytes of a node's snapshot. It sends a copy of each piece that it fetches.
+struct Pieces {
+    connection: Connection,
+    offer: Offer,
+    /// The offset of the next piece.
+    offset: u64,
+    piece: io::Cursor<Vec<u8>>,
+    copies: Sender<Vec<u8>>,
+}
+
+impl Read for Pieces {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.piece.read(buffer)?;
+        if count > 0 || buffer.is_empty() || self.offset == self.offer.bytes {
+            return Ok(count);
+        }
+        let piece = fetch_piece(&mut self.connection, self.offer, self.offset);
+        let piece = piece.map_err(|failure| io::Error::other(failure.into_line()))?;
+        self.offset += piece.len() as u64;
+        self.copies.send(piece.clone()).map_err(io::Error::other)?;
+        self.piece = io::Cursor::new(piece);
+        self.piece.read(buffer)
+    }
+}
