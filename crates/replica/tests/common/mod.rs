@@ -144,6 +144,8 @@ pub struct Node {
     /// The replica's fatal error. It fails the test unless `may_fail` is set.
     pub fatal: Option<String>,
     pub may_fail: bool,
+    /// The requests for the archive that no test has taken.
+    pub archive: Vec<archive::Request>,
     /// The requests of MIGRATE that no test has taken.
     pub migrations: Vec<replica::MigrateRequest>,
     /// Clients that the replica said may be read again.
@@ -336,6 +338,7 @@ impl World {
         node.receipt = None;
         node.pending.clear();
         node.writing = None;
+        node.archive.clear();
         node.vfs.crash(Crash::LoseUnsynced);
         node.replies.clear();
         node.full_sockets.clear();
@@ -564,6 +567,7 @@ impl World {
             replica.entries_read(now, request.request, entries.collect());
             busy = true;
         }
+        node.archive.append(&mut output.archive);
         node.migrations.append(&mut output.migrations);
         node.resumed.extend(output.resumed.drain(..));
         node.pending.extend(output.writes.drain(..));
@@ -774,6 +778,7 @@ impl Node {
             witnesses: Vec::new(),
             fatal: None,
             may_fail: false,
+            archive: Vec::new(),
             migrations: Vec::new(),
             resumed: BTreeSet::new(),
         }

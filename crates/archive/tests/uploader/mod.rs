@@ -1,0 +1,6 @@
+//! The uploader, against a map as its store.
+
+mod rig;
+mod steady;
+mod takeover;
+mod trouble;
