@@ -246,6 +246,20 @@ canaries! {
     FullStoreGrows = 76;
     /// The gateway of a full store refuses DEL.
     FullStoreRefusesDeletion = 76;
+    /// A feed gets the entries of a write that was undone.
+    UndoneWriteFed = 77;
+    /// A feed gets no entry for a key that expires.
+    ExpiryNotFed = 77;
+    /// A feed gets no entry for a key that is evicted.
+    EvictionNotFed = 77;
+    /// A flush removes the stream of a feed.
+    FlushDropsFeed = 77;
+    /// A node that loads a snapshot no longer appends to the feeds in it.
+    SnapshotForgetsFeeds = 77;
+    /// A feed marks the end of a transaction one entry early.
+    FeedEndsUnitEarly = 77;
+    /// A feed that passes MAXLEN removes one entry too many.
+    FeedTrimsTooMuch = 77;
 }
 
 #[cfg(test)]

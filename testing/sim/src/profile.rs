@@ -23,6 +23,8 @@ pub enum Profile {
     Clock,
     /// Clients.
     Client,
+    /// The faults of [`Profile::Default`], and change feeds in every run.
+    Feeds,
 }
 
 impl Profile {
@@ -36,6 +38,7 @@ impl Profile {
         Profile::Ruin,
         Profile::Clock,
         Profile::Client,
+        Profile::Feeds,
     ];
 
     /// Its name on a command line.
@@ -49,6 +52,7 @@ impl Profile {
             Profile::Ruin => "ruin",
             Profile::Clock => "clock",
             Profile::Client => "client",
+            Profile::Feeds => "feeds",
         }
     }
 
@@ -65,7 +69,7 @@ impl Profile {
         let is_client = (F::ClientDisconnect..=F::Burst).contains(&class);
         let is_members = class.is_of_members();
         match self {
-            Profile::Default => true,
+            Profile::Default | Profile::Feeds => true,
             // No removal of members is known to be safe if any number of disks may be lost.
             Profile::Ruin => !is_members && class <= F::DeadPromoted,
             Profile::Calm => false,

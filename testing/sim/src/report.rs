@@ -80,6 +80,8 @@ pub struct RunReport {
     pub changes: u64,
     /// The writes that met a limit.
     pub limits: LimitCounts,
+    /// The reads of change feeds.
+    pub feeds: FeedCounts,
     /// The failure, if any.
     pub failure: Option<Failure>,
     /// The choices that were not benign, if they were recorded.
@@ -109,6 +111,23 @@ impl LimitCounts {
         self.stopped += other.stopped;
         self.refused += other.refused;
         self.evicted += other.evicted;
+    }
+}
+
+/// The reads of change feeds that were checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FeedCounts {
+    /// Entries that followers got.
+    pub entries: u64,
+    /// Reads that showed a follower that it had fallen behind the bound.
+    pub gaps: u64,
+}
+
+impl FeedCounts {
+    /// Adds those of another run.
+    pub fn merge(&mut self, other: FeedCounts) {
+        self.entries += other.entries;
+        self.gaps += other.gaps;
     }
 }
 

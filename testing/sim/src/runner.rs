@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 use siphasher::sip::SipHasher13;
 
 use crate::judges::Violation;
-use crate::report::{Failure, FaultClass, FaultCounts, LimitCounts, RunOptions, RunReport};
+use crate::report::{
+    Failure, FaultClass, FaultCounts, FeedCounts, LimitCounts, RunOptions, RunReport,
+};
 
 /// The property that two runs of a seed agree.
 pub const DETERMINISM: &str = "determinism";
@@ -57,6 +59,8 @@ pub struct Totals {
     pub elections: u64,
     /// The writes that met a limit.
     pub limits: LimitCounts,
+    /// The reads of change feeds.
+    pub feeds: FeedCounts,
     /// Partitions of histories whose check was given up.
     pub inconclusive: u64,
     /// Faults injected.
@@ -288,6 +292,7 @@ impl Summary {
         totals.answered += report.answered;
         totals.elections += report.elections;
         totals.limits.merge(report.limits);
+        totals.feeds.merge(report.feeds);
         totals.inconclusive += report.inconclusive;
         totals.faults.merge(&report.faults);
         totals.busy += busy;

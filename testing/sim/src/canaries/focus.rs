@@ -196,6 +196,17 @@ impl Focus {
             Canary::FullStoreGrows | Canary::FullStoreRefusesDeletion => {
                 Focus::new(20, &[Maxmemory, BusyClients]).caught_by("maxmemory")
             }
+            Canary::UndoneWriteFed => {
+                Focus::new(20, &[Feeds, FewSteps, BusyClients]).caught_by("feed")
+            }
+            Canary::EvictionNotFed => {
+                Focus::new(30, &[Feeds, Eviction, BusyClients]).caught_by("feed")
+            }
+            Canary::ExpiryNotFed | Canary::FeedEndsUnitEarly | Canary::FeedTrimsTooMuch => {
+                Focus::new(10, &[Feeds]).caught_by("feed")
+            }
+            Canary::FlushDropsFeed => Focus::new(20, &[Feeds]),
+            Canary::SnapshotForgetsFeeds => Focus::new(20, &[Feeds, ShortLogs, Every(8, F::Crash)]),
             _ => Focus::NONE,
         }
     }

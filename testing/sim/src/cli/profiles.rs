@@ -27,11 +27,11 @@ pub(crate) fn run(arguments: &ProfilesArguments) -> Exit {
     for profile in Profile::ALL {
         say!("  {:<10}{}", profile.name(), summary(*profile));
     }
-    say!("\nclasses of faults, and the profiles besides default and ruin that have them");
+    say!("\nclasses of faults, and the profiles besides default, feeds and ruin that have them");
     for class in FaultClass::ALL {
         let profiles: Vec<&str> = Profile::ALL
             .iter()
-            .filter(|profile| !matches!(profile, Profile::Default | Profile::Ruin))
+            .filter(|profile| !matches!(profile, Profile::Default | Profile::Feeds | Profile::Ruin))
             .filter(|profile| profile.allows(*class))
             .map(|profile| profile.name())
             .collect();
@@ -52,5 +52,6 @@ fn summary(profile: Profile) -> &'static str {
         }
         Profile::Clock => "clocks that drift, jump and stand still, and crashes",
         Profile::Client => "clients that leave, give up, burst; and crashes",
+        Profile::Feeds => "the faults of default, and change feeds in every run",
     }
 }

@@ -54,6 +54,11 @@ pub(crate) fn table(totals: &Totals) -> String {
         count(totals.limits.refused),
         count(totals.limits.evicted)
     );
+    let feeds = format!(
+        "{} entries read and checked, {} gaps noticed",
+        count(totals.feeds.entries),
+        count(totals.feeds.gaps)
+    );
     let faults = format!(
         "{}, of {} classes of {}",
         count(totals.faults.total()),
@@ -66,6 +71,7 @@ pub(crate) fn table(totals: &Totals) -> String {
         ("events", events),
         ("operations", operations),
         ("limits", limits),
+        ("feeds", feeds),
         ("inconclusive", count(totals.inconclusive)),
         ("elections", count(totals.elections)),
         ("time", time(totals.wall)),

@@ -6,6 +6,7 @@ mod answer;
 use raft::NodeId;
 
 use crate::clients::connection::{Connection, Expect, Pending, Requests};
+use crate::clients::feeds::{DATABASES, Follower};
 use crate::clients::optimistic::Optimistic;
 use crate::clients::workload::{DatabaseKey, Workload};
 use crate::clients::{Action, PROPERTY, Scene, Shared};
@@ -51,6 +52,8 @@ pub(crate) enum Role {
     Worker,
     /// It waits for jobs with blocking commands.
     Consumer,
+    /// It creates a change feed and follows it.
+    Follower(Follower),
     /// It only listens to channels, in RESP2, where a listener can do nothing else.
     Listener,
     /// It reads these keys once, through this node.
@@ -119,9 +122,10 @@ impl Client {
             |of: usize, bound| tape.below(Site::new(SiteKind::ClientChoice, of + index), bound);
         let is_reader = matches!(role, Role::Reader { .. });
         let character = draw(site::CHARACTER, 1 << 16);
-        let listens = !is_reader && character % 256 < workload.listener_share;
+        let is_follower = matches!(role, Role::Follower(_));
+        let listens = !is_reader && !is_follower && character % 256 < workload.listener_share;
         let resp3 = character >> 8 & 1 == 1;
-        let closed_loop = character >> 9 & 3 != 3 || matches!(role, Role::Consumer);
+        let closed_loop = character >> 9 & 3 != 3 || matches!(role, Role::Consumer) || is_follower;
         let node = match role {
             Role::Reader { node, .. } => node,
             _ => NodeId((index as u64 + draw(site::NODE, nodes as u64)) % nodes as u64 + 1),
@@ -191,6 +195,12 @@ impl Client {
         if resp3 {
             let mut requests = self.requests(shared, scene);
             requests.session(&[b"HELLO", b"3"], Expect::Hello);
+        }
+        if let Role::Follower(follower) = &mut self.role {
+            follower.reconnect();
+            let db = DATABASES[0].to_string();
+            let mut requests = self.requests(shared, scene);
+            requests.session(&[b"SELECT", db.as_bytes()], Expect::Ok);
         }
         if subscribes {
             self.subscribe(shared, scene);

@@ -56,6 +56,8 @@ pub(crate) enum Expect {
     Subscribed,
     /// 1, or the error of a script that was stopped. OK to a change of the limit.
     Script,
+    /// A reply that the client's follower of a feed checks.
+    Follower,
 }
 
 /// One connection, from its client's side.

@@ -22,6 +22,7 @@
 //! | `U`, `B`, `P`, `G` | sets for `SPOP`, bitmaps, HyperLogLogs, positions |
 //! | `k`, `b` | strings and bitmaps for writes that come near a budget: `MSET`, `SETBIT`, `DEL` |
 //! | `q`, `y`, `g` | queues for blocking commands: lists, sorted sets, streams with a group |
+//! | `feed`, `m` | change feeds, and the keys that their followers write and flush; not in the history |
 //!
 //! The same key in another database is another key: in the history, `r1` of database 9 is `r1@9`.
 //! Every value written is a *token* that no other write carries (some have a tail of `x` behind
@@ -36,6 +37,7 @@ mod client;
 mod commands;
 mod connection;
 mod dice;
+pub(crate) mod feeds;
 mod optimistic;
 pub mod replies;
 pub(crate) mod script;
@@ -54,6 +56,8 @@ use crate::judges::Violation;
 use crate::profile::Profile;
 use crate::report::{FaultClass, FaultCounts};
 use crate::tape::{Site, SiteKind, Tape};
+
+pub use self::feeds::Reading;
 
 /// The property that [`Clients::violation`] is about: every request has its reply, in order.
 pub const PROPERTY: &str = "replies";
@@ -127,6 +131,8 @@ pub(crate) struct Shared {
     burst_until_us: u64,
     /// The first protocol violation in the replies.
     violation: Option<Violation>,
+    /// The answered reads of change feeds.
+    readings: Vec<Reading>,
 }
 
 impl Shared {
@@ -152,11 +158,13 @@ impl Clients {
     }
 
     fn with_workload(workload: Workload, nodes: usize, tape: &mut Tape) -> Clients {
-        let role = |client| match client < workload.clients {
-            true => Role::Worker,
-            false => Role::Consumer,
+        let first_follower = workload.clients + workload.consumers;
+        let role = |client: usize| match client.checked_sub(first_follower) {
+            Some(number) => Role::Follower(workload.feeds.follower(number)),
+            None if client < workload.clients => Role::Worker,
+            None => Role::Consumer,
         };
-        let clients = (0..workload.clients + workload.consumers)
+        let clients = (0..first_follower + workload.feeds.followers)
             .map(|client| Client::new(client, role(client), nodes, tape, &workload))
             .collect();
         Clients {
@@ -168,6 +176,7 @@ impl Clients {
                 open: 0,
                 burst_until_us: 0,
                 violation: None,
+                readings: Vec::new(),
             },
         }
     }
@@ -286,6 +295,11 @@ impl Clients {
     /// does not fit its command.
     pub fn violation(&self) -> Option<Violation> {
         self.shared.violation.clone()
+    }
+
+    /// Returns the answered reads of change feeds.
+    pub fn readings(&self) -> &[Reading] {
+        &self.shared.readings
     }
 
     /// Load is multiplied for a while: all clients act sooner.

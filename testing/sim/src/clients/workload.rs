@@ -6,6 +6,7 @@ use std::io::Write as _;
 
 use crate::clients::commands::{Command, Limits, channel, words};
 use crate::clients::dice::Dice;
+use crate::clients::feeds::Feeds;
 use crate::history::{Operation, Outcome};
 use crate::judges::model::typed::flatten;
 use crate::profile::Profile;
@@ -18,6 +19,8 @@ const SWARM_FIRST: usize = 128;
 const SWARM_TYPES: usize = 192;
 /// The site of `Swarm` for the choice of limits.
 const SWARM_LIMITS: usize = 193;
+/// The site of `Swarm` for the choice of change feeds.
+const SWARM_FEEDS: usize = 223;
 /// Tokens that a key of the kind `a` or `l` gets before another takes its place.
 const APPENDS_MAX: u16 = 48;
 
@@ -182,6 +185,8 @@ pub(crate) struct Workload {
     pub(crate) types: Vec<u8>,
     /// The limits that clients set.
     pub(crate) limits: Limits,
+    /// The change feeds that further clients create and follow.
+    pub(crate) feeds: Feeds,
     /// The cursor that the last scan of each key returned.
     pub(super) cursors: BTreeMap<String, String>,
     /// The ids that consumers got from each stream and nobody has acknowledged.
@@ -196,6 +201,7 @@ impl Workload {
         let mut workload = Workload::draw_strings(profile, tape);
         workload.draw_types(tape);
         workload.draw_limits(tape);
+        workload.draw_feeds(profile, tape);
         workload
     }
 
@@ -241,6 +247,14 @@ impl Workload {
         self.weights[Family::Costly as usize] = dice.between(2, 4);
         if self.limits.evicts {
             self.weights[Family::Expiry as usize] += 4;
+        }
+    }
+
+    fn draw_feeds(&mut self, profile: Profile, tape: &mut Tape) {
+        let choice = tape.below(Site::new(SiteKind::Swarm, SWARM_FEEDS), 1 << 48);
+        let mut dice = Dice::new(choice);
+        if (choice != 0 && dice.percent(25)) || profile == Profile::Feeds {
+            self.feeds = Feeds::draw(&mut dice, self.limits);
         }
     }
 
@@ -312,6 +326,7 @@ impl Workload {
             queues: &[],
             types: Vec::new(),
             limits: Limits::default(),
+            feeds: Feeds::default(),
             cursors: BTreeMap::new(),
             unacknowledged: BTreeMap::new(),
             append_keys: BTreeMap::new(),

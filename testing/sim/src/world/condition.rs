@@ -49,6 +49,8 @@ pub enum Condition {
     Maxmemory,
     /// Clients also set `maxmemory-policy`.
     Eviction,
+    /// Clients create and follow change feeds.
+    Feeds,
 }
 
 /// Returns true if the run of this seed meets all conditions.
@@ -84,5 +86,6 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Condition::FewBytes => workload.limits.bytes,
         Condition::Maxmemory => workload.limits.memory,
         Condition::Eviction => workload.limits.evicts,
+        Condition::Feeds => workload.feeds.followers > 0,
     })
 }

@@ -380,9 +380,11 @@ impl World {
     fn history_verdict(&mut self) -> Result<(), Violation> {
         let applied = self.outcomes.agreed()?;
         judges::queues::check(&self.history)?;
+        let (history, readings) = (&mut self.history, self.clients.readings());
         let stats =
-            judges::witness::check(&mut self.history, &self.shadow, applied, &self.excuses)?;
+            judges::witness::check(history, readings, &self.shadow, applied, &self.excuses)?;
         self.report.limits = stats.limits;
+        self.report.feeds = stats.feeds;
         judges::deliveries::check(&self.history)?;
         judges::list_append::check(&self.history)?;
         let limits = Limits {

@@ -106,6 +106,9 @@ impl Client {
             process,
             node: self.node.0,
         };
+        if let Role::Follower(follower) = &mut self.role {
+            return follower.act(dice, &mut self.tokens, &mut requests);
+        }
         for _ in 0..depth {
             if matches!(self.role, Role::Consumer) {
                 workload.consume(dice, &mut tokens, &mut requests);

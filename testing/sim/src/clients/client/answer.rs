@@ -2,7 +2,7 @@
 
 use resp::Value;
 
-use crate::clients::client::Client;
+use crate::clients::client::{Client, Role};
 use crate::clients::connection::{Expect, Pending};
 use crate::clients::replies::{
     ErrorKind, command_outcome, error_kind, exec_outcome, is_out_of_memory, is_stopped,
@@ -35,6 +35,14 @@ impl Client {
             && says_no(text)
         {
             self.subscribe_again(shared, scene);
+            return Ok(());
+        }
+        let process = self.process();
+        if let (Expect::Follower, Role::Follower(follower)) = (pending.expect, &mut self.role) {
+            shared
+                .readings
+                .extend(follower.hear(value, process, position)?);
+            self.connection.pending.pop_front();
             return Ok(());
         }
         let outcome = self.outcome(pending, value)?;

@@ -62,6 +62,12 @@ impl Stream {
         self.entries.len()
     }
 
+    /// Returns the id, the fields and the values of each entry.
+    pub(crate) fn entries(&self) -> Vec<Vec<Vec<u8>>> {
+        let texts = |it| Reply::List(entry(it)).texts().map(Vec::from).collect();
+        self.entries.iter().map(texts).collect()
+    }
+
     /// Returns bounds for its size. Entries may share the names of their fields.
     pub(super) fn size(&self) -> Size {
         let fields = || self.entries.values().flatten();

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::judges::model::integer;
 use crate::judges::model::size::{OPAQUE_BYTES_MAX, Size};
-use crate::judges::witness::keyspace::{Call, Keyspace};
+use crate::judges::witness::keyspace::{Call, Keyspace, Kind};
 use crate::judges::witness::ledger::Record;
 
 /// The name of the property.
@@ -23,6 +23,12 @@ const ARGUMENT: Cost = Cost {
 const SCRIPT_CALL: Cost = Cost {
     steps: 150,
     bytes: 512,
+};
+
+/// More than an entry of a feed costs, apart from its value.
+const FEED_ENTRY: Cost = Cost {
+    steps: 100,
+    bytes: 400,
 };
 
 /// More than the steps of visiting an element, and of a turn of a script's loop.
@@ -70,10 +76,12 @@ impl Budget {
     }
 
     /// Returns true if these calls may exceed the budget. `turns` is set if a script makes them.
+    /// `feeds` has the VALUES of each feed.
     pub(super) fn may_stop<'a>(
         &self,
         calls: impl IntoIterator<Item = &'a Call<'a>>,
         turns: Option<u64>,
+        feeds: &[u64],
         model: &Keyspace,
     ) -> bool {
         let overhead = turns.map_or(Cost::default(), |_| SCRIPT_CALL);
@@ -85,6 +93,12 @@ impl Budget {
             steps += overhead.steps + words * ARGUMENT.steps;
             steps += keys.elements * ELEMENT_STEPS + touched / BYTES_PER_STEP;
             bytes += overhead.bytes + words * ARGUMENT.bytes + 2 * touched;
+            for values_bytes in feeds.iter().filter(|_| call.kind == Kind::Write) {
+                // A write has at most one event for each of its words.
+                let value_bytes = touched.min(*values_bytes);
+                steps += words * (FEED_ENTRY.steps + value_bytes);
+                bytes += words * (FEED_ENTRY.bytes + 2 * value_bytes);
+            }
         }
         steps > self.steps_max(turns) || bytes > self.bytes
     }

@@ -12,6 +12,9 @@ use crate::judges::Violation;
 use crate::judges::witness::keyspace::{Call, Kind};
 use crate::judges::witness::violation;
 
+/// An event of a key in a database.
+pub(super) type Event<'a> = (KeyEvent, u8, &'a [u8]);
+
 /// A committed entry, before it is read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Raw<'a> {
@@ -39,6 +42,8 @@ pub(super) struct Entry<'a> {
     pub(super) records: Vec<Record<'a>>,
     /// The keys that were evicted before the records, with their databases.
     pub(super) evicted: Vec<(u8, &'a [u8])>,
+    /// The other key events before the records.
+    pub(super) events: Vec<Event<'a>>,
 }
 
 /// One write or transaction that takes effect.
@@ -65,10 +70,16 @@ pub(super) struct Report<'a> {
     pub(super) data_bytes: Option<u64>,
     /// The number of writes that did not begin, if the record was stopped.
     pub(super) skipped: Option<u32>,
-    /// True if the record, or a wait that it served, caused a key event.
-    pub(super) has_events: bool,
+    /// The key events of the record and of the waits that it served.
+    pub(super) events: Vec<Event<'a>>,
     /// The keys that were evicted after it, with their databases.
     pub(super) evicted: Vec<(u8, &'a [u8])>,
+}
+
+impl Report<'_> {
+    pub(super) fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
 }
 
 /// Each gateway's last effective batch. The checker deduplicates batches independently.
@@ -104,6 +115,7 @@ pub(super) fn read<'a>(
             incarnation: 0,
             records: Vec::new(),
             evicted: Vec::new(),
+            events: Vec::new(),
         };
         if raw.is_batch {
             let batch = Batch::decode(raw.payload).map_err(|error| {
@@ -140,10 +152,10 @@ impl<'a> Entry<'a> {
                 }
                 Applied::Stopped { skipped } => report.skipped = Some(skipped),
                 Applied::Event(KeyEvent::Evicted, db, ref key) => report.evicted.push((db, key)),
-                Applied::Event(..) => report.has_events = true,
+                Applied::Event(event, db, ref key) => report.events.push((event, db, key)),
             }
         }
-        self.evicted = before.evicted;
+        (self.evicted, self.events) = (before.evicted, before.events);
     }
 }
 

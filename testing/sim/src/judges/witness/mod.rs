@@ -18,12 +18,14 @@
 //! | a write far below its budget runs, one far above it is stopped, and a stopped one has no effect | `budget`, `replay` |
 //! | a full store refuses growth and nothing else; the count and the evictions fit the model | `memory`, `replay` |
 //! | a scan misses no member that stays | `scans` |
+//! | a follower of a feed gets each change once and in order, with the model's value; it misses only what the bound has removed | `feeds` |
 //! | listeners hear every message of the log, in its order | `deliveries` |
 //! | acknowledged: in the log, at its place; failed: not in it; unknown: at most once; no increment lost or doubled | `presence`, `replay` |
 
 mod budget;
 mod deliveries;
 mod excuses;
+mod feeds;
 mod keyspace;
 mod ledger;
 mod memory;
@@ -42,10 +44,12 @@ use std::collections::BTreeMap;
 use raft::{EntryKind, LogIndex, NodeId};
 use replica::Applied;
 
+use crate::clients::Reading;
 use crate::history::{History, Position};
+use crate::judges::witness::feeds::Feeds;
 use crate::judges::witness::ledger::Raw;
 use crate::judges::{Shadow, Violation};
-use crate::report::LimitCounts;
+use crate::report::{FeedCounts, LimitCounts};
 
 pub use self::excuses::Excuses;
 
@@ -64,6 +68,8 @@ pub struct WitnessStats {
     pub deliveries: u64,
     /// The writes that met a limit.
     pub limits: LimitCounts,
+    /// The reads of change feeds.
+    pub feeds: FeedCounts,
 }
 
 /// Checks a history against the log that was committed. Notes in it where operations of unknown outcome took effect.
@@ -72,6 +78,7 @@ pub struct WitnessStats {
 /// If a property is broken.
 pub fn check(
     history: &mut History,
+    readings: &[Reading],
     shadow: &Shadow,
     applied: &BTreeMap<LogIndex, Vec<Applied>>,
     excuses: &Excuses,
@@ -84,11 +91,15 @@ pub fn check(
         applied: applied.get(&LogIndex(index)).map_or(&[], Vec::as_slice),
     });
     let skipped = |node, index| shadow.has_skipped(node, LogIndex(index));
-    let Checked { stats, found } = check_log(history, log, &skipped, excuses)?;
-    for (op, position) in found {
+    let checked = check_log(history, log, &skipped, excuses)?;
+    let feeds = checked.feeds.check(readings)?;
+    for (op, position) in checked.found {
         history.operations[op].position = Some(position);
     }
-    Ok(stats)
+    Ok(WitnessStats {
+        feeds,
+        ..checked.stats
+    })
 }
 
 /// The result of a check in which no property broke.
@@ -97,6 +108,7 @@ struct Checked {
     stats: WitnessStats,
     /// Operations of unknown outcome that took effect, by number, and where.
     found: Vec<(usize, Position)>,
+    feeds: Feeds,
 }
 
 fn check_log<'a>(
@@ -119,7 +131,11 @@ fn check_log<'a>(
     replayed.waits.nothing_lost(&asked, &entries, skipped)?;
     replayed.waits.unsent_pops_returned(excuses)?;
     stats.deliveries = deliveries::check(history, &replayed.published)?;
-    Ok(Checked { stats, found })
+    Ok(Checked {
+        stats,
+        found,
+        feeds: replayed.feeds,
+    })
 }
 
 fn violation(property: &'static str, detail: String) -> Violation {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kv::KeyEvent;
 use raft::NodeId;
 
 use crate::clients::replies::is_stopped;
@@ -12,6 +13,7 @@ use crate::judges::model::integer;
 use crate::judges::model::size::Size;
 use crate::judges::witness::budget::{self, Budget};
 use crate::judges::witness::deliveries::Published;
+use crate::judges::witness::feeds::Feeds;
 use crate::judges::witness::keyspace::{Call, Clock, Expected, Keyspace, Kind, show};
 use crate::judges::witness::ledger::{Entry, Record};
 use crate::judges::witness::memory::{self, Memory};
@@ -31,6 +33,8 @@ pub(super) struct Replayed<'a> {
     pub(super) waits: Waits<'a>,
     /// The memory limits.
     pub(super) memory: Memory<'a>,
+    /// The change feeds.
+    pub(super) feeds: Feeds,
 }
 
 /// Replays all of the log. `asked` is in the order of the history.
@@ -94,10 +98,7 @@ struct Replay<'a, 'b> {
 
 impl<'a, 'b> Replay<'a, 'b> {
     fn entry(&mut self, index: u64, entry: &Entry<'a>) -> Result<(), Violation> {
-        self.model.begin_entry(index, entry.time_ms);
-        self.found.memory.begin_entry();
-        self.evict(index, &entry.evicted)?;
-        self.found.waits.begin_entry(index, entry, &mut self.model);
+        self.begin_entry(index, entry)?;
         self.stats.replayed_entries += 1;
         let moment = |order, is_write| Moment {
             index,
@@ -108,9 +109,12 @@ impl<'a, 'b> Replay<'a, 'b> {
             self.stats.replayed_records += 1;
             self.reads(moment(order, false), entry)?;
             self.write(moment(order, true), record, entry)?;
+            self.model.end_commands();
             self.found.waits.serve(&mut self.model);
+            self.found.feeds.record(index, record, &mut self.model)?;
             self.evict(index, &record.report.evicted)?;
-            if record.report.has_events
+            self.found.feeds.note_moment(index, order + 1);
+            if record.report.has_events()
                 && record.note.is_none()
                 && self.found.memory.must_evict(&self.model)
             {
@@ -139,6 +143,20 @@ impl<'a, 'b> Replay<'a, 'b> {
         }
     }
 
+    /// Replays the steps before an entry's records: expiries, evictions, and waits that end.
+    fn begin_entry(&mut self, index: u64, entry: &Entry<'a>) -> Result<(), Violation> {
+        let events = entry.events.iter().copied();
+        let (expiries, others): (Vec<_>, Vec<_>) = events.partition(|it| it.0 == KeyEvent::Expired);
+        self.model.begin_entry(index, entry.time_ms);
+        self.found.feeds.append(index, &expiries, &mut self.model)?;
+        self.found.memory.begin_entry();
+        self.evict(index, &entry.evicted)?;
+        self.found.waits.begin_entry(index, entry, &mut self.model);
+        self.found.feeds.append(index, &others, &mut self.model)?;
+        self.found.feeds.note_moment(index, 0);
+        Ok(())
+    }
+
     /// Replays one record.
     fn write(
         &mut self,
@@ -159,7 +177,7 @@ impl<'a, 'b> Replay<'a, 'b> {
             is_logged_as(this, record)?;
         }
         let told = this.map_or(Told::Nothing, Asked::told);
-        let has_run = record.report.has_events || matches!(told, Told::Replies(_));
+        let has_run = record.report.has_events() || matches!(told, Told::Replies(_));
         let limited = self.limited(moment, record, has_run)?;
         let has_failed = matches!(told, Told::Stopped | Told::OutOfMemory);
         if let Some(this) = this.filter(|_| limited.map_or(has_failed, |it| it != told)) {
@@ -219,12 +237,11 @@ impl<'a, 'b> Replay<'a, 'b> {
         let (error, property, begun) = match report.skipped {
             Some(skipped) => {
                 let calls = record.calls.iter().chain(&record.script_reads);
-                // The model does not run a script that is no operation.
-                let is_opaque = record.calls.iter().any(|call| call.name == "EVAL");
-                if !is_opaque
-                    && !self
-                        .budget
-                        .may_stop(calls, record.script_turns, &self.model)
+                // The model does not run a script that is no operation, or a command on a feed.
+                let is_opaque = |call: &Call<'_>| call.name == "EVAL" || call.is_of_feeds();
+                let (turns, feeds) = (record.script_turns, self.found.feeds.values_bytes());
+                if !record.calls.iter().any(is_opaque)
+                    && !self.budget.may_stop(calls, turns, &feeds, &self.model)
                 {
                     return wrong(budget::PROPERTY, "was stopped far below its budget");
                 }
@@ -239,7 +256,7 @@ impl<'a, 'b> Replay<'a, 'b> {
             }
             None => return Ok(None),
         };
-        if report.has_events {
+        if report.has_events() {
             return wrong(
                 property,
                 &format!("caused key events, by the log it is {error:?}"),
@@ -293,6 +310,8 @@ impl<'a, 'b> Replay<'a, 'b> {
                 return Err(violation(memory::PROPERTY, detail));
             }
             self.model.evict(db, key);
+            let event = (KeyEvent::Evicted, db, key);
+            self.found.feeds.append(index, &[event], &mut self.model)?;
             self.stats.limits.evicted += 1;
         }
         Ok(())
@@ -300,7 +319,8 @@ impl<'a, 'b> Replay<'a, 'b> {
 
     fn size(&self) -> Option<Size> {
         let waits = self.found.waits.stored_count();
-        self.found.memory.size(&self.model, waits)
+        let size = self.found.memory.size(&self.model, waits)?;
+        Some(size + self.found.feeds.size())
     }
 
     fn run(&mut self, call: &Call<'_>, clock: Clock, told: Option<&Reply>) -> Option<Expected> {
@@ -365,7 +385,7 @@ impl<'a, 'b> Replay<'a, 'b> {
     /// has a budget of its own, and takes few elements.
     fn may_stop_reads(&self, this: &Asked<'_>) -> bool {
         let reads = this.calls.iter().filter(|call| call.kind == Kind::Read);
-        self.budget.may_stop(reads, None, &self.model)
+        self.budget.may_stop(reads, None, &[], &self.model)
     }
 
     /// Runs a record, and checks it against its operation.

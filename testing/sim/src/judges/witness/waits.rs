@@ -109,6 +109,7 @@ impl<'a> Waits<'a> {
             let mut waiting = self.open.iter_mut().filter(|(_, wait)| wait.is_waiting());
             let served = waiting.find_map(|(id, wait)| {
                 wait.reply = keyspace.take(wait.call.db, &wait.command);
+                keyspace.end_wait();
                 (!wait.is_waiting()).then(|| (*id, wait.has_parcel() && !keyspace.skips_claims))
             });
             match served {
@@ -367,6 +368,7 @@ impl Wait<'_> {
         if let Some((key, push)) = self.command.undo(&reply) {
             keyspace.apply_typed(db, &key, push);
         }
+        keyspace.end_wait();
     }
 
     /// Returns true if a note's record holds this wait's command and its first element, each word behind its length.

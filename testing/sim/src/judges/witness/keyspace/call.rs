@@ -2,8 +2,10 @@
 
 use replica::inspect::LoggedCommand;
 
-use crate::judges::model::blocking;
+use crate::clients::feeds::{DATABASES, PREFIX};
 use crate::judges::model::typed::Typed;
+use crate::judges::model::{blocking, integer};
+use crate::judges::witness::keyspace::Flush;
 
 /// The kind of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +30,7 @@ enum Keys {
     Pairs,
 }
 
-const COMMANDS: [(&str, Kind, Keys); 29] = [
+const COMMANDS: [(&str, Kind, Keys); 31] = [
     ("GET", Kind::Read, Keys::First),
     ("SET", Kind::Write, Keys::First),
     ("INCR", Kind::Write, Keys::First),
@@ -55,6 +57,8 @@ const COMMANDS: [(&str, Kind, Keys); 29] = [
     ("SETEX", Kind::Write, Keys::First),
     ("PSETEX", Kind::Write, Keys::First),
     ("UNLINK", Kind::Write, Keys::All),
+    ("FLUSHDB", Kind::Write, Keys::All),
+    ("SWAPDB", Kind::Write, Keys::All),
     ("EVAL", Kind::Write, Keys::None),
     ("QUORATE", Kind::Write, Keys::None),
     ("WATCH", Kind::Watch, Keys::First),
@@ -78,6 +82,26 @@ impl<'a> Call<'a> {
     /// commands when the log is read; the others leave the keys of operations as they were.
     pub(in crate::judges::witness) fn is_of_scripts(&self) -> bool {
         matches!(self.name, "EVAL" | "QUORATE")
+    }
+
+    /// Returns true for a command of a feed's follower. It is no operation.
+    pub(in crate::judges::witness) fn is_of_followers(&self) -> bool {
+        DATABASES.contains(&self.db)
+    }
+
+    /// Returns true if it names a feed.
+    pub(in crate::judges::witness) fn is_of_feeds(&self) -> bool {
+        self.args.iter().any(|it| it.starts_with(PREFIX.as_bytes()))
+    }
+
+    /// Returns its effect if it is FLUSHDB or SWAPDB.
+    pub(in crate::judges::witness) fn flush(&self) -> Option<Flush> {
+        let db = |text| u8::try_from(integer(text)?).ok();
+        match (self.name, &self.args[..]) {
+            ("FLUSHDB", []) => Some(Flush::Database(self.db)),
+            ("SWAPDB", [one, other]) => Some(Flush::Swap(db(one)?, db(other)?)),
+            _ => None,
+        }
     }
 
     /// A command of a history, which names a key `k` of database 9 `k@9`.

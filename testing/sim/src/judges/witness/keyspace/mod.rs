@@ -1,19 +1,23 @@
 //! All keys at one point of the log. The judges' model executes the commands; this module adds times and versions.
 
 mod call;
+mod changes;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use crate::clients::feeds::PREFIX;
 use crate::history::Reply;
 use crate::judges::model::blocking::Blocking;
 use crate::judges::model::size::Size;
 use crate::judges::model::typed::{Collection, Typed, flatten};
 use crate::judges::model::{self, Contents, Expect, Step, integer, parse};
+use crate::judges::witness::keyspace::changes::Changes;
 
 pub(super) use crate::judges::witness::keyspace::call::{Call, Kind};
+pub(super) use crate::judges::witness::keyspace::changes::{Flush, Image, Name, Unit, Value};
 
 /// Bits of a version that count the writes of an entry: what WATCH remembers is part of the log, so
 /// the model has to make the same numbers.
@@ -97,6 +101,8 @@ pub(super) struct Keyspace {
     operation: u64,
     /// True while `confirm-blocking-pops` is `no`.
     pub(super) skips_claims: bool,
+    /// `None` until the log has created a feed.
+    changes: Option<Changes>,
 }
 
 /// A key's value.
@@ -112,6 +118,7 @@ impl Keyspace {
     pub(super) fn begin_entry(&mut self, index: u64, time_ms: u64) {
         self.index = index;
         self.operation = 0;
+        self.note_expiries(time_ms);
         self.time_ms = self.time_ms.max(time_ms);
     }
 
@@ -158,6 +165,14 @@ impl Keyspace {
             let fitting = told.filter(|told| flatten(told) == reply);
             return Some(Expected::Exactly(fitting.cloned().unwrap_or(reply)));
         }
+        if let Some(flush) = call.flush() {
+            self.flush(flush);
+            return Some(Expected::Exactly(Reply::Text(b"OK".to_vec())));
+        }
+        // The judge of feeds checks their replies.
+        if call.is_of_feeds() {
+            return Some(Expected::Between(0, i64::MAX));
+        }
         let lifetime_ms = lifetime_ms(call);
         let name = match call.name {
             "MSETNX"
@@ -203,7 +218,9 @@ impl Keyspace {
 
     /// Tries a blocking command. Returns its flat reply, which is null if there is nothing to take.
     pub(super) fn take(&mut self, db: u8, command: &Blocking<'_>) -> Reply {
-        for key in &command.keys {
+        // The model has no groups of feeds, so a wait for a feed lasts until its time-out.
+        let keys = command.keys.iter();
+        for key in keys.filter(|key| !key.starts_with(PREFIX.as_bytes())) {
             let mut items = match self.apply_typed(db, key, command.take.clone()) {
                 Reply::List(items) if !items.is_empty() => items,
                 error @ Reply::Error(_) => return error,
@@ -263,6 +280,7 @@ impl Keyspace {
 
     pub(super) fn evict(&mut self, db: u8, key: &[u8]) {
         self.databases[usize::from(db)].remove(key);
+        self.note_removal(db, key);
     }
 
     /// Returns the string that a key holds.
@@ -292,6 +310,8 @@ impl Keyspace {
         told: Option<&Reply>,
     ) -> Reply {
         let (version, time_ms) = (self.current_version(), self.time_ms);
+        let is_recorded = self.changes.is_some() && !kind.is_read();
+        let before = is_recorded.then(|| self.image(db, key));
         let item = self.databases[usize::from(db)]
             .entry(key.to_vec())
             .or_default();
@@ -308,6 +328,9 @@ impl Keyspace {
             item.version = version;
             let expires_ms = lifetime_ms.map(|ms| time_ms + ms).or(item.expires_ms);
             item.expires_ms = expires_ms.filter(|_| item.contents.may_expire);
+        }
+        if let Some(before) = before {
+            self.note_write(db, key, before);
         }
         reply
     }
