@@ -167,6 +167,18 @@ fn a_restarted_cluster_holds_its_log_until_it_has_found_its_timeline() {
 }
 
 #[test]
+fn the_log_that_was_held_before_a_restart_is_released_without_further_writes() {
+    let mut site = Site::new(World::ready_with(1, archived));
+    site.is_absent = true;
+    site.write(60);
+    site.world.crash(1);
+    site.world.start(1);
+    site.is_absent = false;
+    assert_eq!(site.catch_up().len(), 1);
+    site.run_until(|site| site.log_length(1) < 15);
+}
+
+#[test]
 fn a_follower_that_has_installed_a_snapshot_can_take_over_once_the_archive_has_passed_it() {
     let mut site = Site::new(World::ready_with(3, archived));
     let (leader, follower) = (site.world.leader(), site.world.follower());

@@ -19,7 +19,7 @@ const ARCHIVE_REPORT_LEVEL: u32 = 5;
 pub(super) struct Archiving {
     uploader: Uploader,
     log_bytes_max: u64,
-    /// True if the last compaction has kept entries only for the archive.
+    /// True if the last compaction has kept entries only for the archive. After a start, it may have.
     is_holding: bool,
 }
 
@@ -30,7 +30,7 @@ impl Archiving {
         Some(Box::new(Archiving {
             uploader: Uploader::new(archive, config.node, config.seed, now.mono_us / 1000),
             log_bytes_max: archive.log_bytes_max,
-            is_holding: false,
+            is_holding: true,
         }))
     }
 }
@@ -112,8 +112,9 @@ impl Group {
         };
         let needs = archiving.uploader.poll(&view);
         // An idle node may never take another snapshot, which would release the log too.
-        let is_past = |snapshot: Position| archiving.uploader.end() >= snapshot.index();
-        let can_release = self.consensus.disk_full || view.snapshot.is_some_and(is_past);
+        let can_release = view.snapshot.is_some_and(|snapshot| {
+            self.consensus.disk_full || archiving.uploader.end() >= snapshot.index()
+        });
         if archiving.is_holding && can_release {
             self.cut_log(self.raft.snapshot().clone());
         }
