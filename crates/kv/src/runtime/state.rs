@@ -228,6 +228,7 @@ impl State {
 
     /// Removes all keys of some databases, except the streams of feeds. A small data set is freed at once.
     pub(crate) fn flush(&mut self, databases: impl IntoIterator<Item = u8>) {
+        self.record_results_beside_feeds();
         for number in databases {
             self.waits.note_changes(number);
             let streams = self.feed_streams(number);

@@ -6,7 +6,7 @@
 use super::FEED_COMMAND;
 use crate::data::{Entry, Key};
 use crate::runtime::users::request_keys;
-use crate::runtime::{Bound, CommandSpec, State};
+use crate::runtime::{Bound, CommandSpec, Propagation, State};
 use crate::syntax::KeyFlags;
 
 /// The commands of readers. They add no entry, and leave the last id alone.
@@ -53,6 +53,13 @@ impl State {
             feed.name.escape_ascii(),
             feed.definition.database
         ))
+    }
+
+    /// Overrules the row of FLUSHALL. Its request would take the streams from a Redis replica.
+    pub(in crate::runtime) fn record_results_beside_feeds(&mut self) {
+        if !self.feeds.is_empty() {
+            self.begin_changes(Propagation::Results);
+        }
     }
 
     /// Returns the streams of the feeds in a database that is about to be flushed.
