@@ -7,6 +7,7 @@ mod determinism;
 mod dump;
 mod events;
 mod expiry;
+mod feeds;
 mod formats;
 mod functions;
 mod golden;

@@ -321,3 +321,25 @@ fn each_master_of_a_cluster_changes_only_its_slots() {
     assert_eq!(it.run("KEYS *"), "[a]");
     it.assert_equal_states();
 }
+
+#[test]
+fn a_feed_reports_the_copy_and_the_writes_of_a_source_and_keeps_its_stream() {
+    let mut it = Following::new();
+    assert_eq!(it.run("QUORATE FOLLOW a 1 0-8191 b 2 8192-16383"), "OK");
+    // The tag "a" has slot 15495, so the second source clears the slot of this stream.
+    assert_eq!(it.run("QUORATE FEED CREATE {a}"), "OK");
+    it.clear(0);
+    it.apply(0, at(1), &["SET b 1", "INCR b"]);
+    it.clear(1);
+    it.apply(1, at(1), &[]);
+    for line in ["DEL {a}", " EXTEND {a} payload"] {
+        let failure = it.failure(1, &["SET a 1", line]);
+        assert!(failure.contains("belongs to a change feed"), "{failure}");
+    }
+    let entries = it.run("XRANGE {a} - +");
+    let events = entries.split("event ").skip(1);
+    let events = events.filter_map(|rest| rest.split(' ').next());
+    assert_eq!(Vec::from_iter(events), ["flushall", "set", "incrby"]);
+    assert_eq!(entries.matches("end 1").count(), 2);
+    it.assert_equal_states();
+}

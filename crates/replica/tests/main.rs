@@ -12,6 +12,7 @@ mod copies;
 mod eviction;
 mod exactly_once;
 mod feature_levels;
+mod feeds;
 mod following;
 mod jobs;
 mod long_scripts;

@@ -1,6 +1,7 @@
 //! The changes that a store records for replicas that run Redis.
 
 mod examples;
+mod feeds;
 mod generator;
 mod nodes;
 mod picture;

@@ -151,7 +151,7 @@ impl Mirror {
         let mut is_in_transaction = false;
         for args in commands.iter().map(args_of) {
             match args[0] {
-                b"SELECT" => self.replica.database = args[1][0] - b'0',
+                b"SELECT" => self.replica.database = show(&args[1..]).parse().expect("a number"),
                 b"MULTI" => assert!(!std::mem::replace(&mut is_in_transaction, true)),
                 b"EXEC" => assert!(std::mem::take(&mut is_in_transaction)),
                 _ => self.execute(&args),
