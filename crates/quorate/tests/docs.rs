@@ -313,6 +313,10 @@ impl Terminal<'_> {
                 self.enter(line);
             }
             self.await_servers();
+        } else if language == "python" {
+            // The manual has one such block, and `tests/apps/run --mirror` runs it.
+            assert!(lines.contains(&"import sqlite3"), "no test runs {lines:?}");
+            assert!(read(".ci/run").contains("tests/apps/run --mirror"));
         } else if lines.first().is_some_and(|line| line.starts_with("> ")) {
             self.replay(lines);
         } else {
