@@ -63,6 +63,7 @@ fn writer(kind: Kind) -> Writer {
     match kind {
         // A later field may have an expiry.
         Kind::Hash => Writer::hash_with_times(0),
+        Kind::Stream => Writer::stream_with_active_times(),
         _ => Writer::new(kind),
     }
 }

@@ -1,4 +1,4 @@
-//! Writes streams, in the layout of Redis 7.0.
+//! Writes streams, in the layout of Redis 7.0 or 7.2.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +13,8 @@ const NODE_ENTRIES_MAX: i64 = 100;
 /// The parts of a stream that are not written yet.
 #[derive(Debug, Default)]
 pub(crate) struct StreamWriter {
+    /// True for the layout of Redis 7.2, which has the time of each consumer's last delivery.
+    has_active_times: bool,
     node: Option<Node>,
     node_count: u32,
     length: u64,
@@ -41,6 +43,17 @@ struct Group {
 }
 
 impl StreamWriter {
+    pub(crate) fn with_active_times() -> Self {
+        StreamWriter {
+            has_active_times: true,
+            ..StreamWriter::default()
+        }
+    }
+
+    pub(crate) fn has_active_times(&self) -> bool {
+        self.has_active_times
+    }
+
     pub(crate) fn push(&mut self, element: Element<'_>, out: &mut Vec<u8>) {
         match element {
             Element::Entry { id, fields } => self.entry(id, fields, out),
@@ -59,11 +72,20 @@ impl StreamWriter {
                     *count += 1;
                 }
             }
-            Element::Consumer { name, seen_ms, .. } => {
+            Element::Consumer {
+                name,
+                seen_ms,
+                active_ms,
+                ..
+            } => {
                 if let Some(group) = &mut self.group {
                     group.end_consumer();
                     push_text(name, &mut group.consumers);
                     group.consumers.extend(seen_ms.to_le_bytes());
+                    if self.has_active_times {
+                        let active_ms = active_ms.unwrap_or(u64::MAX);
+                        group.consumers.extend(active_ms.to_le_bytes());
+                    }
                     group.own = Some((push_count(&mut group.consumers), 0));
                     group.consumer_count += 1;
                 }

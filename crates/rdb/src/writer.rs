@@ -7,6 +7,8 @@ use crate::stream_writer::StreamWriter;
 
 /// The version of the format that Redis 7.0 writes.
 pub(crate) const VERSION: u16 = 10;
+/// The first version in which a consumer has the time of its last delivery.
+const VERSION_WITH_ACTIVE_TIMES: u16 = 11;
 /// The first version in which fields of a hash may expire.
 const VERSION_WITH_TIMES: u16 = 12;
 
@@ -57,6 +59,18 @@ impl Writer {
             first_time_ms: Some(first_time_ms),
             out,
             ..Writer::new(Kind::Hash)
+        }
+    }
+
+    /// Begins a stream whose consumers keep the time of their last delivery. Redis 7.2 reads it.
+    #[must_use]
+    pub fn stream_with_active_times() -> Writer {
+        let mut out = vec![21];
+        push_count(&mut out);
+        Writer {
+            out,
+            stream: Some(StreamWriter::with_active_times()),
+            ..Writer::new(Kind::Stream)
         }
     }
 
@@ -126,16 +140,17 @@ impl Writer {
             Some(_) => 9,
             None => 1,
         };
+        let version = match (self.first_time_ms, &self.stream) {
+            (Some(_), _) => VERSION_WITH_TIMES,
+            (_, Some(stream)) if stream.has_active_times() => VERSION_WITH_ACTIVE_TIMES,
+            _ => VERSION,
+        };
         if let Some(stream) = self.stream {
             self.count = stream.finish(&mut self.out);
         }
         if self.kind != Kind::String {
             set_count(count_at, self.count, &mut self.out);
         }
-        let version = match self.first_time_ms {
-            Some(_) => VERSION_WITH_TIMES,
-            None => VERSION,
-        };
         self.out.extend(version.to_le_bytes());
         self.out
     }
