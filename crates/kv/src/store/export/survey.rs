@@ -7,6 +7,7 @@ use rdb::Target;
 use super::Contents;
 use crate::data::{Entry, Stream, Value};
 use crate::store::snapshot::{BlockKeys, Frozen};
+use crate::syntax::glob;
 use crate::system::scripts::source_in;
 use crate::system::{DATABASE_COUNT, Parcel, Record, SYSTEM_DATABASE, tables};
 
@@ -15,6 +16,8 @@ use crate::system::{DATABASE_COUNT, Parcel, Record, SYSTEM_DATABASE, tables};
 pub struct Survey {
     contents: Contents,
     time_ms: u64,
+    /// The file holds only keys that match one of these, if there are any.
+    patterns: Vec<Vec<u8>>,
     counts: [Counts; DATABASE_COUNT as usize],
     /// The source of each library, by name.
     libraries: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -45,6 +48,7 @@ impl Survey {
         Survey {
             contents,
             time_ms,
+            patterns: Vec::new(),
             counts: Default::default(),
             libraries: BTreeMap::new(),
             parcels: BTreeMap::new(),
@@ -56,10 +60,21 @@ impl Survey {
     /// Surveys a whole state.
     pub fn of(contents: Contents, frozen: &Frozen) -> Self {
         let mut survey = Survey::new(contents, frozen.time_ms());
-        for (database, entry) in frozen.entries() {
-            survey.add(database, entry);
-        }
+        survey.add_frozen(frozen);
         survey
+    }
+
+    /// Leaves out the keys that match none of these patterns, unless there is no pattern. Call it
+    /// before any key is added.
+    pub fn matching(self, patterns: Vec<Vec<u8>>) -> Self {
+        Survey { patterns, ..self }
+    }
+
+    /// Adds the keys of a state.
+    pub fn add_frozen(&mut self, frozen: &Frozen) {
+        for (database, entry) in frozen.entries() {
+            self.add(database, entry);
+        }
     }
 
     /// Adds the keys of a snapshot's block.
@@ -89,6 +104,15 @@ impl Survey {
         affected.filter(|_| !target.has_active_times())
     }
 
+    /// Returns the databases of the file, each with its number of keys. A key whose only elements are
+    /// set aside is not counted.
+    pub fn key_counts(&self) -> BTreeMap<u8, u64> {
+        let of_parcels = self.parcels().map(|(database, ..)| (database, 0));
+        let counts = (0..).zip(self.counts.iter().map(|counts| counts.keys));
+        let counts = counts.filter(|(_, keys)| *keys > 0);
+        of_parcels.chain(counts).collect()
+    }
+
     /// Returns the sources of the libraries.
     pub fn libraries(&self) -> impl ExactSizeIterator<Item = &[u8]> {
         self.libraries.values().map(Vec::as_slice)
@@ -98,11 +122,12 @@ impl Survey {
     /// which restores the order of the elements. A moved element is in its destination already.
     pub(super) fn parcels(&self) -> impl Iterator<Item = (u8, &[u8], &Parcel)> {
         let parcels = self.parcels.values().rev();
-        parcels.filter_map(|(database, parcel)| match parcel {
+        let parcels = parcels.filter_map(|(database, parcel)| match parcel {
             Parcel::List(popped) => Some((*database, &popped.key[..], parcel)),
             Parcel::SortedSet(popped) => Some((*database, &popped.key[..], parcel)),
             Parcel::Moved(_) => None,
-        })
+        });
+        parcels.filter(|(_, key, _)| self.selects(key))
     }
 
     /// Returns true if an entry becomes a key of the file.
@@ -111,7 +136,7 @@ impl Survey {
             true => entry.is_expired(self.time_ms),
             false => entry.value.is_expired(self.time_ms),
         };
-        self.contents.has_keys && database < DATABASE_COUNT && !is_gone
+        self.contents.has_keys && database < DATABASE_COUNT && !is_gone && self.selects(&entry.key)
     }
 
     pub(super) fn counts(&self, database: u8) -> Counts {
@@ -124,6 +149,10 @@ impl Survey {
 
     pub(super) fn time_ms(&self) -> u64 {
         self.time_ms
+    }
+
+    fn selects(&self, key: &[u8]) -> bool {
+        self.patterns.is_empty() || self.patterns.iter().any(|it| glob::matches(it, key))
     }
 
     fn add(&mut self, database: u8, entry: &Entry) {
