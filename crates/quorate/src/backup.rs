@@ -135,7 +135,7 @@ pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
 }
 
 /// Returns the address, if `place` has a scheme.
-fn address_in(place: &Path) -> Result<Option<Address>, Failure> {
+pub(crate) fn address_in(place: &Path) -> Result<Option<Address>, Failure> {
     let Some(text) = place.to_str().filter(|_| !place.exists()) else {
         return Ok(None);
     };

@@ -1,5 +1,5 @@
-//! `quorate import`: copies keys, function libraries and users from Redis's files or from a
-//! running Redis.
+//! `quorate import`: copies keys, function libraries and users from Redis's files, from a running
+//! Redis, or from a backup or archive of Quorate.
 //!
 //! An import loses nothing in silence. The [`tally`] learns of everything that is left out, and of
 //! writes to the source, and both make the exit code 1 unless a flag allows them.
@@ -9,6 +9,8 @@ mod files;
 mod follow;
 mod live;
 mod record;
+mod saved;
+mod selection;
 mod tally;
 mod target;
 mod upload;
@@ -16,7 +18,8 @@ pub(crate) mod url;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
+    ffi::OsString,
+    path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, Instant},
 };
@@ -26,16 +29,22 @@ use clap::Args;
 use self::{
     files::Files,
     live::Masters,
+    selection::Selection,
     tally::Tally,
     target::{Existing, Target, run_id},
     url::RedisUrl,
 };
 use crate::{
+    archived::PointArguments,
     cluster::Cluster,
     failure::Failure,
     local::ClusterArguments,
     progress::{Progress, grouped, per_second},
+    saved::{Saved, is_backup},
 };
+
+const NO_PAST: &str =
+    "--time, --before and --timeline need an archive of Quorate, and Redis has none";
 
 /// Arguments of `quorate import`.
 #[derive(Debug, Args)]
@@ -43,19 +52,27 @@ use crate::{
     mut_arg("cluster", |cluster| cluster.visible_alias("to")),
     after_help = "Keys keep their expiry and their database. Function libraries are copied too. Values of \
     modules are counted and skipped. A database that holds keys needs --replace or --keep.\n\n\
+    To bring deleted keys back from an archive: quorate import s3://BUCKET/PREFIX --time 11:59 --match 'user:*' --keep\n\n\
     Files are checked to their end before the first key is sent. For a Redis Cluster, --from reads all masters. \
     Stop the writers first, or use --follow.\n\n\
     Repeat an interrupted import with --replace or --keep. The exit code is 0 if the copy is complete. It is 1 if \
     something failed or was skipped, or if the source was written to. It is 2 if nothing was sent."
 )]
 pub(crate) struct ImportArguments {
-    /// RDB file, append-only file or append-only directory, of Redis up to 8.10 or Valkey up to 10.
+    /// RDB file, append-only file or append-only directory, of Redis up to 8.10 or Valkey up to 10. Or a
+    /// backup or an archive of Quorate: a file, a directory or `s3://BUCKET/PREFIX`.
     #[arg(value_name = "PATH", required_unless_present = "from")]
     file: Option<PathBuf>,
     /// A running Redis: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]`. Without /DB, all databases
     /// are imported. The password can also come from QUORATE_FROM_PASSWORD.
     #[arg(long, value_name = "URL", conflicts_with = "file")]
     from: Option<RedisUrl>,
+    #[command(flatten)]
+    point: PointArguments,
+    /// Import only keys that match this pattern, as in SCAN, and no function libraries. Repeat it for
+    /// several patterns.
+    #[arg(long = "match", value_name = "PATTERN")]
+    patterns: Vec<OsString>,
     #[command(flatten)]
     cluster: ClusterArguments,
     /// Overwrite keys, libraries and users that exist.
@@ -91,6 +108,7 @@ pub(crate) struct ImportArguments {
 }
 
 pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
+    check_flags(arguments)?;
     if let (true, Some(url)) = (arguments.follow, &arguments.from) {
         return follow::run(arguments, url);
     }
@@ -103,24 +121,72 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
     let (addresses, login) = arguments.cluster.resolve()?;
     let cluster = Cluster::new(addresses, login);
     let mut target = Target::new(cluster, existing, patience, arguments.rate);
+    let selection = Selection::new(&arguments.patterns);
     let started = match (&arguments.file, &arguments.from) {
-        // The error omits the URL, because it may hold a password.
-        (Some(path), _) if path.to_string_lossy().contains("://") && !path.exists() => {
-            return Err(Failure::usage("a URL is not a file: put --from before it"));
-        }
-        (Some(path), _) => {
-            let files = Files::open(path)?;
-            target.check_is_quorate()?;
-            files.import(&mut target, arguments.allow_skipped)?
-        }
-        (None, Some(url)) => from_redis(url, patience, arguments.users, &mut target)?,
+        (Some(path), _) => from_path(path, arguments, &selection, &mut target)?,
+        (None, Some(url)) => from_redis(url, patience, arguments.users, &selection, &mut target)?,
         (None, None) => return Err(Failure::usage("name a file, or give --from URL")),
     };
+    if !selection.is_everything() && target.tally.all() == 0 {
+        eprintln!("quorate: warning: no key of the source matches --match");
+    }
     let summary = target.tally.summary(started.elapsed()).to_string();
     arguments
         .format
         .print(summary.trim_end(), target.tally.to_json())?;
     verdict(&target.tally, arguments)
+}
+
+/// Refuses flags that cannot work together, with the reason.
+fn check_flags(arguments: &ImportArguments) -> Result<(), Failure> {
+    let has_patterns = !arguments.patterns.is_empty();
+    let reason = if has_patterns && arguments.follow {
+        "--match cannot limit --follow, because a replica takes all writes of its source"
+    } else if has_patterns && arguments.users {
+        "--match brings only keys, so copy the users in another import"
+    } else if arguments.point.is_given() && arguments.from.is_some() {
+        NO_PAST
+    } else {
+        return Ok(());
+    };
+    Err(Failure::usage(format!("{reason}; nothing was imported")))
+}
+
+/// Imports a backup, an archive, or the files of Redis.
+fn from_path(
+    path: &Path,
+    arguments: &ImportArguments,
+    selection: &Selection,
+    target: &mut Target,
+) -> Result<Instant, Failure> {
+    let name = path.to_string_lossy().to_ascii_lowercase();
+    let is_address = name.starts_with("s3:") || name.starts_with("file://");
+    if name.contains("://") && !is_address && !path.exists() {
+        // The error omits the URL, because it may hold a password.
+        return Err(Failure::usage("a URL is not a file: put --from before it"));
+    }
+    let may_be_saved = match path.is_dir() {
+        true => !files::has_manifest(path),
+        false => is_backup(path) || (is_address && !path.exists()),
+    };
+    if may_be_saved {
+        match Saved::find(path, &arguments.point).map_err(saved::nothing_imported)? {
+            Some(found) => {
+                target.check_is_quorate()?;
+                return saved::import(found, &arguments.point, selection, target);
+            }
+            None if is_address || arguments.point.is_given() => {
+                return Err(saved::nothing_imported(Saved::absent(path)));
+            }
+            None => {}
+        }
+    }
+    if arguments.point.is_given() && path.exists() {
+        return Err(Failure::usage(format!("{NO_PAST}; nothing was imported")));
+    }
+    let files = Files::open(path, selection.clone())?;
+    target.check_is_quorate()?;
+    files.import(target, arguments.allow_skipped)
 }
 
 /// Decides the exit code after the summary is printed.
@@ -147,6 +213,7 @@ fn from_redis(
     url: &RedisUrl,
     patience: Duration,
     copies_users: bool,
+    selection: &Selection,
     target: &mut Target,
 ) -> Result<Instant, Failure> {
     let mut masters = Masters::open(url, patience)?;
@@ -166,14 +233,17 @@ fn from_redis(
             *databases.entry(database).or_default() += keys;
         }
     }
-    let keys: u64 = databases.values().sum();
-    let users = users_to_copy(&mut masters, copies_users)?;
+    let keys = selection.is_everything().then(|| databases.values().sum());
+    let users = match selection.is_everything() {
+        true => users_to_copy(&mut masters, copies_users)?,
+        false => Vec::new(),
+    };
     target.prepare(&databases.keys().copied().collect())?;
     let started = Instant::now();
     let mut progress = Progress::new();
     for source in &mut masters.sources {
         for database in databases.keys() {
-            source.copy(*database, target, |target| {
+            source.copy(*database, selection, target, |target| {
                 progress.show(|| progress_line(target, keys, started));
             })?;
         }
@@ -182,7 +252,9 @@ fn from_redis(
     // Every master of a cluster has the same libraries.
     let mut libraries = BTreeSet::new();
     for (source, before) in masters.sources.iter_mut().zip(&activities) {
-        libraries.extend(source.libraries(&mut target.tally)?);
+        if selection.is_everything() {
+            libraries.extend(source.libraries(&mut target.tally)?);
+        }
         source.report_writes(before, &mut target.tally)?;
     }
     definitions::send_libraries(target, &Vec::from_iter(libraries))?;
@@ -211,9 +283,16 @@ fn users_to_copy(masters: &mut Masters, is_wanted: bool) -> Result<Vec<Vec<u8>>,
 }
 
 /// Formats the progress: `importing: 412,000 of 1,000,000 keys (41%), 98,000 a second, 6 s left`.
-fn progress_line(target: &Target, all: u64, started: Instant) -> String {
+fn progress_line(target: &Target, all: Option<u64>, started: Instant) -> String {
     let (done, time) = (target.tally.all(), started.elapsed());
     let rate = per_second(done, time);
+    let Some(all) = all else {
+        return format!(
+            "importing: {} keys, {} a second",
+            grouped(done),
+            grouped(rate)
+        );
+    };
     let percent = (done * 100 / all.max(1)).min(100);
     let left = all.saturating_sub(done) / rate.max(1);
     format!(

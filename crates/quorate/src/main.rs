@@ -92,7 +92,7 @@ enum Command {
     Transfer(members::NodeArguments),
     /// Create a certificate authority and certificates for the nodes.
     Cert(cert::CertArguments),
-    /// Import the data of Redis, from its files or while it runs.
+    /// Import keys from Redis or its files, or from a backup or archive.
     Import(import::ImportArguments),
     /// Translate a redis.conf into settings and users.
     ConvertConfig(convert_config::ConvertArguments),

@@ -2,6 +2,8 @@
 
 use std::{
     fmt,
+    fs::File,
+    io::Read,
     path::{Path, PathBuf},
 };
 
@@ -10,7 +12,8 @@ use snapshot::{Meta, Reader};
 use vfs::StdVfs;
 
 use crate::{
-    archived::{Archive, PointArguments},
+    archived::{Archive, PointArguments, position_text},
+    backup::{address_in, stored},
     failure::Failure,
 };
 
@@ -30,21 +33,29 @@ impl Saved {
     /// Looks at a file, a directory or an address in S3. An archive comes before the backups beside it.
     /// Returns `None` if there is neither.
     pub(crate) fn find(place: &Path, point: &PointArguments) -> Result<Option<Saved>, Failure> {
-        let address = match place.to_str() {
-            Some(text) if !place.exists() => text.parse().map_err(Failure::usage)?,
-            _ => Address::from(place.to_owned()),
-        };
+        let address = address_in(place)?.unwrap_or_else(|| place.to_owned().into());
         let backup = match address.directory() {
+            // A missing file gets its error when it is opened.
+            Some(file) if !file.exists() => {
+                return Ok(Some(Saved::Backup(Backup::File(file.into()))));
+            }
             Some(file) if !file.is_dir() => Backup::File(file.to_owned()),
             _ => {
                 let archive = Archive::open(&address)?;
                 if !archive.catalog().spans().is_empty() {
+                    if !point.is_given() {
+                        mention_newer_backup(&archive);
+                    }
                     return Ok(Some(Saved::Archive(archive)));
                 }
-                return Ok(None);
+                let Some(stored) = stored::open(&address)? else {
+                    return Ok(None);
+                };
+                eprintln!("note: using the backup {}", stored.address);
+                Backup::Object(stored.address)
             }
         };
-        match point.is_given() && address.directory().is_none_or(Path::exists) {
+        match point.is_given() {
             true => Err(Failure::usage(format!(
                 "{address} is no archive, and a backup holds only one moment: leave out --time, \
                  --before and --timeline"
@@ -52,6 +63,42 @@ impl Saved {
             false => Ok(Some(Saved::Backup(backup))),
         }
     }
+
+    /// Returns the failure for a place at which [`Saved::find`] has found nothing.
+    pub(crate) fn absent(place: &Path) -> Failure {
+        let place = place.display();
+        Failure::usage(format!(
+            "{place} holds no archived snapshot and no backup; check the address"
+        ))
+    }
+}
+
+/// Warns if backups have continued after the archive's end. The archive is usable without them, so their
+/// errors are ignored.
+fn mention_newer_backup(archive: &Archive) {
+    let newest = stored::list(archive.address())
+        .ok()
+        .and_then(|mut it| it.pop());
+    if let Some(backup) = newest.map(|it| Backup::Object(it.address))
+        && let Some(span) = archive.catalog().spans().pop()
+        && let Ok((meta, _)) = backup.open()
+        && meta.time_ms > span.to.time_ms
+    {
+        eprintln!(
+            "quorate: warning: the archive ends at {}, and the backup {backup} is newer; name that \
+             backup to use it instead",
+            position_text(span.to)
+        );
+    }
+}
+
+/// Returns true if a file begins as a backup does.
+pub(crate) fn is_backup(file: &Path) -> bool {
+    let mut magic = [0; snapshot::format::MAGIC.len()];
+    // Opening a named pipe would wait for its writer.
+    file.is_file()
+        && File::open(file).is_ok_and(|mut it| it.read_exact(&mut magic).is_ok())
+        && magic == snapshot::format::MAGIC
 }
 
 impl Backup {

@@ -24,6 +24,7 @@ mod migrate;
 mod one_history;
 mod power;
 mod pressure;
+mod restore_point;
 mod sentinel;
 mod serve;
 mod snapshots;

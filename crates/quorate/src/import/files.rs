@@ -15,12 +15,15 @@ use rdb::{
     reader::{Item, Key, RdbError, Reader},
 };
 
+pub(super) use self::layout::has_manifest;
 use self::{
     commands::Commands,
     layout::{Layout, Part},
     replay::{Replay, Touched},
 };
-use super::{definitions, progress_line, tally::Tally, target::Target, upload::Upload};
+use super::{
+    definitions, progress_line, selection::Selection, tally::Tally, target::Target, upload::Upload,
+};
 use crate::{
     failure::Failure,
     progress::{Progress, grouped},
@@ -34,6 +37,8 @@ pub(super) struct Files {
     /// The bytes of whole commands and transactions, for each part.
     commands: Vec<std::ops::Range<u64>>,
     touched: Touched,
+    selection: Selection,
+    /// The selected keys of the base, and their databases.
     base_key_count: u64,
     base_databases: BTreeSet<u32>,
     /// A description of the incomplete end of the last part.
@@ -43,7 +48,7 @@ pub(super) struct Files {
 }
 
 /// A failure that ends the reading of a base.
-enum Stopped {
+pub(super) enum Stopped {
     Read(RdbError),
     Sent(Failure),
 }
@@ -62,7 +67,7 @@ impl From<Failure> for Stopped {
 
 impl Files {
     /// Finds the files that belong to a path, and verifies them.
-    pub(super) fn open(path: &Path) -> Result<Self, Failure> {
+    pub(super) fn open(path: &Path, selection: Selection) -> Result<Self, Failure> {
         let layout = Layout::find(path)?;
         let mut files = Files {
             has_base: layout.begins_with_base()?,
@@ -70,6 +75,7 @@ impl Files {
             layout,
             commands: Vec::new(),
             touched: Touched::default(),
+            selection,
             base_key_count: 0,
             base_databases: BTreeSet::new(),
             cut_tail: None,
@@ -110,21 +116,25 @@ impl Files {
         }
         let mut replay = self.replay(&mut target.tally, allows_skipped)?;
         let mut databases = self.base_databases.clone();
-        databases.extend(replay.databases());
+        let replayed = replay.key_counts()?;
+        databases.extend(replayed.keys());
         target.prepare(&databases)?;
 
         let started = Instant::now();
-        let key_count = self.base_key_count - replay.base_key_count() + replay.key_count();
+        let key_count =
+            self.base_key_count - replay.base_key_count() + replayed.values().sum::<u64>();
         let mut progress = Progress::new();
         let mut show =
-            |target: &Target| progress.show(|| progress_line(target, key_count, started));
+            |target: &Target| progress.show(|| progress_line(target, Some(key_count), started));
         let mut libraries = replay.libraries()?;
         self.read_base("the imported keys remain", |reader, item| {
             match item {
                 Item::Key(key) if self.touched.includes(&key) => skip_value(reader, &key)?,
+                Item::Key(key) if !self.selection.includes(&key.name) => skip_value(reader, &key)?,
                 Item::Key(key) => import_key(reader, &key, target)?,
                 Item::Library(_) if self.touched.includes_libraries() => {}
                 Item::Library(source) => libraries.push(source),
+                Item::Skipped(_) if !self.selection.is_everything() => {}
                 Item::Skipped(kind) => target.tally.skip_type(kind),
             }
             show(target);
@@ -132,7 +142,9 @@ impl Files {
         })?;
         replay.send_keys(target, &mut show)?;
         target.flush()?;
-        definitions::send_libraries(target, &libraries)?;
+        if self.selection.is_everything() {
+            definitions::send_libraries(target, &libraries)?;
+        }
         if let Some(part) = self.layout.parts().iter().find(|part| part.has_grown()) {
             let what = format!("{} grew during the import", part.shown());
             target.tally.note_writes(what);
@@ -148,8 +160,10 @@ impl Files {
         let mut reader = part.reader().map_err(damaged)?;
         while let Some(item) = reader.next_item().map_err(damaged)? {
             if let Item::Key(key) = item {
-                self.base_key_count += 1;
-                self.base_databases.insert(key.database);
+                if self.selection.includes(&key.name) {
+                    self.base_key_count += 1;
+                    self.base_databases.insert(key.database);
+                }
                 skip_value(&mut reader, &key).map_err(damaged)?;
             }
             progress.show(|| part.progress("checking", reader.position()));
@@ -194,7 +208,7 @@ impl Files {
 
     /// Runs the commands on the keys of the base that they touch.
     fn replay(&self, tally: &mut Tally, allows_skipped: bool) -> Result<Replay, Failure> {
-        let mut replay = Replay::new();
+        let mut replay = Replay::new(self.selection.clone());
         let mut progress = Progress::new();
         if !self.touched.is_empty() {
             self.read_base("nothing was imported", |reader, item| {
@@ -271,7 +285,7 @@ fn skip_value(reader: &mut Reader<impl BufRead>, key: &Key) -> Result<(), RdbErr
 }
 
 /// Reads a key's value and sends it to the cluster.
-fn import_key(
+pub(super) fn import_key(
     reader: &mut Reader<impl BufRead>,
     key: &Key,
     target: &mut Target,

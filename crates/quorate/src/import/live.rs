@@ -22,6 +22,7 @@ use resp::{Value, encode_request};
 pub(crate) use self::masters::Masters;
 use super::{
     record::{self, Record},
+    selection::Selection,
     tally::{CHANGED_TYPE, GONE},
     target::{Target, error_text},
     url::RedisUrl,
@@ -158,17 +159,19 @@ impl Source {
         Ok(databases)
     }
 
-    /// Reads one database into the target. `show` is called now and then.
-    pub(crate) fn copy(
+    /// Reads the selected keys of one database into the target. `show` is called now and then.
+    pub(super) fn copy(
         &mut self,
         database: u32,
+        selection: &Selection,
         target: &mut Target,
         mut show: impl FnMut(&Target),
     ) -> Result<(), Failure> {
         self.select(database)?;
         let mut cursor = b"0".to_vec();
         loop {
-            let step = self.insist(database, |source| source.scan(&cursor))?;
+            let step = self.insist(database, |source| source.scan(&cursor, selection))?;
+            show(target);
             for kind in step.skipped {
                 target.tally.skip_type(&kind);
             }
@@ -229,11 +232,12 @@ impl Source {
     }
 
     /// One step of the scan: no value is read.
-    fn scan(&mut self, cursor: &[u8]) -> Result<Step, StepError> {
+    fn scan(&mut self, cursor: &[u8], selection: &Selection) -> Result<Step, StepError> {
         let scan: [&[u8]; 4] = [b"SCAN", cursor, b"COUNT", SCAN_COUNT.as_bytes()];
         let reply = self.connection.call(&scan, REPLY_TIMEOUT)?;
-        let (next_cursor, keys) = scanned(reply)
+        let (next_cursor, mut keys) = scanned(reply)
             .ok_or_else(|| StepError::Refused(format!("{} refused SCAN", self.url.address)))?;
+        keys.retain(|key| selection.includes(key));
         let mut step = Step {
             next_cursor,
             ..Step::default()

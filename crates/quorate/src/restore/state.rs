@@ -49,10 +49,7 @@ impl State {
             Some(Saved::Archive(archive)) => State::of_archive(&archive, point, without_users),
             Some(Saved::Backup(backup)) => State::of_backup(backup, without_users),
             None if is_of_redis(place) => State::of_backup(Backup::File(place.into()), false),
-            None => Err(Failure::usage(format!(
-                "{} holds no archived snapshot and no backup; check the address",
-                place.display()
-            ))),
+            None => Err(Saved::absent(place)),
         }
     }
 

@@ -249,6 +249,11 @@ impl Manifest {
     }
 }
 
+/// Returns true for an append-only directory, and for Redis's `dir` above it.
+pub(in crate::import) fn has_manifest(directory: &Path) -> bool {
+    !manifests(directory).is_empty() || !manifests(&directory.join(DIRECTORY_NAME)).is_empty()
+}
+
 /// Returns the manifest in an append-only directory, or in Redis's `dir` above it.
 fn only_manifest(directory: &Path) -> Result<PathBuf, Failure> {
     fs::read_dir(directory).map_err(|error| unreadable(directory, error))?;
@@ -260,7 +265,7 @@ fn only_manifest(directory: &Path) -> Result<PathBuf, Failure> {
     match &found[..] {
         [only] => Ok(only.clone()),
         [] => Err(Failure::usage(format!(
-            "{shown} is not a file, and has no manifest of append-only files: name the RDB file in it"
+            "{shown} is not a file, and has no manifest of append-only files, no backup and no archive: name the RDB file in it"
         ))),
         [first, ..] => Err(Failure::usage(format!(
             "{shown} has several manifests: name one, such as {}",

@@ -10,7 +10,7 @@
 //! to the present when the keys are sent.
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeMap, HashSet},
     hash::{BuildHasher, RandomState},
     io::BufRead,
     time::SystemTime,
@@ -29,6 +29,7 @@ use crate::{
     failure::Failure,
     import::{
         record::{self, Gathered},
+        selection::Selection,
         tally::Tally,
         target::Target,
         upload::Upload,
@@ -105,6 +106,8 @@ pub(super) struct Replay {
     database: u32,
     /// The distance from the store's clock to the present.
     shift_ms: u64,
+    /// The keys that are sent. The commands need the others too.
+    selection: Selection,
     base_key_count: u64,
 }
 
@@ -126,12 +129,13 @@ impl From<Malformed> for Unsent {
 }
 
 impl Replay {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(selection: Selection) -> Self {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let mut replay = Replay {
             store: Store::new().with_commands(&replica::COMMANDS),
             database: 0,
             shift_ms: (now.as_millis() as u64).saturating_sub(CLOCK_MS),
+            selection,
             base_key_count: 0,
         };
         // Redis has run these commands, whatever they cost. Only a script can be endless.
@@ -154,7 +158,7 @@ impl Replay {
         key: &Key,
         tally: &mut Tally,
     ) -> Result<(), RdbError> {
-        self.base_key_count += 1;
+        self.base_key_count += u64::from(self.selection.includes(&key.name));
         let mut value = Gathered::new(key.kind);
         let mut count = Ok(0);
         let completeness = reader.value::<RdbError>(key, &mut |element| {
@@ -208,31 +212,17 @@ impl Replay {
         })
     }
 
-    /// Sends all keys to the cluster. `show` is called after each.
+    /// Sends the selected keys to the cluster. `show` is called after each.
     pub(super) fn send_keys(
         &mut self,
         target: &mut Target,
         mut show: impl FnMut(&Target),
     ) -> Result<(), Failure> {
-        for database in self.databases() {
-            let mut cursor = b"0".to_vec();
-            loop {
-                let page = self.call(database, &[b"SCAN", &cursor, b"COUNT", b"1000"]);
-                let page = page.map_err(unreadable)?;
-                let Some([Value::Bulk(next), Value::Array(keys)]) = page.as_slice() else {
-                    return Err(unreadable("SCAN has no page"));
-                };
-                for key in keys.iter().filter_map(Value::as_bytes) {
-                    self.send_key(database, key, target)?;
-                    show(target);
-                }
-                if next == b"0" {
-                    break;
-                }
-                cursor.clone_from(next);
-            }
-        }
-        Ok(())
+        self.each_key(|replay, database, key| {
+            replay.send_key(database, key, target)?;
+            show(target);
+            Ok(())
+        })
     }
 
     /// Returns the sources of the function libraries.
@@ -243,20 +233,46 @@ impl Replay {
         rdb::functions::read(&payload).map_err(unreadable)
     }
 
-    /// Returns the databases that hold keys.
-    pub(super) fn databases(&self) -> Vec<u32> {
-        let with_keys = (0..DATABASE_COUNT).filter(|it| self.store.key_count(*it) > 0);
-        with_keys.map(u32::from).collect()
+    /// Returns the databases that hold selected keys, each with their number.
+    pub(super) fn key_counts(&mut self) -> Result<BTreeMap<u32, u64>, Failure> {
+        let mut counts = BTreeMap::new();
+        self.each_key(|_, database, _| {
+            *counts.entry(database).or_default() += 1;
+            Ok(())
+        })?;
+        Ok(counts)
     }
 
-    pub(super) fn key_count(&self) -> u64 {
-        let counts = (0..DATABASE_COUNT).map(|it| self.store.key_count(it) as u64);
-        counts.sum()
-    }
-
-    /// Returns the number of keys that came from the base.
+    /// Returns the number of selected keys that came from the base.
     pub(super) fn base_key_count(&self) -> u64 {
         self.base_key_count
+    }
+
+    /// Calls `visit` with the database and name of each selected key.
+    fn each_key(
+        &mut self,
+        mut visit: impl FnMut(&mut Self, u32, &[u8]) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        for database in (0..DATABASE_COUNT).map(u32::from) {
+            let mut cursor = b"0".to_vec();
+            loop {
+                let page = self.call(database, &[b"SCAN", &cursor, b"COUNT", b"1000"]);
+                let page = page.map_err(unreadable)?;
+                let Some([Value::Bulk(next), Value::Array(keys)]) = page.as_slice() else {
+                    return Err(unreadable("SCAN has no page"));
+                };
+                for key in keys.iter().filter_map(Value::as_bytes) {
+                    if self.selection.includes(key) {
+                        visit(self, database, key)?;
+                    }
+                }
+                if next == b"0" {
+                    break;
+                }
+                cursor.clone_from(next);
+            }
+        }
+        Ok(())
     }
 
     /// Adds a piece to a value of `count` elements, and returns the new count.

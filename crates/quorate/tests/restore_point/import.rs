@@ -1,0 +1,163 @@
+//! Imports keys from an archive or a backup into a running cluster, and selects keys with `--match`.
+
+use std::fs;
+
+use harness::{Cluster, Node, Output, Plan, Redis, alone, encode, output, quorate, text};
+use resp::Value;
+
+use super::{Archived, assert_refused, damage, good, just_after, path};
+
+/// Keys of every type, with expiries, a consumer group and a second database.
+const KEYS: &str = "SET user:text v PXAT 4102444800000; RPUSH user:list a b; SADD user:set a; \
+    HSET user:hash f 1 g 2; HPEXPIREAT user:hash 4102444800001 FIELDS 1 f; ZADD user:ranks 1.5 a; \
+    XADD user:events 1 k v; XADD user:events 2 k v; XGROUP CREATE user:events readers 0; \
+    XREADGROUP GROUP readers ann COUNT 1 STREAMS user:events >; SET cart:1 v; SET other v; \
+    SELECT 5; SET user:far v; SELECT 6; SET other v";
+
+/// Questions about the parts that DEBUG DIGEST leaves out.
+const QUESTIONS: [&str; 4] = [
+    "PEXPIRETIME user:text",
+    "HPEXPIRETIME user:hash FIELDS 2 f g",
+    "XINFO GROUPS user:events",
+    "XPENDING user:events readers",
+];
+
+const LIBRARY: &str = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
+
+fn import(node: &Node, arguments: &[&str]) -> Output {
+    let to = ["--cluster", &format!("127.0.0.1:{}", node.port)];
+    output(quorate().arg("import").args(arguments).args(to))
+}
+
+fn answers(node: &Node) -> Vec<Value> {
+    let questions = QUESTIONS.iter().chain(&["DEBUG DIGEST"]);
+    let ask = |line: &&str| node.ask(&line.split(' ').collect::<Vec<_>>());
+    questions.map(ask).collect()
+}
+
+/// Returns the sorted keys of a database.
+fn keys(node: &Node, database: &str) -> Vec<String> {
+    let mut connection = node.connect();
+    connection.call(&["SELECT", database]);
+    let keys = connection.call(&["KEYS", "*"]);
+    let mut keys: Vec<String> = keys.as_slice().expect("keys").iter().map(text).collect();
+    keys.sort();
+    keys
+}
+
+fn has_libraries(node: &Node) -> bool {
+    node.ask(&["FUNCTION", "LIST"]) != Value::Array(Vec::new())
+}
+
+#[test]
+fn deleted_keys_return_from_the_archive_into_the_running_cluster() {
+    let _alone = alone();
+    let live = Archived::start();
+    let (node, archive) = (live.node(), live.path("archive"));
+    node.ask(&["FUNCTION", "LOAD", LIBRARY]);
+    let (_, noon) = just_after(live.write(KEYS));
+    let expected = answers(node);
+    live.write("FLUSHALL; FUNCTION FLUSH; SET user:text newer");
+
+    let source = [path(&archive), "--time", &noon];
+    let selected = [&source[..], &["--match", "user:*", "--match", "cart:?"]].concat();
+    assert_refused(&import(node, &selected), 2, &["database 0", "--replace"]);
+    let said = good(import(node, &[&selected[..], &["--keep"]].concat()));
+    assert!(said.stdout.contains("imported  7 keys"), "{}", said.stdout);
+    assert_eq!(text(&node.ask(&["GET", "user:text"])), "newer");
+    assert!(!keys(node, "0").contains(&"other".to_owned()));
+    assert_eq!(keys(node, "5"), ["user:far"]);
+    assert_eq!(keys(node, "6"), [""; 0]);
+    assert!(!has_libraries(node));
+
+    good(import(node, &[&source[..], &["--replace"]].concat()));
+    assert_eq!(answers(node), expected);
+    assert!(has_libraries(node));
+}
+
+#[test]
+fn a_backup_is_imported_unless_it_is_damaged() {
+    let _alone = alone();
+    let (old, new) = (Archived::start(), Cluster::start(&Plan::of(1)));
+    let (node, backups) = (new.node(1), old.path("backups"));
+    // This list is uploaded in pieces, and fills more than a pipe.
+    let long = "for n = 1, 300 do redis.call('rpush', 'long', n .. string.rep('x', 8000)) end";
+    old.node().ask(&["EVAL", long, "0"]);
+    old.write(KEYS);
+    fs::create_dir(&backups).expect("a directory");
+    old.backup(&backups);
+    let mut files = fs::read_dir(&backups).expect("a directory").flatten();
+    let file = files.next().expect("a backup").path();
+
+    let said = good(import(node, &[path(&file), "--match", "absent:*"]));
+    assert!(said.stderr.contains("no key of the source matches"));
+    let refused = import(node, &[path(&file), "--before", "5"]);
+    assert_refused(&refused, 2, &["only one moment", "nothing was imported"]);
+    // Only a database with selected keys must be empty.
+    node.ask(&["SET", "other", "v"]);
+    good(import(node, &[path(&file), "--match", "*:far"]));
+    assert_eq!(keys(node, "5"), ["user:far"]);
+    good(import(node, &[path(&backups), "--replace"]));
+    assert_eq!(answers(node), answers(old.node()));
+
+    node.ask(&["FLUSHALL"]);
+    let bytes = fs::read(&file).expect("a backup");
+    damage(&file);
+    assert_refused(&import(node, &[path(&file)]), 2, &["nothing was imported"]);
+    fs::write(&file, &bytes[..bytes.len() - 1]).expect("written");
+    assert_refused(&import(node, &[path(&file)]), 2, &["nothing was imported"]);
+    assert_eq!(keys(node, "0"), [""; 0]);
+}
+
+#[test]
+fn match_selects_from_the_files_of_redis() {
+    let _alone = alone();
+    let cluster = Cluster::start(&Plan::of(1));
+    let (node, file) = (cluster.node(1), cluster.directory().join("appendonly.aof"));
+    node.ask(&["MSET", "user:base", "v", "base", "v", "moved", "v"]);
+    node.ask(&["FUNCTION", "LOAD", LIBRARY]);
+    let from = format!("127.0.0.1:{}", node.port);
+    good(output(quorate().args([
+        "export",
+        path(&file),
+        "--cluster",
+        &from,
+    ])));
+    node.ask(&["FLUSHALL"]);
+    node.ask(&["FUNCTION", "FLUSH"]);
+    let mut bytes = fs::read(&file).expect("an RDB file");
+    bytes.extend(encode(&["RENAME", "moved", "user:moved"]));
+    bytes.extend(encode(&["MSET", "user:logged", "v", "logged", "v"]));
+    fs::write(&file, bytes).expect("written");
+
+    let refused = import(node, &[path(&file), "--time", "1 hour ago"]);
+    assert_refused(&refused, 2, &["need an archive of Quorate"]);
+    good(import(node, &[path(&file), "--match", "user:*"]));
+    assert_eq!(keys(node, "0"), ["user:base", "user:logged", "user:moved"]);
+    assert!(!has_libraries(node));
+}
+
+#[test]
+fn match_selects_from_a_running_redis_unless_the_cluster_follows_it() {
+    let _alone = alone();
+    let Some(redis) = Redis::start(&[]) else {
+        return;
+    };
+    let cluster = Cluster::start(&Plan::of(1));
+    let (node, mut source) = (cluster.node(1), redis.connect());
+    source.call(&["MSET", "user:1", "v", "other", "v"]);
+    source.call(&["RPUSH", "user:list", "a"]);
+    source.call(&["FUNCTION", "LOAD", LIBRARY]);
+    let url = format!("redis://127.0.0.1:{}", redis.port);
+    let selected = ["--from", &url, "--match", "user:*"];
+    for (flag, reason) in [("--follow", "takes all writes"), ("--users", "only keys")] {
+        assert_refused(
+            &import(node, &[&selected[..], &[flag]].concat()),
+            2,
+            &[reason],
+        );
+    }
+    good(import(node, &selected));
+    assert_eq!(keys(node, "0"), ["user:1", "user:list"]);
+    assert!(!has_libraries(node));
+}
