@@ -161,3 +161,49 @@ groups:
         annotations:
           summary: The last backup of {{ $labels.cluster }} is over 26 hours old.
           first_command: quorate backup DIRECTORY
+
+      # The uploader's figures count, because a node that is cut off has old ones. Without an uploader, all count.
+      - alert: QuorateArchiveBehind
+        expr: |
+          (max by (cluster) ((quorate_archive_lag_seconds - quorate_archive_lag_target_seconds and quorate_archive_uploader == 1)
+            * on (job, instance) group_left (cluster, node) quorate_node_info)
+          or max by (cluster) ((quorate_archive_lag_seconds - quorate_archive_lag_target_seconds)
+            * on (job, instance) group_left (cluster, node) quorate_node_info)) > 60
+          or max by (cluster) ((quorate_archive_failing and quorate_archive_uploader == 1)
+            * on (job, instance) group_left (cluster, node) quorate_node_info) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The archive of {{ $labels.cluster }} fails, or is over a minute behind.
+          first_command: quorate status
+
+      - alert: QuorateArchiveBehind
+        expr: |
+          (max by (cluster) ((quorate_archive_lag_seconds - quorate_archive_lag_target_seconds and quorate_archive_uploader == 1)
+            * on (job, instance) group_left (cluster, node) quorate_node_info)
+          or max by (cluster) ((quorate_archive_lag_seconds - quorate_archive_lag_target_seconds)
+            * on (job, instance) group_left (cluster, node) quorate_node_info)) > 900
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The archive of {{ $labels.cluster }} is over 15 minutes behind.
+          first_command: quorate status
+
+      - alert: QuorateArchiveGap
+        expr: |
+          time() - max by (cluster) ((quorate_archive_last_gap_timestamp_seconds > 0)
+            * on (job, instance) group_left (cluster, node) quorate_node_info) < 86400
+        labels: {severity: warning}
+        annotations:
+          summary: Some times of the last day cannot be restored from the archive of {{ $labels.cluster }}.
+          first_command: quorate archive list ADDRESS
+
+      - alert: QuorateArchiveEmpty
+        expr: |
+          max by (cluster) (quorate_archive_restorable_to_timestamp_seconds
+            * on (job, instance) group_left (cluster, node) quorate_node_info) == 0
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: Nothing can be restored from the archive of {{ $labels.cluster }}.
+          first_command: quorate status

@@ -8,6 +8,9 @@ ALERTS = PACKAGING / "monitoring/alerts.yaml"
 SYNCS = "wal_sync_duration_seconds_bucket"
 EXPIRY = "tls_certificate_expiry_timestamp_seconds"
 BACKUP = "last_backup_timestamp_seconds"
+LAG = "archive_lag_seconds"
+GAP = "archive_last_gap_timestamp_seconds"
+RESTORABLE = "archive_restorable_to_timestamp_seconds"
 
 # The series of a healthy node in promtool's notation. A `*` repeats a value to the end.
 HEALTHY = {
@@ -18,6 +21,7 @@ HEALTHY = {
     f'{SYNCS} le="0.1"': "0+100*", f'{SYNCS} le="1"': "0+100*", f'{SYNCS} le="+Inf"': "0+100*",
     "data_bytes": "90*", "max_memory_bytes": "0*", "process_resident_memory_bytes": "100*",
     "memory_limit_bytes": "1000*", "memory_full": "0*", EXPIRY: "9000000*", BACKUP: "0*",
+    LAG: "3*", "archive_lag_target_seconds": "5*", "archive_failing": "0*", GAP: "0*", RESTORABLE: "1*",
 }
 
 # The name, the minute of the check, the number of affected nodes, their series, the firing alerts.
@@ -49,6 +53,15 @@ CASES = [
     ("another commit", 245, 1, {'build_info version="1"': "_", 'build_info version="1" commit="a"': "1*"}, ["VersionsDiffer warning"]),
     ("backup of 25 hours", 1500, 1, {BACKUP: "1*"}, []),
     ("backup of 27 hours, then a restart", 1620, 1, {BACKUP: "1 0*"}, ["BackupOld warning"]),
+    ("failing store", 3, 3, {"archive_failing": "1*"}, ["ArchiveBehind warning"]),
+    ("slow store", 3, 3, {LAG: "70*"}, ["ArchiveBehind warning"]),
+    ("a long archive-lag", 3, 3, {LAG: "1000*", "archive_lag_target_seconds": "3600*"}, []),
+    ("absent store", 3, 3, {LAG: "1000*"}, ["ArchiveBehind warning", "ArchiveBehind critical"]),
+    ("a follower with old figures", 31, 1, {LAG: "1000*", "archive_failing": "1*", RESTORABLE: "0*"}, []),
+    ("no uploader", 3, 3, {LAG: "70*", "archive_uploader": "0*"}, ["ArchiveBehind warning"]),
+    ("a gap", 2, 3, {GAP: "1*"}, ["ArchiveGap warning"]),
+    ("a gap of 25 hours ago", 1500, 3, {GAP: "1*"}, []),
+    ("nothing restorable", 31, 3, {RESTORABLE: "0*"}, ["ArchiveEmpty critical"]),
 ]
 
 
@@ -65,8 +78,9 @@ def series_of(cluster, node, values, minutes):
 def scenario(name, minute, affected, changes, firing):
     series = []
     for node in (1, 2, 3):
-        series += series_of("well", node, HEALTHY, minute)
-        series += series_of("ill", node, HEALTHY | changes if node <= affected else HEALTHY, minute)
+        healthy = HEALTHY | {"archive_uploader": "1*" if node == 3 else "0*"}
+        series += series_of("well", node, healthy, minute)
+        series += series_of("ill", node, healthy | changes if node <= affected else healthy, minute)
     labels = '{{cluster="ill",alertname="Quorate{}",severity="{}"}}'
     return {"name": name, "interval": "1m", "input_series": series, "promql_expr_test": [{
         "expr": 'group by (cluster, alertname, severity) (ALERTS{alertstate="firing"})',

@@ -25,7 +25,8 @@ class Metrics(Case):
         certs = self.directory / "certs"
         run(QUORATE, "cert", "--dir", certs, "--host", "127.0.0.1")
         tls = ["--peer-tls-ca", certs / "ca.crt", "--peer-tls-cert", certs / "node.crt", "--peer-tls-key", certs / "node.key"]
-        node, _, last = [LocalNode(self, number, *tls) for number in (1, 2, 3)]
+        archive = ["--archive", self.directory / "archive"]
+        node, _, last = [LocalNode(self, number, *tls, *archive) for number in (1, 2, 3)]
         node.settle()
         self.check_commands(node)
         self.check_names(node)
@@ -73,7 +74,7 @@ class Metrics(Case):
 
     def test_dashboard_queries_parse(self):
         panels = json.loads((PACKAGING / "monitoring/dashboard.json").read_text())["panels"]
-        self.assertEqual(sum(panel["type"] == "row" for panel in panels), 7)
+        self.assertEqual(sum(panel["type"] == "row" for panel in panels), 8)
         queries = [target["expr"] for panel in panels for target in panel.get("targets", [])]
         rules = [{"record": f"query{index}", "expr": query.replace("$__rate_interval", "1m")}
                  for index, query in enumerate(queries)]
