@@ -73,9 +73,28 @@ class Rendering(Case):
         self.assertEqual({key for key, path in files.items() if os.path.getsize(path)},
                          {"password", "ca.crt", "tls.crt", "tls.key"})
 
+    def test_the_pods_and_the_backups_share_the_store(self):
+        objects = render(archive={"address": "s3://b/a", "keep": "2w"}, backup={"address": "s3://b/c", "keep": "30d"},
+                         s3={"existingSecret": "keys"}, serviceAccountName="role")
+        job = objects["CronJob-backup"]["jobTemplate"]["spec"]["template"]["spec"]
+        for pod in (objects["StatefulSet"]["template"]["spec"], job):
+            self.assertEqual(pod["serviceAccountName"], "role")
+            self.assertEqual(pod["containers"][0]["envFrom"], [{"secretRef": {"name": "keys"}}])
+        self.assertEqual(job["containers"][0]["args"][:3], ["backup", "s3://b/c", "--keep=30d"])
+        for volumes in (job["volumes"], job["containers"][0]["volumeMounts"]):
+            self.assertEqual([it["name"] for it in volumes], ["certs", "auth"])
+        self.assertEqual(container_of(objects)["args"][2:], ["--archive=s3://b/a", "--archive-keep=2w"])
+
+    def test_the_values_of_the_last_release_delete_no_backup(self):
+        # `helm upgrade --reuse-values` omits the new defaults.
+        objects = render(archive=None, s3=None, backup={"existingClaim": "b", "address": None, "keep": None})
+        self.assertIn("--keep=forever", str(objects["CronJob-backup"]))
+
     def test_mistakes_are_named(self):
         for values, message in [({"auth": {}}, "auth.existingSecret"), ({"tls": {}}, "tls.issuerRef"),
-                                ({"replicas": 1}, "founders"), ({"memory": "1G"}, "memory"), ({"replica": 5}, "replica")]:
+                                ({"replicas": 1}, "founders"), ({"memory": "1G"}, "memory"), ({"replica": 5}, "replica"),
+                                ({"archive": {"address": "/data/a"}}, "address"), ({"backup": {"keep": 0}}, "keep"),
+                                ({"backup": {"address": "s3://b", "existingClaim": "b"}}, "one place")]:
             self.assertIn(message, template(code=1, **values))
 
 

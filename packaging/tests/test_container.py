@@ -5,7 +5,8 @@ import re
 import yaml
 
 from image import Container, Image
-from support import PACKAGING, QUORATE, Case, attempt, check_notices, run, wait_for
+from store import ADDRESS, Store
+from support import PACKAGING, QUORATE, Case, Host, attempt, check_notices, run, wait_for
 
 
 class Containers(Case):
@@ -33,6 +34,18 @@ class Containers(Case):
         self.assertIn("1 of 1 voters answer", container.quorate("status"))
         container.stop()
         run(*container.enter, *self.image.healthcheck, code=1)
+
+    def test_a_base_without_authorities_reaches_http_and_explains_https(self):
+        host = Host()
+        store = Store(self, host)
+        mounts = [(self.image.volume(self.directory / "data", "/data"), "/data", "rw")]
+        environment = {"QUORATE_REQUIREPASS": "secret", "QUORATE_ARCHIVE": ADDRESS} | store.variables
+        container = Container(self, self.image, "archived", environment, mounts, host=host).start()
+        store.wait_for_archive()
+        self.assertIn("good", container.quorate("backup", ADDRESS))
+        environment["AWS_ENDPOINT_URL"] = environment["AWS_ENDPOINT_URL"].replace("http", "https")
+        tool = Container(self, self.image, "tool", environment, [], host=host)
+        self.assertIn("install the package ca-certificates", tool.quorate("backup", "verify", ADDRESS, code=2))
 
     def service(self, name, service):
         self.assertIn(":" + run(QUORATE, "--version").split()[1], service["image"])

@@ -10,6 +10,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from store import ADDRESS, Store
 from support import DOCS, PACKAGING, QUORATE, Case, Host, attempt, check_notices, run, wait_for_text
 
 PATH = "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -117,9 +118,7 @@ class Debian(Case):
         machine.sh("systemctl is-enabled quorate; cat /etc/systemd/system/multi-user.target.wants/quorate.service")
         check_notices(machine.sh("cat /usr/share/doc/quorate/copyright"))
         self.assertNotIn("quorate", machine.sh(f"systemd-analyze verify --man=no {units}"))
-        self.assertIn("good", machine.sh("""install -d -o quorate /var/lib/quorate-backups
-            setpriv --reuid quorate --regid quorate --init-groups \
-              $(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/quorate-backup.service)"""))
+        self.assertRegex(machine.sh("systemctl start quorate-backup; quorate backup verify /var/lib/quorate-backups"), r"\.backup: good")
         machine.sh("systemd-analyze security --offline=yes --threshold=20 quorate.service")
         self.assertIn(r"election\-timeout", machine.sh("zcat /usr/share/man/man1/quorate-serve.1.gz"))
         self.assertEqual(machine.sh("bash", input="""
@@ -139,6 +138,18 @@ class Debian(Case):
         machine.sh(*guide("The password is lost", "operating/users.md"))
         machine.wait_for_status("Serving")
         machine.sh(f"quorate cli config set requirepass ''; cat before.toml >{CONFIG}")
+
+    def test_the_environment_file_serves_the_archive_and_the_backups(self):
+        machine = Machine(self, "archived")
+        store = Store(self, machine.host)
+        machine.install("new")
+        self.assertEqual(machine.sh("stat -c '%a %U' /etc/quorate/environment"), "600 root\n")
+        variables = store.variables | {"BACKUP_TO": ADDRESS, "BACKUP_KEEP": "2"}
+        machine.sh("cat >>/etc/quorate/environment", input="".join(f"{key}={value}\n" for key, value in variables.items()))
+        machine.sh(f"""echo 'archive = "{ADDRESS}"' >>{CONFIG}; systemctl restart quorate; quorate status --wait ready""")
+        store.wait_for_archive()
+        machine.sh("for _ in 1 2 3; do quorate cli incr backups; systemctl start quorate-backup; done")
+        self.assertEqual(store.backup_count(), 2)
 
     def test_a_taken_port_is_named_and_the_installation_succeeds(self):
         machine = Machine(self, "busy")

@@ -34,10 +34,30 @@ createSecret:
   # An image that has kubectl.
   kubectlImage: ""
 
-# A CronJob writes backups to this PersistentVolumeClaim. Empty: no backups.
+# The cluster keeps its snapshots and its log at this address, so that any second can be restored.
+archive:
+  # s3://bucket/prefix. Empty: no archive.
+  address: ""
+  # The time for which a past state stays restorable, or forever.
+  keep: 7d
+
+# A CronJob writes backups to an address or to a volume. Both empty: no backups.
 backup:
+  # s3://bucket/prefix. It may be the address of the archive.
+  address: ""
+  # A PersistentVolumeClaim.
   existingClaim: ""
   schedule: "0 3 * * *"
+  # The backups that stay: a number, an age such as 30d, or forever.
+  keep: 7
+
+# The store behind both addresses.
+s3:
+  # A Secret whose keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and,
+  # for a store other than AWS, AWS_ENDPOINT_URL.
+  existingSecret: ""
+# The account of the pods and the CronJob. On EKS, its role can replace the two keys.
+serviceAccountName: ""
 
 # Request and limit of each pod, in Mi or Gi. `maxmemory` starts at 40 % of it, because a node holds
 # two copies of the data while it installs a snapshot.

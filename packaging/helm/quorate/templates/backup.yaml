@@ -1,11 +1,15 @@
-{{- if .Values.backup.existingClaim }}
+{{- $backup := .Values.backup }}
+{{- if and $backup.address $backup.existingClaim }}
+  {{- fail "backups go to one place: set either backup.address or backup.existingClaim" }}
+{{- end }}
+{{- if or $backup.address $backup.existingClaim }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: {{ include "quorate.name" . | trunc 45 }}-backup
   {{- include "quorate.metadata" . | nindent 2 }}
 spec:
-  schedule: {{ .Values.backup.schedule | quote }}
+  schedule: {{ $backup.schedule | quote }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
@@ -13,6 +17,9 @@ spec:
         spec:
           restartPolicy: OnFailure
           automountServiceAccountToken: false
+          {{- with .Values.serviceAccountName }}
+          serviceAccountName: {{ . | quote }}
+          {{- end }}
           securityContext: {{ toJson .Values.podSecurityContext }}
           imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
           containers:
@@ -20,19 +27,27 @@ spec:
               {{- include "quorate.tool" . | nindent 14 }}
               args:
                 - backup
-                - /data
+                - {{ $backup.address | default "/data" | quote }}
+                - --keep={{ $backup.keep | default "forever" }}
                 - --cluster={{ include "quorate.serviceHost" . }}:6379
                 - --pass-file=/auth/password
                 {{- if .Values.tls.clients }}
                 - --cacert=/certs/ca.crt
                 {{- end }}
+              {{- with (.Values.s3).existingSecret }}
+              envFrom: [{secretRef: {name: {{ . | quote }}}}]
+              {{- end }}
               volumeMounts:
+                {{- if $backup.existingClaim }}
                 - {name: backups, mountPath: /data}
+                {{- end }}
                 - {name: certs, mountPath: /certs, readOnly: true}
                 - {name: auth, mountPath: /auth, readOnly: true}
           volumes:
+            {{- with $backup.existingClaim }}
             - name: backups
-              persistentVolumeClaim: {claimName: {{ .Values.backup.existingClaim | quote }}}
+              persistentVolumeClaim: {claimName: {{ . | quote }}}
+            {{- end }}
             - name: certs
               secret:
                 secretName: {{ include "quorate.tlsSecret" . | quote }}

@@ -32,7 +32,7 @@ spec:
       securityContext:
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
-      {{- range $key, $value := pick .Values "priorityClassName" "nodeSelector" "tolerations" "affinity" }}
+      {{- range $key, $value := pick .Values "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" "affinity" }}
       {{- if $value }}
       {{ $key }}: {{ toJson $value }}
       {{- end }}
@@ -58,10 +58,19 @@ spec:
             - --tls
             - --cacert=/certs/ca.crt
             {{- end }}
+            {{- if (.Values.archive).address }}
+            - {{ print "--archive=" .Values.archive.address | quote }}
+            {{- with .Values.archive.keep }}
+            - {{ print "--archive-keep=" . | quote }}
+            {{- end }}
+            {{- end }}
             {{- /* Flags, because a mistyped variable would be ignored. toJson keeps 8388608 from becoming 8.388608e+06. */}}
             {{- range $key, $value := .Values.settings }}
             - {{ printf "--%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
             {{- end }}
+          {{- with (.Values.s3).existingSecret }}
+          envFrom: [{secretRef: {name: {{ . | quote }}}}]
+          {{- end }}
           # Tools that `kubectl exec` starts find the node by these variables.
           env:
             - name: POD_NAME
