@@ -27,7 +27,10 @@ pub(super) fn request(endpoint: &str, error: &object_store::Error) -> Problem {
     if text.contains("redirect without LOCATION") {
         return Problem::new(ErrorKind::Settings, wrong_region(None));
     }
-    let cause = root_cause(error);
+    not_s3(endpoint, &root_cause(error))
+}
+
+fn not_s3(endpoint: &str, cause: &str) -> Problem {
     let text = format!("{endpoint} does not answer as S3 does: {cause}; check AWS_ENDPOINT_URL");
     Problem::new(ErrorKind::Other, text)
 }
@@ -114,7 +117,8 @@ impl<'a> Answer<'a> {
                 ErrorKind::NoSuchBucket,
                 format!("{endpoint} has no such bucket; create it, or correct the address"),
             ),
-            (_, "NoSuchKey") | (404, "") => return Problem::not_found(),
+            (_, "NoSuchKey") => return Problem::not_found(),
+            (400 | 404 | 405, "") => return not_s3(endpoint, &name),
             _ if is_full || self.status == 507 => (
                 ErrorKind::Full,
                 format!("the store is full ({name}); free some space, or raise the quota"),
