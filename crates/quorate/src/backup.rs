@@ -268,6 +268,7 @@ fn describe(
         "cluster": cluster_id(report.meta.cluster),
         "keys": summary.keys,
         "index": report.meta.index,
+        "term": report.meta.term,
         "time_ms": report.meta.time_ms,
         "bytes": report.bytes,
     });

@@ -37,7 +37,7 @@ pub(super) fn upload(
         copies: sender,
     };
     let failed = |error: SnapshotError| match error {
-        // The node's failure, or the store's, is a whole message.
+        // The node's failure is a whole message.
         SnapshotError::Io { source, .. } => not_stored(source),
         error => not_stored(error),
     };
@@ -85,7 +85,7 @@ pub(super) fn delete_expired(
     let failed = |problem: String| {
         let new = folder.join(&new.to_string());
         Failure::running(format!(
-            "{new} is stored, but older backups stay: {problem}"
+            "{new} is stored, but older backups may remain: {problem}"
         ))
     };
     let names = stored::names_in(folder).map_err(|failure| failed(failure.into_line()))?;
