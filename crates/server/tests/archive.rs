@@ -200,7 +200,7 @@ const SMALL_LOG: [(&str, &str); 5] = [
     ("log-tail-size", "0"),
 ];
 
-/// Writes 3 MiB of log and a snapshot while the store is away.
+/// Takes the store away, and writes 3 MiB of log and a snapshot.
 fn write_during_outage(store: &Store, node: &Node) {
     status_in(node, "running");
     store.set_present(false);
@@ -211,8 +211,6 @@ fn write_during_outage(store: &Store, node: &Node) {
         assert_eq!(client.call(&["SET", "filler", &filler]), ok());
     }
     client.call_until(&["SAVE"], |reply| *reply == ok());
-    set(node, "after the snapshot");
-    store.set_present(true);
 }
 
 #[test]
@@ -220,6 +218,8 @@ fn the_archive_catches_up_after_an_outage() {
     let store = Store::new();
     let node = store.node(&SMALL_LOG);
     write_during_outage(&store, &node);
+    set(&node, "after the snapshot");
+    store.set_present(true);
     wait_until("the log is archived", || {
         store.replays("after the snapshot")
     });
@@ -236,6 +236,11 @@ fn an_outage_beyond_the_bound_leaves_a_gap_that_is_reported() {
     let store = Store::new();
     let node = store.node(&[SMALL_LOG.as_slice(), &[("archive-log-max", "64KiB")]].concat());
     write_during_outage(&store, &node);
+    wait_until("the node gives up its timeline", || {
+        !info(&node).contains("archive_timeline:")
+    });
+    set(&node, "in the gap");
+    store.set_present(true);
     let status = poll("a gap is reported", || {
         Some(status(&node)).filter(|status| status["archive"]["gap"].is_object())
     });
@@ -284,13 +289,14 @@ fn every_node_shows_the_archive_and_the_next_leader_continues_it() {
     let uploader = poll("a node uploads", || {
         (0..3).find(|index| metric(cluster.node(*index), "uploader") == Some(1.0))
     });
+    let timeline_count = store.catalog().timelines().count();
     cluster.stop(uploader);
     let other = cluster.node((uploader + 1) % 3);
     set(other, "after the takeover");
     wait_until("the write is archived", || {
         store.replays("after the takeover")
     });
-    assert_eq!(store.catalog().spans().len(), 1);
+    assert_eq!(store.catalog().timelines().count(), timeline_count);
     wait_until("the status names the new uploader", || {
         let id = status(other)["archive"]["uploader"].as_u64();
         id.is_some_and(|id| id != uploader as u64 + 1)

@@ -16,6 +16,7 @@ use archive::{Done, Job, Request, RequestId};
 use bucket::{Bucket, Retries};
 use mio::Waker;
 use replica::{Now, Replica};
+use tracing::warn;
 
 use self::jobs::Outcome;
 use crate::config::Config;
@@ -35,6 +36,19 @@ pub(crate) struct Archive {
 pub(crate) fn open_bucket(config: &Config) -> Result<Option<Bucket>, ServeError> {
     let open = |address| Bucket::open(address, Retries::Few).map_err(ServeError::Archive);
     config.archive.as_ref().map(open).transpose()
+}
+
+/// Warns at a stop if writes stay unarchived and no other node has taken over.
+pub(crate) fn warn_of_tail(replica: &Replica) {
+    if let Some(status) = replica.archive_status()
+        && status.lag_ms > 0
+        && status.uploader.is_none_or(|it| it == replica.config().node)
+    {
+        warn!(
+            lag_ms = status.lag_ms,
+            "the archive may lack the last writes: the next leader uploads them from its log"
+        );
+    }
 }
 
 impl Archive {

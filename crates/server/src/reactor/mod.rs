@@ -33,7 +33,7 @@ use tracing::{error, info, warn};
 pub(crate) use self::clients::Clients;
 pub(crate) use self::copies::Copies;
 use self::snapshots::SnapshotState;
-use crate::archive::Archive;
+use crate::archive::{Archive, warn_of_tail};
 use crate::config::reload::Reload;
 use crate::config::user_files::UserFiles;
 use crate::disk::{Completion, Disk, OnFailure};
@@ -600,6 +600,7 @@ impl Reactor {
             .clients
             .close_all(parts.poll.registry(), &mut parts.replica, now);
         parts.peers.close(now.mono_us);
+        warn_of_tail(&parts.replica);
         self.parts.snapshots.close();
         self.parts.disk.close();
         info!("stopped");

@@ -7,14 +7,39 @@ use serde_json::{Value, json};
 use super::archive_info::{ArchiveInfo, TimeRange};
 use super::problems::{Problem, Severity};
 use super::text::{duration_text, size_text};
-use super::{Status, node_list};
+use super::{NodeInfo, Status, node_list};
 
 // The lag beyond `archive-lag`. These limits equal those of the alerts in packaging/monitoring.
 const LAG_WARNING_MS: u64 = 60_000;
 const LAG_ALARM_MS: u64 = 900_000;
 
-/// A gap or an error is mentioned for this long.
-const RECENT_MS: u64 = 86_400_000;
+/// A gap is a problem for this long.
+const GAP_SHOWN_MS: u64 = 86_400_000;
+
+/// An error is mentioned for this long after the recovery.
+const ERROR_SHOWN_MS: u64 = 3_600_000;
+
+/// The least time between two log lines about one delay.
+const REMINDER_INTERVAL_US: u64 = 300_000_000;
+
+/// Repeats a long delay in the log. The uploader logs only the first failure, and a store that hangs
+/// may never fail.
+#[derive(Debug, Default)]
+pub(super) struct Reminder {
+    next_us: u64,
+}
+
+impl Reminder {
+    /// Returns the line that this node should log now, if any.
+    pub(super) fn due(&mut self, now_us: u64, own: &NodeInfo) -> Option<String> {
+        let archive = own.archive.as_ref().filter(|_| own.is_leader())?;
+        if now_us < self.next_us || excess_lag_ms(archive) <= LAG_WARNING_MS {
+            return None;
+        }
+        self.next_us = now_us + REMINDER_INTERVAL_US;
+        delay(archive).map(|problem| problem.text)
+    }
+}
 
 impl Status {
     /// Returns the uploader's view of the archive, or else that of the most current node.
@@ -44,7 +69,7 @@ impl Status {
         }
         if let Some((time_ms, text)) = &archive.error
             && !archive.is_failing()
-            && self.is_recent(*time_ms)
+            && self.now_ms.saturating_sub(*time_ms) < ERROR_SHOWN_MS
         {
             let time = date_text(time_ms / 1_000);
             notes.push(format!("the archive's last error was at {time}: {text}"));
@@ -56,8 +81,8 @@ impl Status {
         let Some(archive) = self.archive() else {
             return Vec::new();
         };
-        let gap = archive.gap.filter(|gap| self.is_recent(gap.to_ms));
-        let gap = gap.map(|gap| {
+        let is_recent = |gap: &TimeRange| self.now_ms.saturating_sub(gap.to_ms) < GAP_SHOWN_MS;
+        let gap = archive.gap.filter(is_recent).map(|gap| {
             let (from, to) = (
                 date_text(gap.from_ms / 1_000),
                 date_text(gap.to_ms.div_ceil(1_000)),
@@ -112,15 +137,11 @@ impl Status {
             )
         })
     }
-
-    fn is_recent(&self, time_ms: u64) -> bool {
-        self.now_ms.saturating_sub(time_ms) < RECENT_MS
-    }
 }
 
 /// Reports an archive that fails, or that is far behind for another reason.
 fn delay(archive: &ArchiveInfo) -> Option<Problem> {
-    let severity = match archive.lag_ms.saturating_sub(archive.lag_target_ms) {
+    let severity = match excess_lag_ms(archive) {
         excess_ms if excess_ms > LAG_ALARM_MS => Severity::Alarm,
         excess_ms if excess_ms > LAG_WARNING_MS || archive.is_failing() => Severity::Warning,
         _ => return None,
@@ -130,9 +151,11 @@ fn delay(archive: &ArchiveInfo) -> Option<Problem> {
         false => "the archive is behind".to_owned(),
     };
     if archive.lag_ms > 0 {
+        text += &format!(", and lacks the writes of the last {}", lag_text(archive));
+    }
+    if archive.held_bytes > 0 {
         text += &format!(
-            ", and lacks the writes of the last {} ({} of log wait, of at most {})",
-            lag_text(archive),
+            " (the node holds {} of log for it, and archive-log-max is {})",
             size_text(archive.held_bytes),
             size_text(archive.held_bytes_max)
         );
@@ -146,6 +169,10 @@ fn delay(archive: &ArchiveInfo) -> Option<Problem> {
          leader's machine and with its variables",
         format!("quorate archive list {}", archive.address),
     ))
+}
+
+fn excess_lag_ms(archive: &ArchiveInfo) -> u64 {
+    archive.lag_ms.saturating_sub(archive.lag_target_ms)
 }
 
 /// Describes the newest range, rounded inwards so that a restore accepts both times.
@@ -242,7 +269,8 @@ mod tests {
     fn a_failure_a_long_lag_and_a_recent_gap_are_problems() {
         for (fields, headline) in [
             (
-                "archive_state:failing\narchive_last_error_ms:1\narchive_last_error:no bucket",
+                "archive_state:failing\narchive_held_bytes:0\n\
+                 archive_last_error_ms:1\narchive_last_error:no bucket",
                 Some("WARNING: the archive fails: no bucket"),
             ),
             ("archive_lag_ms:65000", None),
@@ -250,7 +278,7 @@ mod tests {
                 "archive_lag_ms:66000",
                 Some(
                     "WARNING: the archive is behind, and lacks the writes of the last 1m06s \
-                     (2.0MiB of log wait, of at most 1.0GiB)",
+                     (the node holds 2.0MiB of log for it, and archive-log-max is 1.0GiB)",
                 ),
             ),
             (
@@ -278,6 +306,22 @@ mod tests {
                 headline.is_none_or(|it| found[0].starts_with(it)),
                 "{found:?}"
             );
+        }
+    }
+
+    #[test]
+    fn the_leader_logs_a_long_delay_every_five_minutes() {
+        let mut reminder = Reminder::default();
+        for (seconds, id, lag_ms, is_due) in [
+            (10, 1, 6_000, false),
+            (70, 2, 66_000, false),
+            (70, 1, 66_000, true),
+            (369, 1, 365_000, false),
+            (370, 1, 366_000, true),
+        ] {
+            let own = node(id, &format!("{HEALTHY}archive_lag_ms:{lag_ms}")).node;
+            let line = reminder.due(seconds * 1_000_000, &own.expect("a node"));
+            assert_eq!(line.is_some(), is_due, "after {seconds} s");
         }
     }
 

@@ -5,8 +5,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use replica::{BackupAnswer, ClientId, Now, Replica};
+use tracing::warn;
 
 use super::archive_info::ArchiveSettings;
+use super::archive_report::Reminder;
 use super::events::EventLog;
 use super::load::Sampler;
 use super::text::clock_text;
@@ -24,6 +26,7 @@ pub(crate) struct Observer {
     has_peer_tls: bool,
     certificates: CertificateMetrics,
     archive: Option<ArchiveSettings>,
+    archive_reminder: Reminder,
     events: EventLog,
     sampler: Sampler,
     /// The wall-clock time when each peer was last heard.
@@ -45,6 +48,7 @@ impl Observer {
             has_peer_tls: config.has_peer_tls(),
             certificates: certificates.clone(),
             archive: ArchiveSettings::of(config),
+            archive_reminder: Reminder::default(),
             events: EventLog::default(),
             sampler: Sampler::default(),
             heard_ms: BTreeMap::new(),
@@ -72,6 +76,9 @@ impl Observer {
         snapshot.own = NodeInfo::parse(&report);
         peers.set_report(report.into());
         let Some(own) = &snapshot.own else { return };
+        if let Some(line) = self.archive_reminder.due(now.mono_us, own) {
+            warn!("{line}");
+        }
         let mut rows = vec![Row {
             id: Some(own.id),
             address: replica.config().client_addr.parse().ok(),
