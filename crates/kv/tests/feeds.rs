@@ -259,6 +259,18 @@ fn bounds_remove_the_oldest_entries_and_never_the_newest() {
 }
 
 #[test]
+fn a_large_entry_displaces_thousands_of_small_ones() {
+    let mut replica = with_feed("MAXBYTES 200kb VALUES 1mb");
+    eval(
+        &mut replica,
+        "for i = 1, 5000 do redis.call('set', 'k', '') end",
+    );
+    run_all(&mut replica, "SETRANGE k 150000 v; DEL k");
+    let bytes = replica.store.data_bytes();
+    assert!((150_000..210_000).contains(&bytes), "{bytes}");
+}
+
+#[test]
 fn a_feed_without_a_bound_takes_a_tenth_of_maxmemory() {
     let mut replica = with_feed("");
     assert!(

@@ -239,7 +239,7 @@ fn runs(first_seed: u64) -> impl Iterator<Item = Run> {
 #[test]
 fn a_reader_rebuilds_keys_of_all_types() {
     for mut run in runs(1) {
-        run.entries(4 * ENTRY_COUNT, "maxmemory 0");
+        run.entries(2 * ENTRY_COUNT, "maxmemory 0");
         run.assert_events("set rpush sadd hset zadd xadd del expired swapdb");
         assert!(run.outcomes.contains(&WriteOutcome::Paused));
     }

@@ -22,7 +22,7 @@ const SLACK_ENTRIES_MAX: u64 = 100;
 const SLACK_MS_MAX: u64 = 1_000;
 const SLACK_BYTES_MAX: u64 = 16 << 10;
 
-/// The most entries that one trim by size visits.
+/// The entries that one trim by size may visit, beyond those that make room for the new entry.
 const VISITED_MAX: usize = 1_000;
 
 /// The staged changes that keep their memory from one unit to the next.
@@ -204,7 +204,10 @@ fn excess_by_bytes(stream: &Stream, bytes_max: u64) -> usize {
         return 0;
     }
     let mut left = bytes() - bytes_max + (bytes_max / 16).min(SLACK_BYTES_MAX);
-    let oldest = stream.range(0..stream.len().min(VISITED_MAX));
+    let newest = stream.range(stream.len() - 1..stream.len()).next();
+    let new_bytes = newest.map_or(0, |(_, fields)| fields.packed.len());
+    let visited_max = VISITED_MAX + new_bytes / size_of::<StreamId>();
+    let oldest = stream.range(0..stream.len().min(visited_max));
     let removed = oldest.take_while(|(id, fields)| {
         let is_needed = left > 0;
         left = left.saturating_sub((size_of_val(id) + fields.packed.len()) as u64);
