@@ -39,7 +39,7 @@ const SNAPSHOTS_NAME: &str = "snapshots";
 }))]
 pub(crate) struct RestoreArguments {
     /// The backup.
-    #[arg(value_name = "FILE", required_unless_present = "from")]
+    #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
     /// An archive: `s3://BUCKET/PREFIX` or a directory. If it holds only backups, the newest is restored.
     #[arg(long, value_name = "ADDRESS", conflicts_with = "file")]
@@ -202,6 +202,9 @@ fn describe(
     let others: Vec<String> = others.map(|id| id.0.to_string()).collect();
     if !is_written {
         text.insert_str(0, "nothing was written; a restore would create ");
+        if from_archive.is_some() {
+            text.push_str(&format!("; to get this state, restore {same}"));
+        }
     } else {
         if !others.is_empty() {
             text.push_str(&format!(

@@ -214,8 +214,9 @@ fn nodes_that_reach_one_entry_in_different_ways_form_one_cluster() {
 fn each_point_has_its_own_cluster_id_and_a_point_outside_is_refused() {
     let _alone = alone();
     let old = Archived::start();
-    let first = old.write("SET k first");
-    let last = old.write("SET k last; ACL SETUSER anna on nopass");
+    // The leader follows a change of users with an empty entry, so that change must not come last.
+    let first = old.write("ACL SETUSER anna on nopass; SET k first");
+    let last = old.write("SET k last");
     let ((before, _), (end, end_time)) = (just_after(first), just_after(last));
     let (earlier, latest) = (old.check(&["--before", &before]), old.check(&[]));
     assert_eq!(earlier["index"], first.index().0);
@@ -227,6 +228,12 @@ fn each_point_has_its_own_cluster_id_and_a_point_outside_is_refused() {
     assert_ne!(
         old.check(&["--without-users"])["cluster"],
         latest["cluster"]
+    );
+
+    let said = good(old.restore("node-1", &["--check"])).stdout;
+    assert!(
+        said.contains(&format!("--before {end} --timeline ")),
+        "{said}"
     );
 
     let beyond = (last.index().0 + 2).to_string();
@@ -257,7 +264,7 @@ fn each_point_has_its_own_cluster_id_and_a_point_outside_is_refused() {
 }
 
 #[test]
-fn a_damaged_segment_is_named_with_the_last_point_before_it() {
+fn a_damaged_or_missing_segment_is_named_with_the_last_point_before_it() {
     let _alone = alone();
     let old = Archived::start();
     let kept = old.write("SET k kept");
@@ -278,6 +285,11 @@ fn a_damaged_segment_is_named_with_the_last_point_before_it() {
     assert!(!old.path("node-1").exists());
     good(old.restore("node-1", &["--before", &before]));
     assert_eq!(text(&old.start_restored().ask(&["GET", "k"])), "kept");
+
+    fs::remove_file(old.file_of(&name)).expect("removed");
+    let said = good(old.restore("other", &["--check"]));
+    let hole = format!("lacks the entries {before} to {}", lost.index());
+    assert!(said.stderr.contains(&hole), "{}", said.stderr);
 
     let first = timeline.snapshots()[0].name;
     damage(&old.file_of(&first));

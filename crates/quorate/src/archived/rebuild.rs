@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use archive::{Object, Plan, Point, Position, TimelineId};
+use archive::{Object, Plan, Point, Position, Timeline, TimelineId};
 use replica::{CheckCounts, LoadedSnapshot, Replay, ReplayError, ReplayStep};
 use server::inspect::time_text;
 
@@ -53,12 +53,8 @@ impl Archive {
         let mut point = arguments.point();
         let mut plan = self.plan(point, arguments.timeline())?;
         let timeline = plan.span.timeline;
-        if plan.ends_early {
-            eprintln!(
-                "quorate: warning: the archive ends at {}, before the requested time: the cluster \
-                 was idle since, or its later writes were not archived; using the state at that end",
-                position_text(plan.span.to)
-            );
+        if plan.ends_early || point == Point::Latest {
+            self.warn_of_end(&plan);
         }
         loop {
             let (snapshot, segments) = self.load_newest_intact(&plan)?;
@@ -174,6 +170,27 @@ impl Archive {
             })?;
             let index = snapshot.name.last.index();
             eprintln!("quorate: warning: {error}; using the snapshot of entry {index} instead");
+        }
+    }
+
+    /// Warns if the state at the end of a plan may lack writes that the user expects.
+    fn warn_of_end(&self, plan: &Plan) {
+        let (timeline, end) = (self.catalog.timeline(plan.span.timeline), plan.span.to);
+        let mut objects = timeline.into_iter().flat_map(Timeline::segments);
+        let shown = position_text(end);
+        if let Some(later) = objects.find(|it| it.name.last.index() > end.index()) {
+            eprintln!(
+                "quorate: warning: the archive lacks the entries {} to {}, so its later log is of \
+                 no use; using the state of {shown}",
+                end.index().next(),
+                later.name.first().previous()
+            );
+        } else if plan.ends_early {
+            eprintln!(
+                "quorate: warning: the archive ends at {shown}, before the requested time: the \
+                 cluster was idle since, or its later writes were not archived; using the state at \
+                 that end"
+            );
         }
     }
 

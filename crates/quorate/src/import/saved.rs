@@ -46,6 +46,7 @@ pub(super) fn import(
     selection: &Selection,
     target: &mut Target,
 ) -> Result<Instant, Failure> {
+    target.disconnect();
     let (keys, survey) = survey(saved, point, selection).map_err(nothing_imported)?;
     let counts = survey.key_counts();
     target.prepare(&counts.keys().copied().map(u32::from).collect())?;

@@ -185,6 +185,11 @@ impl Target {
         Ok(())
     }
 
+    /// Closes the connection before a long pause, in which it might time out.
+    pub(crate) fn disconnect(&mut self) {
+        self.cluster.close();
+    }
+
     /// The run id of the server, to see whether it is also the source.
     pub(crate) fn run_id(&mut self) -> Result<Option<String>, Failure> {
         run_id(connect(&mut self.cluster, self.patience)?).map_err(Failure::running)

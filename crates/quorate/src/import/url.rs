@@ -35,6 +35,9 @@ impl FromStr for RedisUrl {
                     .to_owned(),
             );
         }
+        if text.starts_with("s3://") {
+            return Err("--from names a Redis: give an archive or a backup without it".to_owned());
+        }
         let expected = || "write redis://[:PASSWORD@]HOST:PORT[/DB]".to_owned();
         let rest = text.strip_prefix("redis://").ok_or_else(expected)?;
         let (login, place) = match rest.rsplit_once('@') {
