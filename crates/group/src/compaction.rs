@@ -317,11 +317,11 @@ impl Compaction {
     /// Returns the last marked entry, up to the newest snapshot, that is followed by at least
     /// `bytes` of log.
     pub(crate) fn place_before(&self, bytes: u64) -> LogIndex {
-        let Some(last) = self.last else {
+        let Some((last, spare)) = self.last.zip(self.places.end().checked_sub(bytes)) else {
             return LogIndex(0);
         };
-        let spare = self.places.end().saturating_sub(bytes);
-        if last.cut.place <= spare {
+        // The snapshot's place is rounded down to a mark, and to 0 if there was none.
+        if last.cut.place.max(self.places.dropped()) <= spare {
             return last.last.index;
         }
         let entry = self.places.entry_before(spare, last.last.index);
@@ -406,6 +406,25 @@ mod tests {
             .cut_to(&config, config.log_tail_bytes, None)
             .0;
         assert!((980..=985).contains(&cut), "{cut}");
+    }
+
+    #[test]
+    fn a_snapshot_before_the_first_mark_does_not_release_a_short_log() {
+        let config = Config {
+            log_tail_bytes: 160_000,
+            ..config()
+        };
+        // The log is new, or an earlier cut has dropped its marks.
+        for (earlier, mut compaction) in [(0, Compaction::default()), (5000, after(&config, 5000))]
+        {
+            compaction.note_cut(LogIndex(earlier));
+            compaction.note_written(&config, &[entry(earlier + 1), entry(earlier + 2)]);
+            compaction.note_applied(LogIndex(earlier + 1));
+            let last = EntryId::new(1, earlier + 1);
+            compaction.begin(last, NOW);
+            assert!(compaction.succeed(last, 1, NOW));
+            assert_eq!(compaction.place_before(config.log_tail_bytes), LogIndex(0));
+        }
     }
 
     #[test]

@@ -18,6 +18,8 @@ pub(crate) struct LogPlaces {
     last: LogIndex,
     /// Sampled entries with the place after each, in ascending order.
     marks: VecDeque<(LogIndex, u64)>,
+    /// The place of the last mark that a cut has dropped.
+    dropped: u64,
 }
 
 impl LogPlaces {
@@ -60,7 +62,17 @@ impl LogPlaces {
 
     /// Drops the marks up to `to`.
     pub(crate) fn cut(&mut self, to: LogIndex) {
-        self.marks.retain(|&(index, _)| index > to);
+        while let Some(&(index, place)) = self.marks.front()
+            && index <= to
+        {
+            self.marks.pop_front();
+            self.dropped = place;
+        }
+    }
+
+    /// Returns a place that no entry of the remaining log precedes.
+    pub(crate) fn dropped(&self) -> u64 {
+        self.dropped
     }
 
     /// Returns the place of the first mark, which is near the start of the log.
