@@ -11,6 +11,7 @@
 
 mod admin;
 mod allocator;
+mod archive_tools;
 mod archived;
 mod backup;
 mod cert;
@@ -35,6 +36,7 @@ mod progress;
 mod recover;
 mod restore;
 mod saved;
+mod search;
 mod serve;
 mod status;
 mod transport;
@@ -102,6 +104,9 @@ enum Command {
     Backup(backup::BackupArguments),
     /// Create a new cluster from a backup, or from any point in an archive.
     Restore(Box<restore::RestoreArguments>),
+    /// List, verify or search an archive.
+    #[command(subcommand)]
+    Archive(archive_tools::ArchiveCommand),
     /// Create a new cluster from a node's data, after the majority is lost or to undo a write.
     Recover(recover::RecoverArguments),
     /// Verify a node's log, or find writes in it.
@@ -147,6 +152,7 @@ fn main() -> ExitCode {
         Command::Export(arguments) => export::run(&arguments),
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Restore(arguments) => restore::run(&arguments),
+        Command::Archive(command) => archive_tools::run(&command),
         Command::Recover(arguments) => recover::run(&arguments),
         Command::Wal(command) => wal_tools::run(&command),
         Command::Generate(command) => generate::run(&command, Arguments::command()),
@@ -244,7 +250,10 @@ mod tests {
             .filter(|it| !["serve", "dev", "generate"].contains(&it.get_name()));
         for command in with_result.flat_map(|it| it.get_subcommands().chain([it])) {
             let has_json = command.get_arguments().any(|it| it.get_id() == "json");
-            assert!(has_json || command.get_name() == "wal", "{command}");
+            assert!(
+                has_json || ["archive", "wal"].contains(&command.get_name()),
+                "{command}"
+            );
         }
     }
 

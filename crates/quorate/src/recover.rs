@@ -166,7 +166,7 @@ fn show_lost(
             {
                 (count, last_ms) = (count + 1, entry.stamp);
                 if count <= WRITES_SHOWN {
-                    lines.push(inspect::write_line(entry, batch, write));
+                    lines.push(inspect::write_line(entry.into(), batch, write));
                 }
             }
         });

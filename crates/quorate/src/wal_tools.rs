@@ -1,7 +1,5 @@
 //! `quorate wal`: inspects a node's log without changing it.
 
-mod search;
-
 use std::{
     borrow::Cow,
     io::{self, Write},
@@ -19,7 +17,7 @@ use wal::{
     format::{BASE_EMPTIES, DiskKind},
 };
 
-use self::search::Filter;
+use crate::search::{self, Filter, Findings};
 use crate::{dev::DEV_DATA_DIRECTORY, failure::Failure, outcome::Format, point};
 
 /// Subcommands of `quorate wal`.
@@ -58,7 +56,7 @@ pub(crate) fn run(command: &WalCommand) -> Result<ExitCode, Failure> {
             format,
         } => match *filter == Filter::default() {
             true => dump(&data_directory(dir), *format),
-            false => search::run(&data_directory(dir), filter, *format),
+            false => find(&data_directory(dir), filter, *format),
         },
     }
 }
@@ -107,6 +105,31 @@ fn dump(dir: &Path, format: Format) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Prints the writes that pass the filter. Fails if there is none.
+fn find(dir: &Path, filter: &Filter, format: Format) -> Result<ExitCode, Failure> {
+    let mut findings = Findings::new(format);
+    let mut written = Ok(());
+    let mut visit = |line: &DumpLine, batch: Option<&DecodedBatch<'_>>| {
+        let entry = match line {
+            DumpLine::Record(it) if it.kind == DiskKind::Entry && !it.is_dropped => it.into(),
+            _ if line.is_damage() => {
+                return findings.remark(format!("quorate: writes may be missing: {line}"));
+            }
+            _ => return,
+        };
+        findings.reach(entry);
+        let Some(batch) = batch else { return };
+        for write in batch.writes.iter().filter(|it| filter.matches(entry, it)) {
+            if written.is_ok() {
+                written = findings.print(entry, batch, write, &[]);
+            }
+        }
+    };
+    inspect::read_log(dir, &mut visit).map_err(Failure::usage)?;
+    written?;
+    findings.finish("the log holds no writes")
+}
+
 fn to_text(line: &DumpLine, batch: Option<&DecodedBatch<'_>>) -> String {
     let DumpLine::Record(record) = line else {
         return line.to_string();
@@ -130,7 +153,7 @@ fn to_json(line: &DumpLine, batch: Option<&DecodedBatch<'_>>) -> Value {
     };
     let writes = batch.map(|batch| {
         let writes = batch.writes.iter();
-        Value::from_iter(writes.map(|write| search::to_json(record, batch, write)))
+        Value::from_iter(writes.map(|write| search::to_json(record.into(), batch, write)))
     });
     json!({
         "text": line.to_string(),

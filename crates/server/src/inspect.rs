@@ -24,12 +24,33 @@ pub enum Point {
     TimeMs(u64),
 }
 
+/// The index and the time of a log entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Place {
+    pub index: u64,
+    pub time_ms: u64,
+}
+
+impl From<&DumpRecord> for Place {
+    fn from(entry: &DumpRecord) -> Place {
+        let (index, time_ms) = (entry.index, entry.stamp);
+        Place { index, time_ms }
+    }
+}
+
+impl From<archive::Position> for Place {
+    fn from(entry: archive::Position) -> Place {
+        let (index, time_ms) = (entry.index().0, entry.time_ms);
+        Place { index, time_ms }
+    }
+}
+
 impl Point {
     /// Returns `Less` if the point lies before the entry.
-    pub fn compare(self, entry: &DumpRecord) -> Ordering {
+    pub fn compare(self, entry: Place) -> Ordering {
         match self {
             Point::Index(index) => index.cmp(&entry.index),
-            Point::TimeMs(time_ms) => time_ms.cmp(&entry.stamp),
+            Point::TimeMs(time_ms) => time_ms.cmp(&entry.time_ms),
         }
     }
 }
@@ -106,12 +127,8 @@ fn entry(record: &DumpRecord) -> Option<Entry> {
 }
 
 /// Describes a write on one line: its position, time, sender and commands.
-pub fn write_line(
-    entry: &DumpRecord,
-    batch: &DecodedBatch<'_>,
-    write: &DecodedWrite<'_>,
-) -> String {
-    let (index, time) = (entry.index, time_text(entry.stamp));
+pub fn write_line(entry: Place, batch: &DecodedBatch<'_>, write: &DecodedWrite<'_>) -> String {
+    let (index, time) = (entry.index, time_text(entry.time_ms));
     let remark = batch.remark.map(|remark| format!(" ({remark})"));
     let (write, remark) = (write_text(batch, write), remark.unwrap_or_default());
     format!("entry {index} at {time}{remark}, {write}")

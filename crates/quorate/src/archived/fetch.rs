@@ -15,7 +15,7 @@ use bucket::ErrorKind;
 use bytes::Bytes;
 use replica::LoadedSnapshot;
 use server::ParallelLoader;
-use snapshot::{Meta, Reader, Report, SnapshotError};
+use snapshot::{Load, Meta, Reader, Report, SnapshotError};
 
 use super::Archive;
 use crate::progress::reading;
@@ -77,8 +77,13 @@ impl Archive {
 
     /// Loads a snapshot into memory, and shows the progress.
     pub(crate) fn load(&self, snapshot: &Object) -> Result<LoadedSnapshot, Unreadable> {
+        self.load_as::<ParallelLoader>(snapshot)
+    }
+
+    /// Like [`Archive::load`], with a loader that may keep only a part.
+    pub(crate) fn load_as<L: Load>(&self, snapshot: &Object) -> Result<L::State, Unreadable> {
         let (meta, reader) = self.open_snapshot(snapshot)?;
-        let (state, report) = reader.load::<ParallelLoader>(meta, &mut reading("loading"))?;
+        let (state, report) = reader.load::<L>(meta, &mut reading("loading"))?;
         self.check_name(snapshot, &report).map(|()| state)
     }
 

@@ -48,6 +48,8 @@ pub struct DecodedWrite<'a> {
     /// The user's escaped name, or `#` and its id if the name is unknown. `None` if the node sent
     /// the write by itself.
     pub user: Option<String>,
+    /// The user's id, if the name is unknown.
+    pub unnamed_user: Option<u64>,
     pub record: BatchRecord<'a>,
 }
 
@@ -150,13 +152,20 @@ impl LogDecoder {
                 }
             }
             let is_of_node = matches!(&record.commands[..], [only] if only.is_of_node());
-            let user = (!is_of_node).then(|| {
-                let id = user_id(caller);
-                let name = self.names.get(&id).cloned();
-                name.unwrap_or_else(|| format!("#{id}"))
+            let id = (!is_of_node).then(|| user_id(caller));
+            let name = id.and_then(|id| self.names.get(&id).cloned());
+            let unnamed_user = id.filter(|_| name.is_none());
+            batch.writes.push(DecodedWrite {
+                user: name.or_else(|| id.map(|id| format!("#{id}"))),
+                unnamed_user,
+                record,
             });
-            batch.writes.push(DecodedWrite { user, record });
         }
+    }
+
+    /// Returns the escaped name of a user that the snapshot or the decoded entries have named.
+    pub fn user_name(&self, id: u64) -> Option<&str> {
+        self.names.get(&id).map(String::as_str)
     }
 
     /// Returns false if the earlier entries show that replicas skip a batch.

@@ -1,17 +1,15 @@
-//! Finds writes in a log, for `quorate wal dump` with a filter.
+//! The filter and the output that `quorate wal dump` and `quorate archive find` share.
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
 use replica::inspect::{DecodedBatch, DecodedWrite, LoggedCommand};
 use serde_json::{Value, json};
-use server::inspect::{self, Point, time_text};
-use wal::format::DiskKind;
-use wal::{DumpLine, DumpRecord};
+use server::inspect::{self, Place, Point, time_text};
 
 use crate::{failure::Failure, outcome::Format, point, progress::Progress};
 
@@ -51,20 +49,33 @@ fn command_name(text: &str) -> Result<String, String> {
 }
 
 impl Filter {
-    fn matches(&self, entry: &DumpRecord, write: &DecodedWrite<'_>) -> bool {
+    pub(crate) fn matches(&self, entry: Place, write: &DecodedWrite<'_>) -> bool {
         let is_user = |name: &OsString| {
             write.user.as_deref() == Some(&name.as_bytes().escape_ascii().to_string())
         };
+        self.user.as_ref().is_none_or(is_user) && self.matches_for_any_user(entry, write)
+    }
+
+    pub(crate) fn matches_for_any_user(&self, entry: Place, write: &DecodedWrite<'_>) -> bool {
         let is_transaction = write.record.watches.is_some();
         let wants_transactions = self.command.iter().any(|it| it == "MULTI" || it == "EXEC");
         let is_wanted = |command: &LoggedCommand<'_>| {
             ((is_transaction && wants_transactions) || self.has_name(command))
                 && self.has_key(command)
         };
-        self.since.is_none_or(|since| since.compare(entry).is_le())
-            && self.until.is_none_or(|until| until.compare(entry).is_ge())
-            && self.user.as_ref().is_none_or(is_user)
+        !self.begins_after(entry)
+            && !self.ends_before(entry)
             && write.record.commands.iter().any(is_wanted)
+    }
+
+    /// Returns true if `--since` excludes this entry and all earlier ones.
+    pub(crate) fn begins_after(&self, entry: Place) -> bool {
+        self.since.is_some_and(|it| it.compare(entry).is_gt())
+    }
+
+    /// Returns true if `--until` excludes this entry and all later ones.
+    pub(crate) fn ends_before(&self, entry: Place) -> bool {
+        self.until.is_some_and(|it| it.compare(entry).is_lt())
     }
 
     fn has_name(&self, command: &LoggedCommand<'_>) -> bool {
@@ -83,53 +94,79 @@ impl Filter {
     }
 }
 
-/// Prints the writes that pass the filter. Fails if there is none.
-pub(super) fn run(dir: &Path, filter: &Filter, format: Format) -> Result<ExitCode, Failure> {
-    let mut output = io::stdout().lock();
-    let mut progress = Progress::new();
-    let (mut written, mut is_found) = (Ok(()), false);
-    // The index and time of the first and the last entry.
-    let mut searched: Option<[(u64, u64); 2]> = None;
-    let mut visit = |line: &DumpLine, batch: Option<&DecodedBatch<'_>>| {
-        let entry = match line {
-            DumpLine::Record(it) if it.kind == DiskKind::Entry && !it.is_dropped => it,
-            _ if line.is_damage() => return eprintln!("quorate: writes may be missing: {line}"),
-            _ => return,
-        };
+/// The output of a search: a line for each write that was found, and the progress.
+pub(crate) struct Findings {
+    format: Format,
+    progress: Progress,
+    is_empty: bool,
+    /// The first and the last entry that were searched.
+    searched: Option<[Place; 2]>,
+}
+
+impl Findings {
+    pub(crate) fn new(format: Format) -> Findings {
+        Findings {
+            format,
+            progress: Progress::new(),
+            is_empty: true,
+            searched: None,
+        }
+    }
+
+    /// Notes that the search has reached an entry.
+    pub(crate) fn reach(&mut self, entry: Place) {
         // The first entry of a cluster has no time, and no write.
-        if entry.stamp > 0 {
-            let place = (entry.index, entry.stamp);
-            searched.get_or_insert([place; 2])[1] = place;
+        if entry.time_ms > 0 {
+            self.searched.get_or_insert([entry; 2])[1] = entry;
         }
-        progress.show(|| format!("searching at entry {}", entry.index));
-        let Some(batch) = batch else { return };
-        for write in batch.writes.iter().filter(|it| filter.matches(entry, it)) {
-            is_found = true;
-            progress.clear();
-            written = std::mem::replace(&mut written, Ok(())).and_then(|()| match format.json {
-                true => writeln!(output, "{}", to_json(entry, batch, write)),
-                false => writeln!(output, "{}", inspect::write_line(entry, batch, write)),
-            });
+        let line = || format!("searching at entry {}", place_text(entry));
+        self.progress.show(line);
+    }
+
+    /// Prints a write. In JSON, it also gets the `fields`.
+    pub(crate) fn print(
+        &mut self,
+        entry: Place,
+        batch: &DecodedBatch<'_>,
+        write: &DecodedWrite<'_>,
+        fields: &[(&str, String)],
+    ) -> io::Result<()> {
+        self.is_empty = false;
+        self.progress.clear();
+        if !self.format.json {
+            return writeln!(io::stdout(), "{}", inspect::write_line(entry, batch, write));
         }
-    };
-    inspect::read_log(dir, &mut visit).map_err(Failure::usage)?;
-    written?;
-    match searched.map(|ends| ends.map(|(index, ms)| format!("{index} ({})", time_text(ms)))) {
-        _ if is_found => Ok(ExitCode::SUCCESS),
-        None => Err(Failure::running(
-            "no write matches: the log holds no writes",
-        )),
-        Some([first, last]) => Err(Failure::running(format!(
-            "no write matches in the entries {first} to {last}"
-        ))),
+        let mut object = to_json(entry, batch, write);
+        for (name, value) in fields {
+            object[*name] = json!(value);
+        }
+        writeln!(io::stdout(), "{object}")
+    }
+
+    /// Prints a line on standard error, so that standard output holds only writes.
+    pub(crate) fn remark(&mut self, line: impl Display) {
+        self.progress.clear();
+        // Both outputs may be the same closed pipe.
+        let _ = writeln!(io::stderr(), "{line}");
+    }
+
+    /// Fails if no write was found. The error is `unsearched` if there was no entry to search.
+    pub(crate) fn finish(self, unsearched: &str) -> Result<ExitCode, Failure> {
+        match self.searched.map(|ends| ends.map(place_text)) {
+            _ if !self.is_empty => Ok(ExitCode::SUCCESS),
+            None => Err(Failure::running(format!("no write matches: {unsearched}"))),
+            Some([first, last]) => Err(Failure::running(format!(
+                "no write matches in the entries {first} to {last}"
+            ))),
+        }
     }
 }
 
-pub(super) fn to_json(
-    entry: &DumpRecord,
-    batch: &DecodedBatch<'_>,
-    write: &DecodedWrite<'_>,
-) -> Value {
+fn place_text(entry: Place) -> String {
+    format!("{} ({})", entry.index, time_text(entry.time_ms))
+}
+
+pub(crate) fn to_json(entry: Place, batch: &DecodedBatch<'_>, write: &DecodedWrite<'_>) -> Value {
     let escaped = |bytes: &[u8]| bytes.escape_ascii().to_string();
     let commands = write.record.commands.iter().map(|command| {
         json!({
@@ -142,8 +179,8 @@ pub(super) fn to_json(
     let watches = watches.map(|watch| json!({"db": watch.db, "key": escaped(watch.key)}));
     json!({
         "index": entry.index,
-        "time": time_text(entry.stamp),
-        "time_ms": entry.stamp,
+        "time": time_text(entry.time_ms),
+        "time_ms": entry.time_ms,
         "node": batch.gateway.0,
         "user": write.user,
         "transaction": write.record.watches.is_some(),

@@ -1,0 +1,237 @@
+//! `quorate archive find`: searches the archived log for writes.
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+
+use archive::{Object, Origin, Point, Position, Timeline, TimelineId};
+use raft::{LogIndex, Term};
+use replica::inspect::{DecodedBatch, LogDecoder, Remark};
+use server::inspect::Place;
+
+use super::ranges::{self, Gap, range_text};
+use super::users::Users;
+use crate::archived::{Archive, Unreadable};
+use crate::failure::Failure;
+use crate::outcome::{Format, cluster_id};
+use crate::progress::grouped;
+use crate::search::{Filter, Findings};
+
+/// The search of one cluster's log, which may lie in several timelines.
+struct Search<'a> {
+    archive: &'a Archive,
+    filter: &'a Filter,
+    findings: &'a mut Findings,
+    /// The first entry that a later timeline holds too. Timelines seldom overlap.
+    overlap: Option<LogIndex>,
+    /// The index, term and time of the entries from there on whose writes were shown.
+    shown: BTreeSet<(LogIndex, Term, u64)>,
+    /// The first and the last entry with a write that was shown.
+    found: Option<[(TimelineId, LogIndex); 2]>,
+    /// The matching writes in batches that replicas have skipped.
+    skipped_count: u64,
+}
+
+pub(super) fn run(archive: &Archive, filter: &Filter, format: Format) -> Result<ExitCode, Failure> {
+    let mut findings = Findings::new(format);
+    for origin in ranges::origins(archive.catalog()) {
+        let search = Search {
+            archive,
+            filter,
+            findings: &mut findings,
+            overlap: None,
+            shown: BTreeSet::new(),
+            found: None,
+            skipped_count: 0,
+        };
+        search.cluster(origin)?;
+    }
+    let address = archive.address();
+    findings.finish(&format!(
+        "the archive has no log in that range; see `quorate archive list {address}`"
+    ))
+}
+
+impl Search<'_> {
+    fn cluster(mut self, origin: Origin) -> Result<(), Failure> {
+        let gaps = ranges::spans_and_gaps(self.archive.catalog(), origin).into_iter();
+        let gaps: Vec<Gap> = gaps.filter_map(|(gap, _)| gap).collect();
+        for gap in &gaps {
+            if !self.filter.begins_after(gap.to.into()) && !ends_by(self.filter, gap.from) {
+                let range = range_text(gap.from, gap.to);
+                self.warn(&format!("the archive has a gap from {range}"));
+            }
+        }
+        let first = |timeline: &&Timeline| timeline.segments().first().map(|it| it.name.first());
+        let mut timelines: Vec<&Timeline> = self.archive.catalog().timelines().collect();
+        timelines.retain(|timeline| timeline.id().origin == origin);
+        timelines.sort_by_key(first);
+        for (number, timeline) in timelines.iter().enumerate() {
+            self.overlap = timelines.get(number + 1).and_then(first);
+            self.timeline(timeline, &gaps)?;
+        }
+        self.conclude();
+        Ok(())
+    }
+
+    fn timeline(&mut self, timeline: &Timeline, gaps: &[Gap]) -> Result<(), Failure> {
+        let objects = needed_segments(timeline, self.filter);
+        for hole in ranges::holes(timeline) {
+            let is_after = |segment: &Object| segment.name.first() == hole.last.next();
+            let is_known = gaps.iter().any(|gap| gap.from == hole.previous);
+            if !is_known && objects.iter().skip(1).any(is_after) {
+                self.warn(&hole.text());
+            }
+        }
+        let (mut decoder, mut users) = (LogDecoder::default(), Users::new(self.archive, timeline));
+        let mut reached = LogIndex(0);
+        for segment in self.archive.segments(&objects) {
+            let entries = match segment {
+                Ok(segment) => segment.entries,
+                Err(unreadable) => {
+                    self.warn(&damage(unreadable)?);
+                    continue;
+                }
+            };
+            // Segments may overlap.
+            for entry in &entries[entries.partition_point(|it| it.id.index <= reached)..] {
+                reached = entry.id.index;
+                self.findings.reach(Position::of(entry).into());
+                if let Some(batch) = decoder.decode(entry) {
+                    self.batch(timeline.id(), Position::of(entry), batch, &mut users)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn batch(
+        &mut self,
+        timeline: TimelineId,
+        entry: Position,
+        mut batch: DecodedBatch<'_>,
+        users: &mut Users<'_>,
+    ) -> Result<(), Failure> {
+        let (index, place) = (entry.index(), entry.into());
+        let identity = (index, entry.id.term, entry.time_ms);
+        if self.shown.contains(&identity) {
+            return Ok(());
+        }
+        let writes = std::mem::take(&mut batch.writes).into_iter();
+        for mut write in writes.filter(|it| self.filter.matches_for_any_user(place, it)) {
+            if let Some(id) = write.unnamed_user {
+                match users.name(id, index) {
+                    Ok(name) => write.user = name.or(write.user),
+                    Err(unreadable) => {
+                        let reason = damage(unreadable)?;
+                        let line = format!("quorate: user #{id} has no name here: {reason}");
+                        self.findings.remark(line);
+                    }
+                }
+            }
+            if !self.filter.matches(place, &write) {
+                continue;
+            }
+            if batch.remark == Some(Remark::Skipped) {
+                self.skipped_count += 1;
+                continue;
+            }
+            let fields = [
+                ("cluster", cluster_id(timeline.origin.cluster)),
+                ("timeline", timeline.to_string()),
+            ];
+            self.findings.print(place, &batch, &write, &fields)?;
+            self.found.get_or_insert([(timeline, index); 2])[1] = (timeline, index);
+            if self.overlap.is_some_and(|first| first <= index) {
+                self.shown.insert(identity);
+            }
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, reason: &str) {
+        let line = format!("quorate: writes may be missing: {reason}");
+        self.findings.remark(line);
+    }
+
+    /// Says how to restore the state before the writes that were found.
+    fn conclude(&mut self) {
+        if self.skipped_count > 0 {
+            let count = grouped(self.skipped_count);
+            let line = format!("Not shown: {count} in resent batches, which had no effect.");
+            self.findings.remark(line);
+        }
+        let Some([first, last]) = self.found else {
+            return;
+        };
+        for (timeline, index) in [first].into_iter().chain((last != first).then_some(last)) {
+            let line = restore_advice(self.archive, timeline, index);
+            self.findings.remark(line);
+        }
+    }
+}
+
+/// Returns the description of a damaged object. A store that fails ends the search.
+fn damage(unreadable: Unreadable) -> Result<String, Failure> {
+    match unreadable.is_damage {
+        true => Ok(unreadable.line),
+        false => Err(Failure::running(unreadable)),
+    }
+}
+
+/// Returns the segments that may hold entries in the filter's range, and one segment before them.
+/// That one tells whether the first batches in the range repeat earlier ones.
+fn needed_segments(timeline: &Timeline, filter: &Filter) -> Vec<Object> {
+    let (mut lead_in, mut needed) = (None, Vec::new());
+    let snapshot = timeline.snapshots().first().map(|it| it.name.last);
+    let mut reached: Option<Position> = None;
+    for segment in timeline.segments() {
+        let (first, last) = (segment.name.first(), segment.name.last);
+        let previous = reached.or(snapshot.filter(|it| it.index() < first));
+        if previous.is_some_and(|it| it.index() < first && ends_by(filter, it)) {
+            break;
+        }
+        match filter.begins_after(last.into()) {
+            true => lead_in = Some(*segment),
+            false => needed.push(*segment),
+        }
+        if reached.is_none_or(|it| it.index() < last.index()) {
+            reached = Some(last);
+        }
+    }
+    let lead_in = lead_in.filter(|it| {
+        let next = needed.first();
+        next.is_some_and(|next| it.name.first() < next.name.first())
+    });
+    lead_in.into_iter().chain(needed).collect()
+}
+
+/// Returns true if the filter excludes all entries after this one.
+fn ends_by(filter: &Filter, entry: Position) -> bool {
+    filter.ends_before(Place {
+        index: entry.index().next().0,
+        time_ms: entry.time_ms,
+    })
+}
+
+fn restore_advice(archive: &Archive, timeline: TimelineId, index: LogIndex) -> String {
+    let plan = |number| archive.catalog().plan(Point::Before(index), number);
+    let flag = match (plan(None), plan(Some(timeline.number))) {
+        (Ok(_), _) => String::new(),
+        (_, Ok(_)) => format!(" --timeline {timeline}"),
+        _ => return format!("The archive cannot restore the state before entry {index}."),
+    };
+    let address = shell_word(&archive.address().to_string());
+    format!(
+        "To restore the state before entry {index}: \
+         quorate restore --from {address} --before {index}{flag}"
+    )
+}
+
+/// Quotes a text if a shell would split or expand it.
+fn shell_word(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/:._-+=@,".contains(letter);
+    match text.chars().all(is_plain) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
