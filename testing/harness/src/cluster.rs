@@ -21,6 +21,8 @@ pub struct Plan {
     pub is_proxied: bool,
     /// Extra settings for all nodes.
     pub settings: Vec<(&'static str, String)>,
+    /// Environment variables for all nodes.
+    pub variables: Vec<(String, String)>,
     /// The program to run instead of the current build.
     pub program: Option<PathBuf>,
 }
@@ -31,6 +33,7 @@ impl Plan {
             nodes,
             is_proxied: false,
             settings: Vec::new(),
+            variables: Vec::new(),
             program: None,
         }
     }
@@ -99,6 +102,7 @@ impl Cluster {
                 ));
             }
             let mut node = Node::new(id, clients[id - 1], directory.path(), settings);
+            node.set_variables(&plan.variables);
             if let Some(program) = &plan.program {
                 node.set_program(program);
             }

@@ -30,6 +30,7 @@ pub struct Node {
     pub port: u16,
     program: PathBuf,
     settings: Vec<(&'static str, String)>,
+    variables: Vec<(String, String)>,
     data_dir: PathBuf,
     log: PathBuf,
     child: Option<Child>,
@@ -68,6 +69,7 @@ impl Node {
             port,
             program: program(),
             settings,
+            variables: Vec::new(),
             data_dir: directory.join(format!("node-{id}")),
             log: directory.join(format!("node-{id}.log")),
             child: None,
@@ -89,6 +91,7 @@ impl Node {
             command.arg(format!("--{key}")).arg(value);
         }
         let command = command
+            .envs(self.variables.iter().cloned())
             .stdin(Stdio::piped())
             .stdout(log.try_clone().expect("a second handle to a file"))
             .stderr(log);
@@ -104,6 +107,11 @@ impl Node {
     /// Leaves a setting out at the next start.
     pub fn unset(&mut self, key: &str) {
         self.settings.retain(|(other, _)| *other != key);
+    }
+
+    /// Sets the environment variables for the next start.
+    pub fn set_variables(&mut self, variables: &[(String, String)]) {
+        self.variables = variables.to_vec();
     }
 
     /// Changes the program for the next start.
