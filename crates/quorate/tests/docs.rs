@@ -227,16 +227,18 @@ fn every_command_that_the_manual_shows_runs() {
     // The README starts `quorate dev`, and the other pages use that cluster.
     let mut pages = vec!["README.md".to_owned()];
     pages.extend(files("docs"));
-    // That page starts its own cluster.
-    const CLUSTER: &str = "docs/operating/cluster.md";
+    // These pages start their own clusters.
+    const ALONE: [&str; 2] = ["docs/operating/archive.md", "docs/operating/cluster.md"];
     // `tests/apps/run --switch` runs that page.
     const SWITCHING: &str = "docs/starting/switching.md";
     assert!(read(".ci/run").contains("tests/apps/run --switch"));
-    pages.retain(|page| page.ends_with(".md") && page != CLUSTER && page != SWITCHING);
+    pages.retain(|page| page.ends_with(".md") && !ALONE.contains(&&**page) && page != SWITCHING);
     // The pages share data and settings, so their order must not change with their folders.
     pages[1..].sort_by_key(|page| Path::new(page).file_name().map(ToOwned::to_owned));
     follow(&pages);
-    follow(&[CLUSTER.to_owned()]);
+    for page in ALONE {
+        follow(&[page.to_owned()]);
+    }
 }
 
 /// Follows the pages from top to bottom, in one new directory.
@@ -383,6 +385,9 @@ impl Terminal<'_> {
     fn hidden_step(&mut self, step: &str) {
         if let Some(command) = step.strip_prefix("run ") {
             return self.run(command);
+        }
+        if let Some(command) = step.strip_prefix("until ") {
+            return self.await_success(command);
         }
         match step.rsplit_once(' ') {
             Some(("stop", data_dir)) => self
