@@ -14,9 +14,9 @@ use crate::{
 };
 
 pub(crate) use self::{
-    arguments::{PointArguments, parse_timeline},
+    arguments::PointArguments,
     fetch::Unreadable,
-    rebuild::{Cause, Replayed, Stopped},
+    rebuild::{Cause, Stopped},
 };
 
 /// The most spans that an error names.

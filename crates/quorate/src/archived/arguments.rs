@@ -38,7 +38,7 @@ impl PointArguments {
     }
 }
 
-pub(crate) fn parse_timeline(text: &str) -> Result<u64, String> {
+fn parse_timeline(text: &str) -> Result<u64, String> {
     u64::from_str_radix(text.trim(), 16).map_err(|_| {
         "a timeline has 16 hexadecimal digits, as `quorate archive list` shows them".to_owned()
     })
