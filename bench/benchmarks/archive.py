@@ -240,7 +240,7 @@ def write_archive(folder: Path, store: Store, generator: Path, keys: int, writes
         say(f"writing {writes:,} SETs")
         for done in range(0, writes, works.KEYS):
             works.write_all(node, generator, min(works.KEYS, writes - done), ("--connections", 16, "--pipeline", 16, "--seed", done))
-        last = node.wait_until_archived()
+        last: int = node.wait_until_archived()
         request(node.ports[0], "FLUSHALL", seconds=PATIENCE_SECONDS)
         node.wait_until_archived()
     shutil.rmtree(node.folder)
