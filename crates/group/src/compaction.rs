@@ -314,9 +314,15 @@ impl Compaction {
         held.saturating_add(config.log_tail_bytes)
     }
 
-    /// Returns the last marked entry, up to the newest snapshot, that is followed by at least
-    /// `bytes` of log.
-    pub(crate) fn place_before(&self, bytes: u64) -> LogIndex {
+    /// Returns the last marked entry that is followed by at least `bytes` of log, or 0.
+    pub(crate) fn mark_before(&self, bytes: u64) -> LogIndex {
+        let spare = self.places.end().checked_sub(bytes);
+        let mark = spare.and_then(|spare| self.places.entry_before(spare, self.applied));
+        mark.unwrap_or_default()
+    }
+
+    /// Returns the last entry, up to the newest snapshot, that is followed by about `bytes` of log.
+    fn place_before(&self, bytes: u64) -> LogIndex {
         let Some((last, spare)) = self.last.zip(self.places.end().checked_sub(bytes)) else {
             return LogIndex(0);
         };
@@ -439,6 +445,22 @@ mod tests {
         assert_eq!(cut_for(900), 900);
         assert!((980..=985).contains(&cut_for(2000)));
         assert!((788..=792).contains(&cut_for(1)), "{}", cut_for(1));
+    }
+
+    #[test]
+    fn a_snapshot_between_two_marks_does_not_shorten_what_is_held_for_the_archive() {
+        let config = Config {
+            log_tail_bytes: 160_000,
+            ..config()
+        };
+        let mut compaction = Compaction::default();
+        compaction.note_written(&config, &Vec::from_iter((1..=20).map(entry)));
+        compaction.note_applied(LogIndex(19));
+        let last = EntryId::new(1, 19);
+        compaction.begin(last, NOW);
+        assert!(compaction.succeed(last, 1, NOW));
+        let held_from = [1_000, 1 << 30].map(|bytes| compaction.mark_before(bytes));
+        assert_eq!(held_from, [LogIndex(0); 2]);
     }
 
     #[test]

@@ -145,7 +145,7 @@ impl Group {
             true => cut_to,
             // The archive's last entry stays too. After a restart, it identifies the timeline.
             false => LogIndex(end.0.saturating_sub(1))
-                .max(self.compaction.place_before(archiving.log_bytes_max)),
+                .max(self.compaction.mark_before(archiving.log_bytes_max)),
         };
         archiving.is_holding = held_to < cut_to && end < snapshot;
         held_to.min(cut_to)
