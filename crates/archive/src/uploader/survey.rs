@@ -133,6 +133,10 @@ impl Tip {
         }) else {
             return before.snapshot.is_none();
         };
+        // A snapshot has moved the tip past a hole since, so the listing shows an earlier span.
+        if listed.end() < self.span.from.index() {
+            return true;
+        }
         self.span.from = listed.span.from;
         if self.snapshot == before.snapshot {
             let added_bytes = self.log_bytes.saturating_sub(before.log_bytes);
@@ -166,4 +170,35 @@ fn mix(number: u64) -> u64 {
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     number ^ (number >> 31)
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::EntryId;
+
+    use super::*;
+
+    fn at(index: u64) -> Position {
+        Position {
+            id: EntryId::new(1, index),
+            time_ms: index,
+        }
+    }
+
+    #[test]
+    fn a_slow_listing_does_not_stretch_the_tip_over_a_hole() {
+        let mut before = Tip::begin(Origin::default(), 1, at(10));
+        before.add_segment(at(20), 1);
+        // The first snapshot was stored, but its answer was lost. So a later one followed.
+        let (mut listed, mut tip) = (before, before);
+        listed.add_snapshot(at(10), 1);
+        tip.add_snapshot(at(30), 1);
+        let survey = Survey {
+            tips: vec![listed],
+            spans: vec![listed.span],
+            expired: Vec::new(),
+        };
+        assert!(tip.compare(&before, &survey, LogIndex(30)));
+        assert_eq!((tip.span.from, tip.span.to), (at(30), at(30)));
+    }
 }
