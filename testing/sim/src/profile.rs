@@ -25,6 +25,8 @@ pub enum Profile {
     Client,
     /// The faults of [`Profile::Default`], and change feeds in every run.
     Feeds,
+    /// An archive in every run, with the faults of its store, the network, processes and members.
+    Archive,
 }
 
 impl Profile {
@@ -39,6 +41,7 @@ impl Profile {
         Profile::Clock,
         Profile::Client,
         Profile::Feeds,
+        Profile::Archive,
     ];
 
     /// Its name on a command line.
@@ -53,6 +56,7 @@ impl Profile {
             Profile::Clock => "clock",
             Profile::Client => "client",
             Profile::Feeds => "feeds",
+            Profile::Archive => "archive",
         }
     }
 
@@ -71,13 +75,17 @@ impl Profile {
         match self {
             Profile::Default | Profile::Feeds => true,
             // No removal of members is known to be safe if any number of disks may be lost.
-            Profile::Ruin => !is_members && class <= F::DeadPromoted,
+            Profile::Ruin => (!is_members && class <= F::DeadPromoted) || class.is_of_store(),
             Profile::Calm => false,
             Profile::Network => is_network || is_members || class == F::Buggify,
             Profile::Crash => is_process || is_members || class == F::Buggify,
             Profile::Disk => is_disk || is_process || class == F::Buggify,
             Profile::Clock => is_clock || class == F::Crash || class == F::Buggify,
             Profile::Client => is_client || class == F::Crash || class == F::Buggify,
+            Profile::Archive => {
+                let is_other = matches!(class, F::DiskFull | F::ClockJump | F::Buggify);
+                class.is_of_store() || is_network || is_process || is_members || is_other
+            }
         }
     }
 }

@@ -82,6 +82,8 @@ pub struct RunReport {
     pub limits: LimitCounts,
     /// The reads of change feeds.
     pub feeds: FeedCounts,
+    /// The work of the archive.
+    pub archive: ArchiveCounts,
     /// The failure, if any.
     pub failure: Option<Failure>,
     /// The choices that were not benign, if they were recorded.
@@ -128,6 +130,44 @@ impl FeedCounts {
     pub fn merge(&mut self, other: FeedCounts) {
         self.entries += other.entries;
         self.gaps += other.gaps;
+    }
+}
+
+/// The work of the archive, and its audits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ArchiveCounts {
+    /// Segments that were stored.
+    pub segments: u64,
+    /// Snapshots that were stored.
+    pub snapshots: u64,
+    /// Objects that were deleted.
+    pub deleted: u64,
+    /// Timelines that were begun because the leader's log did not reach the archive's end.
+    pub gaps: u64,
+    /// Requests that failed.
+    pub failed: u64,
+    /// Requests that reached the store after their node had died or given up.
+    pub late: u64,
+    /// Restores that were compared with a state of the cluster.
+    pub restores: u64,
+    /// Entries that restores have replayed.
+    pub replayed: u64,
+    /// Runs whose cluster was watched while it was idle.
+    pub idle: u64,
+}
+
+impl ArchiveCounts {
+    /// Adds those of another run.
+    pub fn merge(&mut self, other: ArchiveCounts) {
+        self.segments += other.segments;
+        self.snapshots += other.snapshots;
+        self.deleted += other.deleted;
+        self.gaps += other.gaps;
+        self.failed += other.failed;
+        self.late += other.late;
+        self.restores += other.restores;
+        self.replayed += other.replayed;
+        self.idle += other.idle;
     }
 }
 
@@ -297,6 +337,18 @@ fault_classes! {
     DirectoriesSwapped = "directories swapped";
     /// A node has little or no free memory for a while.
     MemoryShort = "memory short";
+    /// The archive's store is slow for a while.
+    StoreSlow = "store slow";
+    /// The store refuses all requests for a while.
+    StoreAbsent = "store absent";
+    /// The store refuses new objects for a while.
+    StoreFull = "store full";
+    /// Requests to the store take effect, but fail.
+    StoreAnswerLost = "store's answers lost";
+    /// Requests to the store time out, and take effect much later.
+    StoreLate = "store's requests late";
+    /// Another cluster writes to the archive's address.
+    StoreShared = "store shared";
 }
 
 /// How often each class of faults was injected.
@@ -313,6 +365,11 @@ impl FaultClass {
     /// Returns true if it changes the members, or happens only while they change.
     pub fn is_of_members(self) -> bool {
         (FaultClass::NodeAdded..=FaultClass::DeadPromoted).contains(&self)
+    }
+
+    /// Returns true if it strikes the archive's store.
+    pub fn is_of_store(self) -> bool {
+        (FaultClass::StoreSlow..=FaultClass::StoreShared).contains(&self)
     }
 }
 

@@ -11,7 +11,7 @@ use siphasher::sip::SipHasher13;
 
 use crate::judges::Violation;
 use crate::report::{
-    Failure, FaultClass, FaultCounts, FeedCounts, LimitCounts, RunOptions, RunReport,
+    ArchiveCounts, Failure, FaultClass, FaultCounts, FeedCounts, LimitCounts, RunOptions, RunReport,
 };
 
 /// The property that two runs of a seed agree.
@@ -61,6 +61,8 @@ pub struct Totals {
     pub limits: LimitCounts,
     /// The reads of change feeds.
     pub feeds: FeedCounts,
+    /// The work of the archive.
+    pub archive: ArchiveCounts,
     /// Partitions of histories whose check was given up.
     pub inconclusive: u64,
     /// Faults injected.
@@ -293,6 +295,7 @@ impl Summary {
         totals.elections += report.elections;
         totals.limits.merge(report.limits);
         totals.feeds.merge(report.feeds);
+        totals.archive.merge(report.archive);
         totals.inconclusive += report.inconclusive;
         totals.faults.merge(&report.faults);
         totals.busy += busy;

@@ -49,6 +49,13 @@ pub enum SiteKind {
     Clock = 14,
     /// How long the steps of a snapshot take, and whether its transfer breaks. Of: node.
     Snapshot = 15,
+    /// The archive's options, audits and requests. Of: option, or node.
+    Archive = 16,
+}
+
+impl SiteKind {
+    /// The number of kinds.
+    pub const COUNT: usize = 17;
 }
 
 /// A site: a kind of decision, and the node, link, client or fault class it is about.
@@ -102,7 +109,7 @@ impl Tape {
     pub fn new(seed: u64) -> Tape {
         Tape {
             seed,
-            counts: vec![0; 16 * usize::from(Site::OF_MAX)],
+            counts: vec![0; SiteKind::COUNT * usize::from(Site::OF_MAX)],
             recorded: None,
             kept: None,
         }

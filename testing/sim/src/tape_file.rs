@@ -34,7 +34,7 @@ pub const VERSION: u32 = 1;
 const MAGIC: &str = "quorate-sim tape";
 
 /// The kinds of sites and their names in tape files.
-const KINDS: &[(SiteKind, &str)] = &[
+const KINDS: &[(SiteKind, &str); SiteKind::COUNT] = &[
     (SiteKind::Swarm, "swarm"),
     (SiteKind::FaultGap, "fault-gap"),
     (SiteKind::Fault, "fault"),
@@ -50,6 +50,8 @@ const KINDS: &[(SiteKind, &str)] = &[
     (SiteKind::Liveness, "liveness"),
     (SiteKind::Seed, "seed"),
     (SiteKind::Clock, "clock"),
+    (SiteKind::Snapshot, "snapshot"),
+    (SiteKind::Archive, "archive"),
 ];
 
 /// A tape file's content.

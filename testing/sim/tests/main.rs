@@ -1,5 +1,6 @@
 //! The crate's integration tests. They form one program, because each program costs a link.
 
+mod archive;
 mod cli;
 mod feeds;
 mod healing;

@@ -53,5 +53,6 @@ fn summary(profile: Profile) -> &'static str {
         Profile::Clock => "clocks that drift, jump and stand still, and crashes",
         Profile::Client => "clients that leave, give up, burst; and crashes",
         Profile::Feeds => "the faults of default, and change feeds in every run",
+        Profile::Archive => "an archive whose store fails; crashes, partitions and full disks",
     }
 }

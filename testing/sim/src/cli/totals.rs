@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use sim::report::{FaultClass, FaultCounts};
+use sim::report::{ArchiveCounts, FaultClass, FaultCounts};
 use sim::runner::Totals;
 
 /// Formats the progress line.
@@ -72,6 +72,8 @@ pub(crate) fn table(totals: &Totals) -> String {
         ("operations", operations),
         ("limits", limits),
         ("feeds", feeds),
+        ("archive", archive(&totals.archive)),
+        ("restores", restores(&totals.archive)),
         ("inconclusive", count(totals.inconclusive)),
         ("elections", count(totals.elections)),
         ("time", time(totals.wall)),
@@ -82,6 +84,24 @@ pub(crate) fn table(totals: &Totals) -> String {
         let _ = writeln!(text, "{name:<14}{value}");
     }
     text + &by_class(&totals.faults)
+}
+
+fn archive(counts: &ArchiveCounts) -> String {
+    format!(
+        "{} segments, {} snapshots, {} deleted, {} gaps; {} requests failed, {} late; {} runs idle",
+        count(counts.segments),
+        count(counts.snapshots),
+        count(counts.deleted),
+        count(counts.gaps),
+        count(counts.failed),
+        count(counts.late),
+        count(counts.idle)
+    )
+}
+
+fn restores(counts: &ArchiveCounts) -> String {
+    let (restores, replayed) = (count(counts.restores), count(counts.replayed));
+    format!("{restores} compared, {replayed} entries replayed")
 }
 
 /// Formats the fault counts in three columns, and lists the classes that never occurred.

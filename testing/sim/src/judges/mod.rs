@@ -8,6 +8,7 @@
 //! node: the log handed to its disk, the configurations in that log, and its durable part. They count
 //! quorums with their own code, so that a mistake in Raft's count cannot hide itself.
 
+pub mod archive;
 pub mod deliveries;
 pub mod duties;
 pub mod evidence;

@@ -1,5 +1,6 @@
 //! All judges of single steps together.
 
+use raft::LogIndex;
 use replica::Replica;
 
 use crate::judges::duties::Duties;
@@ -146,6 +147,11 @@ impl Judges {
         self.term_monotonic.see(fact, shadow)?;
         self.committed_ledger.see(fact, shadow)?;
         self.commit_on_quorum.see(fact, shadow)
+    }
+
+    /// Returns the first index in this range whose state hash is known, and that hash.
+    pub fn state_between(&self, from: LogIndex, to: LogIndex) -> Option<(LogIndex, u64)> {
+        self.state_hash.between(from, to)
     }
 
     /// Checks the running nodes at the end of the run, when all is quiet and all clients are

@@ -31,6 +31,12 @@ pub enum Condition {
     ShortLogs,
     /// Logs never grow enough to be compacted.
     LongLogs,
+    /// The nodes have an archive.
+    Archive,
+    /// The archive keeps states for at most ten seconds.
+    ShortKeep,
+    /// A node holds at most 10 kB of log for the archive.
+    ShortHold,
     /// Clients send at least 40 requests or pipelines a second.
     BusyClients,
     /// Clients break their connections often.
@@ -59,6 +65,7 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
     let mut tape = Tape::new(seed);
     let swarm = Swarm::draw(profile, &mut tape);
     let workload = Workload::draw(profile, &mut tape);
+    let archive = swarm.archive.map(|archive| archive.config);
     conditions.iter().all(|condition| match *condition {
         Condition::Nodes(count) => swarm.nodes == count,
         Condition::FixedMembers => !swarm.churns,
@@ -77,6 +84,9 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
             swarm.snapshot_log_bytes.0 <= 4_000 && swarm.log_tail_bytes <= 3_000
         }
         Condition::LongLogs => swarm.snapshot_log_bytes.0 >= 1 << 20,
+        Condition::Archive => archive.is_some(),
+        Condition::ShortKeep => archive.is_some_and(|it| it.keep_ms.is_some_and(|ms| ms <= 10_000)),
+        Condition::ShortHold => archive.is_some_and(|it| it.log_bytes_max <= 10_000),
         Condition::BusyClients => workload.gap_us <= workload.clients as u64 * 1_000_000 / 40,
         Condition::LeavingClients => workload.cuts_per_million >= 50_000,
         Condition::LargeValues => workload.big_percent > 1,

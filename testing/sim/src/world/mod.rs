@@ -15,6 +15,7 @@
 //! | `node`, `process` | disks, clocks, processes, and the disk thread |
 //! | `memory` | the free memory that nodes report |
 //! | `snapshots`, `transfers` | snapshots of nodes, written, sent and installed |
+//! | `archive` | the archive's store, and restores from it |
 //! | `network`, `peers`, `handshake` | packets, connections, and what nodes say when they meet |
 //! | `members` | dialling during membership changes, and stopping removed nodes |
 //! | `founding` | nodes without data, and what they ask the others |
@@ -25,6 +26,7 @@
 //! | `phases`, `stable_leader`, `order` | healing, and what must follow |
 //! | `watch` | facts for the judges, and the trace |
 
+mod archive;
 pub mod condition;
 mod founding;
 mod gateways;
@@ -57,6 +59,7 @@ use crate::judges::witness::Excuses;
 use crate::judges::{Judges, Shadow, Violation};
 use crate::report::{Failure, FaultClass, RunOptions, RunReport, TraceEvent};
 use crate::tape::{Site, SiteKind, Tape};
+use crate::world::archive::Archive;
 use crate::world::gateways::Connection;
 use crate::world::nemesis::Undo;
 use crate::world::network::Network;
@@ -78,6 +81,7 @@ struct World {
     network: Network,
     /// Snapshots on their way, by number, until they have ended.
     transfers: Vec<Option<Transfer>>,
+    archive: Option<Archive>,
     operator: Operator,
     clients: Clients,
     /// Indexed by client.
@@ -177,6 +181,7 @@ impl World {
         World {
             network: Network::new(swarm.places),
             transfers: Vec::new(),
+            archive: swarm.archive.map(|it| Archive::new(it, swarm.places)),
             connections: (0..clients.len()).map(|_| Connection::default()).collect(),
             report: RunReport {
                 seed: options.seed,
@@ -227,6 +232,7 @@ impl World {
         }
         self.set_initial_clocks();
         self.queue.push(swarm::NEMESIS_PERIOD_US, Event::Nemesis);
+        self.audit_later();
         self.with_clients(|clients, scene| clients.begin(scene));
     }
 
@@ -262,6 +268,8 @@ impl World {
                 }
             }
             Event::Transfer { transfer } => self.transfer_step(transfer),
+            Event::Store { request } => self.store_step(request),
+            Event::Audit => self.audit(),
             Event::Ask { node, life } => self.asks(node, life),
             Event::Question {
                 node,

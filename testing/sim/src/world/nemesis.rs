@@ -194,6 +194,12 @@ impl World {
             F::Unmounted => self.inject_unmounted(),
             F::DirectoriesSwapped => self.inject_swapped(),
             F::MemoryShort => self.inject_short_memory(),
+            F::StoreSlow
+            | F::StoreAbsent
+            | F::StoreFull
+            | F::StoreAnswerLost
+            | F::StoreLate
+            | F::StoreShared => self.inject_in_store(class),
             F::SlowReader => self.inject_slow_reader(),
             F::NodeAdded
             | F::LearnerAdded

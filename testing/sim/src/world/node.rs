@@ -399,6 +399,7 @@ impl Node {
             snapshot_state_percent: swarm.snapshot_state_percent,
             log_tail_bytes: swarm.log_tail_bytes,
             state_check_entries: 16,
+            archive: swarm.archive.map(|archive| archive.config),
             clients_max: 100,
             output_bytes_max: 1 << 20,
             client_addr: format!("127.0.0.1:{}", 7000 + self.id.0),

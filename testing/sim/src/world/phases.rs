@@ -94,6 +94,7 @@ impl World {
         self.demand(resend_us, |world| world.missing_quiet(&core));
         self.note_settled(&core);
         self.demand_service();
+        self.demand_archive(patience_us, &core);
         self.demand_stability(&core);
         self.demand_equality(patience_us, &core);
         self.demand_rejoin(patience_us, &core);

@@ -309,6 +309,7 @@ impl World {
             return;
         }
         let life = self.nodes[node].life;
+        self.watch_uploader(node);
         self.carry_out(node, &mut output);
         if self.nodes[node].life != life {
             return;
@@ -316,6 +317,7 @@ impl World {
         let Some(process) = &mut self.nodes[node].process else {
             return;
         };
+        let requests = std::mem::take(&mut output.archive);
         process.output = output;
         if has_work && !process.turn_scheduled {
             process.turn_scheduled = true;
@@ -323,6 +325,9 @@ impl World {
         }
         self.schedule_deadline(node, life);
         self.stepped(node);
+        for request in requests {
+            self.send_to_store(node, request);
+        }
         let membership = self.nodes[node].process.as_ref().map(|it| &it.membership);
         if membership.is_some_and(|membership| membership.is_removed) {
             self.retire(node, "removed, by its own log");
@@ -355,6 +360,7 @@ impl World {
                 node: id,
                 write: &write,
             });
+            self.archive_handed(node, &write);
             self.note(write.id.0, write.records.len() as u64);
             self.note_conf(node, &write);
             if let Some(process) = &mut self.nodes[node].process {
@@ -576,6 +582,7 @@ impl World {
         process.replica.disk_room(room);
         if is_low != process.disk_is_low {
             process.disk_is_low = is_low;
+            self.archive_disk_changed(node);
             self.input(node, |replica, now| replica.disk_space(now, is_low));
         }
         Ok(())

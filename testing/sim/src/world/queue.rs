@@ -34,6 +34,10 @@ pub(super) enum Event {
     },
     /// A transfer of a snapshot takes its next step.
     Transfer { transfer: u32 },
+    /// A request to the archive's store takes its next step.
+    Store { request: u32 },
+    /// The archive is audited.
+    Audit,
     /// A node without data polls for its next action.
     Ask { node: usize, life: u32 },
     /// A question of a node without data arrives at a peer address.

@@ -194,6 +194,7 @@ impl World {
             self.input(node, |replica, now| {
                 replica.snapshot_written(now, meta, found.bytes);
             });
+            self.archive_compacted(node);
         }
     }
 

@@ -7,6 +7,7 @@ use buggify::Point;
 use crate::profile::Profile;
 use crate::report::FaultClass;
 use crate::tape::{Site, SiteKind, Tape};
+use crate::world::archive::ArchiveOptions;
 use crate::world::peers::Fate;
 
 /// The options of a run.
@@ -56,6 +57,8 @@ pub(super) struct Swarm {
     pub(super) chunk_bytes: usize,
     /// The mean time for which a process stays down.
     pub(super) restart_us: u64,
+    /// `None` if the nodes have no archive.
+    pub(super) archive: Option<ArchiveOptions>,
     /// By fault class, how often it strikes, in a million per nemesis round; 0 is never.
     pub(super) rates: [u64; FaultClass::ALL.len()],
     /// The points of `buggify` that may fire.
@@ -121,6 +124,7 @@ impl Swarm {
             snapshot_step_us: pick(26, &[100, 2_000, 50_000, 500_000]),
             chunk_bytes: pick(27, &[64 << 10, 4_000, 500]) as usize,
             restart_us: pick(20, &[300_000, 20_000, 1_000_000, 4_000_000]),
+            archive: None,
             rates: [0; FaultClass::ALL.len()],
             points: Vec::new(),
         };
@@ -132,7 +136,7 @@ impl Swarm {
                 let rounds = members_gap * pick(64 + index, &[0, 0, 4, 10, 30]);
                 swarm.rates[index] = 1_000_000_u64.checked_div(rounds).unwrap_or(0);
                 swarm.rates[index] *= u64::from(churns);
-            } else if profile.allows(class) {
+            } else if profile.allows(class) && !class.is_of_store() {
                 // One in this many rounds of the nemesis; 0 is never.
                 let rounds = gap * pick(64 + index, &[0, 0, 0, 10, 30, 100, 300]);
                 swarm.rates[index] = 1_000_000_u64.checked_div(rounds).unwrap_or(0);
@@ -177,6 +181,7 @@ impl Swarm {
                 }
             }
         }
+        swarm.archive = ArchiveOptions::draw(profile, &mut swarm.rates, tape);
         swarm
     }
 

@@ -101,7 +101,11 @@ impl World {
     }
 
     /// Chooses the file that a node sends. If it has lost its snapshot, it writes another one.
-    fn choose_source(&mut self, node: usize, least: LogIndex) -> Result<TransferSource, String> {
+    pub(super) fn choose_source(
+        &mut self,
+        node: usize,
+        least: LogIndex,
+    ) -> Result<TransferSource, String> {
         let place = &self.nodes[node];
         let is_damaged = place.is_damaged;
         let Some(process) = &place.process else {

@@ -41,6 +41,12 @@ impl StateHash {
         })
     }
 
+    /// Returns the first index in this range whose hash is known, and that hash.
+    pub fn between(&self, from: LogIndex, to: LogIndex) -> Option<(LogIndex, u64)> {
+        let (&index, &(hash, _)) = self.hashes.range(from..=to).next()?;
+        Some((index, hash))
+    }
+
     /// Compares all replicas at the end of the run, at whatever index they have applied.
     ///
     /// # Errors
