@@ -260,6 +260,26 @@ canaries! {
     FeedEndsUnitEarly = 77;
     /// A feed that passes MAXLEN removes one entry too many.
     FeedTrimsTooMuch = 77;
+    /// The leader archives an entry as soon as its own disk has it.
+    UncommittedEntryArchived = 78;
+    /// A segment whose upload has failed counts as archived.
+    FailedUploadCounts = 79;
+    /// A leader whose log does not reach the archive's end continues the timeline after the hole.
+    TimelineSkipsHole = 79;
+    /// A leader that finds its timeline in a listing begins a new one all the same.
+    ListedTimelineIgnored = 80;
+    /// Only the leader holds the log that the archive lacks.
+    FollowerDropsUnarchivedLog = 80;
+    /// A node holds all the log that the archive lacks.
+    ArchiveHoldsLogWithoutBound = 80;
+    /// Retention deletes the snapshot with which a restore to the horizon begins.
+    BaseSnapshotExpires = 81;
+    /// Retention deletes the old objects of another shard.
+    ForeignObjectExpires = 81;
+    /// A restore to a time includes the entries that have just this time.
+    RestoreCutsLate = 82;
+    /// A restore applies the entries of a segment that its snapshot already has.
+    OverlapReplayedAgain = 82;
 }
 
 #[cfg(test)]

@@ -19,6 +19,15 @@ const KILLED_CONSUMERS: &[Condition] = &[
     Without(F::CrashAll),
 ];
 
+/// Runs in which the log that the archive lacks outgrows its bound.
+const OVERFULL_HOLDS: &[Condition] = &[
+    ShortHold,
+    ShortLogs,
+    BusyClients,
+    Every(5, F::StoreAbsent),
+    Without(F::Buggify),
+];
+
 /// A selection of runs in which a mistake is likely to show.
 #[derive(Clone, Copy, Debug)]
 pub struct Focus {
@@ -207,6 +216,33 @@ impl Focus {
             }
             Canary::FlushDropsFeed => Focus::new(20, &[Feeds]),
             Canary::SnapshotForgetsFeeds => Focus::new(20, &[Feeds, ShortLogs, Every(8, F::Crash)]),
+            Canary::UncommittedEntryArchived => {
+                Focus::new(10, &[Archive, Nodes(3), SlowNetwork, BusyClients])
+                    .caught_by("archive_objects")
+            }
+            Canary::FailedUploadCounts => {
+                Focus::new(20, &[Every(5, F::StoreFull)]).caught_by("archive_status")
+            }
+            Canary::TimelineSkipsHole => Focus::new(20, OVERFULL_HOLDS).caught_by("archive_status"),
+            Canary::ListedTimelineIgnored => {
+                Focus::new(20, &[Archive, Every(3, F::CrashAll)]).caught_by("archive_gap")
+            }
+            Canary::FollowerDropsUnarchivedLog => {
+                Focus::new(10, &[Archive, Nodes(3), ShortLogs, Without(F::Buggify)])
+                    .caught_by("archive_log")
+            }
+            Canary::ArchiveHoldsLogWithoutBound => {
+                Focus::new(20, OVERFULL_HOLDS).caught_by("archive_log")
+            }
+            Canary::BaseSnapshotExpires => {
+                Focus::new(20, &[ShortKeep]).caught_by("archive_retention")
+            }
+            Canary::ForeignObjectExpires => Focus::new(20, &[ShortKeep, Every(5, F::StoreShared)])
+                .caught_by("archive_retention"),
+            Canary::OverlapReplayedAgain => Focus::new(20, &[Archive, ShortLogs]),
+            Canary::RestoreCutsLate => {
+                Focus::new(20, &[Archive, Nodes(3), ShortLogs]).caught_by("archive_restore")
+            }
             _ => Focus::NONE,
         }
     }
