@@ -69,10 +69,11 @@ pub use data::{compression, tree};
 pub use runtime::{
     AclCategories, ArgumentsLevel, Bound, CHANGES_BYTES_MAX, ChangesLost, CommandFlags, CommandId,
     CommandSpec, CommandTable, Deprecation, EVICT_PER_ENTRY_MAX, EXPIRE_PER_ENTRY_MAX, Effects,
-    Estimate, FEATURE_LEVEL, Footprint, Group, Handler, KeysError, Kill, KillableScript,
-    OUT_OF_MEMORY, OUT_OF_ROOM, PausedCommand, Pop, PopId, Propagation, ReadContext, ReadEnv,
-    ReadHandler, ReadOutcome, ReadWait, Trace, Verdict, VictimChooser, WAIT_NOTE, WaitEvent,
-    WaitingClient, WriteContext, WriteHandler, WriteOutcome, command_keys, command_keys_and_flags,
+    Estimate, FEATURE_LEVEL, FEED_REFUSAL, Footprint, Group, Handler, KeysError, Kill,
+    KillableScript, OUT_OF_MEMORY, OUT_OF_ROOM, PausedCommand, Pop, PopId, Propagation,
+    ReadContext, ReadEnv, ReadHandler, ReadOutcome, ReadWait, Trace, Verdict, VictimChooser,
+    WAIT_NOTE, WaitEvent, WaitingClient, WriteContext, WriteHandler, WriteOutcome, command_keys,
+    command_keys_and_flags,
 };
 pub use runtime::{error_text, users};
 pub use store::{

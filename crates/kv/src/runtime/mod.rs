@@ -44,6 +44,7 @@ pub use self::command::{
 };
 pub use self::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 pub(crate) use self::context::{Replied, typed};
+pub use self::feeds::FEED_REFUSAL;
 pub(crate) use self::feeds::{DatabaseChange, FEED_COMMAND, FEEDS_MAX, Feed};
 pub(crate) use self::following::LOADING;
 pub use self::following::READ_ONLY;

@@ -47,6 +47,7 @@ pub(super) fn import(
     target: &mut Target,
 ) -> Result<Instant, Failure> {
     target.disconnect();
+    target.tally.expects_feeds = true;
     let (keys, survey) = survey(saved, point, selection).map_err(nothing_imported)?;
     let counts = survey.key_counts();
     target.prepare(&counts.keys().copied().map(u32::from).collect())?;

@@ -15,6 +15,7 @@ const OMISSIONS_TOLD_MAX: usize = 100;
 /// Reasons to skip a key that lose nothing: the user keeps it, or it has expired or was deleted.
 pub(crate) const EXISTS: &str = "it exists, and is kept";
 pub(crate) const GONE: &str = "it was deleted before it could be read";
+const FEED: &str = "it is a change feed, which the cluster writes itself";
 /// The reason to skip a key that was overwritten, or that the source refuses to read.
 pub(crate) const CHANGED_TYPE: &str = "its type changed while it was read";
 
@@ -27,6 +28,8 @@ pub(crate) struct Tally {
     pub(crate) expired: u64,
     pub(crate) libraries: u64,
     pub(crate) users: u64,
+    /// True if the source is Quorate's own, so that a key with a feed's name is that feed's past.
+    pub(crate) expects_feeds: bool,
     /// Skipped keys by unsupported type.
     by_type: BTreeMap<String, u64>,
     /// Skipped keys by other reason.
@@ -82,6 +85,9 @@ impl Tally {
 
     /// Counts a key that the cluster refused.
     pub(crate) fn fail(&mut self, key: &[u8], answer: String) {
+        if self.expects_feeds && answer.contains(kv::FEED_REFUSAL) {
+            return self.skip_for(FEED);
+        }
         self.failed += 1;
         let is_room = self.failures.len() < FAILURES_TOLD_MAX;
         if let Some((count, _)) = self.failures.get_mut(&answer) {
@@ -104,7 +110,7 @@ impl Tally {
     /// Returns true if the copy lacks data for another reason than writes to the source.
     pub(crate) fn has_skipped(&self) -> bool {
         let is_loss = |reason: &String| match reason.as_str() {
-            EXISTS | GONE => false,
+            EXISTS | GONE | FEED => false,
             CHANGED_TYPE => !self.has_missed_writes(),
             _ => true,
         };

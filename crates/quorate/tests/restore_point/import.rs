@@ -76,6 +76,24 @@ fn deleted_keys_return_from_the_archive_into_the_running_cluster() {
 }
 
 #[test]
+fn a_feed_shows_the_returning_keys_and_is_not_replaced() {
+    let _alone = alone();
+    let live = Archived::start();
+    let (node, archive) = (live.node(), live.path("archive"));
+    let (_, noon) = just_after(live.write("QUORATE FEED CREATE changes; SET k v"));
+    live.write("FLUSHALL");
+    let said = good(import(
+        node,
+        &[path(&archive), "--time", &noon, "--replace"],
+    ));
+    let skipped = "skipped   1 key: it is a change feed";
+    assert!(said.stdout.contains(skipped), "{}", said.stdout);
+    assert_eq!(text(&node.ask(&["GET", "k"])), "v");
+    // The SET, the flush, and the import's RESTORE.
+    assert_eq!(node.ask(&["XLEN", "changes"]), Value::Integer(3));
+}
+
+#[test]
 fn a_backup_is_imported_unless_it_is_damaged() {
     let _alone = alone();
     let (old, new) = (Archived::start(), Cluster::start(&Plan::of(1)));

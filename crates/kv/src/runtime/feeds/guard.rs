@@ -9,6 +9,9 @@ use crate::runtime::users::request_keys;
 use crate::runtime::{Bound, CommandSpec, Propagation, State};
 use crate::syntax::KeyFlags;
 
+/// The words by which a tool recognizes the error for a write to a feed's key.
+pub const FEED_REFUSAL: &str = "belongs to a change feed";
+
 /// The commands of readers. They add no entry, and leave the last id alone.
 const READERS: [&str; 7] = [
     "xack",
@@ -48,7 +51,7 @@ impl State {
             .filter_map(|(place, _)| self.feeds.named(args[*place]))
             .find(|feed| !is_reader || feed.definition.database != database)?;
         Some(format!(
-            "ERR the key '{}' belongs to a change feed in database {}, so nothing was written; \
+            "ERR the key '{}' {FEED_REFUSAL} in database {}, so nothing was written; \
              use another key, or end the feed with QUORATE FEED DELETE",
             feed.name.escape_ascii(),
             feed.definition.database

@@ -25,6 +25,7 @@ use crate::data::Key;
 use crate::system::{FeedDefinition, System, tables};
 
 pub(super) use self::append::Listed;
+pub use self::guard::FEED_REFUSAL;
 pub(crate) use self::stage::DatabaseChange;
 
 /// The number of `QUORATE FEED`.
