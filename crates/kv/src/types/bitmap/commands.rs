@@ -1,13 +1,13 @@
-//! Single bits, and strings as a whole: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP.
+//! Single bits, and strings as a whole: SETBIT, GETBIT, BITCOUNT, BITPOS.
 
 use std::ops;
 
 use resp::Encoder;
 
 use super::bits::{self, byte_of};
-use crate::data::{Expiry, KeyEvent, StringValue};
+use crate::data::{KeyEvent, StringValue};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{errors, existing, or_reply, or_return, parse_integer};
+use crate::syntax::{errors, existing, or_reply, parse_integer};
 use crate::types::string::STRING_BYTES_MAX;
 
 const OFFSET: &str = "ERR bit offset is not an integer or out of range";
@@ -118,7 +118,7 @@ fn clip(first: u64, last: u64, offset: usize, slice: &[u8]) -> (u64, u64) {
     )
 }
 
-fn batches(range: ops::Range<usize>) -> impl Iterator<Item = ops::Range<usize>> {
+pub(super) fn batches(range: ops::Range<usize>) -> impl Iterator<Item = ops::Range<usize>> {
     let end = range.end;
     range
         .step_by(BATCH_BYTES)
@@ -230,94 +230,6 @@ impl Unit {
             _ if text.eq_ignore_ascii_case(b"BYTE") => Some(Unit::Byte),
             _ if text.eq_ignore_ascii_case(b"BIT") => Some(Unit::Bit),
             _ => None,
-        }
-    }
-}
-
-/// `BITOP <AND | OR | XOR | NOT> destkey key [key ...]`
-///
-/// An absent key counts as an empty string. Shorter strings are padded with zeros.
-pub(crate) fn bitop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let operation = or_reply!(out, Operation::parse(args[1]).ok_or(errors::SYNTAX));
-    let (destination, keys) = (args[2], &args[3..]);
-    if operation == Operation::Not && keys.len() != 1 {
-        return out.error("ERR BITOP NOT must be called with a single source key.");
-    }
-    let empty = StringValue::default();
-    let mut sources = Vec::with_capacity(keys.len());
-    for key in keys {
-        let source = or_return!(context.lookup::<StringValue>(key, out));
-        sources.push(source.unwrap_or(&empty));
-    }
-    let length = sources.iter().map(|it| it.length()).max().unwrap_or(0);
-    let (mut task, mut result) = context.task::<StringValue>();
-    task.once(|| {
-        result.grow(length);
-    });
-    task.repeat_bytes(0..length, 1 + sources.len() as u64, |part| {
-        batches(part)
-            .for_each(|batch| result.write(batch.start, &operation.combine(&sources, batch)));
-        false
-    });
-    let Some(result) = task.finish(context.work(), result) else {
-        return;
-    };
-    if length > 0 {
-        context.set(KeyEvent::SET, destination, result, Expiry::Clear);
-    } else {
-        context.remove(KeyEvent::DEL, destination);
-    }
-    out.integer(length as i64);
-}
-
-/// An operation of BITOP.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Operation {
-    And,
-    Or,
-    Xor,
-    Not,
-}
-
-impl Operation {
-    fn parse(text: &[u8]) -> Option<Operation> {
-        const NAMES: [(&[u8], Operation); 4] = [
-            (b"AND", Operation::And),
-            (b"OR", Operation::Or),
-            (b"XOR", Operation::Xor),
-            (b"NOT", Operation::Not),
-        ];
-        let found = NAMES
-            .iter()
-            .find(|(name, _)| text.eq_ignore_ascii_case(name))?;
-        Some(found.1)
-    }
-
-    /// Computes a range of the result.
-    fn combine(self, sources: &[&StringValue], range: ops::Range<usize>) -> Vec<u8> {
-        let neutral = if self == Operation::And { 0xFF } else { 0 };
-        let mut result = vec![neutral; range.len()];
-        for source in sources {
-            let end = source.length().clamp(range.start, range.end);
-            if end > range.start {
-                source.for_each_slice(range.start..end, |offset, slice| {
-                    self.apply(&mut result[offset - range.start..], slice);
-                });
-            }
-            if self == Operation::And {
-                result[end - range.start..].fill(0);
-            }
-        }
-        result
-    }
-
-    fn apply(self, result: &mut [u8], bytes: &[u8]) {
-        let pairs = result.iter_mut().zip(bytes);
-        match self {
-            Operation::And => pairs.for_each(|(byte, other)| *byte &= other),
-            Operation::Or => pairs.for_each(|(byte, other)| *byte |= other),
-            Operation::Xor => pairs.for_each(|(byte, other)| *byte ^= other),
-            Operation::Not => pairs.for_each(|(byte, other)| *byte = !other),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The rows of the command table for bitmaps.
 
-use super::{commands, field};
+use super::{combine, commands, field};
 use crate::runtime::row::flag::{DENYOOM, FAST, WRITE};
 use crate::runtime::row::{access, category, keys, noted};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
@@ -57,10 +57,11 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs(
             "Combines the strings at several keys bit by bit, and keeps the result.",
             "O(N), N being the length of all strings",
-            "<AND | OR | XOR | NOT> destkey key [key ...]",
+            "<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]",
         )
         .propagates(Propagation::Request)
-        .writes(commands::bitop),
+        .newer_arguments(combine::bitop_level)
+        .writes(combine::bitop),
     command(1405, "bitfield", -2, "3.2.0")
         .flags(&[WRITE, DENYOOM])
         .keys(&[noted(
