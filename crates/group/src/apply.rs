@@ -10,7 +10,7 @@
 mod sink;
 
 use kv::users::{CHANGE, NodeChange};
-use kv::{CommandFlags, CommandSpec, Effects, Estimate, Store, WAIT_NOTE, WaitNote, WriteOutcome};
+use kv::{CommandSpec, Effects, Estimate, Store, WAIT_NOTE, WaitNote, WriteOutcome};
 use raft::{Entry, EntryKind, LogIndex, NodeId};
 use resp::Encoder;
 
@@ -261,7 +261,7 @@ fn begin_transaction(
     for _ in 0..writes {
         let command = batch.next_command()?;
         let spec = store.commands().by_id(command.id);
-        can_grow |= spec.is_some_and(|spec| spec.flags.contains(CommandFlags::DENYOOM));
+        can_grow |= spec.is_some_and(|spec| spec.needs_memory(store.feature_level()));
         if let Some(spec) = spec.filter(|spec| spec.accepts_argument_count(command.args.len())) {
             estimate.add(spec, &command.args);
         }

@@ -153,7 +153,7 @@ fn a_new_value_ends_the_time_and_a_number_that_is_counted_keeps_it() {
             "HSETEX h EX FIELDS 1 a 1",
             "value is not an integer or out of range",
         ),
-        ("HSETEX h NX FIELDS 1 a 1", "unknown argument: NX"),
+        ("HSETEX h GT FIELDS 1 a 1", "unknown argument: GT"),
         ("HSETEX h FIELDS x a 1", "invalid number of fields"),
         (
             "HSETEX h FIELDS 2 a 1",

@@ -18,6 +18,7 @@ mod keys;
 mod levels;
 mod long_commands;
 mod memory;
+mod newer_options;
 mod purity;
 mod resident;
 mod scan;

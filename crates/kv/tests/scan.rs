@@ -55,7 +55,7 @@ proptest! {
             if next == "0" {
                 break;
             }
-            prop_assert!(next.parse::<u64>().expect("a number") < 1 << 53);
+            prop_assert!(next.parse::<u64>().expect("a number") < 10_u64.pow(14));
             cursor = next;
         }
         prop_assert_eq!(returned.len(), stayers);

@@ -224,7 +224,7 @@ fn a_script_is_refused_what_it_may_not_do() {
             "not allowed from script",
         ),
         (
-            "return redis.call('memory', 'usage', 'k')",
+            "return redis.call('object', 'idletime', 'k')",
             "not allowed from script",
         ),
         (

@@ -402,7 +402,7 @@ fn a_transaction_and_a_script_do_not_wait() {
     );
     let replies: Vec<String> = replies.iter().map(show).collect();
     assert_eq!(replies[4..6], ["[nil 1 1]", "0"]);
-    assert!(replies[6].starts_with("-ERR This Redis command is not allowed from script"));
+    assert_eq!(replies[6], "nil");
     world.settle();
     assert_eq!(world.replies(waiting), ["[list 1]"]);
 }

@@ -47,8 +47,23 @@ impl Engine {
         steps_max: u64,
         memory_max: usize,
     ) -> Result<(Engine, Vec<Function>), Vec<u8>> {
+        // The name `server` came with the metered rules.
+        let has_server = rules == Rules::Metered;
+        Engine::load(source, rules, has_server, steps_max, memory_max)
+    }
+
+    fn load(
+        source: &[u8],
+        rules: Rules,
+        has_server: bool,
+        steps_max: u64,
+        memory_max: usize,
+    ) -> Result<(Engine, Vec<Function>), Vec<u8>> {
         let mut vm = Vm::new();
         let loading = unlimited(library::install_for_functions(&mut vm));
+        if has_server {
+            unlimited(library::newer::install_for_loading(&mut vm, loading));
+        }
         vm.heap.set_mark();
         vm.reset();
         vm.heap.meter.rules = rules;
@@ -99,7 +114,7 @@ impl Engine {
     /// # Errors
     /// Returns the error message if the program fails.
     pub fn reload_library(source: &[u8]) -> Result<Engine, Vec<u8>> {
-        let loaded = Engine::load_library(source, Rules::Coarse, u64::MAX, usize::MAX);
+        let loaded = Engine::load(source, Rules::Coarse, true, u64::MAX, usize::MAX);
         loaded.map(|(engine, _)| engine)
     }
 

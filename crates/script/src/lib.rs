@@ -170,6 +170,16 @@ impl Engine {
         self.vm.heap.meter.rules = rules;
     }
 
+    /// Adds the names of Redis 8 and Valkey for good, such as `server` and `os`, unless the engine has
+    /// them. Discards the previous run.
+    pub fn add_newer_names(&mut self) {
+        if self.vm.array_mark.is_none() {
+            self.vm.reset();
+            self.vm.array_mark = Some(unlimited(library::newer::install(&mut self.vm)));
+            self.vm.heap.set_mark();
+        }
+    }
+
     /// Compiles a script and discards the previous run.
     ///
     /// # Errors

@@ -12,6 +12,7 @@ mod format;
 mod json;
 mod math;
 mod msgpack;
+pub(crate) mod newer;
 mod pattern;
 pub(crate) mod redis;
 mod register;
@@ -37,7 +38,7 @@ pub(crate) struct Native {
 
 type NativeFunction = fn(&mut Vm, &mut dyn Host, Arguments) -> Result<Next, Raise>;
 
-/// Marks functions that only the library's own Lua code uses.
+/// Marks functions that [`install`] puts into no table.
 const PRELUDE: &str = "(prelude)";
 
 const fn native(table: &'static str, name: &'static str, function: NativeFunction) -> Native {
@@ -188,6 +189,12 @@ pub(crate) static NATIVES: &[Native] = &[
     native(PRELUDE, "resume_wrapped", coroutines::resume_wrapped),
     native(PRELUDE, "missing_global", redis::missing_global),
     native(PRELUDE, "register_function", register::register_function),
+    native(PRELUDE, "clock", newer::clock),
+    native(
+        PRELUDE,
+        "decode_array_with_array_mt",
+        json::decode_array_with_array_mt,
+    ),
 ];
 
 /// Functions of the library that are written in Lua, in the order in which the prelude returns them.

@@ -84,6 +84,8 @@ pub(crate) struct Vm {
     /// The protocol in which the program sees replies: 2 or 3.
     pub(crate) protocol: u8,
     pub(crate) json: JsonSettings,
+    /// Exists once the engine has the newer names.
+    pub(crate) array_mark: Option<crate::library::newer::ArrayMark>,
     /// The functions that a library has registered so far, while it is loaded.
     pub(crate) registered: Option<Registry>,
     idle: Arc<Loaded>,
@@ -425,6 +427,7 @@ impl Vm {
             random: 0,
             protocol: 2,
             json: JsonSettings::default(),
+            array_mark: None,
             registered: None,
             idle,
         }

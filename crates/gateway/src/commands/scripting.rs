@@ -40,6 +40,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         data_row("script", "flush"),
         help_row(808, "script", Group::Scripting, "5.0.0").categories(&[category::SCRIPTING]),
         data_row("script", "load"),
+        data_row("script", "show"),
         subcommand(814, "script", "kill", 2)
             .in_group(Group::Scripting, "2.6.0")
             .flags(&[NOSCRIPT, ALLOW_BUSY])

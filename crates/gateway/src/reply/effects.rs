@@ -117,7 +117,10 @@ impl Effects for Delivery<'_> {
                 .push(Applied::Event(event, database, key.into()));
         }
         self.blocked.streams.note_change(database, key);
-        *self.changes += u64::from(!matches!(event, KeyEvent::New | KeyEvent::Expired));
+        *self.changes += u64::from(!matches!(
+            event,
+            KeyEvent::New | KeyEvent::Overwritten | KeyEvent::TypeChanged | KeyEvent::Expired
+        ));
         if self.watchers.tracking.is_in_use() {
             self.watchers.tracking.note_event(event, key);
         }

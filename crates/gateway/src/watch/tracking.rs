@@ -99,7 +99,7 @@ impl Tracking {
                 self.forget_readers();
                 return self.invalidate_all();
             }
-            KeyEvent::New => return,
+            KeyEvent::New | KeyEvent::Overwritten | KeyEvent::TypeChanged => return,
             KeyEvent::Expired => None,
             _ => self.quiet_writer,
         };

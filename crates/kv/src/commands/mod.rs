@@ -33,6 +33,7 @@
 //! | 1500–1599 | HyperLogLogs |
 //! | 1600–1699 | geospatial indexes |
 //! | 1700–1749 | `SENTINEL` |
+//! | 1870–1899 | digests of strings, and `COMMANDLOG` |
 
 mod dump;
 mod expire;
@@ -74,6 +75,7 @@ static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
     (1400, 1499, bitmap::ROWS),
     (1500, 1599, hyperloglog::ROWS),
     (1600, 1699, geo::ROWS),
+    (1870, 1899, string::DIGEST_ROWS),
 ];
 
 /// The commands that this crate executes.

@@ -1,9 +1,16 @@
 //! KEYS and SCAN.
 //!
 //! # Cursors
-//! A *cell* is a range of 2048 keyspace positions. A reply always ends at a cell boundary, and the
-//! cursor is the number of the next cell. That number has 53 bits (14 of the slot, 39 of the hash),
-//! so JavaScript's doubles hold it exactly. Two keys rarely share a cell.
+//! A *cell* is a range of keyspace positions. A reply always ends at a cell boundary, and the cursor
+//! names the next cell. Two keys rarely share a cell.
+//!
+//! | form | bits, from the highest | written |
+//! |---|---|---|
+//! | short | 14 of the slot, 24 of the hash, 8 of [`SHORT_MARK`] | from feature level 5 |
+//! | long | 14 of the slot, 39 of the hash | below it |
+//!
+//! A short cursor has at most 14 digits, so Lua prints it exactly. Level 5 reads both forms, so a scan
+//! continues across the upgrade. Only one long cursor in 32,768 looks like a short one.
 //!
 //! Cursors need no server state, so they stay valid on every replica and across leader changes. A
 //! key that exists throughout a scan is returned exactly once; Redis promises at least once.
@@ -13,10 +20,11 @@ use resp::Encoder;
 use crate::data::{Entry, Position};
 use crate::runtime::ReadContext;
 use crate::syntax::{errors, glob, or_reply, parse_cursor, parse_integer};
+use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::work::{Rows, steps};
 
-/// The bits of a position within a cell.
-const CELL_BITS: u32 = 11;
+/// The lowest bits of a short cursor.
+const SHORT_MARK: u64 = 0xA7;
 
 /// The number of keys that a call examines without COUNT.
 const COUNT_DEFAULT: usize = 10;
@@ -106,15 +114,19 @@ impl Walk {
     /// Continues until `count_max` entries and the rest of the last cell are examined. Returns the
     /// next cursor, or 0 at the end.
     fn advance(&mut self, context: &ReadContext<'_>, filter: &Filter<'_>, count_max: usize) -> u64 {
-        if self.cursor > u64::MAX >> CELL_BITS {
+        let form = match context.state().feature_level() {
+            NEWER_OPTIONS_LEVEL.. => CursorForm::SHORT,
+            _ => CursorForm::LONG,
+        };
+        let first = form.position(self.cursor);
+        let Some(first) = first.or_else(|| CursorForm::LONG.position(self.cursor)) else {
             return 0;
-        }
-        let first = Position(self.cursor << CELL_BITS);
-        let mut last_cell = self.cursor;
+        };
+        let mut last_cell = first.0 >> form.cell_bits;
         for (position, entry) in context.database().keys().entries_from(first) {
-            let cell = position.0 >> CELL_BITS;
+            let cell = position.0 >> form.cell_bits;
             if self.examined >= count_max && cell != last_cell {
-                return last_cell + 1;
+                return form.cursor(last_cell + 1);
             }
             self.examined += 1;
             last_cell = cell;
@@ -123,6 +135,39 @@ impl Walk {
             }
         }
         0
+    }
+}
+
+/// A way to write the number of a cell as a cursor.
+#[derive(Clone, Copy)]
+struct CursorForm {
+    /// The bits of a position within a cell.
+    cell_bits: u32,
+    mark_bits: u32,
+    mark: u64,
+}
+
+impl CursorForm {
+    const SHORT: CursorForm = CursorForm {
+        cell_bits: 26,
+        mark_bits: 8,
+        mark: SHORT_MARK,
+    };
+    const LONG: CursorForm = CursorForm {
+        cell_bits: 11,
+        mark_bits: 0,
+        mark: 0,
+    };
+
+    fn cursor(self, cell: u64) -> u64 {
+        (cell << self.mark_bits) | self.mark
+    }
+
+    /// Returns the first position of a cursor's cell, or `None` if the cursor has another form.
+    fn position(self, cursor: u64) -> Option<Position> {
+        let cell = cursor >> self.mark_bits;
+        let is_valid = cell <= u64::MAX >> self.cell_bits && self.cursor(cell) == cursor;
+        is_valid.then_some(Position(cell << self.cell_bits))
     }
 }
 

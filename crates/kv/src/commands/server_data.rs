@@ -3,7 +3,7 @@
 
 use resp::Encoder;
 
-use crate::data::{Digest, Entry, Position};
+use crate::data::{Digest, Entry, Position, entry_bytes};
 use crate::runtime::{DatabaseChange, ReadContext, WriteContext};
 use crate::syntax::{errors, is_flush_mode, or_reply, parse_integer};
 use crate::system::DATABASE_COUNT;
@@ -132,6 +132,8 @@ pub(crate) fn object_refcount(context: &ReadContext<'_>, args: &[&[u8]], out: &m
 }
 
 /// `MEMORY USAGE key [SAMPLES count]`: the size of the entry plus its allocations.
+///
+/// Those differ between replicas. So a script that all of them run gets the size that `maxmemory` counts.
 pub(crate) fn memory_usage(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     for option in args[3..].chunks(2) {
         match option {
@@ -144,6 +146,7 @@ pub(crate) fn memory_usage(context: &ReadContext<'_>, args: &[&[u8]], out: &mut 
         }
     }
     match context.peek(args[2]) {
+        Some(entry) if context.state().is_in_script() => out.integer(entry_bytes(entry) as i64),
         Some(entry) => out.integer(entry.used_bytes() as i64),
         None => out.null(),
     }

@@ -32,6 +32,10 @@ pub enum KeyEvent {
     Databases,
     /// Class `n`: the key was created. The command's own event follows.
     New,
+    /// Class `o`: a whole value replaced another. The command's own event follows.
+    Overwritten,
+    /// Class `c`: that value has another type.
+    TypeChanged,
     /// A consumer read or acknowledged entries of a stream. No client is notified, and WATCH does
     /// not see it.
     Hidden,
@@ -49,6 +53,8 @@ impl KeyEvent {
             | KeyEvent::Stream(name) => name,
             KeyEvent::Expired => "expired",
             KeyEvent::New => "new",
+            KeyEvent::Overwritten => "overwritten",
+            KeyEvent::TypeChanged => "type_changed",
             KeyEvent::Evicted => "evicted",
             KeyEvent::Miss => "keymiss",
             KeyEvent::Hidden | KeyEvent::Databases => "",

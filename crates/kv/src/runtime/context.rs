@@ -16,7 +16,7 @@ use super::state::State;
 use super::waits::{Pop, ReadWait, Request, WaitEvent, WaitingClient};
 use crate::data::{DataType, Database, Entry, Expiry, Garbage, KeyEvent, NewValue, Updated, Value};
 use crate::syntax::errors;
-use crate::system::{Parcel, WaitId};
+use crate::system::{NOTIFY_KEYSPACE_EVENTS, Notifications, Parcel, WaitId};
 use crate::work::{Task, Work, meter, steps};
 
 /// The steps of finding a key.
@@ -326,6 +326,10 @@ impl<'a> WriteContext<'a> {
         if let NewValue::Bytes(bytes) = value {
             meter::charge_stored(bytes.len());
         }
+        let bits = self.state.setting(&NOTIFY_KEYSPACE_EVENTS);
+        if (Notifications { bits }).has_replacements() {
+            self.report_replacement(event, key, &value);
+        }
         let is_new = self.changing(key).set(key, value, expiry, version, time_ms);
         self.note_use(key, is_new);
         self.changed(key, Some(Change::Value));
@@ -333,6 +337,24 @@ impl<'a> WriteContext<'a> {
             self.notify(KeyEvent::New, key);
         }
         self.notify(event, key);
+    }
+
+    /// Raises the events for a value that is about to be replaced as a whole.
+    #[cold]
+    fn report_replacement(&mut self, event: KeyEvent, key: &[u8], new: &NewValue<'_>) {
+        // For clients, INCR and its like change a value in place.
+        if matches!(event, KeyEvent::String(_)) && event != KeyEvent::SET {
+            return;
+        }
+        let database = self.state.database(self.database);
+        let Some(old) = database.live(key, self.expired_by_ms()) else {
+            return;
+        };
+        let is_same_type = new.has_type_of(&old.value);
+        self.raise(KeyEvent::Overwritten, key);
+        if !is_same_type {
+            self.raise(KeyEvent::TypeChanged, key);
+        }
     }
 
     /// Calls `change` on the key's value, or on an empty value if the key is absent. `change`

@@ -30,9 +30,9 @@ pub use self::scripts::is_panic_caught;
 pub(crate) use self::scripts::{
     Catalogue, DIGEST_LENGTH, Digest, ENGINE, LOAD_STEPS_MAX, Library, Scripts, digest_of,
     digest_of_source, encode_library, parse_first_line, read_first_line, refusal, rules_of,
-    source_of,
+    set_level, source_of,
 };
-pub(crate) use self::settings::{BUDGET_LEVEL, SettingValues};
+pub(crate) use self::settings::{BUDGET_LEVEL, NEWER_OPTIONS_LEVEL, SettingValues};
 pub use self::settings::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, LFU_DECAY_TIME,
     LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS, REDIS_MODE,

@@ -7,9 +7,12 @@ use std::fmt;
 
 use crate::data::KeyEvent;
 
-/// The letters of `notify-keyspace-events`, in the order in which Redis shows them. The state
-/// stores one bit for each, so the order must not change.
-const LETTERS: &str = "g$lshzxetdnKEm";
+/// The letters of `notify-keyspace-events`. The state stores one bit for each, so the order must not change.
+const LETTERS: &str = "g$lshzxetdnKEmoca";
+/// The same letters in the order in which Redis shows them.
+const SHOWN: &str = "g$lshzxetdanocKEm";
+/// The bits of `o` and `c`.
+const REPLACEMENTS: u64 = 0b11 << 14;
 /// The letters that `A` stands for.
 const ALL: &str = "g$lshzxetd";
 
@@ -21,7 +24,7 @@ pub struct Notifications {
 }
 
 impl Notifications {
-    /// Parses the letters. There are no modules, so `d` selects nothing.
+    /// Parses the letters. There are no modules and no arrays, so `d` and `a` select nothing.
     ///
     /// # Errors
     /// Returns Redis's reason if a letter is unknown.
@@ -67,6 +70,17 @@ impl Notifications {
         of_key.into_iter().chain(of_event)
     }
 
+    /// Returns true if writes must report the values that they replace.
+    #[inline]
+    pub(crate) fn has_replacements(self) -> bool {
+        self.bits & REPLACEMENTS != 0
+    }
+
+    /// Returns true if release 0.2.0 lacks one of the letters.
+    pub(super) fn has_newer_letters(self) -> bool {
+        self.bits & bits_of("oca") != 0
+    }
+
     pub(super) fn has_class_of(self, event: KeyEvent) -> bool {
         self.has(class(event))
     }
@@ -83,9 +97,9 @@ impl fmt::Display for Notifications {
         if has_all {
             formatter.write_str("A")?;
         }
-        // As in Redis, `A` leaves `n` out.
-        let hidden = if has_all { "g$lshzxetdn" } else { "" };
-        for letter in LETTERS.chars().filter(|letter| !hidden.contains(*letter)) {
+        // As in Redis, `A` leaves `n`, `o` and `c` out.
+        let hidden = if has_all { "g$lshzxetdanoc" } else { "" };
+        for letter in SHOWN.chars().filter(|letter| !hidden.contains(*letter)) {
             if self.has(letter.encode_utf8(&mut [0; 4])) {
                 write!(formatter, "{letter}")?;
             }
@@ -110,6 +124,8 @@ fn class(event: KeyEvent) -> &'static str {
         KeyEvent::Stream(_) => "t",
         KeyEvent::Expired => "x",
         KeyEvent::New => "n",
+        KeyEvent::Overwritten => "o",
+        KeyEvent::TypeChanged => "c",
         KeyEvent::Evicted => "e",
         KeyEvent::Miss => "m",
         KeyEvent::Hidden | KeyEvent::Databases => "",

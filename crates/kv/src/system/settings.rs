@@ -29,6 +29,10 @@ pub struct Setting {
     syntax: Syntax,
 }
 
+/// The feature level that brings the options of Redis 8.8 and Valkey 9.1. Below it, a handler treats
+/// them as release 0.2.0 does, because scripts see its reply.
+pub(crate) const NEWER_OPTIONS_LEVEL: u32 = 5;
+
 /// The way clients write a setting's value.
 #[derive(Debug)]
 enum Syntax {
@@ -204,9 +208,12 @@ impl Setting {
 
     /// Returns the lowest feature level at which this value can be set.
     pub fn level_of(&self, value: u64) -> u32 {
+        let has_newer_letters = matches!(self.syntax, Syntax::EventClasses)
+            && Notifications { bits: value }.has_newer_letters();
         let is_policy = self.index == MAXMEMORY_POLICY.index;
         match is_policy && Policy::of(value).is_some_and(Policy::follows_use) {
             true => USE_POLICY_LEVEL,
+            false if has_newer_letters => NEWER_OPTIONS_LEVEL,
             false => self.feature_level,
         }
     }

@@ -3,13 +3,13 @@
 //! A record of [`tables::SUBSCRIBERS`] has the key `u64 node | u8 topic | name`, big-endian. Nodes limit
 //! what they report, so `maxmemory` does not count these records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::fields::{Fields, push_bytes};
 use super::table::System;
 use super::tables;
 use crate::syntax::glob;
-use crate::work::meter;
+use crate::work::{meter, steps};
 
 /// The feature level from which nodes report their subscribers.
 pub const SUBSCRIBERS_LEVEL: u32 = 5;
@@ -99,6 +99,25 @@ impl Subscribers {
         if topics.iter().all(Counts::is_empty) {
             self.0.remove(&node);
         }
+    }
+
+    /// Returns the subscribers of one name at all nodes.
+    pub(crate) fn total(&self, topic: Topic, name: &[u8]) -> i64 {
+        let counts = self
+            .0
+            .values()
+            .filter_map(|topics| topics[topic as usize].get(name));
+        counts.map(|count| i64::from(*count)).sum()
+    }
+
+    /// Returns the names that have a subscriber at some node.
+    pub(crate) fn names(&self, topic: Topic) -> BTreeSet<&[u8]> {
+        let names = self
+            .0
+            .values()
+            .flat_map(|topics| topics[topic as usize].keys());
+        let charge = |name: &&Vec<u8>| meter::charge(steps::LOOKUP as usize + name.len() / 16);
+        names.inspect(charge).map(Vec::as_slice).collect()
     }
 
     /// Removes a node, and returns the keys of its records.

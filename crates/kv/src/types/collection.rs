@@ -66,13 +66,16 @@ impl Picks {
 pub(crate) struct Scan<'a> {
     pattern: Option<&'a [u8]>,
     pub(crate) count: usize,
-    /// HSCAN replies fields alone.
+    /// The reply has fields without values, or members without scores.
     pub(crate) no_values: bool,
 }
 
 impl<'a> Scan<'a> {
-    /// Parses the arguments after the cursor.
-    pub(crate) fn parse(args: &[&'a [u8]], is_hash: bool) -> Result<Scan<'a>, &'static str> {
+    /// Parses the arguments after the cursor. `no_values` is the command's word for [`Scan::no_values`].
+    pub(crate) fn parse(
+        args: &[&'a [u8]],
+        no_values: Option<&str>,
+    ) -> Result<Scan<'a>, &'static str> {
         let mut scan = Scan {
             pattern: None,
             count: 10,
@@ -80,7 +83,7 @@ impl<'a> Scan<'a> {
         };
         let mut options = args.iter();
         while let Some(option) = options.next() {
-            if is_hash && option.eq_ignore_ascii_case(b"novalues") {
+            if no_values.is_some_and(|word| option.eq_ignore_ascii_case(word.as_bytes())) {
                 scan.no_values = true;
                 continue;
             }

@@ -187,7 +187,7 @@ impl Generator<'_> {
     fn word(&mut self, name: &str) -> Vec<u8> {
         match name {
             _ if !name.contains(char::is_lowercase) => name.into(),
-            "numkeys" | "numfields" => {
+            "numkeys" | "numfields" | "num-vertices" => {
                 self.counted = Some(self.words.len());
                 b"0".into()
             }
@@ -292,6 +292,7 @@ fn argument(spec: &CommandSpec, name: &str) -> &'static str {
         (_, _, "ttl" | "timeout" | "min-idle-time" | "ms" | "cursor" | "index1" | "slot") => "0",
         (_, _, "db" | "destination-db" | "index2") => "1",
         (_, _, "type") => "string list",
+        (_, _, "digest") => "0123456789abcdef",
         (_, _, "encoding") => "u8 i64",
         (_, _, "longitude" | "latitude") => "1 1.#",
         (_, _, "radius" | "width" | "height") => "1 9000000",

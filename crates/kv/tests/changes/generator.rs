@@ -157,7 +157,7 @@ impl Generator {
     fn sequence(&mut self, spec: &CommandSpec, parts: &[Part], command: &mut Command) {
         for part in parts {
             match part {
-                Part::Word("numkeys" | "numfields") => {
+                Part::Word("numkeys" | "numfields" | "num-vertices") => {
                     self.counted = Some(command.len());
                     command.push(Vec::new());
                 }
@@ -316,6 +316,7 @@ fn argument(spec: &CommandSpec, name: &str) -> &'static str {
         (_, _, "unix-time-milliseconds") => "1 4000000000000",
         (_, _, "min-idle-time" | "ms") => "0 0 #",
         (_, _, "db" | "destination-db" | "index1" | "index2") => "0 1",
+        (_, _, "digest") => "0123456789abcdef",
         (_, _, "encoding") => "u8 i5 i64",
         (_, _, "longitude" | "latitude") => "1.#",
         (_, _, "radius" | "width" | "height") => "30 90000",

@@ -6,6 +6,7 @@ use resp::{Encoder, Protocol};
 
 /// The data commands, and the session commands that the scripts of these tests call.
 static TABLE: kv::CommandTable = kv::DATA_COMMANDS.extended(&[&[
+    command(227, "wait", 3),
     command(300, "ping", -1),
     command(301, "echo", 2),
     command(306, "select", 2),

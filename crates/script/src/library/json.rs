@@ -26,6 +26,8 @@ pub(crate) struct JsonSettings {
     precision: i64,
     encode_invalid: Invalid,
     decode_invalid: bool,
+    /// Decoded arrays get an [`ArrayMark`](super::newer::ArrayMark).
+    marks_arrays: bool,
 }
 
 /// The treatment of numbers that JSON cannot represent.
@@ -47,6 +49,7 @@ impl Default for JsonSettings {
             precision: 14,
             encode_invalid: Invalid::Error,
             decode_invalid: true,
+            marks_arrays: false,
         }
     }
 }
@@ -148,6 +151,17 @@ pub(super) fn decode_invalid_numbers(
         vm.json.decode_invalid = may;
     }
     vm.give(Value::Boolean(vm.json.decode_invalid))
+}
+
+pub(super) fn decode_array_with_array_mt(
+    vm: &mut Vm,
+    _: &mut dyn Host,
+    arguments: Arguments,
+) -> Outcome {
+    if let Value::Boolean(marks) = vm.argument(arguments, 1) {
+        vm.json.marks_arrays = marks;
+    }
+    vm.give(Value::Boolean(vm.json.marks_arrays))
 }
 
 /// Returns a copy of the `cjson` table that shares its settings.

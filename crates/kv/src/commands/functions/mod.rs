@@ -11,8 +11,8 @@ use script::{Flags, Function};
 use crate::runtime::{Budget, Limits, ReadContext, Run, Runner, State, WriteContext};
 use crate::syntax::{glob, is_flush_mode, parse_integer};
 use crate::system::{
-    ENGINE, LOAD_STEPS_MAX, Library, encode_library, read_first_line, refusal, rules_of, source_of,
-    tables,
+    ENGINE, LOAD_STEPS_MAX, Library, encode_library, read_first_line, refusal, rules_of, set_level,
+    source_of, tables,
 };
 
 pub(crate) use self::payload::{dump, restore};
@@ -237,7 +237,7 @@ fn prepare(
         source.map_or(0, |it| it.value.length()),
     );
     let mut engine = catalogue.engine(&found.library, system)?;
-    engine.set_rules(rules_of(state.feature_level()));
+    set_level(&mut engine, state.feature_level());
     engine.start_function(
         found.place,
         keys,

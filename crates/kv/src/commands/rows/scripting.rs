@@ -110,6 +110,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "sha1 [sha1 ...]",
                 )
                 .reads(scripts::exists),
+            subcommand(822, "script", "show", 3)
+                .in_group(Group::Scripting, "8.0.0")
+                .level(5)
+                .flags(&[NOSCRIPT, STALE])
+                .categories(&[category::SCRIPTING])
+                .docs("Returns the source of a stored script.", "O(1)", "sha1")
+                .reads(scripts::show),
             subcommand(807, "script", "flush", -2)
                 .in_group(Group::Scripting, "2.6.0")
                 .flags(&[NOSCRIPT])

@@ -5,7 +5,7 @@ mod sources;
 use resp::Encoder;
 use script::Flags;
 
-use crate::data::DataType;
+use crate::data::{DataType, StringValue, Variant};
 use crate::runtime::{Limits, ReadContext, Run, Runner, State, WriteContext};
 use crate::syntax::{errors, is_flush_mode, or_reply, parse_integer};
 use crate::system::{Digest, Scripts, digest_of, digest_of_source, refusal, tables};
@@ -106,6 +106,15 @@ pub(crate) fn exists(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
             .entry(context.state().system(), &digest_of(digest))
             .is_some();
         out.integer(i64::from(is_there));
+    }
+}
+
+/// `SCRIPT SHOW sha1`
+pub(crate) fn show(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let entry = tables::SCRIPTS.entry(context.state().system(), &digest_of(args[2]));
+    match entry.and_then(|entry| StringValue::of(&entry.value)) {
+        Some(source) => source.reply(out),
+        None => out.error("NOSCRIPT No matching script."),
     }
 }
 

@@ -30,6 +30,13 @@ impl NewValue<'_> {
         }
     }
 
+    pub(crate) fn has_type_of(&self, other: &Value) -> bool {
+        match self {
+            NewValue::Bytes(_) => matches!(other, Value::String(_)),
+            NewValue::Value(value) => value.type_name() == other.type_name(),
+        }
+    }
+
     /// Replaces `old`, which goes to `garbage`. Bytes of the same length overwrite it in place, because
     /// most values keep their length when they are written again.
     pub(crate) fn replace(self, old: &mut Value, garbage: &mut GarbageQueue) {

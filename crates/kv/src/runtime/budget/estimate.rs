@@ -43,7 +43,7 @@ impl Estimate {
     #[inline(always)]
     pub(crate) fn of(state: &State, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Estimate {
         match spec.bound {
-            Bound::Arguments => Estimate::of_arguments(args),
+            Bound::Arguments if !compares_digest(spec, args) => Estimate::of_arguments(args),
             _ => Estimate::by_bound(spec, args, || {
                 Estimate::of_values(state, spec, database, args)
             }),
@@ -90,6 +90,7 @@ impl Estimate {
                 ..Estimate::UNKNOWN
             },
             Bound::Exempt => Estimate::default(),
+            Bound::Arguments if compares_digest(spec, args) => of_values(),
             Bound::Arguments => Estimate::of_arguments(args),
             Bound::Count if args.len() <= 2 => Estimate::of_arguments(args),
             Bound::Count | Bound::Values => of_values(),
@@ -134,6 +135,14 @@ impl Estimate {
         }
         estimate
     }
+}
+
+/// Returns true if a SET may read the whole old value, which its bound does not cover.
+#[inline]
+fn compares_digest(spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    let is_option =
+        |it: &&[u8]| it.eq_ignore_ascii_case(b"ifdeq") || it.eq_ignore_ascii_case(b"ifdne");
+    args.len() > 4 && spec.name == "set" && args[3..].iter().any(is_option)
 }
 
 /// Returns the steps of decoding a command and of one pass over its arguments.

@@ -74,14 +74,21 @@ fn actual_flags(spec: &CommandSpec, flags: KeyFlags, args: &[&[u8]]) -> KeyFlags
     if !flags.contains(KeyFlags::VARIABLE_FLAGS) {
         return flags;
     }
-    let looks = || {
-        args.iter().skip(3).any(|option| {
-            let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
-            is("get") || is("ifeq") || is("ifne")
-        })
+    let has_option = |first: usize, names: &[&str]| {
+        let is_named = |word: &&[u8]| {
+            names
+                .iter()
+                .any(|it| word.eq_ignore_ascii_case(it.as_bytes()))
+        };
+        args.iter().skip(first).any(is_named)
     };
     match spec.name {
-        "set" if !looks() => KeyFlags::OW.union(KeyFlags::UPDATE),
+        "set" if !has_option(3, &["get", "ifeq", "ifne", "ifdeq", "ifdne"]) => {
+            KeyFlags::OW.union(KeyFlags::UPDATE)
+        }
+        "delex" if !has_option(2, &["ifeq", "ifne", "ifdeq", "ifdne"]) => {
+            KeyFlags::RM.union(KeyFlags::DELETE)
+        }
         "bitfield" if bitfield_only_reads(&args[2..]) => KeyFlags::RO.union(KeyFlags::ACCESS),
         _ => flags.difference(KeyFlags::VARIABLE_FLAGS),
     }

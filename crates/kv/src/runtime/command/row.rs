@@ -209,6 +209,8 @@ pub mod access {
     pub const CUT: KeyFlags = KeyFlags::RW.union(KeyFlags::DELETE);
     /// Deletes the key without returning its data.
     pub const REMOVE: KeyFlags = KeyFlags::RM.union(KeyFlags::DELETE);
+    /// DELEX: deletes the key, perhaps after a comparison.
+    pub const REMOVE_IF: KeyFlags = CUT.union(KeyFlags::VARIABLE_FLAGS);
     /// Takes some data away, and shows none of it.
     pub const REDUCE: KeyFlags = KeyFlags::RW.union(KeyFlags::DELETE);
     /// Shows the data, and deletes the key.

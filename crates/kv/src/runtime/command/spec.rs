@@ -6,12 +6,14 @@
 use std::any::Any;
 use std::borrow::Cow;
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use bitflags::bitflags;
 use resp::Encoder;
 
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{KeySpec, waits_for_entries};
+use crate::system::NEWER_OPTIONS_LEVEL;
 
 /// A command's number in the log and between nodes.
 ///
@@ -22,7 +24,7 @@ pub struct CommandId(pub u16);
 
 impl CommandId {
     /// All numbers in a command table are below this limit.
-    pub const LIMIT: u16 = 1_750;
+    pub const LIMIT: u16 = 1_900;
 }
 
 impl fmt::Display for CommandId {
@@ -407,6 +409,14 @@ impl CommandSpec {
     pub fn level_of(&self, args: &[&[u8]]) -> u32 {
         let of_arguments = self.arguments_level.map_or(0, |level_of| level_of(args));
         self.feature_level.max(of_arguments)
+    }
+
+    /// Returns true if a full store refuses the command at a feature level.
+    pub fn needs_memory(&self, feature_level: u32) -> bool {
+        /// HEXPIRE, HPEXPIRE, HEXPIREAT and HPEXPIREAT had the flag in release 0.2.0.
+        const FIELD_EXPIRIES: RangeInclusive<u16> = 1017..=1020;
+        self.flags.contains(CommandFlags::DENYOOM)
+            || (feature_level < NEWER_OPTIONS_LEVEL && FIELD_EXPIRIES.contains(&self.id.0))
     }
 
     /// Returns true if this request waits for data when there is none.

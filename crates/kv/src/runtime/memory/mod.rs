@@ -28,7 +28,7 @@ use script::Flags;
 
 use self::queue::Queue;
 use self::usage::Usage;
-use super::command::{CommandFlags, CommandId, CommandSpec};
+use super::command::{CommandId, CommandSpec};
 use super::context::Effects;
 use super::feeds::Listed;
 use super::state::State;
@@ -163,7 +163,7 @@ impl State {
             if is_full != self.is_rationed() {
                 self.set_rationed(is_full);
             }
-            if is_full && spec.flags.contains(CommandFlags::DENYOOM) {
+            if is_full && spec.needs_memory(self.feature_level()) {
                 return false;
             }
         }
@@ -214,7 +214,7 @@ impl State {
         self.memory.was_full
             && !self.memory.script_allows_oom.get()
             && !self.has_changes()
-            && (spec.flags.contains(CommandFlags::DENYOOM)
+            && (spec.needs_memory(self.feature_level())
                 || self.refuses_consumer(spec, number, args))
     }
 

@@ -8,6 +8,8 @@ use script::{Host, Stop};
 use super::clock;
 use super::kill::Gate;
 use super::old_cost::{Cost, WRITTEN_BYTES_MAX};
+use super::permitted::{self, NOT_ALLOWED};
+use super::reports;
 use super::run::Limits;
 use crate::data::{Position, SLOT_COUNT};
 use crate::runtime::budget::Limit;
@@ -17,12 +19,15 @@ use crate::runtime::{
     WriteContext, argument_steps,
 };
 use crate::syntax::{errors, parse_integer};
-use crate::system::DATABASE_COUNT;
 use crate::system::scripts::guard;
+use crate::system::{DATABASE_COUNT, NEWER_OPTIONS_LEVEL};
 use crate::work::{Meter, Resource, meter};
 
 /// The context in which a script's commands run.
 pub(super) trait Target {
+    /// True if every replica runs the script.
+    const IS_REPLICATED: bool;
+
     fn state(&self) -> &State;
 
     /// Returns `None` below the budget's feature level.
@@ -112,55 +117,7 @@ pub(super) struct Commands<'a, T> {
 /// The longest message of `redis.log`. The rest is cut off.
 const LOG_BYTES_MAX: usize = 1024;
 
-/// Commands whose replies depend on the node. A script that changes data must not see them.
-const LOCAL: [&str; 4] = [
-    "memory|usage",
-    "object|idletime",
-    "object|freq",
-    "object|refcount",
-];
-
 impl<T: Target> Commands<'_, T> {
-    /// Finds the command that a script calls. Returns the error reply if the script may not call
-    /// it.
-    fn find(&self, args: &[&[u8]]) -> Result<&'static CommandSpec, String> {
-        let Some(spec) = self.lookup(args) else {
-            return Err("ERR Unknown Redis command called from script".into());
-        };
-        let is_refused = spec.flags.contains(CommandFlags::NOSCRIPT)
-            || spec.refusal.is_some()
-            || spec.name == "migrate"
-            || (!spec.container.is_empty() && LOCAL.contains(&&*spec.full_name()));
-        if is_refused {
-            return Err("ERR This Redis command is not allowed from script".into());
-        }
-        if !spec.accepts_argument_count(args.len()) {
-            return Err("ERR Wrong number of args calling Redis command from script".into());
-        }
-        self.target.state().authorize_in_script(spec, args)?;
-        if spec.waits(args) {
-            let name = String::from_utf8_lossy(args[0]);
-            return Err(format!(
-                "ERR {name} command is not allowed with BLOCK option from scripts"
-            ));
-        }
-        let level = self.target.state().feature_level();
-        match spec.level_of(args) > level {
-            true => Err(error_text::feature_level(spec, args, level)),
-            false => Ok(spec),
-        }
-    }
-
-    /// Looks a command up. Below its level, a session command is unknown, as in earlier releases.
-    fn lookup(&self, args: &[&[u8]]) -> Option<&'static CommandSpec> {
-        let state = self.target.state();
-        let is_known = |spec: &&CommandSpec| {
-            !matches!(spec.handler, Handler::Session)
-                || spec.feature_level <= state.feature_level().max(1)
-        };
-        state.commands().lookup_request(args).filter(is_known)
-    }
-
     /// Executes the session commands that are allowed in scripts.
     fn session(&mut self, spec: &CommandSpec, args: &[&[u8]], out: &mut Encoder<'_>) {
         match spec.name {
@@ -184,7 +141,10 @@ impl<T: Target> Commands<'_, T> {
                 Some(_) => out.error(errors::DATABASE_OUT_OF_RANGE),
                 None => out.error("ERR invalid DB index"),
             },
-            _ => out.error("ERR This Redis command is not allowed from script"),
+            _ if self.target.state().feature_level() < NEWER_OPTIONS_LEVEL => {
+                out.error(NOT_ALLOWED)
+            }
+            _ => reports::answer(self.target.state(), spec, args, out),
         }
     }
 
@@ -202,7 +162,7 @@ impl<T: Target> Commands<'_, T> {
         };
         let bytes_max = self.reply_bytes_max;
         let out = &mut Encoder::limited(reply, protocol, bytes_max);
-        let spec = match self.find(args) {
+        let spec = match permitted::find(self.target.state(), args, T::IS_REPLICATED) {
             Ok(spec) => spec,
             Err(error) => {
                 out.error(error);
@@ -229,6 +189,10 @@ impl<T: Target> Commands<'_, T> {
             })
         });
         self.is_executing = false;
+        if spec.flags.contains(CommandFlags::BLOCKING) {
+            // An XREAD that has found nothing asks to wait, which a script never does.
+            self.target.state().waits.read.take();
+        }
         if out.is_cut() && reply.len() <= bytes_max {
             // This node lacks memory that the others may have, and it must not differ from them.
             handle_alloc_error(Layout::for_value(&reply[..]));
@@ -353,7 +317,7 @@ impl<T: Target> Host for Commands<'_, T> {
     }
 
     fn may_call(&mut self, args: &[&[u8]]) -> Option<bool> {
-        let spec = self.lookup(args)?;
+        let spec = permitted::lookup(self.target.state(), args)?;
         Some(self.target.state().check_acting(spec, args).is_ok())
     }
 
@@ -377,6 +341,8 @@ pub(super) struct Applied<'a, 'b> {
 }
 
 impl Target for Applied<'_, '_> {
+    const IS_REPLICATED: bool = true;
+
     fn state(&self) -> &State {
         self.context.state()
     }
@@ -460,6 +426,8 @@ fn random_key(state: &State, database: u8, seed: u64, out: &mut Encoder<'_>) {
 pub(super) struct Served<'a, 'b>(pub(super) &'a ReadContext<'b>);
 
 impl Target for Served<'_, '_> {
+    const IS_REPLICATED: bool = false;
+
     fn state(&self) -> &State {
         self.0.state()
     }

@@ -15,6 +15,8 @@ mod clock;
 mod host;
 mod kill;
 mod old_cost;
+mod permitted;
+mod reports;
 mod run;
 
 pub use self::kill::{KillableScript, Verdict};

@@ -64,7 +64,7 @@ pub(super) fn is_listed(name: &[u8]) -> bool {
 }
 
 /// Returns true if release 0.2.0 refuses this name, although this release may accept it.
-pub(super) fn is_later(name: &[u8]) -> bool {
+pub(crate) fn is_later(name: &[u8]) -> bool {
     let mut parts = name.splitn(2, |&byte| byte == b'|');
     let command = parts.next().unwrap_or_default();
     match parts.next() {

@@ -31,6 +31,7 @@ pub use caller::{Caller, Proof};
 pub use change::{CHANGE, NodeChange, hide_passwords};
 pub use denial::{Context, Denial, Reason};
 pub use file::{FileError, UsersFile};
+pub(crate) use later_names::is_later as is_later_name;
 pub use password::Sha256;
 pub(super) use request::keys as request_keys;
 pub use user::{RuleError, User};

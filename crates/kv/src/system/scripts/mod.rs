@@ -14,7 +14,7 @@ use std::fmt;
 use script::{Engine, Flags, Program, Rules};
 
 use self::guard::catch;
-use super::settings::BUDGET_LEVEL;
+use super::settings::{BUDGET_LEVEL, NEWER_OPTIONS_LEVEL};
 
 pub(crate) use self::catalogue::Catalogue;
 pub use self::guard::is_panic_caught;
@@ -37,6 +37,14 @@ pub(crate) fn rules_of(feature_level: u32) -> Rules {
     match feature_level {
         BUDGET_LEVEL.. => Rules::Metered,
         _ => Rules::Coarse,
+    }
+}
+
+/// Gives an engine the rules and the library of a feature level.
+pub(crate) fn set_level(engine: &mut Engine, feature_level: u32) {
+    engine.set_rules(rules_of(feature_level));
+    if feature_level >= NEWER_OPTIONS_LEVEL {
+        engine.add_newer_names();
     }
 }
 
@@ -90,7 +98,7 @@ impl Scripts {
         let source = source();
         let (flags, text) = parse_first_line(&source)?;
         let engine = self.engine.get_or_insert_default();
-        engine.set_rules(rules);
+        set_level(engine, feature_level);
         let Ok(compiled) = catch(|| engine.compile(text)) else {
             *self = Scripts::default();
             return Err(ENGINE_FAILED.into());

@@ -1,20 +1,25 @@
 //! Search areas, and the cells that cover them.
 
+use super::polygon::Polygon;
 use super::position::{
     Cell, EARTH_RADIUS, Position, STEP_MAX, degrees, latitude_distance, radians,
 };
 
-/// A circle or a rectangle around a position. Lengths are in metres.
-#[derive(Clone, Copy, Debug)]
+/// The edges of a polygon that are tested in a step.
+const EDGES_PER_STEP: usize = 4;
+
+/// A circle, a rectangle or a polygon around a position. Lengths are in metres.
+#[derive(Clone, Debug)]
 pub(super) struct Area {
     pub(super) center: Position,
     pub(super) shape: Shape,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Shape {
     Circle { radius: f64 },
     Rectangle { width: f64, height: f64 },
+    Polygon(Polygon),
 }
 
 impl Area {
@@ -32,6 +37,15 @@ impl Area {
                 let is_inside = along <= height / 2.0 && position.distance(&beside) <= width / 2.0;
                 is_inside.then(distance)
             }
+            Shape::Polygon(ref polygon) => polygon.contains(position).then(distance),
+        }
+    }
+
+    /// Returns the steps that [`Area::distance`] takes beyond those for a circle.
+    pub(super) fn edge_steps(&self) -> usize {
+        match &self.shape {
+            Shape::Polygon(polygon) => polygon.0.len() / EDGES_PER_STEP,
+            _ => 0,
         }
     }
 
@@ -39,8 +53,12 @@ impl Area {
     /// found in this order, which shows where the client asks for no other.
     pub(super) fn cells(&self) -> Vec<Cell> {
         let (west_east, south_north) = self.bounds();
-        let mut center = self.center.cell(self.step());
-        let is_covered = {
+        let start = match self.shape {
+            Shape::Polygon(_) => self.center.clamped(),
+            _ => self.center,
+        };
+        let mut center = start.cell(self.step());
+        let is_covered = |center: Cell| {
             let [north, south] = [1, -1].map(|by| center.moved(0, by).borders());
             let [east, west] = [1, -1].map(|by| center.moved(by, 0).borders());
             !(north.north < south_north.1
@@ -48,8 +66,12 @@ impl Area {
                 || east.east < west_east.1
                 || west.west > west_east.0)
         };
-        if !is_covered && center.step > 1 {
-            center = self.center.cell(center.step - 1);
+        while !is_covered(center) && center.step > 1 {
+            center = start.cell(center.step - 1);
+            // Redis tries only one larger size, and the order of its results depends on that.
+            if !matches!(self.shape, Shape::Polygon(_)) {
+                break;
+            }
         }
         let borders = center.borders();
         let is_needed = |(east, north): (i64, i64)| {
@@ -90,6 +112,7 @@ impl Area {
             Shape::Rectangle { width, height } => {
                 (width / 2.0 * (width / 2.0) + height / 2.0 * (height / 2.0)).sqrt()
             }
+            Shape::Polygon(ref polygon) => polygon.radius(&self.center),
         };
         if radius == 0.0 {
             return STEP_MAX;
@@ -117,6 +140,7 @@ impl Area {
         let (width, height) = match self.shape {
             Shape::Circle { radius } => (radius, radius),
             Shape::Rectangle { width, height } => (width / 2.0, height / 2.0),
+            Shape::Polygon(ref polygon) => return polygon.bounds(),
         };
         let up = degrees(height / EARTH_RADIUS);
         // The same width is more degrees on the side of the pole.

@@ -2,6 +2,7 @@
 
 mod area;
 mod commands;
+mod polygon;
 mod position;
 mod request;
 mod rows;

@@ -79,6 +79,15 @@ impl Position {
         LONGITUDES.contains(self.longitude) && LATITUDES.contains(self.latitude)
     }
 
+    /// Returns a near position that lies within a cell. The mean of positions may lie nearer to a pole.
+    pub(super) fn clamped(&self) -> Position {
+        let within = |value: f64, axis: Axis| value.clamp(axis.min, axis.max - 1e-9);
+        Position {
+            longitude: within(self.longitude, LONGITUDES),
+            latitude: within(self.latitude, LATITUDES),
+        }
+    }
+
     /// The cell of a size in which the position is.
     pub(super) fn cell(&self, step: u32) -> Cell {
         self.cell_of(LATITUDES, step)

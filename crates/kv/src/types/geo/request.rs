@@ -3,9 +3,12 @@
 use std::borrow::Cow;
 
 use super::area::{Area, Shape};
+use super::polygon::Polygon;
 use super::position::Position;
 use crate::data::ZSetValue;
 use crate::syntax::{errors, parse_double, parse_integer};
+use crate::system::NEWER_OPTIONS_LEVEL;
+use crate::work::{meter, steps};
 
 /// The syntax of a search command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,6 +53,8 @@ struct Parts {
     center: Option<Option<Position>>,
     is_by_member: bool,
     shape: Option<Shape>,
+    /// The feature level allows BYPOLYGON.
+    has_polygons: bool,
 }
 
 type Error = Cow<'static, str>;
@@ -60,6 +65,7 @@ impl<'a> Request<'a> {
         form: Form,
         args: &[&'a [u8]],
         zset: Option<&ZSetValue>,
+        level: u32,
     ) -> Result<Request<'a>, Error> {
         let mut request = Request {
             area: None,
@@ -73,7 +79,10 @@ impl<'a> Request<'a> {
             store_key: None,
             stores_distances: false,
         };
-        let mut parts = Parts::default();
+        let mut parts = Parts {
+            has_polygons: level >= NEWER_OPTIONS_LEVEL,
+            ..Parts::default()
+        };
         let options = match form {
             Form::Radius(_) => {
                 parts.center = Some(Some(parse_position(args[2], args[3])?));
@@ -115,9 +124,21 @@ impl<'a> Request<'a> {
     ) -> Result<&'b [&'a [u8]], Error> {
         let is_search = matches!(form, Form::Search | Form::SearchStore);
         let may_store = matches!(form, Form::Radius(true) | Form::RadiusByMember(true));
+        let is_polygon = matches!(parts.shape, Some(Shape::Polygon(_)));
         let is_at_member = parts.center.is_some() && parts.is_by_member;
         let is_at_position = parts.center.is_some() && !parts.is_by_member;
         match (name.to_ascii_lowercase().as_slice(), rest) {
+            (b"frommember" | b"fromlonlat" | b"byradius" | b"bybox", _) if is_polygon => {
+                return Err(errors::SYNTAX.into());
+            }
+            (b"bypolygon", [count, rest @ ..])
+                if is_search
+                    && parts.has_polygons
+                    && !rest.is_empty()
+                    && (is_polygon || (parts.center.is_none() && parts.shape.is_none())) =>
+            {
+                return parts.parse_polygon(count, rest);
+            }
             (b"withdist", _) => self.with_distance = true,
             (b"withhash", _) => self.with_hash = true,
             (b"withcoord", _) => self.with_position = true,
@@ -217,6 +238,42 @@ impl<'a> Request<'a> {
             height: height * self.unit,
         })
     }
+}
+
+impl Parts {
+    /// Parses the vertices of BYPOLYGON, and returns the remaining arguments.
+    fn parse_polygon<'a, 'b>(
+        &mut self,
+        count: &[u8],
+        rest: &'b [&'a [u8]],
+    ) -> Result<&'b [&'a [u8]], Error> {
+        let count = parse_integer(count).ok_or("ERR invalid number of vertices")?;
+        let count = usize::try_from(count).ok();
+        let count = count.filter(|count| (3..=rest.len() / 2).contains(count));
+        let count = count.ok_or("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices")?;
+        meter::charge(count * steps::LOOKUP as usize);
+        let (words, rest) = rest.split_at(2 * count);
+        let pairs = words.as_chunks::<2>().0.iter();
+        let vertices = pairs.map(|[longitude, latitude]| parse_position(longitude, latitude));
+        let polygon = Polygon(vertices.collect::<Result<_, _>>()?);
+        self.center = Some(Some(polygon.center()));
+        self.shape = Some(Shape::Polygon(polygon));
+        Ok(rest)
+    }
+}
+
+/// Returns the feature level that the options of a GEOSEARCHSTORE need.
+pub(super) fn search_store_level(args: &[&[u8]]) -> u32 {
+    let mut options = &args[3..];
+    while let [name, rest @ ..] = options {
+        if name.eq_ignore_ascii_case(b"bypolygon") {
+            return NEWER_OPTIONS_LEVEL;
+        }
+        // A member may have any name.
+        let skipped = usize::from(name.eq_ignore_ascii_case(b"frommember"));
+        options = rest.get(skipped..).unwrap_or_default();
+    }
+    1
 }
 
 /// Reads a longitude and a latitude.

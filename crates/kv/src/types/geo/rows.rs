@@ -1,6 +1,6 @@
 //! The rows of the command table for geospatial indexes.
 
-use super::{commands, search};
+use super::{commands, request, search};
 use crate::runtime::row::flag::{DENYOOM, MOVABLEKEYS, WRITE};
 use crate::runtime::row::{access, category, command, keys, keys_after};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
@@ -56,22 +56,25 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads_key(commands::geohash),
     row(1604, "geosearch", -7, "6.2.0")
         .docs(
-            "Replies the members in a circle or a rectangle.",
+            "Replies the members in a circle, a rectangle or a polygon.",
             "O(N+log M) with N members near the area and M in all",
-            "key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius M|KM|FT|MI | \
-             BYBOX width height M|KM|FT|MI> [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
+            "key <<FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius M|KM|FT|MI | \
+             BYBOX width height M|KM|FT|MI> | BYPOLYGON num-vertices longitude latitude \
+             [longitude latitude ...]> [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
         )
         .reads_key(search::geosearch),
     row(1605, "geosearchstore", -8, "6.2.0")
         .flags(&[WRITE, DENYOOM])
         .keys(&[keys(1, 0, 1, access::OVERWRITE), keys(2, 0, 1, access::READ)])
         .docs(
-            "Stores the members in a circle or a rectangle.",
+            "Stores the members in a circle, a rectangle or a polygon.",
             "O(N+log M) with N members near the area and M in all",
-            "destination source <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS \
-             radius M|KM|FT|MI | BYBOX width height M|KM|FT|MI> [ASC|DESC] \
+            "destination source <<FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS \
+             radius M|KM|FT|MI | BYBOX width height M|KM|FT|MI> | BYPOLYGON num-vertices longitude latitude \
+             [longitude latitude ...]> [ASC|DESC] \
              [COUNT count [ANY]] [STOREDIST]",
         )
+        .newer_arguments(request::search_store_level)
         .writes(search::geosearchstore),
     row(1606, "georadius", -6, "3.2.0")
         .flags(&[WRITE, DENYOOM, MOVABLEKEYS])

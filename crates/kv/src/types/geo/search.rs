@@ -10,7 +10,7 @@ use crate::data::values::zset::ZSetBuilder;
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::or_return;
 use crate::types::zset::store;
-use crate::work::{Rows, Task, steps};
+use crate::work::{Rows, Task, meter, steps};
 
 /// Finds the members that a request asks for, and returns their number: they are the first rows of `found`. A row's
 /// score is the distance from the centre in metres, and its tag holds the bits of the member's own score.
@@ -20,24 +20,29 @@ fn search(
     zset: Option<&ZSetValue>,
     found: &mut Rows,
 ) -> usize {
-    let (Some(area), Some(zset)) = (request.area, zset) else {
+    let (Some(area), Some(zset)) = (&request.area, zset) else {
         return 0;
     };
     let count = request.count.unwrap_or(usize::MAX);
     for cell in area.cells() {
         let [start, end] = <[f64; 2]>::from(cell.scores())
             .map(|score| zset.place(score, b"").unwrap_or_else(|place| place));
-        task.repeat_until(start..end, steps::LOOKUP, |part| {
-            for (member, score) in zset.range(part) {
-                if request.is_any && found.len() == count {
-                    return true;
+        task.repeat_until(
+            start..end,
+            steps::LOOKUP + area.edge_steps() as u64,
+            |part| {
+                for (member, score) in zset.range(part) {
+                    if request.is_any && found.len() == count {
+                        return true;
+                    }
+                    meter::charge(area.edge_steps());
+                    if let Some(distance) = area.distance(&Position::of_score(score)) {
+                        found.push(&[member], distance, score.to_bits());
+                    }
                 }
-                if let Some(distance) = area.distance(&Position::of_score(score)) {
-                    found.push(&[member], distance, score.to_bits());
-                }
-            }
-            false
-        });
+                false
+            },
+        );
     }
     // A number of members without an order are the nearest.
     let nearest = request.count.filter(|_| !request.is_any);
@@ -85,7 +90,7 @@ fn reply(
 
 fn read(context: &ReadContext<'_>, args: &[&[u8]], form: Form, out: &mut Encoder<'_>) {
     let zset = or_return!(context.lookup::<ZSetValue>(args[1], out));
-    match Request::parse(form, args, zset) {
+    match Request::parse(form, args, zset, context.state().feature_level()) {
         Ok(request) => {
             let (mut task, mut found) = context.task::<Rows>();
             let count = search(&mut task, &request, zset, &mut found);
@@ -104,7 +109,7 @@ fn read_or_store(
 ) {
     let source = if form == Form::SearchStore { 2 } else { 1 };
     let zset = or_return!(context.lookup::<ZSetValue>(args[source], out));
-    let request = match Request::parse(form, args, zset) {
+    let request = match Request::parse(form, args, zset, context.state().feature_level()) {
         Ok(request) => request,
         Err(error) => return out.error(&*error),
     };

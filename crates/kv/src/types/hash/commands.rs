@@ -246,7 +246,7 @@ pub(crate) fn hscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
     let cursor = or_reply!(out, parse_cursor(args[2]).ok_or("ERR invalid cursor"));
     // Redis does not look at the options if there is no such key.
     let hash = existing!(look_up(context, args[1], out), reply_page(out, 0, 0));
-    let scan = or_reply!(out, Scan::parse(&args[3..], true));
+    let scan = or_reply!(out, Scan::parse(&args[3..], Some("novalues")));
     let Ok(cursor) = u32::try_from(cursor) else {
         return reply_page(out, 0, 0);
     };

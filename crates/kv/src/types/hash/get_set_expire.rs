@@ -9,6 +9,7 @@ use super::expire::{HEXPIRE, HPERSIST, Unit, expire_field, parse_time};
 use crate::data::HashValue;
 use crate::runtime::{Replied, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
+use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::work::steps;
 
 /// The change that a command makes to its fields' expiries.
@@ -72,6 +73,8 @@ pub(crate) fn hgetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 /// The arguments of HSETEX.
 #[derive(Debug)]
 struct Setting<'a> {
+    /// The key must exist, or must not.
+    key_must_exist: Option<bool>,
     /// All fields must exist, or none may.
     must_exist: Option<bool>,
     expiry: Expiry,
@@ -80,8 +83,8 @@ struct Setting<'a> {
 }
 
 impl<'a> Setting<'a> {
-    fn parse(args: &'a [&'a [u8]], now_ms: u64) -> Result<Setting<'a>, Vec<u8>> {
-        let (mut must_exist, mut expiry) = (None, Expiry::Default);
+    fn parse(args: &'a [&'a [u8]], now_ms: u64, level: u32) -> Result<Setting<'a>, Vec<u8>> {
+        let (mut key_must_exist, mut must_exist, mut expiry) = (None, None, Expiry::Default);
         let mut rest = args;
         while let [option, behind @ ..] = rest {
             let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
@@ -90,10 +93,15 @@ impl<'a> Setting<'a> {
             if is("fields") {
                 let pairs = parse_pairs(behind)?;
                 return Ok(Setting {
+                    key_must_exist,
                     must_exist,
                     expiry,
                     pairs,
                 });
+            } else if (is("nx") || is("xx")) && level >= NEWER_OPTIONS_LEVEL {
+                if key_must_exist.replace(is("xx")) == Some(is("nx")) {
+                    return Err(errors::SYNTAX.into());
+                }
             } else if is("fnx") || is("fxx") {
                 if must_exist.is_some() {
                     return Err("ERR Only one of FXX or FNX arguments can be specified".into());
@@ -135,15 +143,32 @@ fn parse_pairs<'a>(args: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], String> {
     }
 }
 
-/// `HSETEX key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds |
+/// Returns the feature level that the options of an HSETEX need.
+pub(super) fn hsetex_level(args: &[&[u8]]) -> u32 {
+    match Setting::parse(&args[2..], 0, NEWER_OPTIONS_LEVEL) {
+        Ok(setting) if setting.key_must_exist.is_some() => NEWER_OPTIONS_LEVEL,
+        _ => 1,
+    }
+}
+
+/// `HSETEX key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds |
 /// KEEPTTL] FIELDS numfields field value [field value ...]`
 pub(crate) fn hsetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let now_ms = context.expired_by_ms();
-    let setting = or_reply!(out, Setting::parse(&args[2..], context.now_ms()));
+    let setting = or_reply!(
+        out,
+        Setting::parse(&args[2..], context.now_ms(), context.feature_level())
+    );
     let (pairs, _) = setting.pairs.as_chunks::<2>();
     let (mut task, ()) = context.task();
     let mut is_refused = Ok(false);
-    if let Some(must_exist) = setting.must_exist {
+    if let Some(must_exist) = setting.key_must_exist {
+        task.once(|| {
+            let hash = context.lookup::<HashValue>(args[1], out);
+            is_refused = hash.map(|hash| hash.is_some() != must_exist);
+        });
+    }
+    if let (Some(must_exist), Ok(false)) = (setting.must_exist, is_refused) {
         task.repeat_until(0..pairs.len(), steps::LOOKUP, |part| {
             // Unlike a lookup, an update removes an expired key. All releases must agree on that.
             is_refused = context.update(args[1], out, |hash: &mut HashValue| {

@@ -162,7 +162,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Stated)
         .writes(commands::hgetdel),
     row(1017, "hexpire", -6, "7.4.0")
-        .flags(&[WRITE, DENYOOM, FAST])
+        .flags(&[WRITE, FAST])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Makes fields of a hash expire in seconds from now.",
@@ -173,7 +173,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Stated)
         .writes(expire::hexpire),
     row(1018, "hpexpire", -6, "7.4.0")
-        .flags(&[WRITE, DENYOOM, FAST])
+        .flags(&[WRITE, FAST])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Makes fields of a hash expire in milliseconds from now.",
@@ -184,7 +184,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Stated)
         .writes(expire::hpexpire),
     row(1019, "hexpireat", -6, "7.4.0")
-        .flags(&[WRITE, DENYOOM, FAST])
+        .flags(&[WRITE, FAST])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Makes fields of a hash expire at a Unix time in seconds.",
@@ -195,7 +195,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Stated)
         .writes(expire::hexpireat),
     row(1020, "hpexpireat", -6, "7.4.0")
-        .flags(&[WRITE, DENYOOM, FAST])
+        .flags(&[WRITE, FAST])
         .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Makes fields of a hash expire at a Unix time in milliseconds.",
@@ -267,9 +267,10 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs(
             "Sets fields of a hash, and may make them expire.",
             "O(log N) for each field",
-            "key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
+            "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
         )
         .bound(Bound::Arguments)
         .propagates(Propagation::Stated)
+        .newer_arguments(get_set_expire::hsetex_level)
         .writes(get_set_expire::hsetex),
 ];

@@ -75,7 +75,7 @@ pub(crate) fn sscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
         context.lookup::<SetValue>(args[1], out),
         reply_page(out, 0, 0)
     );
-    let scan = or_reply!(out, Scan::parse(&args[3..], false));
+    let scan = or_reply!(out, Scan::parse(&args[3..], None));
     let Some(tree) = set.tree() else {
         // A small set is one page.
         let shown: Vec<_> = set.iter().filter(|member| scan.matches(member)).collect();

@@ -2,6 +2,7 @@
 
 use resp::Encoder;
 
+use super::digest::holds;
 use super::ranges::{UNPAUSED_BYTES_MAX, reply_range};
 use super::set_options::{Condition, ExpiryOption, SetOptions, TimeUnit, parse_getex_options};
 use crate::data::{Expiry, KeyEvent, StringValue, Value, Variant};
@@ -43,38 +44,26 @@ pub(crate) fn strlen(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
     }
 }
 
-/// `SET key value [NX | XX | IFEQ comparison-value | IFNE comparison-value] [GET]
+/// `SET key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET]
 /// [EX seconds | ... | KEEPTTL]`
 ///
-/// `NX` together with `GET` is allowed since Redis 7.0. `IFEQ` is Valkey's compare-and-set, `IFNE` its
-/// opposite, of Redis 8.4: an absent key is equal to nothing.
+/// `NX` together with `GET` is allowed since Redis 7.0. An absent key is equal to nothing.
 pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (key, value) = (args[1], args[2]);
     let options = or_reply!(out, SetOptions::parse(&args[3..]).ok_or(errors::SYNTAX));
-    let expiry = or_reply!(out, options.expiry.resolve(context.now_ms(), "set"));
     // A plain SET ignores the old value, and a lookup would double its cost.
-    let old = match options.replies_old || !matches!(options.condition, Condition::None) {
-        true => context.get(key),
-        false => None,
-    };
-    let compares = matches!(
-        options.condition,
-        Condition::Equal(_) | Condition::NotEqual(_)
-    );
-    let looks = options.replies_old || compares;
-    if looks && typed::<StringValue>(old, out).is_err() {
-        return;
+    let looks = options.replies_old || !matches!(options.condition, Condition::None);
+    if looks && options.condition.level() > context.feature_level().max(1) {
+        return out.error(errors::SYNTAX);
     }
-    let sets = match options.condition {
-        Condition::None => true,
-        Condition::Absent => old.is_none(),
-        Condition::Present => old.is_some(),
-        Condition::Equal(comparison) => is_text(old, comparison),
-        Condition::NotEqual(comparison) => !is_text(old, comparison),
+    let expiry = or_reply!(out, options.expiry.resolve(context.now_ms(), "set"));
+    let sets = match looks {
+        false => true,
+        true => match examine_old(context, key, options, out) {
+            Some(sets) => sets,
+            None => return,
+        },
     };
-    if options.replies_old {
-        reply_string(old, out);
-    }
     if sets {
         context.set(KeyEvent::SET, key, value, expiry);
         if matches!(expiry, Expiry::At(_)) {
@@ -86,14 +75,34 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
     }
 }
 
-/// The feature level that a SET needs: `IFNE` came with level 2.
-pub(crate) fn set_level(args: &[&[u8]]) -> u32 {
-    let options = SetOptions::parse(&args[3..]);
-    let condition = options.map_or(Condition::None, |options| options.condition);
-    match condition {
-        Condition::NotEqual(_) => 2,
-        _ => 1,
+/// Tests the condition of a SET, and replies with the old value if it is asked for. Returns `None`
+/// after an error, or if the command pauses.
+fn examine_old(
+    context: &WriteContext<'_>,
+    key: &[u8],
+    options: SetOptions<'_>,
+    out: &mut Encoder<'_>,
+) -> Option<bool> {
+    let old = context.get(key);
+    let sets = match (options.condition, options.replies_old) {
+        (Condition::Absent, false) => old.is_none(),
+        (Condition::Present, false) => old.is_some(),
+        (condition, _) => match typed::<StringValue>(old, out).ok()? {
+            None => condition.holds_for_absent_key(),
+            Some(string) => holds(context, condition, string)
+                .map_err(|error| out.error(error))
+                .ok()??,
+        },
+    };
+    if options.replies_old {
+        reply_string(old, out);
     }
+    Some(sets)
+}
+
+/// Returns the feature level that a SET needs.
+pub(crate) fn set_level(args: &[&[u8]]) -> u32 {
+    SetOptions::parse(&args[3..]).map_or(1, |options| options.condition.level())
 }
 
 /// `SETNX key value`
@@ -228,7 +237,7 @@ pub(crate) fn msetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         Condition::None => None,
         Condition::Absent => Some(false),
         Condition::Present => Some(true),
-        Condition::Equal(_) | Condition::NotEqual(_) => return out.error(errors::SYNTAX),
+        _ => return out.error(errors::SYNTAX),
     };
     let expiry = or_reply!(out, options.expiry.resolve(context.now_ms(), "msetex"));
     if let Some(is_set) = set_all(context, pairs, wanted, expiry) {
@@ -278,12 +287,6 @@ pub(crate) fn delifeq(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         context.remove(KeyEvent::DEL, key);
     }
     out.integer(i64::from(equal));
-}
-
-/// Returns true if the value is exactly this string.
-fn is_text(value: Option<&Value>, text: &[u8]) -> bool {
-    let string = value.and_then(StringValue::of);
-    string.is_some_and(|string| string.is(text))
 }
 
 /// Replies the string of a key, null when the key is absent, or the error for another type. Returns

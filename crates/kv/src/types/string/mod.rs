@@ -2,6 +2,7 @@
 
 mod commands;
 mod counters;
+mod digest;
 mod increx;
 mod lcs;
 mod ranges;
@@ -9,4 +10,4 @@ mod rows;
 mod set_options;
 
 pub(crate) use self::ranges::STRING_BYTES_MAX;
-pub(crate) use self::rows::ROWS;
+pub(crate) use self::rows::{DIGEST_ROWS, ROWS};

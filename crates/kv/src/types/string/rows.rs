@@ -1,6 +1,6 @@
 //! The rows of the command table for strings.
 
-use super::{commands, counters, increx, lcs, ranges};
+use super::{commands, counters, digest, increx, lcs, ranges};
 use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, keys, noted};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
@@ -28,9 +28,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "Sets a key to a string, whatever it held, under conditions and with an \
              expiry if asked.",
             "O(1)",
-            "key value [NX | XX | IFEQ comparison-value | IFNE comparison-value] [GET] [EX seconds | PX \
-             milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | \
-             KEEPTTL]",
+            "key value [NX | XX | IFEQ comparison-value | IFNE comparison-value | IFDEQ digest | \
+             IFDNE digest] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | \
+             PXAT unix-time-milliseconds | KEEPTTL]",
         )
         .newer_arguments(commands::set_level)
         .bound(Bound::Arguments)
@@ -276,4 +276,28 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .writes(increx::increx),
+];
+
+/// The rows of the commands on digests.
+pub(crate) static DIGEST_ROWS: &[CommandSpec] = &[
+    row(1870, "delex", -2, "8.4.0")
+        .level(5)
+        .flags(&[WRITE, FAST])
+        .keys(&[keys(1, 0, 1, access::REMOVE_IF)])
+        .docs(
+            "Deletes a key if its string or its digest meets a condition.",
+            "O(1), or O(N) for a digest, N being the length of the string",
+            "key [IFEQ comparison-value | IFNE comparison-value | IFDEQ digest | IFDNE digest]",
+        )
+        .bound(Bound::Values)
+        .writes(digest::delex),
+    row(1871, "digest", 2, "8.4.0")
+        .level(5)
+        .flags(&[FAST])
+        .docs(
+            "Replies the XXH3 digest of the string at a key.",
+            "O(N), N being the length of the string",
+            "key",
+        )
+        .reads_key(digest::digest),
 ];

@@ -2,6 +2,7 @@
 
 use crate::data::Expiry;
 use crate::syntax::{errors, parse_integer};
+use crate::system::NEWER_OPTIONS_LEVEL;
 
 /// The expiry option of SET or GETEX.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -92,6 +93,39 @@ pub(super) enum Condition<'a> {
     Equal(&'a [u8]),
     /// `IFNE`: if it holds anything else, or is not there.
     NotEqual(&'a [u8]),
+    /// `IFDEQ`: if its string has this digest.
+    DigestEqual(&'a [u8]),
+    /// `IFDNE`: if its string has another digest, or it is not there.
+    DigestNotEqual(&'a [u8]),
+}
+
+impl<'a> Condition<'a> {
+    /// Parses a condition that compares the key's string with an operand.
+    pub(super) fn comparison(name: &[u8], operand: &'a [u8]) -> Option<Condition<'a>> {
+        Some(match name {
+            _ if name.eq_ignore_ascii_case(b"IFEQ") => Condition::Equal(operand),
+            _ if name.eq_ignore_ascii_case(b"IFNE") => Condition::NotEqual(operand),
+            _ if name.eq_ignore_ascii_case(b"IFDEQ") => Condition::DigestEqual(operand),
+            _ if name.eq_ignore_ascii_case(b"IFDNE") => Condition::DigestNotEqual(operand),
+            _ => return None,
+        })
+    }
+
+    /// Returns the feature level that brought the condition.
+    pub(super) fn level(self) -> u32 {
+        match self {
+            Condition::DigestEqual(_) | Condition::DigestNotEqual(_) => NEWER_OPTIONS_LEVEL,
+            Condition::NotEqual(_) => 2,
+            _ => 1,
+        }
+    }
+
+    pub(super) fn holds_for_absent_key(self) -> bool {
+        !matches!(
+            self,
+            Condition::Present | Condition::Equal(_) | Condition::DigestEqual(_)
+        )
+    }
 }
 
 /// The options of SET.
@@ -127,16 +161,10 @@ impl<'a> SetOptions<'a> {
                     Condition::Absent
                 } else if option.eq_ignore_ascii_case(b"XX") {
                     Condition::Present
-                } else if option.eq_ignore_ascii_case(b"IFEQ") {
-                    let (&comparison, rest) = args.split_first()?;
-                    args = rest;
-                    Condition::Equal(comparison)
-                } else if option.eq_ignore_ascii_case(b"IFNE") {
-                    let (&comparison, rest) = args.split_first()?;
-                    args = rest;
-                    Condition::NotEqual(comparison)
                 } else {
-                    return None;
+                    let (&operand, rest) = args.split_first()?;
+                    args = rest;
+                    Condition::comparison(option, operand)?
                 };
                 if !matches!(options.condition, Condition::None) && options.condition != condition {
                     return None;

@@ -12,6 +12,7 @@ use crate::data::values::zset::ZSetBuilder;
 use crate::data::{DataType, SetValue, Value, ZSetValue};
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{errors, parse_double, parse_integer};
+use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::types::set::is_union_cheaper;
 use crate::work::{Row, Task, meter, steps};
 
@@ -34,6 +35,8 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights of the sets that have the member.
+    Count,
 }
 
 /// A set or sorted set. A key that is named several times is one source.
@@ -135,9 +138,29 @@ fn number_or_zero(score: f64) -> f64 {
 }
 
 impl Aggregate {
+    fn parse(name: &[u8], level: u32) -> Option<Aggregate> {
+        Some(match name {
+            _ if name.eq_ignore_ascii_case(b"sum") => Aggregate::Sum,
+            _ if name.eq_ignore_ascii_case(b"min") => Aggregate::Min,
+            _ if name.eq_ignore_ascii_case(b"max") => Aggregate::Max,
+            _ if name.eq_ignore_ascii_case(b"count") && level >= NEWER_OPTIONS_LEVEL => {
+                Aggregate::Count
+            }
+            _ => return None,
+        })
+    }
+
+    /// Returns the share of one set in a member's score.
+    fn weigh(self, weight: f64, score: f64) -> f64 {
+        match self {
+            Aggregate::Count => weight,
+            _ => weight * score,
+        }
+    }
+
     fn join(self, left: f64, right: f64) -> f64 {
         match self {
-            Aggregate::Sum => number_or_zero(left + right),
+            Aggregate::Sum | Aggregate::Count => number_or_zero(left + right),
             Aggregate::Min if right < left => right,
             Aggregate::Max if right > left => right,
             Aggregate::Min | Aggregate::Max => left,
@@ -152,6 +175,7 @@ impl<'a> Request<'a> {
         name: &str,
         operation: Operation,
         reply: Reply,
+        level: u32,
         get: impl Fn(&[u8]) -> Option<&'a Value>,
     ) -> Result<Request<'a>, Cow<'static, str>> {
         let key_count = parse_integer(args[0]).ok_or(errors::NOT_AN_INTEGER)?;
@@ -194,12 +218,7 @@ impl<'a> Request<'a> {
                     rest
                 }
                 [aggregate, rest @ ..] if has_weights && is("aggregate") => {
-                    request.aggregate = match () {
-                        () if aggregate.eq_ignore_ascii_case(b"sum") => Aggregate::Sum,
-                        () if aggregate.eq_ignore_ascii_case(b"min") => Aggregate::Min,
-                        () if aggregate.eq_ignore_ascii_case(b"max") => Aggregate::Max,
-                        () => return Err(errors::SYNTAX.into()),
-                    };
+                    request.aggregate = Aggregate::parse(aggregate, level).ok_or(errors::SYNTAX)?;
                     rest
                 }
                 _ if reply == Reply::Members && is("withscores") => {
@@ -259,9 +278,9 @@ impl<'a> Request<'a> {
                 scores.extend(source.terms.iter().map(|&place| (place, row.score)));
             }
             scores.sort_by_key(|(place, _)| *place);
-            let weighted = scores
-                .iter()
-                .map(|&(place, score)| number_or_zero(self.terms[place].weight * score));
+            let weighted = scores.iter().map(|&(place, score)| {
+                number_or_zero(self.aggregate.weigh(self.terms[place].weight, score))
+            });
             let joined = weighted.reduce(|left, right| self.aggregate.join(left, right));
             joined.expect("a source has a term")
         });
@@ -284,11 +303,16 @@ impl<'a> Request<'a> {
                     }
                 }
                 meter::charge(others.len() / TERMS_PER_STEP);
-                let weighted = others.iter().map(|term| scores[term.source] * term.weight);
+                let weighted = others
+                    .iter()
+                    .map(|term| self.aggregate.weigh(term.weight, scores[term.source]));
                 let join = |left, right| self.aggregate.join(left, right);
                 visit(
                     &member,
-                    weighted.fold(number_or_zero(first.weight * score), join),
+                    weighted.fold(
+                        number_or_zero(self.aggregate.weigh(first.weight, score)),
+                        join,
+                    ),
                 )
             })
         });
@@ -336,7 +360,8 @@ fn read(
     out: &mut Encoder<'_>,
 ) {
     let get = |key: &[u8]| context.get(key);
-    match Request::parse(&args[1..], name, operation, Reply::Members, get) {
+    let level = context.state().feature_level();
+    match Request::parse(&args[1..], name, operation, Reply::Members, level, get) {
         Ok(request) => {
             let (mut task, mut combined) = context.task::<Combined>();
             request.collect(&mut task, operation, &mut combined);
@@ -365,7 +390,8 @@ fn combine(
     out: &mut Encoder<'_>,
 ) {
     let get = |key: &[u8]| context.get(key);
-    let request = match Request::parse(&args[2..], name, operation, Reply::Stored, get) {
+    let level = context.state().feature_level();
+    let request = match Request::parse(&args[2..], name, operation, Reply::Stored, level, get) {
         Ok(request) => request,
         Err(error) => return out.error(&*error),
     };
@@ -378,12 +404,21 @@ fn combine(
     }
 }
 
-/// `ZUNION numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]`
+/// Returns the feature level that the options of a ZUNIONSTORE or ZINTERSTORE need.
+pub(super) fn store_level(args: &[&[u8]]) -> u32 {
+    let (level, operation) = (NEWER_OPTIONS_LEVEL, Operation::Union);
+    match Request::parse(&args[2..], "", operation, Reply::Stored, level, |_| None) {
+        Ok(request) if matches!(request.aggregate, Aggregate::Count) => level,
+        _ => 1,
+    }
+}
+
+/// `ZUNION numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] [WITHSCORES]`
 pub(crate) fn zunion(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     read(context, args, "zunion", Operation::Union, out);
 }
 
-/// `ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]`
+/// `ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] [WITHSCORES]`
 pub(crate) fn zinter(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     read(context, args, "zinter", Operation::Intersection, out);
 }
@@ -393,12 +428,12 @@ pub(crate) fn zdiff(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
     read(context, args, "zdiff", Operation::Difference, out);
 }
 
-/// `ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]`
+/// `ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT]`
 pub(crate) fn zunionstore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     combine(context, args, "zunionstore", Operation::Union, out);
 }
 
-/// `ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]`
+/// `ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT]`
 pub(crate) fn zinterstore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     combine(context, args, "zinterstore", Operation::Intersection, out);
 }
@@ -411,8 +446,16 @@ pub(crate) fn zdiffstore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
 /// `ZINTERCARD numkeys key [key ...] [LIMIT limit]`
 pub(crate) fn zintercard(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let get = |key: &[u8]| context.get(key);
+    let level = context.state().feature_level();
     let operation = Operation::Intersection;
-    match Request::parse(&args[1..], "zintercard", operation, Reply::Count, get) {
+    match Request::parse(
+        &args[1..],
+        "zintercard",
+        operation,
+        Reply::Count,
+        level,
+        get,
+    ) {
         Ok(request) => {
             let (mut task, mut found) = context.task::<usize>();
             request.visit_common(&mut task, |_, _| {

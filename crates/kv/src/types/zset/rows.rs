@@ -226,7 +226,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs(
             "Walks the members of a sorted set.",
             "O(log N) for each call",
-            "key cursor [MATCH pattern] [COUNT count]",
+            "key cursor [MATCH pattern] [COUNT count] [NOSCORES]",
         )
         .reads_key(walk::zscan),
     row(1224, "zrandmember", -2, "6.2.0")
@@ -237,10 +237,10 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [count [WITHSCORES]]",
         )
         .reads_key(walk::zrandmember),
-row(1225, "zunion", -3, "6.2.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[counted_keys(1, 1, access::READ)]).docs("Replies the members of all sorted sets.","O(N log N) of all sorted sets","numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]").reads(algebra::zunion),
-row(1226, "zunionstore", -4, "2.0.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(&[keys(1, 0, 1, access::OVERWRITE), counted_keys(2, 1, access::READ)]).docs("Stores the members of all sorted sets.","O(N log N) of all sorted sets","destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]").writes(algebra::zunionstore),
-row(1227, "zinter", -3, "6.2.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[counted_keys(1, 1, access::READ)]).docs("Replies the members that all sorted sets have.","O(N) of the smallest sorted set, for each","numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]").reads(algebra::zinter),
-row(1228, "zinterstore", -4, "2.0.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(&[keys(1, 0, 1, access::OVERWRITE), counted_keys(2, 1, access::READ)]).docs("Stores the members that all sorted sets have.","O(N) of the smallest sorted set, for each","destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]").writes(algebra::zinterstore),
+row(1225, "zunion", -3, "6.2.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[counted_keys(1, 1, access::READ)]).docs("Replies the members of all sorted sets.","O(N log N) of all sorted sets","numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] [WITHSCORES]").reads(algebra::zunion),
+row(1226, "zunionstore", -4, "2.0.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(&[keys(1, 0, 1, access::OVERWRITE), counted_keys(2, 1, access::READ)]).docs("Stores the members of all sorted sets.","O(N log N) of all sorted sets","destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT]").newer_arguments(algebra::store_level).writes(algebra::zunionstore),
+row(1227, "zinter", -3, "6.2.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[counted_keys(1, 1, access::READ)]).docs("Replies the members that all sorted sets have.","O(N) of the smallest sorted set, for each","numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] [WITHSCORES]").reads(algebra::zinter),
+row(1228, "zinterstore", -4, "2.0.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(&[keys(1, 0, 1, access::OVERWRITE), counted_keys(2, 1, access::READ)]).docs("Stores the members that all sorted sets have.","O(N) of the smallest sorted set, for each","destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT]").newer_arguments(algebra::store_level).writes(algebra::zinterstore),
 row(1229, "zintercard", -3, "7.0.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[counted_keys(1, 1, access::READ)]).docs("Counts the members that all sorted sets have.","O(N) of the smallest sorted set, for each","numkeys key [key ...] [LIMIT limit]").reads(algebra::zintercard),
 row(1230, "zdiff", -3, "6.2.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[counted_keys(1, 1, access::READ)]).docs("Replies the members that only the first sorted set has.","O(N) of the first sorted set, for each","numkeys key [key ...] [WITHSCORES]").reads(algebra::zdiff),
 row(1231, "zdiffstore", -4, "6.2.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(&[keys(1, 0, 1, access::OVERWRITE), counted_keys(2, 1, access::READ)]).docs("Stores the members that only the first sorted set has.","O(N) of the first sorted set, for each","destination numkeys key [key ...]").propagates(Propagation::Request).writes(algebra::zdiffstore),

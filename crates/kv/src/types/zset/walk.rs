@@ -6,9 +6,10 @@ use super::range::{begin_members, reply_member};
 use crate::data::{Random, ZSetValue};
 use crate::runtime::ReadContext;
 use crate::syntax::{existing, or_reply, or_return, parse_cursor, parse_pick_count};
+use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::types::collection::{Picks, Scan, reply_page};
 
-/// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
+/// `ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES]`
 pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let cursor = or_reply!(out, parse_cursor(args[2]).ok_or("ERR invalid cursor"));
     // Redis does not look at the options if there is no such key.
@@ -16,16 +17,21 @@ pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
         context.lookup::<ZSetValue>(args[1], out),
         reply_page(out, 0, 0)
     );
-    let scan = or_reply!(out, Scan::parse(&args[3..], false));
+    let no_scores = (context.state().feature_level() >= NEWER_OPTIONS_LEVEL).then_some("noscores");
+    let scan = or_reply!(out, Scan::parse(&args[3..], no_scores));
+    let width = if scan.no_values { 1 } else { 2 };
     let reply = |member: &[u8], score: f64, out: &mut Encoder<'_>| {
         out.bulk(member);
+        if scan.no_values {
+            return;
+        }
         // ZSCAN replies with scores as text in both protocols.
         out.bulk(resp::format_double(score).as_bytes());
     };
     let Some(tree) = zset.by_member() else {
         // A small collection is one page.
         let page: Vec<_> = zset.iter().filter(|it| scan.matches(it.0)).collect();
-        reply_page(out, 0, 2 * page.len());
+        reply_page(out, 0, width * page.len());
         return page.into_iter().for_each(|it| reply(it.0, it.1, out));
     };
     let Ok(cursor) = u32::try_from(cursor) else {
@@ -36,7 +42,7 @@ pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
         tree.range(part)
             .map(|((hash, member), score)| (hash, member, score))
     };
-    scan.reply_large(context, first..tree.len(), members, 2, reply, out);
+    scan.reply_large(context, first..tree.len(), members, width, reply, out);
 }
 
 /// `ZRANDMEMBER key [count [WITHSCORES]]`

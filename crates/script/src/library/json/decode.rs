@@ -170,6 +170,9 @@ impl Decoder {
         }
         vm.coarse_fit(0)?;
         let table = vm.heap.new_table(0, 0)?;
+        if vm.json.marks_arrays && matches!(next, Expected::FirstElement) {
+            vm.heap.table_mut(table)?.metatable = vm.array_mark.map(|mark| mark.metatable);
+        }
         self.open.push(Open { table, key });
         Ok(next)
     }

@@ -236,6 +236,17 @@ fn array_length(vm: &Vm, settings: JsonSettings, table: TableId) -> Result<Optio
     match is_sparse {
         true if settings.sparse_convert => Ok(None),
         true => refuse(Value::Table(table), "excessively sparse array"),
-        false => Ok((length > 0).then_some(length as usize)),
+        false => Ok((length > 0 || is_marked(vm, table)).then_some(length as usize)),
     }
+}
+
+/// Returns true if the table's metatable declares it an array.
+fn is_marked(vm: &Vm, table: TableId) -> bool {
+    let mark = vm.array_mark.zip(vm.heap.table(table).metatable);
+    mark.is_some_and(|(mark, metatable)| {
+        !matches!(
+            vm.heap.get(metatable, mark.field),
+            Value::Nil | Value::Boolean(false)
+        )
+    })
 }
