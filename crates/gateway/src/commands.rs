@@ -11,6 +11,7 @@ mod acl;
 mod admission;
 mod backup;
 mod client;
+mod client_filter;
 mod client_kill;
 mod client_list;
 mod cluster;

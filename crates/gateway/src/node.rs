@@ -24,7 +24,7 @@ use crate::session::output_limits::{OutputLimits, one_reply_bytes_max};
 use crate::session::{Orders, Session, Sessions};
 use crate::settings::{ClusterSetting, QUORATE_SET, Settings};
 use crate::stats::Stats;
-use crate::stats::slowlog::Slowlog;
+use crate::stats::slowlog::{Call, CommandLogs};
 use crate::users::Access;
 use crate::watch::Watchers;
 
@@ -89,7 +89,7 @@ pub struct Gateway {
 
     /// Counters for INFO and metrics.
     pub(crate) stats: Stats,
-    pub(crate) slowlog: Slowlog,
+    pub(crate) command_logs: CommandLogs,
     host: HostStats,
     /// Random numbers that may differ between replicas.
     pub(crate) random: Random,
@@ -159,7 +159,7 @@ impl Gateway {
             shutdown: None,
             applied: Vec::new(),
             stats: Stats::new(group.consensus().applied.0),
-            slowlog: Slowlog::default(),
+            command_logs: CommandLogs::default(),
             host: HostStats::default(),
             random: Random::new(config.seed),
             settings,
@@ -316,13 +316,16 @@ impl Gateway {
         self.stats.count_call(id, reply, has_failed);
         self.stats
             .count_time(self.commands, settings, id, wall_ms, duration_us);
-        let slower_than_us = settings.slowlog_slower_than_us;
-        if slower_than_us >= 0
-            && duration_us >= slower_than_us as u64
+        let call = Call {
+            args,
+            duration_us,
+            reply_bytes: reply.len(),
+        };
+        if call.may_be_logged(settings)
             && let Some(session) = self.sessions.find(client)
         {
-            self.slowlog
-                .record(self.commands, settings, session, wall_ms, duration_us, args);
+            self.command_logs
+                .record(self.commands, settings, session, wall_ms, &call);
         }
     }
 

@@ -62,6 +62,8 @@ pub(crate) struct Session {
     pub(crate) no_evict: bool,
     /// CLIENT NO-TOUCH.
     pub(crate) no_touch: bool,
+    /// CLIENT CAPA REDIRECT. Only the filters of CLIENT LIST and CLIENT KILL read it.
+    pub(crate) can_redirect: bool,
     /// CLIENT REPLY.
     pub(crate) reply_mode: ReplyMode,
     /// Open between MULTI and EXEC or DISCARD.

@@ -8,6 +8,7 @@ use kv::export::Target;
 use kv::{CommandId, Setting};
 
 use crate::session::output_limits::{ClassLimits, OutputLimits};
+use crate::stats::slowlog::LogLimits;
 
 /// This node's current settings. CONFIG SET edits a copy, and installs it only if all arguments are
 /// valid.
@@ -24,11 +25,12 @@ pub(crate) struct Settings {
     pub(crate) busy_reply_threshold_ms: u64,
     /// `timeout`: a client that sends nothing for this many seconds is disconnected; 0: none is.
     pub(crate) idle_seconds_max: u64,
-    /// `slowlog-log-slower-than`: commands that took at least this many microseconds are put into the
-    /// slow log; negative: none is.
-    pub(crate) slowlog_slower_than_us: i64,
-    /// `slowlog-max-len`: the most entries of the slow log.
-    pub(crate) slowlog_entries_max: usize,
+    /// `slowlog-log-slower-than` and `slowlog-max-len`.
+    pub(crate) slow_log: LogLimits,
+    /// `commandlog-request-larger-than` and `commandlog-large-request-max-len`.
+    pub(crate) request_log: LogLimits,
+    /// `commandlog-reply-larger-than` and `commandlog-large-reply-max-len`.
+    pub(crate) reply_log: LogLimits,
     /// `latency-monitor-threshold`: commands that took at least this many milliseconds are samples for
     /// LATENCY; 0: none is.
     pub(crate) latency_threshold_ms: u64,
@@ -67,8 +69,9 @@ impl Default for Settings {
             clients_possible: usize::MAX,
             busy_reply_threshold_ms: 5_000,
             idle_seconds_max: 0,
-            slowlog_slower_than_us: 10_000,
-            slowlog_entries_max: 128,
+            slow_log: LogLimits::new(10_000),
+            request_log: LogLimits::new(1 << 20),
+            reply_log: LogLimits::new(1 << 20),
             latency_threshold_ms: 0,
             acl_log_entries_max: 128,
             tracked_keys_max: 1_000_000,

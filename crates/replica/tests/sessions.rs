@@ -381,3 +381,58 @@ fn a_client_that_only_reads_is_held_and_not_disconnected_by_a_low_limit() {
     let waiting = waits_for_a_deaf_client(&mut world);
     assert!((1 << 19..3 << 18).contains(&waiting), "{waiting} bytes");
 }
+
+#[test]
+fn the_command_log_keeps_large_requests_and_replies_apart() {
+    let mut world = World::ready(3);
+    let follower = world.follower();
+    let client = world.client(follower);
+    for name in [
+        "commandlog-request-larger-than",
+        "commandlog-reply-larger-than",
+    ] {
+        world.show(client, &["CONFIG", "SET", name, "1000"]);
+    }
+    let large = "v".repeat(1_000);
+    world.show(client, &["SET", "k", &large]);
+    world.show(client, &["GET", "k"]);
+    let mut ask = |line: &str| world.show(client, &Vec::from_iter(line.split(' ')));
+    let requests = ask("COMMANDLOG GET -1 large-request");
+    assert!(requests.contains(" 1029 [SET k vvv"), "{requests}");
+    let replies = ask("COMMANDLOG GET -1 large-reply");
+    assert!(replies.contains(" 1009 [GET k]"), "{replies}");
+    assert_eq!(ask("COMMANDLOG RESET large-reply"), "OK");
+    assert_eq!(ask("COMMANDLOG LEN large-reply"), "0");
+    assert_eq!(ask("COMMANDLOG LEN large-request"), "1");
+    ask("CONFIG SET commandlog-large-request-max-len 0");
+    assert_eq!(ask("COMMANDLOG LEN large-request"), "0");
+    ask("CONFIG SET commandlog-execution-slower-than 0 commandlog-slow-execution-max-len 1");
+    assert_eq!(ask("SLOWLOG LEN"), "1");
+    assert!(ask("COMMANDLOG GET 9 slow").contains("[SLOWLOG LEN]"));
+}
+
+#[test]
+fn a_script_gets_the_reports_that_are_equal_on_all_nodes() {
+    let mut world = World::ready(3);
+    let (client, subscriber) = (world.client(1), world.client(2));
+    world.show(subscriber, &["SUBSCRIBE", "news"]);
+    world.show(client, &["SET", "k", "v"]);
+    let mut call = |line: &str| {
+        let script = ["EVAL", "return redis.pcall(unpack(ARGV))", "0"];
+        world.show(
+            client,
+            &Vec::from_iter(script.into_iter().chain(line.split(' '))),
+        )
+    };
+    assert_eq!(call("CLUSTER KEYSLOT foo"), "12182");
+    assert_eq!(call("PUBSUB NUMSUB news none"), "[news 1 none 0]");
+    assert_eq!(call("PUBSUB CHANNELS n*"), "[news]");
+    assert_eq!(call("WAITAOF 0 1 0"), "[0 0]");
+    assert!(call("CLUSTER INFO").contains("not allowed from script"));
+    let info = call("INFO server KEYSPACE");
+    assert!(
+        info.contains("redis_version:8.8.0") && info.contains("db0:keys=1,"),
+        "{info}"
+    );
+    assert!(!info.contains("used_memory"), "{info}");
+}

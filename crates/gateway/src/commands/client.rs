@@ -16,6 +16,18 @@ const fn client_row(id: u16, name: &'static str, arity: i32, since: &'static str
         .flags(&[NOSCRIPT, LOADING, STALE])
 }
 
+/// The syntax of the filters of LIST and KILL.
+macro_rules! filters {
+    () => {
+        "[ID client-id [client-id ...]] [TYPE <NORMAL | MASTER | PRIMARY | REPLICA | SLAVE | PUBSUB>] \
+         [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME <YES | NO>] [MAXAGE seconds] \
+         [IDLE seconds] [NAME name] [FLAGS flags] [LIB-NAME libname] [LIB-VER libver] [DB db] \
+         [CAPA capa] [IP ip] [NOT-ID client-id [client-id ...]] [NOT-TYPE type] [NOT-USER username] \
+         [NOT-ADDR ip:port] [NOT-LADDR ip:port] [NOT-NAME name] [NOT-FLAGS flags] \
+         [NOT-LIB-NAME libname] [NOT-LIB-VER libver] [NOT-DB db] [NOT-CAPA capa] [NOT-IP ip]"
+    };
+}
+
 pub(super) static ROWS: &[CommandSpec] = &[
     command(307, "client", -2)
         .in_group(Group::Connection, "2.4.0")
@@ -35,7 +47,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "O(1)",
                     "capability [capability ...]",
                 )
-                .session(&NO_EFFECT),
+                .session(&in_place(capa)),
             client_row(309, "getname", 2, "2.6.9")
                 .docs("Returns the name of this connection.", "O(1)", "")
                 .session(&in_place(getname)),
@@ -55,8 +67,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .docs(
                     "Closes connections.",
                     "O(N), N being the number of connections",
-                    "ip:port | [ID client-id] [TYPE type] [USER username] [ADDR ip:port] \
-                     [LADDR ip:port] [SKIPME yes | no]",
+                    concat!("ip:port | ", filters!()),
                 )
                 .session(&alone(client_kill::kill).deferring(client_kill::begin)),
             client_row(314, "list", -2, "2.4.0").flags(&[ADMIN])
@@ -64,8 +75,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .docs(
                     "Describes the connections of all nodes, or of this one.",
                     "O(N), N being the number of connections",
-                    "[LOCAL] [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id \
-                     ...]]",
+                    concat!("[LOCAL] ", filters!()),
                 )
                 .session(&in_place(client_list::list).deferring(client_list::begin)),
             client_row(315, "no-evict", 3, "7.0.0").flags(&[ADMIN])
@@ -165,6 +175,12 @@ fn setinfo(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<
         return error_about(out, "ERR ", args[2], after);
     };
     *field = label;
+    out.ok();
+}
+
+/// `CLIENT CAPA capability [capability ...]`. Unknown capabilities are ignored, as in Valkey.
+fn capa(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    node.session(client).can_redirect |= args[2..].iter().any(|name| is(name, "redirect"));
     out.ok();
 }
 

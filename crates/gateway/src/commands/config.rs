@@ -195,7 +195,7 @@ fn activate_settings(gateway: &mut Gateway, settings: Settings) {
             );
         }
     }
-    gateway.slowlog.truncate(settings.slowlog_entries_max);
+    gateway.command_logs.truncate(&settings);
     gateway.stats.acl_log.truncate(settings.acl_log_entries_max);
     gateway.watchers.keys_max = settings.tracked_keys_max;
     gateway.settings = settings;

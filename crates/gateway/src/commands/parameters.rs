@@ -223,12 +223,12 @@ fn bounded(text: &[u8], least: i64, most: i64) -> Result<i64, Cow<'static, str>>
 
 /// Declares a parameter whose value is a number within bounds, kept in a field of [`Settings`].
 macro_rules! numeric {
-    ($name:literal, $field:ident, $least:expr, $most:expr) => {
+    ($name:literal, $($field:ident).+, $least:expr, $most:expr) => {
         settable(
             $name,
-            |node| number(node.gateway.settings.$field),
+            |node| number(node.gateway.settings.$($field).+),
             |settings, text| {
-                bounded(text, $least, $most.into()).map(|it| settings.$field = it as _)
+                bounded(text, $least, $most.into()).map(|it| settings.$($field).+ = it as _)
             },
         )
     };
@@ -273,6 +273,30 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         number(node.gateway.config.election_timeout_ms)
     }),
     fixed("cluster-require-full-coverage", |_| b"yes".to_vec()),
+    numeric!(
+        "commandlog-large-reply-max-len",
+        reply_log.entries_max,
+        0,
+        i64::MAX
+    ),
+    numeric!(
+        "commandlog-large-request-max-len",
+        request_log.entries_max,
+        0,
+        i64::MAX
+    ),
+    numeric!(
+        "commandlog-reply-larger-than",
+        reply_log.threshold,
+        -1,
+        i64::MAX
+    ),
+    numeric!(
+        "commandlog-request-larger-than",
+        request_log.threshold,
+        -1,
+        i64::MAX
+    ),
     fixed("daemonize", |_| b"no".to_vec()),
     fixed("databases", |_| number(kv::DATABASE_COUNT)),
     fixed("dbfilename", |_| Vec::new()),
@@ -394,13 +418,8 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     hint("set-max-intset-entries", "512", COUNT),
     hint("set-max-listpack-entries", "128", COUNT),
     hint("set-max-listpack-value", "64", Unit::Bytes),
-    numeric!(
-        "slowlog-log-slower-than",
-        slowlog_slower_than_us,
-        -1,
-        i64::MAX
-    ),
-    numeric!("slowlog-max-len", slowlog_entries_max, 0, i64::MAX),
+    numeric!("slowlog-log-slower-than", slow_log.threshold, -1, i64::MAX),
+    numeric!("slowlog-max-len", slow_log.entries_max, 0, i64::MAX),
     hint("stop-writes-on-bgsave-error", "no", YES_OR_NO),
     hint("stream-node-max-bytes", "4096", Unit::Bytes),
     hint("stream-node-max-entries", "100", COUNT),
@@ -421,13 +440,18 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     hint("zset-max-listpack-value", "64", Unit::Bytes),
 ];
 
-/// Second names of parameters: those of Redis 7.0, also where the parameter itself is not here.
+/// Second names of parameters: those of Redis 7.0 and Valkey, also where the parameter itself is not here.
 static ALIASES: &[(&str, &str)] = &[
     ("cluster-slave-no-failover", "cluster-replica-no-failover"),
     (
         "cluster-slave-validity-factor",
         "cluster-replica-validity-factor",
     ),
+    (
+        "commandlog-execution-slower-than",
+        "slowlog-log-slower-than",
+    ),
+    ("commandlog-slow-execution-max-len", "slowlog-max-len"),
     ("hash-max-ziplist-entries", "hash-max-listpack-entries"),
     ("hash-max-ziplist-value", "hash-max-listpack-value"),
     ("list-max-ziplist-size", "list-max-listpack-size"),

@@ -417,7 +417,7 @@ fn config_set_changes_all_or_nothing_and_takes_effect() {
     assert_eq!(
         (
             node.gateway.settings.clients_max,
-            node.gateway.settings.slowlog_entries_max
+            node.gateway.settings.slow_log.entries_max
         ),
         (5, 7)
     );
@@ -444,20 +444,24 @@ fn the_slow_log_shows_what_was_recorded() {
     node.reply(client, "CLIENT SETNAME me");
     for (duration_us, key) in [(9_999, b"fast"), (10_000, b"slow")] {
         let Gateway {
-            slowlog,
+            command_logs,
             settings,
             sessions,
             now,
             ..
         } = &mut node.gateway;
         let session = sessions.find(client).expect("there");
-        slowlog.record(
+        let args: &[&[u8]] = &[b"GET", key];
+        command_logs.record(
             &COMMANDS,
             settings,
             session,
             now.wall_ms,
-            duration_us,
-            &[b"GET", key],
+            &crate::stats::slowlog::Call {
+                args,
+                duration_us,
+                reply_bytes: 5,
+            },
         );
     }
     assert_eq!(

@@ -1,4 +1,4 @@
-//! The slow log.
+//! The logs of slow commands, large requests and large replies: SLOWLOG and COMMANDLOG.
 //!
 //! Redis measures only a command's execution. Quorate measures from arrival to reply, because
 //! waiting for a majority's disks is the usual cause of delay.
@@ -17,74 +17,151 @@ pub(crate) const ARGUMENTS_MAX: usize = 32;
 /// The most bytes kept of an argument; Redis's SLOWLOG_ENTRY_MAX_STRING.
 const ARGUMENT_BYTES_MAX: usize = 128;
 
-/// The latest slow commands of this node, the latest in front.
+/// The most bytes that RESP adds to an argument or to a request.
+const FRAME_BYTES_MAX: usize = 16;
+
+/// The reason for which a command is logged. Each has its own log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LogKind {
+    Slow,
+    LargeRequest,
+    LargeReply,
+}
+
+/// The settings of one log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogLimits {
+    /// The microseconds or bytes from which a command is logged; negative: none is.
+    pub(crate) threshold: i64,
+    pub(crate) entries_max: usize,
+}
+
+impl LogLimits {
+    pub(crate) const fn new(threshold: i64) -> LogLimits {
+        LogLimits {
+            threshold,
+            entries_max: 128,
+        }
+    }
+
+    #[inline]
+    fn is_reached_by(self, amount: u64) -> bool {
+        // A negative threshold becomes larger than any amount.
+        amount >= self.threshold.cast_unsigned()
+    }
+}
+
+/// A command that has been answered.
+pub(crate) struct Call<'a> {
+    pub(crate) args: &'a [&'a [u8]],
+    pub(crate) duration_us: u64,
+    pub(crate) reply_bytes: usize,
+}
+
+impl Call<'_> {
+    /// Returns false if the command certainly belongs in no log.
+    #[inline]
+    pub(crate) fn may_be_logged(&self, settings: &Settings) -> bool {
+        let framed = self.args.iter().map(|arg| arg.len() + FRAME_BYTES_MAX);
+        let request_bytes_max = FRAME_BYTES_MAX + framed.sum::<usize>();
+        settings.slow_log.is_reached_by(self.duration_us)
+            | settings.request_log.is_reached_by(request_bytes_max as u64)
+            | settings.reply_log.is_reached_by(self.reply_bytes as u64)
+    }
+
+    /// Returns the size of the request in RESP.
+    fn request_bytes(&self) -> usize {
+        let header =
+            |number: usize| "*\r\n".len() + 1 + number.checked_ilog10().unwrap_or(0) as usize;
+        let arguments = self
+            .args
+            .iter()
+            .map(|arg| header(arg.len()) + arg.len() + "\r\n".len());
+        header(self.args.len()) + arguments.sum::<usize>()
+    }
+}
+
+/// The logs of this node, by [`LogKind`].
 #[derive(Debug, Default)]
-pub(crate) struct Slowlog {
-    entries: VecDeque<SlowEntry>,
+pub(crate) struct CommandLogs([Log; 3]);
+
+#[derive(Debug, Default)]
+struct Log {
+    /// The latest is in front.
+    entries: VecDeque<LogEntry>,
     next_id: i64,
 }
 
-/// A slow command.
+/// A logged command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SlowEntry {
-    /// An increasing id, which SLOWLOG RESET does not reset.
+pub(crate) struct LogEntry {
+    /// An increasing id, which a RESET does not reset.
     pub(crate) id: i64,
     /// The time of the reply, in Unix milliseconds.
     pub(crate) wall_ms: u64,
-    pub(crate) duration_us: u64,
+    /// Microseconds or bytes.
+    pub(crate) amount: u64,
     /// The arguments, shortened and with secrets redacted.
     pub(crate) args: Vec<Bytes>,
     pub(crate) client_addr: String,
     pub(crate) client_name: Bytes,
 }
 
-impl Slowlog {
-    /// Adds a command if it was slow.
+impl CommandLogs {
+    /// Adds a command to each log whose threshold it reaches.
+    #[cold]
     pub(crate) fn record(
         &mut self,
         commands: &CommandTable,
         settings: &Settings,
         session: &Session,
         wall_ms: u64,
-        duration_us: u64,
-        args: &[&[u8]],
+        call: &Call<'_>,
     ) {
-        let threshold = settings.slowlog_slower_than_us;
-        if threshold < 0 || duration_us < threshold as u64 || settings.slowlog_entries_max == 0 {
-            return;
-        }
-        let spec = commands.lookup_request(args);
+        let spec = commands.lookup_request(call.args);
         if spec.is_some_and(|spec| spec.flags.contains(CommandFlags::SKIP_SLOWLOG)) {
             return;
         }
-        self.entries.push_front(SlowEntry {
-            id: self.next_id,
-            wall_ms,
-            duration_us,
-            args: shortened(args),
-            client_addr: session.info.peer_addr.clone(),
-            client_name: session.name.bytes().clone(),
-        });
-        self.next_id += 1;
-        self.entries.truncate(settings.slowlog_entries_max);
+        let amounts = [
+            call.duration_us,
+            call.request_bytes() as u64,
+            call.reply_bytes as u64,
+        ];
+        for ((log, limits), amount) in self.with_limits(settings).zip(amounts) {
+            if limits.is_reached_by(amount) && limits.entries_max > 0 {
+                log.entries.push_front(LogEntry {
+                    id: log.next_id,
+                    wall_ms,
+                    amount,
+                    args: shortened(call.args),
+                    client_addr: session.info.peer_addr.clone(),
+                    client_name: session.name.bytes().clone(),
+                });
+                log.next_id += 1;
+                log.entries.truncate(limits.entries_max);
+            }
+        }
     }
 
-    /// The entries, the latest first.
-    pub(crate) fn entries(&self) -> impl ExactSizeIterator<Item = &SlowEntry> {
-        self.entries.iter()
+    pub(crate) fn clear(&mut self, kind: LogKind) {
+        self.0[kind as usize].entries.clear();
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.entries.len()
+    /// Forgets the oldest entries beyond new limits.
+    pub(crate) fn truncate(&mut self, settings: &Settings) {
+        for (log, limits) in self.with_limits(settings) {
+            log.entries.truncate(limits.entries_max);
+        }
     }
 
-    pub(crate) fn clear(&mut self) {
-        self.entries.clear();
+    /// Returns the entries of one log, the latest first.
+    pub(crate) fn entries(&self, kind: LogKind) -> impl ExactSizeIterator<Item = &LogEntry> {
+        self.0[kind as usize].entries.iter()
     }
 
-    /// Forgets the oldest beyond a new limit.
-    pub(crate) fn truncate(&mut self, entries_max: usize) {
-        self.entries.truncate(entries_max);
+    fn with_limits(&mut self, settings: &Settings) -> impl Iterator<Item = (&mut Log, LogLimits)> {
+        let limits = [settings.slow_log, settings.request_log, settings.reply_log];
+        self.0.iter_mut().zip(limits)
     }
 }
 

@@ -25,7 +25,7 @@ const EQUAL: [(&str, &str, &str); 6] = [
 ];
 
 /// The names of each directive that goes into the setting `parameters`, and its default.
-const PARAMETERS: [(&[&str], &str); 7] = [
+const PARAMETERS: [(&[&str], &str); 11] = [
     (&["timeout"], "0"),
     (
         &[
@@ -38,6 +38,10 @@ const PARAMETERS: [(&[&str], &str); 7] = [
         &["slowlog-max-len", "commandlog-slow-execution-max-len"],
         "128",
     ),
+    (&["commandlog-request-larger-than"], "1048576"),
+    (&["commandlog-large-request-max-len"], "128"),
+    (&["commandlog-reply-larger-than"], "1048576"),
+    (&["commandlog-large-reply-max-len"], "128"),
     (&["latency-monitor-threshold"], "0"),
     (&["busy-reply-threshold", "lua-time-limit"], "5000"),
     (&["acllog-max-len"], "128"),

@@ -160,3 +160,38 @@ fn many_lists_at_once_share_their_answers() {
         assert_eq!(names(&received(&mut world, client)), "w:1 w:2 w:3");
     }
 }
+
+#[test]
+fn filters_select_clients_on_every_node() {
+    let mut world = World::ready(3);
+    let [(one, id_one), (two, id_two), (three, id_three)] = workers(&mut world);
+    run(
+        &mut world,
+        three,
+        "SELECT 3; CLIENT SETINFO LIB-NAME lib; CLIENT NO-TOUCH on",
+    );
+    world.run_ms(2_000);
+    run(&mut world, two, "CLIENT CAPA redirect");
+    let (young, _) = connect(&mut world, 2, "young:9");
+    for (filters, expected) in [
+        ("NAME w:3", "w:3"),
+        ("NOT-NAME w:3 IP w SKIPME yes", "w:2"),
+        ("NOT-IP w", "young:9"),
+        ("DB 3 LIB-NAME lib FLAGS T", "w:3"),
+        ("DB 3 NOT-FLAGS T", ""),
+        ("CAPA r USER default", "w:2"),
+        ("MAXAGE 2", "w:1 w:2 w:3"),
+        ("IDLE 2 SKIPME yes", "w:3"),
+        (
+            &format!("NOT-ID {id_one} {id_three} TYPE normal"),
+            "w:2 young:9",
+        ),
+    ] {
+        let list = run(&mut world, one, &format!("CLIENT LIST {filters}"));
+        assert_eq!(names(&list), expected, "{filters}: {list}");
+    }
+    let kill = format!("CLIENT KILL ID {id_one} {id_two} {id_two} {id_three} NOT-DB 3");
+    assert_eq!(run(&mut world, young, &kill), "2");
+    let closed = [one, two, three].map(|client| is_closed(&mut world, client));
+    assert_eq!(closed, [true, true, false]);
+}

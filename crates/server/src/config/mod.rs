@@ -203,7 +203,7 @@ settings! {
     "client-output-soft-time" client_output_soft_time: Duration, "DURATION", "60s";
 
     /// Parameters that CONFIG SET changes on one node, set at each start: `timeout`, `slowlog-*`,
-    /// `latency-monitor-threshold`, `busy-reply-threshold`, `acllog-max-len`,
+    /// `commandlog-*`, `latency-monitor-threshold`, `busy-reply-threshold`, `acllog-max-len`,
     /// `tracking-table-max-keys` and `client-output-buffer-limit`.
     "parameters" parameters: Parameters, "NAME=VALUE,...", "";
 
