@@ -27,6 +27,7 @@ mod latency;
 mod member_changes;
 mod memory;
 mod migrate;
+mod modules;
 mod other_nodes;
 mod parameters;
 mod password;

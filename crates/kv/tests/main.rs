@@ -14,6 +14,7 @@ mod golden;
 mod hash_expiry;
 mod hyperloglogs;
 mod increx;
+mod json;
 mod keys;
 mod levels;
 mod long_commands;

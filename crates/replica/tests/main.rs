@@ -15,6 +15,7 @@ mod feature_levels;
 mod feeds;
 mod following;
 mod jobs;
+mod json;
 mod long_scripts;
 mod membership;
 mod memory;

@@ -161,13 +161,15 @@ fn load(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<
 }
 
 /// `ACL CAT [category]`
-fn cat(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn cat(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     if args.len() > 3 {
         return wrong_arguments(out, args);
     }
     let Some(name) = args.get(2) else {
-        out.array(AclCategories::NAMES.len());
-        for name in AclCategories::NAMES {
+        let mut categories = AclCategories::all();
+        categories.set(AclCategories::JSON, super::modules::has_json(node));
+        out.array(categories.redis_names().count());
+        for name in categories.redis_names() {
             out.bulk(name.as_bytes());
         }
         return;

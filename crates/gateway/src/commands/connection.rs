@@ -246,5 +246,8 @@ fn greet(node: &Node, id: u64, is_sentinel: bool, out: &mut Encoder<'_>) {
         text_field(out, "role", if is_master { "master" } else { "replica" });
     }
     key(out, "modules");
-    out.array(0);
+    match is_sentinel {
+        true => out.array(0),
+        false => super::modules::list(node, out),
+    }
 }

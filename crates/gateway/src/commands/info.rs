@@ -48,7 +48,11 @@ static SECTIONS: &[Section] = &[
     section("stats", "Stats", true, stats),
     section("replication", "Replication", true, replication),
     section("cpu", "CPU", true, cpu),
-    section("modules", "Modules", true, |_, _| {}),
+    section("modules", "Modules", true, |node, fields| {
+        if let Some(module) = super::modules::info(node) {
+            fields.add("module", module);
+        }
+    }),
     section("commandstats", "Commandstats", false, commandstats),
     section("errorstats", "Errorstats", true, errorstats),
     section("latencystats", "Latencystats", false, latencystats),

@@ -30,7 +30,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
     command(441, "module", -2)
         .in_group(Group::Server, "4.0.0")
         .docs(
-            "Inspects loaded modules, of which there are none.",
+            "Inspects the built-in modules.",
             "Depends on the subcommand",
             "",
         )
@@ -60,7 +60,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::Server, "4.0.0")
                 .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
                 .docs("Unloads a module.", "O(1)", "name")
-                .refused("modules are not supported; none is loaded"),
+                .refused("modules are not supported; JSON is built in"),
         ]),
     row(462, "shutdown", -1, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, LOADING, STALE, NO_MULTI, ALLOW_BUSY])
@@ -129,8 +129,8 @@ pub(super) fn replica_offset(node: &Node, member: &Member) -> u64 {
 }
 
 /// `MODULE LIST`
-fn module_list(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.array(0);
+fn module_list(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    super::modules::list(node, out);
 }
 
 /// `TIME`: seconds and microseconds of this node's clock, which is read in milliseconds.

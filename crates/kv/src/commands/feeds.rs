@@ -15,7 +15,7 @@ const HELP: &[&str] = &[
     "CREATE <stream> [<option> ...]",
     "    Makes a stream that gets an entry for each change of a key. Options are:",
     "    * MATCH <pattern>: only keys that match. May be repeated.",
-    "    * EVENTS <letters>: only these classes of notify-keyspace-events, out of Ag$lshzxet.",
+    "    * EVENTS <letters>: only these classes of notify-keyspace-events, out of Ag$lshzxetd.",
     "    * MAXLEN <entries>, MAXAGE <seconds>, MAXBYTES <size>: bounds. The default is 64mb.",
     "    * VALUES <size>: adds each new value of up to this size, at most 1mb.",
     "    * REPLACE: changes the options of an existing feed, and keeps its entries.",

@@ -33,6 +33,7 @@
 //! | 1500–1599 | HyperLogLogs |
 //! | 1600–1699 | geospatial indexes |
 //! | 1700–1749 | `SENTINEL` |
+//! | 1800–1849 | JSON |
 //! | 1870–1899 | digests of strings, and `COMMANDLOG` |
 
 mod dump;
@@ -51,7 +52,7 @@ mod sort;
 mod sources;
 
 use crate::runtime::{CommandId, CommandSpec, CommandTable};
-use crate::types::{bitmap, geo, hash, hyperloglog, list, set, stream, string, zset};
+use crate::types::{bitmap, geo, hash, hyperloglog, json, list, set, stream, string, zset};
 
 pub use self::migrate::{MIGRATE_DELETE, MIGRATE_READ};
 pub use self::rows::sources::{REPORT, STEP};
@@ -75,6 +76,7 @@ static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
     (1400, 1499, bitmap::ROWS),
     (1500, 1599, hyperloglog::ROWS),
     (1600, 1699, geo::ROWS),
+    (1800, 1849, json::ROWS),
     (1870, 1899, string::DIGEST_ROWS),
 ];
 

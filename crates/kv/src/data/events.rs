@@ -22,6 +22,8 @@ pub enum KeyEvent {
     SortedSet(&'static str),
     /// Class `t`: commands on streams.
     Stream(&'static str),
+    /// Class `d`: commands that are modules in Redis, such as those on JSON.
+    Module(&'static str),
     /// Class `x`: the key expired.
     Expired,
     /// Class `e`: the key was removed to stay within `maxmemory`.
@@ -50,7 +52,8 @@ impl KeyEvent {
             | KeyEvent::Set(name)
             | KeyEvent::Hash(name)
             | KeyEvent::SortedSet(name)
-            | KeyEvent::Stream(name) => name,
+            | KeyEvent::Stream(name)
+            | KeyEvent::Module(name) => name,
             KeyEvent::Expired => "expired",
             KeyEvent::New => "new",
             KeyEvent::Overwritten => "overwritten",

@@ -33,6 +33,6 @@ pub(crate) use self::pool::Pool;
 pub(crate) use self::random::Random;
 pub(crate) use self::tree::Garbage;
 pub(crate) use self::values::{
-    DataType, HashValue, List, MalformedPiece, NewValue, SetValue, Stream, StringValue, Value,
-    ValueDecoder, Variant, ZSetValue,
+    DataType, HashValue, JsonValue, List, MalformedPiece, NewValue, SetValue, Stream, StringValue,
+    Value, ValueDecoder, Variant, ZSetValue,
 };

@@ -19,12 +19,12 @@ const MATCHED_BYTES_MAX: usize = 16 << 10;
 const VALUE_BYTES_MAX: u64 = 1 << 20;
 
 /// The letters of `notify-keyspace-events` that name changes.
-const EVENT_LETTERS: &[u8] = b"Ag$lshzxet";
+const EVENT_LETTERS: &[u8] = b"Ag$lshzxetd";
 
 const SYNTAX: &str = "ERR syntax error, no feed was changed; QUORATE FEED HELP lists the options";
 const PATTERNS: &str =
     "ERR a feed has at most 16 patterns, of 1024 bytes together; no feed was changed";
-const EVENTS: &str = "ERR EVENTS takes letters of notify-keyspace-events, out of Ag$lshzxet; \
+const EVENTS: &str = "ERR EVENTS takes letters of notify-keyspace-events, out of Ag$lshzxetd; \
     no feed was changed";
 const BOUND: &str = "ERR MAXLEN, MAXAGE and MAXBYTES take a number from 1 on; no feed was changed";
 const VALUES: &str = "ERR VALUES takes a size from 1 to 1mb; no feed was changed";

@@ -24,7 +24,7 @@ pub struct Notifications {
 }
 
 impl Notifications {
-    /// Parses the letters. There are no modules and no arrays, so `d` and `a` select nothing.
+    /// Parses the letters. There are no arrays, so `a` selects nothing.
     ///
     /// # Errors
     /// Returns Redis's reason if a letter is unknown.
@@ -122,6 +122,7 @@ fn class(event: KeyEvent) -> &'static str {
         KeyEvent::Hash(_) => "h",
         KeyEvent::SortedSet(_) => "z",
         KeyEvent::Stream(_) => "t",
+        KeyEvent::Module(_) => "d",
         KeyEvent::Expired => "x",
         KeyEvent::New => "n",
         KeyEvent::Overwritten => "o",

@@ -37,6 +37,7 @@ pub(crate) fn keys_of(group: Group) -> &'static [&'static str] {
         Group::SortedSet => &["zset", "zset-equal", "zset-large", "zset-one", "set"],
         Group::Geo => &["geo", "zset-large"],
         Group::Stream => &["stream", "stream-large", "stream-crowded"],
+        Group::Json => &["json", "json-array", "json-large"],
         _ => &[
             "text",
             "text-sparse",
@@ -221,6 +222,7 @@ impl World {
                 format!("1.{n} 1.{} m{n}", n * 7)
             }),
             ("stream", _) => self.create_stream(key, shape),
+            ("json", _) => self.create_json(key, shape),
             _ => panic!("no template for {key}"),
         }
     }
@@ -253,6 +255,32 @@ impl World {
                 ));
                 self.run_each(&format!("XDEL {key}"), size / 3, |n| (3 * n).to_string());
             }
+        }
+    }
+
+    fn create_json(&mut self, key: &str, shape: &str) {
+        let size = self.size;
+        let children: Vec<String> = match shape {
+            "large" => (0..LARGE_COUNT)
+                .map(|n| format!("\"{}\"", large(size, n)))
+                .collect(),
+            _ => (0..size)
+                .map(|n| [&n.to_string(), "true", "\"s\"", "[1,2]"][n % 4].into())
+                .collect(),
+        };
+        if shape.is_empty() {
+            let members = children
+                .iter()
+                .enumerate()
+                .map(|(n, it)| format!("\"m{n}\":{it}"));
+            self.run(&format!(
+                "JSON.SET {key} $ {{{}}}",
+                Vec::from_iter(members).join(",")
+            ));
+            self.run(&format!("JSON.DEL {key} $[?(@>{})]", size / 2));
+        } else {
+            self.run(&format!("JSON.SET {key} $ []"));
+            self.run(&format!("JSON.ARRINSERT {key} $ 0 {}", children.join(" ")));
         }
     }
 

@@ -8,6 +8,7 @@
 pub(crate) mod capacity;
 mod data_type;
 pub(crate) mod hash;
+pub(crate) mod json;
 pub(crate) mod list;
 mod member;
 mod new_value;
@@ -24,6 +25,7 @@ use crate::work::{Task, Work};
 
 pub(crate) use self::data_type::{DataType, MalformedPiece, Variant};
 pub(crate) use self::hash::HashValue;
+pub(crate) use self::json::JsonValue;
 pub(crate) use self::list::List;
 pub(crate) use self::new_value::NewValue;
 pub(crate) use self::set::SetValue;
@@ -45,6 +47,8 @@ data_types! {
     SortedSet(ZSetValue),
     /// Entries with fields, in the order of their ids.
     Stream(Stream),
+    /// A JSON document.
+    Json(JsonValue),
 }
 
 /// Most methods forward to the [`DataType`] method of the same name.

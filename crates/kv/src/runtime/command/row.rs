@@ -174,6 +174,7 @@ pub mod category {
     pub const HASH: AclCategories = AclCategories::HASH;
     pub const LIST: AclCategories = AclCategories::LIST;
     pub const STREAM: AclCategories = AclCategories::STREAM;
+    pub const JSON: AclCategories = AclCategories::JSON;
     pub const CONNECTION: AclCategories = AclCategories::CONNECTION;
     pub const TRANSACTION: AclCategories = AclCategories::TRANSACTION;
     pub const SCRIPTING: AclCategories = AclCategories::SCRIPTING;

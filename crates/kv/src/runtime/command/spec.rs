@@ -113,7 +113,7 @@ impl CommandFlags {
 }
 
 bitflags! {
-    /// The ACL categories of Redis 7.0 (`ACL CAT`), in the order of that reply.
+    /// The ACL categories of Redis (`ACL CAT`), in the order of that reply.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub struct AclCategories: u32 {
         const KEYSPACE = 1 << 0;
@@ -137,12 +137,13 @@ bitflags! {
         const CONNECTION = 1 << 18;
         const TRANSACTION = 1 << 19;
         const SCRIPTING = 1 << 20;
+        const JSON = 1 << 21;
     }
 }
 
 impl AclCategories {
     /// The names of `ACL CAT`, without the `@`, by bit.
-    pub const NAMES: [&'static str; 21] = [
+    pub const NAMES: [&'static str; 22] = [
         "keyspace",
         "read",
         "write",
@@ -164,6 +165,7 @@ impl AclCategories {
         "connection",
         "transaction",
         "scripting",
+        "json",
     ];
 
     /// The names of the categories in this set, without the `@`.
@@ -208,6 +210,7 @@ pub enum Group {
     Geo,
     Stream,
     Bitmap,
+    Json,
 }
 
 impl Group {
@@ -230,6 +233,7 @@ impl Group {
             Group::Geo => "geo",
             Group::Stream => "stream",
             Group::Bitmap => "bitmap",
+            Group::Json => "json",
         }
     }
 }

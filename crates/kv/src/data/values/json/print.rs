@@ -1,0 +1,131 @@
+//! Prints JSON text as RedisJSON does.
+
+use super::Stop;
+use super::node::Json;
+use super::text::Text;
+use super::walk::{Event, Walk};
+use crate::work::{Quantum, meter};
+
+/// The bytes that a step escapes and copies.
+const BYTES_PER_STEP: usize = 24;
+
+/// The white space of JSON.GET. The default is none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Format<'a> {
+    pub(crate) indent: &'a [u8],
+    pub(crate) newline: &'a [u8],
+    pub(crate) space: &'a [u8],
+}
+
+/// Prints one value, with pauses.
+#[derive(Debug)]
+pub(crate) struct Printer {
+    walk: Walk,
+    text: Vec<u8>,
+}
+
+impl Printer {
+    pub(crate) fn new(value: Json) -> Printer {
+        Printer {
+            walk: Walk::new(value),
+            text: Vec::with_capacity(128),
+        }
+    }
+
+    /// Returns the text once it is complete.
+    pub(crate) fn run(&mut self, format: Format<'_>, quantum: &Quantum) -> Result<&[u8], Stop> {
+        while !self.walk.is_done() {
+            Stop::check(quantum)?;
+            let text = &mut self.text;
+            self.walk
+                .step(|event, depth| print(event, depth, format, text));
+        }
+        Ok(&self.text)
+    }
+}
+
+pub(super) fn print(event: Event<'_>, depth: usize, format: Format<'_>, out: &mut Vec<u8>) {
+    let start = out.len();
+    let mut charged = 0;
+    let mut break_line = |out: &mut Vec<u8>| {
+        // A request can repeat a long indent many times, so its memory is charged first.
+        charged = format.newline.len() + depth * format.indent.len();
+        if charged > 0 {
+            meter::charge_bytes(charged);
+            out.extend_from_slice(format.newline);
+            (0..depth).for_each(|_| out.extend_from_slice(format.indent));
+        }
+    };
+    match event {
+        Event::Value(child) => {
+            if child.index > 0 {
+                out.push(b',');
+            }
+            if depth > 0 {
+                break_line(out);
+            }
+            if let Some(name) = child.name {
+                print_string(name, out);
+                out.push(b':');
+                out.extend_from_slice(format.space);
+            }
+            print_value(child.value, out);
+        }
+        Event::End {
+            is_object,
+            is_empty,
+        } => {
+            if !is_empty {
+                break_line(out);
+            }
+            out.push(if is_object { b'}' } else { b']' });
+        }
+    }
+    meter::charge(2 + (out.len() - start) / BYTES_PER_STEP);
+    meter::charge_bytes(out.len() - start - charged);
+}
+
+/// Prints a scalar, or the opening bracket of an array or object.
+fn print_value(value: &Json, out: &mut Vec<u8>) {
+    let mut put = |text: &str| out.extend_from_slice(text.as_bytes());
+    match value {
+        Json::Null => put("null"),
+        Json::Bool(true) => put("true"),
+        Json::Bool(false) => put("false"),
+        Json::Integer(number) => put(itoa::Buffer::new().format(*number)),
+        Json::Unsigned(number) => put(itoa::Buffer::new().format(*number)),
+        Json::Float(number) => put(ryu::Buffer::new().format_finite(*number)),
+        Json::String(text) => print_string(text, out),
+        Json::Array(_) => put("["),
+        Json::Object(_) => put("{"),
+    }
+}
+
+fn print_string(text: &Text, out: &mut Vec<u8>) {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut rest = text.as_bytes();
+    out.push(b'"');
+    while let Some(at) = rest.iter().position(|&byte| needs_escape(byte)) {
+        out.extend_from_slice(&rest[..at]);
+        match rest[at] {
+            byte @ (b'"' | b'\\') => out.extend([b'\\', byte]),
+            0x08 => out.extend(b"\\b"),
+            0x0c => out.extend(b"\\f"),
+            b'\n' => out.extend(b"\\n"),
+            b'\r' => out.extend(b"\\r"),
+            b'\t' => out.extend(b"\\t"),
+            byte => {
+                out.extend(b"\\u00");
+                out.extend([byte >> 4, byte & 15].map(|it| DIGITS[usize::from(it)]));
+            }
+        }
+        rest = &rest[at + 1..];
+    }
+    out.extend_from_slice(rest);
+    out.push(b'"');
+}
+
+#[inline]
+pub(super) fn needs_escape(byte: u8) -> bool {
+    byte < b' ' || byte == b'"' || byte == b'\\'
+}

@@ -1,0 +1,99 @@
+//! The strings and names of a document.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use crate::data::Pool;
+use crate::data::pool::{SHARED_BYTES_MIN, hash_of};
+
+const SHORT_BYTES_MAX: usize = 14;
+
+/// The bytes counted for the allocations of a long text, apart from its own.
+const LONG_BYTES: usize = 40;
+
+/// Valid UTF-8. A short text needs no allocation, and a long one is shared and knows its hash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Text(Form);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Form {
+    /// The length, and the bytes with zeros behind them.
+    Short(u8, [u8; SHORT_BYTES_MAX]),
+    Long(Arc<Long>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Long {
+    hash: u64,
+    text: Box<str>,
+}
+
+impl Text {
+    pub(crate) fn new(text: &str) -> Text {
+        let mut short = [0; SHORT_BYTES_MAX];
+        let Some(start) = short.get_mut(..text.len()) else {
+            let (hash, text) = (hash_of(text.as_bytes()), text.into());
+            return Text(Form::Long(Arc::new(Long { hash, text })));
+        };
+        start.copy_from_slice(text.as_bytes());
+        Text(Form::Short(text.len() as u8, short))
+    }
+
+    /// See [`DataType::share`](crate::data::DataType::share).
+    pub(super) fn share(&mut self, pool: &mut Pool) {
+        match &mut self.0 {
+            Form::Long(long) if long.text.len() >= SHARED_BYTES_MIN => {
+                pool.share(long.hash, long, Long::eq);
+            }
+            Form::Long(long) if !pool.is_open() => *long = Arc::new(Long::clone(long)),
+            _ => {}
+        }
+    }
+
+    #[inline]
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        match &self.0 {
+            Form::Short(length, bytes) => &bytes[..usize::from(*length)],
+            Form::Long(long) => long.text.as_bytes(),
+        }
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        match &self.0 {
+            Form::Short(..) => str::from_utf8(self.as_bytes()).expect("it was a string"),
+            Form::Long(long) => &long.text,
+        }
+    }
+
+    /// Returns the length in bytes.
+    pub(crate) fn len(&self) -> usize {
+        self.as_bytes().len()
+    }
+
+    pub(super) fn hash(&self) -> u64 {
+        match &self.0 {
+            Form::Short(..) => hash_of(self.as_bytes()),
+            Form::Long(long) => long.hash,
+        }
+    }
+
+    /// Returns the bytes counted for its allocations.
+    pub(super) fn heap_bytes(&self) -> usize {
+        match &self.0 {
+            Form::Short(..) => 0,
+            Form::Long(long) => LONG_BYTES + long.text.len(),
+        }
+    }
+}
+
+impl Ord for Text {
+    fn cmp(&self, other: &Text) -> Ordering {
+        self.as_bytes().cmp(other.as_bytes())
+    }
+}
+
+impl PartialOrd for Text {
+    fn partial_cmp(&self, other: &Text) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}

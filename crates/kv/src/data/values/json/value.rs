@@ -1,0 +1,154 @@
+//! The JSON type.
+
+use std::borrow::Cow;
+use std::hash::Hasher;
+
+use rdb::Writer;
+
+use super::encoding::{self, JsonDecoder};
+use super::node::Json;
+use super::parse::Parser;
+use super::print::{Format, print};
+use super::sequence::Element;
+use super::walk::{Event, Walk};
+use super::{Stop, garbage};
+use crate::data::values::{DataType, piece};
+use crate::data::{Garbage, Pool};
+use crate::work::{Quantum, Task, Work, meter, steps};
+
+/// A document. The default stands for an absent key.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct JsonValue(Option<Json>);
+
+impl JsonValue {
+    pub(crate) fn new(root: Json) -> JsonValue {
+        JsonValue(Some(root))
+    }
+
+    /// Parses a whole text without a pause. The error is the text of a reply.
+    #[allow(dead_code, reason = "RESTORE will use it")]
+    pub(crate) fn parse(text: &[u8]) -> Result<JsonValue, Cow<'static, str>> {
+        match Parser::default().run(text, &Quantum::new(u64::MAX)) {
+            Ok(root) => Ok(JsonValue::new(root)),
+            Err(Stop::Error(error)) => Err(error),
+            Err(Stop::Paused) => unreachable!("the quantum has no end"),
+        }
+    }
+
+    pub(crate) fn root(&self) -> &Json {
+        self.0.as_ref().unwrap_or(&Json::Null)
+    }
+
+    /// Returns the compact text, without a pause.
+    pub(crate) fn text(&self) -> Vec<u8> {
+        let (mut task, mut text) = Task::resume::<Vec<u8>>(&Work::default(), false);
+        self.print(&mut task, |part| text.extend_from_slice(part));
+        text
+    }
+
+    /// Passes the compact text to `add` in parts, as one loop of a task.
+    pub(crate) fn print(&self, task: &mut Task, mut add: impl FnMut(&[u8])) {
+        let mut text = Vec::new();
+        task.repeat(0..self.steps(), steps::VISIT, |part| {
+            let mut walk = Walk::skipping(self.root(), part.start);
+            for _ in part {
+                walk.step_value(|event, depth| print(event, depth, Format::default(), &mut text));
+            }
+            add(&text);
+            text.clear();
+        });
+    }
+}
+
+impl DataType for JsonValue {
+    const NAME: &'static str = "ReJSON-RL";
+    const NUMBER: u8 = 7;
+
+    fn encoding(&self) -> &'static str {
+        "raw"
+    }
+
+    fn is_absent(&self) -> bool {
+        self.0.is_none()
+    }
+
+    fn length(&self) -> usize {
+        self.data_bytes()
+    }
+
+    fn steps(&self) -> usize {
+        self.root().sum().value_count
+    }
+
+    fn data_bytes(&self) -> usize {
+        self.root().bytes()
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.data_bytes()
+    }
+
+    fn rolling_hash(&self) -> u64 {
+        self.root().sum().hash
+    }
+
+    fn digest(&self, hasher: &mut impl Hasher) {
+        let (mut walk, mut bytes) = (Walk::new(self.root().clone()), Vec::new());
+        while !walk.is_done() {
+            meter::charge(1);
+            walk.step(|event, _| {
+                let Event::Value(child) = event else { return };
+                if let Some(name) = child.name {
+                    piece::put_bytes(name.as_bytes(), &mut bytes);
+                }
+                encoding::put_value(child.value, &mut bytes);
+            });
+            hasher.write(&bytes);
+            bytes.clear();
+        }
+    }
+
+    fn into_garbage(self) -> Garbage {
+        self.0.map_or_else(Garbage::default, garbage::of)
+    }
+
+    fn share(&mut self, pool: &mut Pool) {
+        if let Some(root) = &mut self.0 {
+            root.share(pool);
+        }
+    }
+
+    type Decoder = JsonDecoder;
+
+    fn form(&self) -> u8 {
+        0
+    }
+
+    fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+        encoding::encode(self.root(), mark, bytes_max, out)
+    }
+
+    fn element_count(&self) -> usize {
+        1
+    }
+
+    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+        task.once(|| {
+            let text = self.text();
+            *writer = Writer::long_string(text.len());
+            writer.extend_string(&text);
+        });
+    }
+
+    fn restore(&mut self, _element: rdb::Element<'_>) -> bool {
+        false
+    }
+}
+
+impl PartialEq for JsonValue {
+    fn eq(&self, other: &JsonValue) -> bool {
+        self.is_absent() == other.is_absent() && meter::free(|| self.text() == other.text())
+    }
+}
+
+impl Eq for JsonValue {}

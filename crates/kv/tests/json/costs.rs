@@ -1,0 +1,229 @@
+//! The work and the memory of documents, and their limits.
+
+use super::{assert_reloads, call, container, run};
+use crate::allocations::Meter;
+use crate::support::Replica;
+
+fn with_document(text: &str) -> Replica {
+    let mut replica = Replica::new();
+    assert_eq!(call(&mut replica, &["JSON.SET", "k", "$", text]), "+OK");
+    replica
+}
+
+/// Returns an object of two children: an array and an object of `count` children each.
+fn wide(count: usize) -> String {
+    let array = container("[]", count, |number| number.to_string());
+    let object = container("{}", count, |number| format!("\"m{number}\":{number}"));
+    format!(r#"{{"array":{array},"object":{object}}}"#)
+}
+
+#[test]
+fn a_change_among_100_000_children_costs_its_path_also_under_a_snapshot() {
+    let mut replica = with_document(&wide(100_000));
+    for line in [
+        "JSON.NUMINCRBY k $.array[54321] 1",
+        "JSON.ARRINSERT k $.array 777 true",
+        "JSON.ARRPOP k $.array 0",
+        "JSON.SET k $.object.m54321 [1]",
+        "JSON.SET k $.object.new 1",
+        "JSON.MERGE k $.object {\"m7\":null,\"m8\":{}}",
+        "JSON.DEL k $.object.m500",
+        "JSON.ARRTRIM k $.array 30000 60000",
+        "JSON.CLEAR k $.object",
+    ] {
+        let snapshot = replica.store.freeze();
+        let (meter, before) = (Meter::start(), replica.store.applied_steps());
+        let reply = run(&mut replica, line);
+        let (bytes, steps) = (meter.peak_bytes(), replica.store.applied_steps() - before);
+        assert!(!reply.starts_with('-'), "{line}: {reply}");
+        assert!(
+            bytes < 20_000 && steps < 1_000,
+            "{line}: {bytes} bytes, {steps} steps"
+        );
+        drop(snapshot);
+    }
+}
+
+#[test]
+fn a_snapshot_spans_blocks_and_does_not_see_later_changes() {
+    let text = wide(12_000);
+    let mut replica = with_document(&text);
+    let snapshot = replica.store.freeze();
+    let blocks = Vec::from_iter(snapshot.blocks());
+    assert!(blocks.len() > 2, "{} blocks", blocks.len());
+    assert_eq!(run(&mut assert_reloads(&replica), "JSON.GET k"), text);
+    run(&mut replica, "JSON.SET k $.*[5] 0");
+    run(&mut replica, "JSON.DEL k $.object");
+    assert!(snapshot.blocks().eq(blocks));
+}
+
+#[test]
+fn changed_copies_load_in_the_memory_that_they_had() {
+    let meter = Meter::start();
+    let mut replica = with_document(&wide(4_000));
+    for copy in 0..10 {
+        run(&mut replica, &format!("COPY k c{copy}"));
+        run(&mut replica, "JSON.ARRINSERT k $.array 0 1");
+        run(&mut replica, &format!("JSON.DEL k $.object.m{copy}"));
+    }
+    let (held, meter) = (meter.bytes(), Meter::start());
+    let _loaded = replica.reloaded();
+    assert!(
+        meter.bytes() < held + held / 4,
+        "{held} bytes became {}",
+        meter.bytes()
+    );
+}
+
+#[test]
+fn memory_stays_below_twice_its_count_and_is_freed_in_steps() {
+    let shapes = ["1", "[1]", "{}", r#"{"a":1}"#, r#""fifteen letters""#];
+    let arrays = shapes.map(|shape| container("[]", 6_000, |_| shape.into()));
+    for text in arrays.into_iter().chain([wide(3_000)]) {
+        let mut replica = with_document("1");
+        let (meter, before) = (Meter::start(), replica.store.data_bytes());
+        call(
+            &mut replica,
+            &["JSON.SET", "k", "$", &format!("[0,{text}]")],
+        );
+        run(&mut replica, "JSON.DEL k $[1][::2]");
+        while replica.store.tidy() {}
+        let (held, counted) = (meter.bytes(), replica.store.data_bytes() - before);
+        assert!(held < 2 * counted, "{}: {held} of {counted}", &text[..20]);
+        let usage: u64 = run(&mut replica, "MEMORY USAGE k")[1..]
+            .parse()
+            .expect("a number");
+        assert!(usage.abs_diff(counted) < 300, "{usage} and {counted}");
+
+        run(&mut replica, "JSON.DEL k $[1]");
+        assert!(
+            meter.bytes() > held / 2,
+            "{} was freed at once",
+            &text[..20]
+        );
+        while replica.store.tidy() {}
+        assert!(meter.bytes() < 4_000, "{} bytes are left", meter.bytes());
+    }
+}
+
+#[test]
+fn no_command_nests_deeper_than_the_limit() {
+    const TOO_DEEP: &str = "-ERR recursion limit exceeded";
+    let nested = |depth: usize| {
+        format!(
+            "{}[]{}",
+            r#"{"a":"#.repeat(depth - 1),
+            "}".repeat(depth - 1)
+        )
+    };
+    let mut replica = with_document(&nested(127));
+    let deepest = format!("${}", ".a".repeat(126));
+    for text in [nested(128), "[".repeat(1_000_000)] {
+        let reply = call(&mut replica, &["JSON.SET", "k", "$", &text]);
+        assert!(reply.starts_with("-recursion limit exceeded at"), "{reply}");
+    }
+    for (command, path, text) in [
+        ("JSON.SET", deepest.as_str(), "[[]]"),
+        ("JSON.SET", "$.new", &nested(127)),
+        ("JSON.MSET", "$.a", &nested(127)),
+        ("JSON.MERGE", &deepest, &nested(127)),
+        ("JSON.ARRAPPEND", &deepest, "{}"),
+    ] {
+        assert_eq!(call(&mut replica, &[command, "k", path, text]), TOO_DEEP);
+    }
+    assert_eq!(run(&mut replica, "JSON.GET k"), nested(127));
+    assert_eq!(
+        call(&mut replica, &["JSON.ARRAPPEND", "k", &deepest, "1"]),
+        "*1 :1"
+    );
+    assert_reloads(&replica);
+    let filters = format!("${}{}", "[?@".repeat(5_000), "]".repeat(5_000));
+    let reply = call(&mut replica, &["JSON.GET", "k", &filters]);
+    assert!(
+        reply.starts_with("-ERR a path may nest at most 32"),
+        "{reply}"
+    );
+}
+
+#[test]
+fn no_command_grows_a_document_beyond_the_limit() {
+    let text = container("[]", 3_000, |_| "0".into());
+    let mut replica = with_document(&text);
+    let large = format!("\"{}\"", "a".repeat(100_000));
+    let reply = call(&mut replica, &["JSON.SET", "k", "$[*]", &large]);
+    assert!(
+        reply.starts_with("-ERR a JSON document may take at most 256 MiB"),
+        "{reply}"
+    );
+    assert_eq!(run(&mut replica, "JSON.GET k"), text);
+}
+
+#[test]
+fn costly_paths_pause_and_end_by_the_budget() {
+    let text = format!(
+        "{}\"{}\"{}",
+        "[".repeat(100),
+        "a".repeat(5_000),
+        "]".repeat(100)
+    );
+    let mut replica = with_document(&text);
+    replica.steps_per_turn = 10_000;
+    run(&mut replica, "QUORATE SET command-steps-max 100000");
+    let hash = replica.store.rolling_hash();
+    for (line, pauses) in [
+        ("JSON.GET k $..*..*..*..*..no", true),
+        ("JSON.SET k $..*..*..*..* 1", true),
+        ("JSON.DEL k $[?(@..*..*..*..*..no)]", false),
+        ("JSON.DEL k $..[?(@=~'(a{1,30}){1,30}b')]", false),
+    ] {
+        let (reply, pause_count) = (
+            run(&mut replica, line),
+            std::mem::take(&mut replica.pause_count),
+        );
+        assert!(
+            reply.contains("100000 steps (command-steps-max)"),
+            "{line}: {reply}"
+        );
+        assert!(!pauses || pause_count > 5, "{line}: {pause_count} pauses");
+        assert_eq!(replica.store.rolling_hash(), hash);
+    }
+    run(&mut replica, "QUORATE SET command-steps-max 300000000");
+    for (pattern, error) in [
+        ("(a{1,90}){1,90}b", "-ERR a filter in the path took more"),
+        (
+            "((a{99}){99}){99}",
+            "-ERR a regular expression in the path is too large",
+        ),
+    ] {
+        let reply = run(&mut replica, &format!("JSON.GET k $..[?(@=~'{pattern}')]"));
+        assert!(reply.starts_with(error), "{pattern}: {reply}");
+    }
+}
+
+#[test]
+fn pauses_change_neither_replies_nor_charges() {
+    let text = wide(1_500);
+    let lines = [
+        &format!("JSON.MSET k $ {text} j $ {text} k $.array[*] 1"),
+        &format!("JSON.MERGE j $ {text}"),
+        "JSON.NUMINCRBY k $..* 2",
+        "JSON.GET k INDENT · $.array $..m7 object",
+        "JSON.MGET k j $..*",
+        "JSON.RESP j $.*",
+        "JSON.OBJKEYS j object",
+        "JSON.ARRINDEX j $['array','array'] 1499",
+        "JSON.DEL j $.*[?(@>5)]",
+    ];
+    let [mut whole, mut paused] = [Replica::new(), Replica::new()];
+    paused.steps_per_turn = 1;
+    for line in lines {
+        assert_eq!(run(&mut paused, line), run(&mut whole, line));
+        assert_eq!(paused.store.applied_steps(), whole.store.applied_steps());
+        assert!(
+            std::mem::take(&mut paused.pause_count) > 0,
+            "{}",
+            &line[..12]
+        );
+    }
+    assert_eq!(paused.store.state_hash(), whole.store.state_hash());
+}

@@ -1,0 +1,63 @@
+//! JSON through a cluster, and the signs by which clients detect it.
+
+use crate::common::{Client, World};
+
+fn ask(world: &mut World, client: Client, line: &str) -> String {
+    world.show(client, &Vec::from_iter(line.split(' ')))
+}
+
+#[test]
+fn json_is_announced_and_served_from_feature_level_5() {
+    let mut world = World::ready_with(3, |config| config.feature_level_max = 4);
+    let [first, second] = [1, 2].map(|node| world.client(node));
+    let signs = [
+        ("MODULE LIST", "name ReJSON ver 80800"),
+        ("HELLO 2", "name ReJSON ver 80800"),
+        ("INFO modules", "module:name=ReJSON,ver=80800,"),
+        ("ACL CAT", " json"),
+    ];
+    for (line, sign) in signs {
+        assert!(!ask(&mut world, first, line).contains(sign), "{line}");
+    }
+    for line in ["JSON.SET k $ 1", "JSON.GET k"] {
+        let reply = ask(&mut world, first, line);
+        assert!(reply.contains("needs feature level 5"), "{line}: {reply}");
+    }
+
+    for node in 1..=3 {
+        let client = world.client(node);
+        assert_eq!(
+            ask(&mut world, client, "CONFIG SET feature-level-max 0"),
+            "OK"
+        );
+    }
+    world.run_ms(3_000);
+    for (line, sign) in signs {
+        let reply = ask(&mut world, first, line);
+        assert!(reply.contains(sign), "{line}: {reply}");
+    }
+    assert_eq!(ask(&mut world, first, r#"JSON.SET k $ {"n":1}"#), "OK");
+    assert_eq!(ask(&mut world, second, "JSON.NUMINCRBY k n 2"), "3");
+    assert_eq!(ask(&mut world, first, "JSON.GET k $.n"), "[3]");
+    assert!(ask(&mut world, first, "JSON.DEBUG HELP").contains("MEMORY"));
+}
+
+#[test]
+fn the_category_json_covers_its_commands() {
+    let mut world = World::ready_with(1, |_| {});
+    let client = world.client(1);
+    for (line, start) in [
+        ("ACL SETUSER ann on nopass ~k +@json -@write", "OK"),
+        ("JSON.SET k $ 7", "OK"),
+        ("AUTH ann any", "OK"),
+        ("JSON.GET k", "7"),
+        ("JSON.MGET k $", "[[7]]"),
+        ("JSON.MGET k other $", "-NOPERM"),
+        ("JSON.DEBUG MEMORY other", "-NOPERM"),
+        ("JSON.DEL k", "-NOPERM"),
+        ("GET k", "-NOPERM"),
+    ] {
+        let reply = ask(&mut world, client, line);
+        assert!(reply.starts_with(start), "{line}: {reply}");
+    }
+}
