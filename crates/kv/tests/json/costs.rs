@@ -49,7 +49,7 @@ fn a_snapshot_spans_blocks_and_does_not_see_later_changes() {
     let text = wide(12_000);
     let mut replica = with_document(&text);
     let snapshot = replica.store.freeze();
-    let blocks = Vec::from_iter(snapshot.blocks());
+    let blocks = Vec::from_iter(replica.store.freeze().blocks());
     assert!(blocks.len() > 2, "{} blocks", blocks.len());
     assert_eq!(run(&mut assert_reloads(&replica), "JSON.GET k"), text);
     run(&mut replica, "JSON.SET k $.*[5] 0");

@@ -151,6 +151,7 @@ fn random_changes_match_serde_json() {
                 &mut replica,
                 &Vec::from_iter(words.iter().map(String::as_str)),
             );
+            // The reply of JSON.NUMINCRBY may be a negative number.
             assert!(
                 !reply.starts_with('-') || words[0] == "JSON.NUMINCRBY",
                 "{words:?}: {reply}"
