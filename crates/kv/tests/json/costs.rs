@@ -1,6 +1,6 @@
 //! The work and the memory of documents, and their limits.
 
-use super::{assert_reloads, call, container, run};
+use super::{assert_reloads, call, container, contents, run};
 use crate::allocations::Meter;
 use crate::support::Replica;
 
@@ -169,7 +169,7 @@ fn costly_paths_pause_and_end_by_the_budget() {
     let mut replica = with_document(&text);
     replica.steps_per_turn = 10_000;
     run(&mut replica, "QUORATE SET command-steps-max 100000");
-    let hash = replica.store.rolling_hash();
+    let before = contents(&replica);
     for (line, pauses) in [
         ("JSON.GET k $..*..*..*..*..no", true),
         ("JSON.SET k $..*..*..*..* 1", true),
@@ -185,7 +185,7 @@ fn costly_paths_pause_and_end_by_the_budget() {
             "{line}: {reply}"
         );
         assert!(!pauses || pause_count > 5, "{line}: {pause_count} pauses");
-        assert_eq!(replica.store.rolling_hash(), hash);
+        assert!(contents(&replica) == before, "{line}");
     }
     run(&mut replica, "QUORATE SET command-steps-max 300000000");
     for (pattern, error) in [

@@ -57,6 +57,12 @@ fn container(brackets: &str, count: usize, child: impl Fn(usize) -> String) -> S
     format!("{}{children}{}", &brackets[..1], &brackets[1..])
 }
 
+/// Returns all that a stopped write must leave as it was.
+fn contents(replica: &Replica) -> (Vec<Vec<u8>>, u64) {
+    let store = &replica.store;
+    (store.freeze().blocks().collect(), store.data_bytes())
+}
+
 /// Checks that a snapshot restores the contents, and the sums that the changes have maintained.
 #[track_caller]
 fn assert_reloads(replica: &Replica) -> Replica {

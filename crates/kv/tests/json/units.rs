@@ -2,7 +2,7 @@
 
 use kv::{KeyEvent, WriteOutcome};
 
-use super::{call, container, run};
+use super::{call, container, contents, run};
 use crate::support::Replica;
 
 #[test]
@@ -85,7 +85,7 @@ fn a_transaction_or_script_beyond_its_budget_is_undone() {
     let mut replica = Replica::new();
     call(&mut replica, &["JSON.SET", "k", "$", &text]);
     run(&mut replica, "QUORATE SET command-steps-max 20000");
-    let before = (replica.store.rolling_hash(), replica.store.data_bytes());
+    let before = contents(&replica);
     replica.effects.events.clear();
 
     replica.begin_entry();
@@ -100,10 +100,7 @@ fn a_transaction_or_script_beyond_its_budget_is_undone() {
     let script = "while true do redis.call('JSON.ARRAPPEND', 'k', '$', 1) end";
     let reply = call(&mut replica, &["EVAL", script, "0"]);
     assert!(reply.contains("nothing that it did took effect"), "{reply}");
-    assert_eq!(
-        (replica.store.rolling_hash(), replica.store.data_bytes()),
-        before
-    );
+    assert!(contents(&replica) == before);
     assert_eq!(replica.effects.events, []);
 
     replica.begin_entry();
