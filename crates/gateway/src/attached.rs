@@ -48,6 +48,9 @@ const REFUSAL_PAUSE_US: u64 = 3_000_000;
 const MIXED_RELEASES: &str = "ERR the other replicas of this node get the expiries of hash fields, \
     which this one cannot hold; attach it to another node";
 
+const JSON_WRITTEN: &str = "a JSON document was written, and the replica may lack a JSON module; \
+    CONFIG SET rdb-target if all replicas of this node have one";
+
 /// The attached replicas, and the stream that they share.
 #[derive(Debug, Default)]
 pub(crate) struct AttachedReplicas {
@@ -66,6 +69,8 @@ struct Attached {
     address: String,
     /// True after PSYNC. A replica that has sent SYNC knows no offsets.
     reports_offset: bool,
+    /// It is taken to have a JSON module.
+    takes_json: bool,
     phase: Phase,
     /// The time of the last step of its copy.
     progress_us: u64,
@@ -135,6 +140,7 @@ impl AttachedReplicas {
             handshake,
             address: address.to_owned(),
             reports_offset: is_psync,
+            takes_json: false,
             phase: Phase::Waiting,
             progress_us: now.mono_us,
             next_offset: None,
@@ -162,6 +168,12 @@ impl AttachedReplicas {
     ) {
         if let Some(key) = store.omitted_field_times() {
             self.stream.report_omitted_times(key);
+        }
+        if store.has_taken_json_changes() {
+            // A replica without the module would skip the write, and differ from then on.
+            self.drop_where(sessions, |_, replica| {
+                (replica.next_offset.is_some() && !replica.takes_json).then_some(JSON_WRITTEN)
+            });
         }
         match changes {
             Ok(bytes) => self.stream.add_changes(&bytes, store.applied()),
@@ -214,7 +226,7 @@ impl AttachedReplicas {
                 let reply = format!("+FULLRESYNC {} {}\r\n", self.stream.id(), self.stream.end());
                 send(sessions, client, |out| out.raw(reply.as_bytes()));
             }
-            replica.phase = Phase::Preparing;
+            (replica.phase, replica.takes_json) = (Phase::Preparing, format.takes_json());
             copies.push(FullCopy {
                 client,
                 address: replica.address.clone(),

@@ -11,7 +11,7 @@ use resp::{Encoder, Protocol};
 /// The total bytes of damaged payloads to try per key. Small payloads get more attempts.
 const DAMAGED_BYTES: usize = 60_000;
 
-fn dump(replica: &Replica, key: &str) -> Vec<u8> {
+pub(crate) fn dump(replica: &Replica, key: &str) -> Vec<u8> {
     let args = [b"dump".as_slice(), key.as_bytes()];
     let mut reply = Vec::new();
     let env = ReadEnv {

@@ -15,6 +15,7 @@ mod hash_expiry;
 mod hyperloglogs;
 mod increx;
 mod json;
+mod json_payloads;
 mod keys;
 mod levels;
 mod long_commands;

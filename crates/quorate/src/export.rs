@@ -74,9 +74,17 @@ pub(crate) fn run(arguments: &ExportArguments) -> Result<ExitCode, Failure> {
     for loss in &losses {
         eprintln!("quorate: warning: {loss}");
     }
+    let documents = survey.json_documents();
+    if let Some(documents) = documents {
+        eprintln!(
+            "quorate: warning: the file has JSON in {documents}, so only a server with a JSON \
+             module, such as RedisJSON 2 or later, can load it"
+        );
+    }
+    let module = documents.map_or("", |_| ", with a JSON module");
     let libraries = survey.libraries().len();
     let text = format!(
-        "{}: {} keys and {libraries} function libraries at entry {}, {}, for {}",
+        "{}: {} keys and {libraries} function libraries at entry {}, {}, for {}{module}",
         file.display(),
         grouped(keys),
         meta.index,
@@ -87,6 +95,7 @@ pub(crate) fn run(arguments: &ExportArguments) -> Result<ExitCode, Failure> {
         "file": file.to_string_lossy(),
         "target": target.name(),
         "keys": keys,
+        "json_keys": documents.map_or(0, |documents| documents.key_count),
         "libraries": libraries,
         "index": meta.index,
         "time_ms": meta.time_ms,

@@ -9,7 +9,7 @@ use crate::input::Input;
 use crate::malformed::Malformed;
 use crate::packed::{self, Packed};
 use crate::text::Text;
-use crate::{module, stream};
+use crate::{json, module, stream};
 
 /// Reads the values of one file, or of one DUMP payload.
 #[derive(Debug)]
@@ -68,7 +68,8 @@ impl Decoder {
         }
     }
 
-    /// The type of values with this number; `None` if it is unknown.
+    /// The type of values with this number; `None` if it is unknown. The number does not tell JSON
+    /// from other modules: see [`Payload::kind`](crate::payload::Payload::kind).
     #[must_use]
     pub fn kind(&self, number: u8) -> Option<Kind> {
         Encoding::new(number, self.dialect).map(Encoding::kind)
@@ -165,9 +166,7 @@ impl Decoder {
             Encoding::Stream(version) => stream::read(self, version, input, each)?,
             Encoding::Module => {
                 let id = input.number()?;
-                each(Element::Module(&module::type_name(id)))?;
-                module::skip_parts(input)?;
-                self.completeness = Completeness::Nothing;
+                let _ = self.module_value(id, input, each)?;
             }
             Encoding::Array => skip_array(input)?,
             Encoding::PathHash => {
@@ -184,6 +183,24 @@ impl Decoder {
             self.completeness = Completeness::Nothing;
         }
         Ok((!self.is_paused()).then_some(self.completeness))
+    }
+
+    /// Reads a module's value, whose id has been read.
+    pub(crate) fn module_value<I: Input, E: From<I::Error>>(
+        &mut self,
+        id: u64,
+        input: &mut I,
+        each: Each<'_, E>,
+    ) -> Result<Completeness, E> {
+        if json::is_known(id) {
+            self.completeness = Completeness::Whole;
+            json::read(self, id, input, each)?;
+        } else {
+            each(Element::Module(&module::type_name(id)))?;
+            module::skip_parts(input)?;
+            self.completeness = Completeness::Nothing;
+        }
+        Ok(self.completeness)
     }
 
     /// Advances a value's main loop, reading its count first. Returns false at the end or at a pause.

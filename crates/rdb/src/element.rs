@@ -47,6 +47,8 @@ pub enum Element<'a> {
         /// The time of its last delivery, if there was one and the server recorded it.
         active_ms: Option<u64>,
     },
+    /// The next part of a JSON document's text. It may end within a character.
+    Json { text: &'a [u8], is_last: bool },
     /// A value that only a module can read. It has no other elements.
     Module(&'a str),
     /// An unacknowledged entry of an earlier consumer.

@@ -35,7 +35,9 @@ pub enum Kind {
     SortedSet,
     Hash,
     Stream,
-    /// A value of a module, which only the module can read.
+    /// A document of the module RedisJSON.
+    Json,
+    /// A value of another module, which only the module can read.
     Module,
     /// A sparse array, of Redis 8.8.
     Array,
@@ -54,6 +56,7 @@ impl Kind {
             Kind::SortedSet => "zset",
             Kind::Hash => "hash",
             Kind::Stream => "stream",
+            Kind::Json => "ReJSON-RL",
             Kind::Module => "module",
             Kind::Array => "array",
             Kind::PathHash => "pathhash",

@@ -8,6 +8,8 @@ mod stream;
 use std::ops::ControlFlow;
 
 use crate::crc64::crc64;
+use crate::json;
+use crate::module::part;
 use crate::target::Target;
 use crate::writer::{push_length, push_text};
 
@@ -179,6 +181,14 @@ impl<'a> FileWriter<'a> {
                 }
             }
         }
+    }
+
+    /// Writes a JSON document from its text. Only a server with a JSON module loads the file then.
+    pub fn json(&mut self, key: KeyHead<'_>, text: &[u8]) {
+        self.name(key, json::ENCODING);
+        self.extend(&json::head(true)[1..]);
+        self.bytes(text);
+        self.out.push(part::END);
     }
 
     /// Ends the file with its checksum. Breaks if the sink has refused any piece.

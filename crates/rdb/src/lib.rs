@@ -15,8 +15,8 @@
 //! decompressed, never with an announced length.
 //!
 //! # What is left out
-//! Modules' values cannot be read without the module. They are skipped, or refused with the
-//! module's name.
+//! Apart from [JSON documents](json), modules' values cannot be read without the module. They are
+//! skipped, or refused with the module's name.
 
 mod crc64;
 mod decoder;
@@ -26,6 +26,7 @@ mod file_writer;
 pub mod functions;
 mod hash;
 mod input;
+pub mod json;
 mod lzf;
 mod malformed;
 mod module;

@@ -2,7 +2,8 @@
 //! checksum.
 
 use crate::crc64::crc64;
-use crate::encoding::Dialect;
+use crate::encoding::{Dialect, Encoding, Kind};
+use crate::json;
 
 /// The length of the version and the checksum.
 const FOOTER_BYTES: usize = 10;
@@ -13,6 +14,17 @@ pub struct Payload<'a> {
     pub dialect: Dialect,
     /// The number of the type, and the value.
     pub contents: &'a [u8],
+}
+
+impl Payload<'_> {
+    /// Returns the type of the value, if it is known.
+    #[must_use]
+    pub fn kind(&self) -> Option<Kind> {
+        match json::is_document(self.contents) {
+            true => Some(Kind::Json),
+            false => Encoding::new(*self.contents.first()?, self.dialect).map(Encoding::kind),
+        }
+    }
 }
 
 /// Returns `None` if the version or the checksum is wrong.

@@ -1,4 +1,7 @@
 //! Cuts a collection into DUMP payloads, whose elements together make the value.
+//!
+//! The elements of a JSON document are parts of its text. Only its last piece has RedisJSON's format:
+//! see [`unfinished_text`](crate::json::unfinished_text).
 
 use crate::{Element, Kind, StreamId, StreamState, Writer};
 

@@ -18,7 +18,7 @@ use std::{collections::BTreeMap, io::BufRead};
 
 pub use self::error::{Damage, RdbError};
 use self::input::Input;
-use crate::{Completeness, Decoder, Dialect, Element, Input as _, Kind, Text, module};
+use crate::{Completeness, Decoder, Dialect, Element, Input as _, Kind, Text, json, module};
 
 /// The first version that has a checksum.
 const VERSION_WITH_CHECKSUM: u32 = 5;
@@ -56,6 +56,8 @@ pub struct Key {
     pub kind: Kind,
     /// The number by which the file names type and encoding.
     encoding: u8,
+    /// The id that begins a module's value. It is read with the key, because it tells the type.
+    module_id: Option<u64>,
 }
 
 /// Reads a file once.
@@ -192,7 +194,10 @@ impl<R: BufRead> Reader<R> {
         key: &Key,
         each: &mut dyn FnMut(Element<'_>) -> Result<(), E>,
     ) -> Result<Completeness, E> {
-        self.decoder.value(key.encoding, &mut self.input, each)
+        match key.module_id {
+            Some(id) => self.decoder.module_value(id, &mut self.input, each),
+            None => self.decoder.value(key.encoding, &mut self.input, each),
+        }
     }
 
     /// Checks that nothing follows the file in a source of known length, except the mark of a
@@ -255,12 +260,16 @@ impl<R: BufRead> Reader<R> {
         };
         let mut name = Text::default();
         name.read(&mut self.input)?;
+        let module_id = (kind == Kind::Module).then(|| self.input.number());
+        let module_id = module_id.transpose()?;
+        let is_json = module_id.is_some_and(json::is_known);
         let key = Key {
             database: self.database,
             name: name.bytes().to_vec(),
             expires_at_ms: self.expires_at_ms.take(),
-            kind,
+            kind: if is_json { Kind::Json } else { kind },
             encoding,
+            module_id,
         };
         if name.is_too_long() {
             let _ = self.value::<RdbError>(&key, &mut |_| Ok(()))?;

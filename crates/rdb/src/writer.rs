@@ -3,6 +3,8 @@
 use crate::crc64::crc64;
 use crate::element::Element;
 use crate::encoding::Kind;
+use crate::json;
+use crate::module::part;
 use crate::stream_writer::StreamWriter;
 
 /// The version of the format that Redis 7.0 writes.
@@ -18,6 +20,7 @@ pub struct Writer {
     kind: Kind,
     /// The number of the type, the number of elements, and the elements.
     out: Vec<u8>,
+    /// The number of elements, or the bytes of a JSON text.
     count: u32,
     /// The earliest time of a field, if fields may have times.
     first_time_ms: Option<u64>,
@@ -25,7 +28,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Begins a value of a type. Modules' values, arrays and hashes by path cannot be written.
+    /// Begins a value of a type. Other modules' values, arrays and hashes by path cannot be written.
     #[must_use]
     pub fn new(kind: Kind) -> Writer {
         let number = match kind {
@@ -36,7 +39,10 @@ impl Writer {
             Kind::Stream => 19,
             _ => 4,
         };
-        let mut out = vec![number];
+        let mut out = match kind {
+            Kind::Json => json::head(false),
+            _ => vec![number],
+        };
         if kind != Kind::String {
             push_count(&mut out);
         }
@@ -90,8 +96,18 @@ impl Writer {
 
     /// Adds an element, in the order in which [`Decoder::value`](crate::Decoder::value) yields them.
     pub fn push(&mut self, element: Element<'_>) {
-        self.count += 1;
+        self.count += match element {
+            Element::Json { text, .. } => text.len() as u32,
+            _ => 1,
+        };
         match element {
+            Element::Json { text, is_last } => {
+                self.out.extend_from_slice(text);
+                if is_last && self.kind == Kind::Json {
+                    let head = json::head(true);
+                    self.out[..head.len()].copy_from_slice(&head);
+                }
+            }
             Element::String(text) | Element::Item(text) | Element::Member(text) => {
                 push_text(text, &mut self.out);
             }
@@ -138,6 +154,7 @@ impl Writer {
     pub fn finish_without_sum(mut self) -> Vec<u8> {
         let count_at = match self.first_time_ms {
             Some(_) => 9,
+            None if self.kind == Kind::Json => json::head(true).len(),
             None => 1,
         };
         let version = match (self.first_time_ms, &self.stream) {
@@ -150,6 +167,9 @@ impl Writer {
         }
         if self.kind != Kind::String {
             set_count(count_at, self.count, &mut self.out);
+        }
+        if self.kind == Kind::Json {
+            self.out.push(part::END);
         }
         self.out.extend(version.to_le_bytes());
         self.out

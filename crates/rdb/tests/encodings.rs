@@ -135,8 +135,8 @@ fn cases() -> Vec<Case> {
             7,
             &[
                 &[0x81],
-                // "ReJSON-RL", version 3.
-                &0x45e2_5238_df91_2c03_u64.to_be_bytes(),
+                // "ReJSON-RL", in a version that does not exist.
+                &0x45e2_5238_df91_2c09_u64.to_be_bytes(),
                 &[1, 5, 2, 6, 3, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0],
                 &[5, 1, b's', 0],
             ],
@@ -244,6 +244,7 @@ fn shown(element: Element<'_>) -> String {
             let owner = format!("{}/{}", text(group), text(consumer));
             format!("{owner} {id} {delivered_ms} {deliveries}")
         }
+        Element::Json { text: part, .. } => format!("json {}", text(part)),
         Element::Module(name) => format!("module {name}"),
     }
 }

@@ -91,6 +91,20 @@ impl FullCopy {
                 ));
             }
         }
+        match (survey.json_documents(), self.format.takes_json()) {
+            (None, _) => {}
+            (Some(documents), true) => warn!(
+                client,
+                "the copy has JSON in {documents}, so only a server with a JSON module can load it"
+            ),
+            (Some(documents), false) => {
+                return Err(format!(
+                    "no copy was sent: there is JSON in {documents}, which only a server with a \
+                     JSON module can load; CONFIG SET rdb-target to {name} if all replicas of this \
+                     node have one"
+                ));
+            }
+        }
         if let Some(streams) = survey.lost_active_times(target) {
             info!(
                 client,
@@ -122,6 +136,12 @@ impl Format {
             (None, None) if handshake.is_copy_only => Format::Widest,
             (None, None) => Format::Required(Target::Redis70),
         }
+    }
+
+    /// Returns true if the client gets JSON documents. No replica names its modules, and one that
+    /// lacks the module drops its data and then fails to load the copy. Redis 8 comes with it.
+    pub(super) fn takes_json(self) -> bool {
+        !matches!(self, Format::Required(target) if target != Target::Redis74)
     }
 
     /// Returns the changes that a replica of this format can take.

@@ -1,5 +1,7 @@
 //! DUMP and RESTORE.
 
+mod json;
+
 use rdb::payload::{self, Payload};
 use rdb::{Completeness, Decoder, Element, Malformed, Writer, crc64};
 use resp::Encoder;
@@ -95,6 +97,10 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     const KEPT_MS: u64 = 24 * 60 * 60 * 1_000;
     let (key, payload) = (args[2], args[4]);
     let count = or_reply!(out, parse_integer(args[3]).ok_or(errors::NOT_AN_INTEGER));
+    let expiry = Expiry::At(context.now_ms().saturating_add(KEPT_MS));
+    if json::is_piece(context, payload) {
+        return json::upload(context, (key, count, payload), expiry, out);
+    }
     meter::charge(payload.len() / 16);
     let payload = or_reply!(out, payload::open(payload).ok_or(WRONG_FOOTER));
     // Elements may repeat, because a scan of a changing set returns some twice.
@@ -126,7 +132,6 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     }
     if let Some(value) = value {
         out.integer(value.element_count() as i64);
-        let expiry = Expiry::At(context.now_ms().saturating_add(KEPT_MS));
         context.set(event, key, value, expiry);
     }
     context.propagate(|changes| propagate_piece(changes, key, payload, count as usize));
@@ -140,6 +145,13 @@ pub(super) fn extend(
     payload: &[u8],
     out: &mut Encoder<'_>,
 ) {
+    if json::is_piece(context, payload) {
+        context.state_mut().begin_changes(Propagation::Stated);
+        if or_reply!(out, json::add_piece(context, key, payload, Expiry::Clear)).is_some() {
+            out.ok();
+        }
+        return;
+    }
     meter::charge(payload.len() / 16);
     let Some(payload) = payload::open(payload) else {
         return out.error(WRONG_FOOTER);
@@ -189,6 +201,9 @@ fn restore_value(
     context: &mut WriteContext<'_>,
     bytes: &[u8],
 ) -> Result<Option<Value>, &'static str> {
+    if json::is_document(context, bytes) {
+        return json::build(context, None, bytes);
+    }
     let (mut task, (mut sum, mut reader, mut value)) =
         context.task::<(u64, Reader, Option<Value>)>();
     task.repeat_bytes(0..payload::summed(bytes).len(), CHECKSUM_PASSES, |part| {

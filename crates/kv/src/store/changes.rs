@@ -30,6 +30,11 @@ impl Store {
         self.state.changes.omitted_times()
     }
 
+    /// Returns true if only a replica with a JSON module can apply the changes that were taken last.
+    pub fn has_taken_json_changes(&self) -> bool {
+        self.state.changes.has_taken_json()
+    }
+
     /// Limits the changes that are not taken yet. The default is
     /// [`CHANGES_BYTES_MAX`](crate::CHANGES_BYTES_MAX).
     pub fn limit_changes(&mut self, bytes_max: usize) {

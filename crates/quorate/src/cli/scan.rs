@@ -15,14 +15,18 @@ use crate::failure::Failure;
 const PAGES_PER_PAUSE: u64 = 100;
 
 /// Each type with the command that measures it and the unit, in the order of the summary.
-const TYPES: [(&str, &str, &str); 6] = [
+const TYPES: [(&str, &str, &str); 7] = [
     ("list", "LLEN", "items"),
     ("hash", "HLEN", "fields"),
     ("string", "STRLEN", "bytes"),
     ("stream", "XLEN", "entries"),
     ("set", "SCARD", "members"),
     ("zset", "ZCARD", "members"),
+    (JSON_TYPE, "MEMORY USAGE", "bytes"),
 ];
+
+/// As in redis-cli, the summary has a line for this type only if a key has it.
+const JSON_TYPE: &str = "ReJSON-RL";
 
 /// A walk over the keys that match a pattern. A cursor is valid at every node, so the walk survives a failover.
 pub(super) struct Scan {
@@ -99,7 +103,10 @@ pub(super) enum Measure {
 impl Measure {
     fn request(self, kind: usize, key: &[u8]) -> Command {
         match self {
-            Measure::Elements => command(&[TYPES[kind].1.as_bytes(), key]),
+            Measure::Elements => {
+                let words = TYPES[kind].1.split(' ').map(str::as_bytes);
+                command(&Vec::from_iter(words.chain([key])))
+            }
             Measure::Memory(None) => command(&[b"MEMORY", b"USAGE", key]),
             Measure::Memory(Some(count)) => command(&[
                 b"MEMORY",
@@ -217,6 +224,9 @@ fn write_summary(tallies: &[Tally], key_count: i64, measure: Measure) -> std::io
     writeln!(out)?;
     for (kind, tally) in tallies.iter().enumerate() {
         let ((name, unit), count, size) = (measure.words(kind), tally.key_count, tally.total_size);
+        if name == JSON_TYPE && count == 0 {
+            continue;
+        }
         let (percent, average) = (100.0 * ratio(count, key_count), ratio(size, count));
         writeln!(
             out,

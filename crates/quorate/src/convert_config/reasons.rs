@@ -132,7 +132,9 @@ const REASONS: &[(&str, Reason<'_>)] = &[
     ("rdma-*", Differs("Quorate has no RDMA.")),
     (
         "loadmodule search-* search.* ts-* bf-* cf-* bf.* json.* vset-* stream-idmp-*",
-        Differs("Quorate has no modules, and lacks the commands that this line concerns."),
+        Differs(
+            "Quorate has no modules. JSON is built in; the commands of other modules are missing.",
+        ),
     ),
 ];
 

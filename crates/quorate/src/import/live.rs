@@ -444,6 +444,7 @@ fn kind_of(name: &[u8]) -> Option<Kind> {
         Kind::SortedSet,
         Kind::Hash,
         Kind::Stream,
+        Kind::Json,
     ];
     kinds
         .into_iter()

@@ -110,7 +110,7 @@ mod tests {
             "QUORATE SET maxmemory 1",
             "ACL SETUSER a",
             "GET",
-            "JSON.SET k",
+            "BF.ADD k v",
         ] {
             let pushed = push(&mut SourceWrites::default(), 0, &words(line));
             assert!(matches!(pushed, Err(End::Stopped(_))), "{line}");

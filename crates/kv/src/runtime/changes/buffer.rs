@@ -26,6 +26,10 @@ pub(super) struct Buffer {
     selected: Option<u8>,
     /// A finished unit did not fit. Later units are dropped too, until the caller learns of it.
     is_lost: bool,
+    /// `released` has JSON.
+    has_json: bool,
+    /// The commands that were taken last had JSON.
+    has_taken_json: bool,
     /// The commands of the running unit, without its first SELECT.
     pending: Vec<u8>,
     unit: Progress,
@@ -45,6 +49,8 @@ struct Progress {
     last_database: u8,
     /// A command did not fit. That does no harm if the unit is undone.
     is_lost: bool,
+    /// A command needs a JSON module.
+    has_json: bool,
 }
 
 impl Buffer {
@@ -61,6 +67,10 @@ impl Buffer {
         self.omitted_times.as_deref()
     }
 
+    pub(super) fn has_taken_json(&self) -> bool {
+        self.has_taken_json
+    }
+
     /// Adds a command to the running unit.
     pub(super) fn push(&mut self, database: u8, words: &[&[u8]]) {
         let bytes = words.iter().map(|word| word.len() + FRAME_BYTES);
@@ -74,6 +84,7 @@ impl Buffer {
         }
         self.unit.last_database = database;
         self.unit.command_count += 1;
+        self.unit.has_json |= needs_json_module(words);
         encode_request(&mut self.pending, words);
     }
 
@@ -104,6 +115,7 @@ impl Buffer {
                 select(unit.first_database, &mut self.released);
             }
             self.selected = Some(unit.last_database);
+            self.has_json |= unit.has_json;
             if unit.command_count > 1 {
                 encode_request(&mut self.released, &["MULTI"]);
                 encode_request(&mut self.pending, &["EXEC"]);
@@ -116,6 +128,7 @@ impl Buffer {
 
     /// Returns the commands of all finished units.
     pub(super) fn take(&mut self) -> Result<Vec<u8>, ChangesLost> {
+        self.has_taken_json = std::mem::take(&mut self.has_json);
         match std::mem::take(&mut self.is_lost) {
             true => Err(ChangesLost),
             false => Ok(std::mem::take(&mut self.released)),
@@ -141,12 +154,26 @@ impl Default for Buffer {
             released: Vec::new(),
             selected: None,
             is_lost: false,
+            has_json: false,
+            has_taken_json: false,
             pending: Vec::new(),
             unit: Progress::default(),
             mark: Default::default(),
             omitted_times: None,
             bytes_max: CHANGES_BYTES_MAX,
         }
+    }
+}
+
+fn needs_json_module(words: &[&[u8]]) -> bool {
+    match words {
+        [name, _, _, payload, ..] if name.eq_ignore_ascii_case(b"restore") => {
+            rdb::json::is_document(payload)
+        }
+        [name, ..] => name
+            .get(..5)
+            .is_some_and(|it| it.eq_ignore_ascii_case(b"json.")),
+        [] => false,
     }
 }
 

@@ -62,6 +62,10 @@ impl Changes {
         self.buffer.omitted_times()
     }
 
+    pub(crate) fn has_taken_json(&self) -> bool {
+        self.buffer.has_taken_json()
+    }
+
     pub(crate) fn set_bytes_max(&mut self, bytes_max: usize) {
         self.buffer.set_bytes_max(bytes_max);
     }

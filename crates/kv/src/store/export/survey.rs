@@ -25,6 +25,7 @@ pub struct Survey {
     parcels: BTreeMap<Vec<u8>, (u8, Parcel)>,
     field_expiries: Option<Affected>,
     active_times: Option<Affected>,
+    json_documents: Option<Affected>,
 }
 
 /// The sizes of a database.
@@ -54,6 +55,7 @@ impl Survey {
             parcels: BTreeMap::new(),
             field_expiries: None,
             active_times: None,
+            json_documents: None,
         }
     }
 
@@ -102,6 +104,11 @@ impl Survey {
     pub fn lost_active_times(&self, target: Target) -> Option<&Affected> {
         let affected = self.active_times.as_ref();
         affected.filter(|_| !target.has_active_times())
+    }
+
+    /// Returns the JSON documents, which a server without a JSON module cannot load.
+    pub fn json_documents(&self) -> Option<&Affected> {
+        self.json_documents.as_ref()
     }
 
     /// Returns the databases of the file, each with its number of keys. A key whose only elements are
@@ -171,6 +178,7 @@ impl Survey {
                 &mut self.field_expiries
             }
             Value::Stream(stream) if has_active_times(stream) => &mut self.active_times,
+            Value::Json(_) => &mut self.json_documents,
             _ => return,
         };
         let first = || Affected {

@@ -22,11 +22,7 @@ pub(super) fn write(file: &mut FileWriter<'_>, key: KeyHead<'_>, value: &Value, 
             file.hash(key, hash.len(), value.next_expiry(time_ms), fields);
         }
         Value::Stream(stream) => write_stream(file, key, stream),
-        Value::Json(json) => {
-            let text = json.text();
-            file.string(key, text.len());
-            file.extend(&text);
-        }
+        Value::Json(json) => file.json(key, &json.text()),
     }
 }
 

@@ -329,7 +329,7 @@ impl Replay {
         let payload = payload.ok_or_else(no_value)?;
         let (&number, mut contents) = payload.contents.split_first().ok_or_else(no_value)?;
         let mut decoder = Decoder::new(payload.dialect);
-        let kind = decoder.kind(number).ok_or_else(no_value)?;
+        let kind = payload.kind().ok_or_else(no_value)?;
         let mut upload = Upload::new(target, kind, database, key.to_vec(), expires_at_ms);
         let read = decoder.value(number, &mut contents, &mut |element| {
             upload.push(self.with_real_times(element)).map_err(Unsent)

@@ -191,6 +191,8 @@ impl Comparison {
                 "zset" => "ZCARD",
                 "hash" => "HLEN",
                 "stream" => "XLEN",
+                // A document has no length on which two servers agree.
+                "ReJSON-RL" => "EXISTS",
                 _ => "STRLEN",
             };
             self.by_length_count += u64::from(command != "DUMP");

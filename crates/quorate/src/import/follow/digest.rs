@@ -16,8 +16,8 @@ pub(super) fn digest(payload: &[u8], horizon_ms: u64) -> Option<u64> {
     let payload = rdb::payload::open(payload)?;
     let (&encoding, mut rest) = payload.contents.split_first()?;
     let mut decoder = Decoder::new(payload.dialect);
-    let (mut sum, mut place) = (hash(decoder.kind(encoding)?.name()), 0_u64);
-    let mut entries = Vec::new();
+    let (mut sum, mut place) = (hash(payload.kind()?.name()), 0_u64);
+    let (mut entries, mut document) = (Vec::new(), Vec::new());
     let read = decoder.value::<_, Malformed>(encoding, &mut rest, &mut |element| {
         place += 1;
         sum = sum.wrapping_add(match element {
@@ -49,6 +49,10 @@ pub(super) fn digest(payload: &[u8], horizon_ms: u64) -> Option<u64> {
                 id,
                 ..
             } => hash((group, consumer, id)),
+            Element::Json { text, is_last } => {
+                document.extend_from_slice(text);
+                if is_last { json_digest(&document) } else { 0 }
+            }
             Element::Consumer { .. } | Element::Module(_) => 0,
         });
         Ok(())
@@ -60,6 +64,11 @@ pub(super) fn hash(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
+}
+
+/// Ignores the order of members, and the spelling of numbers and strings, in which servers differ.
+fn json_digest(text: &[u8]) -> u64 {
+    serde_json::from_slice::<serde_json::Value>(text).map_or_else(|_| hash(text), hash)
 }
 
 /// Returns the registers of a HyperLogLog. Servers differ in their cached estimate, and in the size

@@ -1,6 +1,6 @@
 //! Collections that are too large to be read at once.
 
-use rdb::{Completeness, Decoder, Element, Kind, payload};
+use rdb::{Completeness, Decoder, Element, Kind, json, payload};
 use resp::Value;
 
 use super::{CHANGED_TYPE, Found, GONE, REPLY_TIMEOUT, Source, StepError};
@@ -46,6 +46,7 @@ impl Source {
         let mut upload = Upload::new(target, kind, database, key.clone(), expires_at_ms);
         let read = match kind {
             Kind::Stream => self.read_stream(database, &key, &mut upload),
+            Kind::Json => self.read_document(database, &key, &mut upload),
             _ => self.read_pages(database, &key, kind, bytes, &mut upload),
         };
         match read {
@@ -172,6 +173,21 @@ impl Source {
                 .map(|time| u64::try_from(time.as_integer()?).ok())
                 .collect()),
             _ => Err(Stopped::Changed(CHANGED_TYPE)),
+        }
+    }
+
+    /// Reads the text of a JSON document at once.
+    fn read_document(
+        &mut self,
+        database: u32,
+        key: &[u8],
+        upload: &mut Upload<'_>,
+    ) -> Result<(), Stopped> {
+        const UNREADABLE: &str = "it is a JSON document, and the source refuses JSON.GET";
+        match self.ask(database, &[b"JSON.GET", key])? {
+            Value::Bulk(text) => Ok(json::elements(&text).try_for_each(|it| upload.push(it))?),
+            Value::Null => Err(Stopped::Changed(GONE)),
+            _ => Err(Stopped::Changed(UNREADABLE)),
         }
     }
 

@@ -1,20 +1,18 @@
 //! The JSON type.
 
-use std::borrow::Cow;
 use std::hash::Hasher;
 
 use rdb::Writer;
 
 use super::encoding::{self, JsonDecoder};
+use super::garbage;
 use super::node::Json;
-use super::parse::Parser;
 use super::print::{Format, print};
 use super::sequence::Element;
 use super::walk::{Event, Walk};
-use super::{Stop, garbage};
 use crate::data::values::{DataType, piece};
 use crate::data::{Garbage, Pool};
-use crate::work::{Quantum, Task, Work, meter, steps};
+use crate::work::{Task, Work, meter, steps};
 
 /// A document. The default stands for an absent key.
 #[derive(Clone, Debug, Default)]
@@ -26,8 +24,11 @@ impl JsonValue {
     }
 
     /// Parses a whole text without a pause. The error is the text of a reply.
-    #[allow(dead_code, reason = "RESTORE will use it")]
-    pub(crate) fn parse(text: &[u8]) -> Result<JsonValue, Cow<'static, str>> {
+    #[cfg(test)]
+    pub(crate) fn parse(text: &[u8]) -> Result<JsonValue, std::borrow::Cow<'static, str>> {
+        use super::{Parser, Stop};
+        use crate::work::Quantum;
+
         match Parser::default().run(text, &Quantum::new(u64::MAX)) {
             Ok(root) => Ok(JsonValue::new(root)),
             Err(Stop::Error(error)) => Err(error),
@@ -133,13 +134,13 @@ impl DataType for JsonValue {
     }
 
     fn dump(&self, task: &mut Task, writer: &mut Writer) {
-        task.once(|| {
-            let text = self.text();
-            *writer = Writer::long_string(text.len());
-            writer.extend_string(&text);
-        });
+        task.once(|| *writer = Writer::new(rdb::Kind::Json));
+        let mut add = |text: &[u8], is_last| writer.push(rdb::Element::Json { text, is_last });
+        self.print(task, |text| add(text, false));
+        task.once(|| add(b"", true));
     }
 
+    /// RESTORE parses a document itself, because that must pause.
     fn restore(&mut self, _element: rdb::Element<'_>) -> bool {
         false
     }
